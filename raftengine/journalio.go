@@ -47,14 +47,12 @@ func (l *journalLog) GetLog(index uint64, into *raft.Log) error {
 		return &lostError{index}
 	}
 	sums := l.sums[index-l.first:]
-	if n := len(l.prefetched); n > 0 {
-		if i := int(index - uint64(l.prefetched[0].Op)); i >= 0 && i < n && l.prefetched[i].Checksum == sums[0] {
-			logOf(&l.prefetched[i], into)
-			l.mu.Unlock()
-			return nil
-		}
+	if e := l.ahead.take(index, sums[0]); e != nil {
+		logOf(e, into)
+		l.mu.Unlock()
+		return nil
 	}
-	es := make([]vsr.Entry, min(len(sums), readAhead))
+	es := make([]vsr.Entry, min(len(sums), l.ahead.wanted(index)))
 	for i := range es {
 		es[i].Header = vsr.Header{Op: vsr.Op(index) + vsr.Op(i), Checksum: sums[i], Size: 1}
 	}
@@ -69,7 +67,7 @@ func (l *journalLog) GetLog(index uint64, into *raft.Log) error {
 	}
 	logOf(&es[0], into)
 	l.mu.Lock()
-	l.prefetched = es[:n]
+	l.ahead.keep(es[:n])
 	l.mu.Unlock()
 	return nil
 }

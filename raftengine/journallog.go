@@ -50,10 +50,10 @@ type journalLog struct {
 	lost        map[uint64]lostEntry
 	// uncertain: there is damage whose place in the log is unknown. highest is then the highest
 	// index at which the log may have ended.
-	uncertain  bool
-	highest    uint64
-	values     map[string][]byte
-	prefetched []vsr.Entry // entries that the most recent disk read fetched
+	uncertain bool
+	highest   uint64
+	values    map[string][]byte
+	ahead     readAhead
 }
 
 // lostEntry is what is still known of a damaged entry.
@@ -63,8 +63,6 @@ const (
 	journalDir        = "journal"
 	journalFirstBytes = 256 << 10 // size of the first files; later ones grow with the log
 	journalFileBytes  = 64 << 20
-	// readAhead is the most entries that one disk read fetches.
-	readAhead = 64
 )
 
 func journalConfig(c *engine.Config, dir string, fsys journal.FS, log *slog.Logger) journal.Config {
