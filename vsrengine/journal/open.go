@@ -224,9 +224,6 @@ func (o *opening) scanLog() {
 		buf = buf[:g.size]
 		o.report.Unreadable += g.read(buf)
 		o.scan.segment(g.base, buf)
-		if i == 0 { // the other segments hold about as many records: allocate once instead of growing step by step
-			o.scan.slots = slices.Grow(o.scan.slots, len(o.scan.slots)*(len(o.segs)-1))
-		}
 	}
 	if o.bootTwin != nil { // nil: the directory is being created
 		w := readWitness(o.bootTwin.f, o.seed)

@@ -254,6 +254,9 @@ func (s *scan) addRecord(it *item) {
 	seq := s.tail.seq
 	if it.bodyOK && !s.boot.isHealed(seq) {
 		s.index.add(rec{pos: it.pos, sum: it.header.Checksum, op: it.header.Op, size: it.size})
+		if len(s.slots) == cap(s.slots) {
+			s.slots = slices.Grow(s.slots, len(s.slots)) // append would grow a long list by a quarter, and so copy it five times
+		}
 		s.slots = append(s.slots, vsr.Slot{Entry: vsr.Entry{Header: it.header, Body: it.body}})
 		s.good++
 		s.report(classGood, it, nil)
