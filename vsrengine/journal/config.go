@@ -16,8 +16,8 @@ import (
 // Config holds the identity of a journal's owner, its limits, and its callbacks.
 //
 // Each callback is called by one goroutine of the journal at a time. A callback must
-// not block or call the journal. No callback runs before Open returns, or after Close
-// has returned nil.
+// not block or call the journal. The exception is Durable, which may call all methods
+// but Close. No callback runs before Open returns, or after Close has returned nil.
 type Config struct {
 	Dir string
 	FS  FS

@@ -7,7 +7,7 @@
 // a damaged record, the journal reports the damage to its owner, and continues. After a failed
 // write or sync, nothing more is written.
 //
-// One goroutine writes. It takes the whole queue, does one vectored write and one
+// One goroutine writes. It takes the whole queue, does one write and one
 // fdatasync, and reports the ticket (the number) of the last durable write. A second
 // goroutine prepares log files ahead of time and removes old ones. A third, the scrubber,
 // looks for damage.
@@ -19,5 +19,6 @@
 // docs/vsr-formats.md describes every byte on disk. Read writer.go first, then scan.go
 // (reads the log at start), twin.go (stores small values in two copies) and open.go
 // (uses scan.go and twin.go). create.go makes new directories, and fill.go explains how
-// new log files get their disk space. Package memfs is the disk for tests.
+// new log files get their disk space. On Linux, the log bypasses the page cache
+// (direct_linux.go). Package memfs is the disk for tests.
 package journal

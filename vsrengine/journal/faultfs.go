@@ -75,6 +75,8 @@ func (f *faultyFile) reserve(n int64) error {
 
 func (f *faultyFile) writeZeros(off, n int64) error { return f.File.(reserver).writeZeros(off, n) }
 
+func (f *faultyFile) bypassCache() { bypassCache(f.File) }
+
 func (f *faultyFile) Sync() error {
 	if err := f.faults.Sync(); err != nil {
 		return err

@@ -22,6 +22,16 @@ type FS interface {
 	Lock(name, text string) (io.Closer, error)
 }
 
+// A cacheBypasser is a File that can read and write without the page cache. From then on, it should
+// write only whole blocks.
+type cacheBypasser interface{ bypassCache() }
+
+func bypassCache(f File) {
+	if b, ok := f.(cacheBypasser); ok {
+		b.bypassCache()
+	}
+}
+
 // File is an open file. Reads may run concurrently with all other calls. Only one goroutine
 // calls WritevAt at a time.
 type File interface {

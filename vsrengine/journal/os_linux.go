@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"sync/atomic"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -12,15 +13,26 @@ import (
 // osFile writes with pwritev and syncs with fdatasync.
 type osFile struct {
 	*os.File
-	fd   int
-	iovs []unix.Iovec // reused by each call
+	fd     int
+	iovs   []unix.Iovec // reused by each call
+	direct atomic.Bool  // the file bypasses the page cache (direct_linux.go)
 }
 
 func newOSFile(f *os.File) File { return &osFile{File: f, fd: int(f.Fd())} }
 
-// WritevAt implements File. It does the same system call as x/sys's Pwritev, but reuses
-// the list of buffers, which Pwritev allocates for each call.
+// WritevAt implements File.
 func (f *osFile) WritevAt(bufs [][]byte, off int64) (int, error) {
+	if f.direct.Load() {
+		if n, err := f.writeDirect(bufs, off); !f.fellBack(err) {
+			return n, err
+		}
+	}
+	return f.writeCached(bufs, off)
+}
+
+// writeCached does the same system call as x/sys's Pwritev, but reuses the list of buffers, which
+// Pwritev allocates for each call.
+func (f *osFile) writeCached(bufs [][]byte, off int64) (int, error) {
 	done := 0
 	for len(bufs) > 0 {
 		n, err := f.pwritev(bufs, off+int64(done))

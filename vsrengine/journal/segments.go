@@ -136,6 +136,7 @@ func (c *Config) openSegment(name string, base uint64) (*segment, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
+	bypassCache(f)
 	g := &segment{f: f, base: base, size: uint64(size) / block * block}
 	g.headerOK = g.readHeader(c)
 	return g, nil
@@ -195,6 +196,7 @@ func (c *Config) makeSegment(base, size uint64, old string) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
+	bypassCache(f)
 	abandon := func(err error) (*segment, error) {
 		return nil, errors.Join(err, f.Close(), c.FS.Remove(tmp))
 	}
