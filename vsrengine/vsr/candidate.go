@@ -60,10 +60,10 @@ func (r *Replica) tryBeginView() {
 			c.add(p.ID, p.log)
 		}
 	}
-	if c.n < quorum(r.voters) {
+	if c.n < quorum(len(r.voters)) {
 		return
 	}
-	if r.cannotStore() && r.voters > 1 {
+	if r.cannotStore() && len(r.voters) > 1 {
 		r.declineView()
 		return
 	}
@@ -168,7 +168,7 @@ func (c *logChoice) canonical(op Op, want Checksum) Header {
 // nackQuorum) never had an op, this op and all above are removed. If too few voters deny
 // the op, but no received log has it either, cutDenied sets c.unproven.
 func (c *logChoice) cutDenied(r *Replica, low Op) {
-	nackNeed := nackQuorum(r.voters)
+	nackNeed := nackQuorum(len(r.voters))
 	if r.cfg.Defect == DefectNackTooFew {
 		nackNeed = 1
 	}
@@ -376,7 +376,7 @@ func (r *Replica) tickCandidate() {
 }
 
 func onProgress(r *Replica, m *Message, _ *peer) {
-	if m.View != r.view || m.From != r.members.Primary(r.view) {
+	if m.View != r.view || m.From != r.primary() {
 		r.drop(NoteEarlierView)
 		return
 	}

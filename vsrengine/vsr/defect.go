@@ -97,7 +97,7 @@ func (r *Replica) holdPromise() {
 	if s == nil || s.ticket <= r.durable {
 		return
 	}
-	r.heldAck = &Message{Kind: PrepareOK, View: r.view, Op: s.Op, Checksum: s.Checksum, From: r.id, To: r.members.Primary(r.view)}
+	r.heldAck = &Message{Kind: PrepareOK, View: r.view, Op: s.Op, Checksum: s.Checksum, From: r.id, To: r.primary()}
 	r.heldTicket = s.ticket
 }
 

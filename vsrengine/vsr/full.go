@@ -34,7 +34,7 @@ func (r *Replica) cannotStore() bool { return r.full && !r.cfg.Memory }
 // that is announcing the next epoch does not hand over, because its own epoch has
 // ended.
 func (r *Replica) handOverIfFull() bool {
-	if !r.cannotStore() || r.voters == 1 || !r.started() || r.prim.announcement != nil {
+	if !r.cannotStore() || len(r.voters) == 1 || !r.started() || r.prim.announcement != nil {
 		return false
 	}
 	r.handOver(r.nextLiveView())

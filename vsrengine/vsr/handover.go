@@ -69,7 +69,7 @@ func (r *Replica) nextViewOf(id ID) View {
 // nextLiveView returns the next view whose primary has sent this replica a message lately. If
 // there is none, it returns the next view.
 func (r *Replica) nextLiveView() View {
-	for v := r.view + 1; v <= r.view+View(r.voters); v++ {
+	for v := r.view + 1; v <= r.view+View(len(r.voters)); v++ {
 		id := r.members.Primary(v)
 		if p := r.peer(id); p != nil && r.now < p.heardAt+uint64(r.cfg.SuspectTicksMax) {
 			return v
@@ -106,7 +106,7 @@ func onHandOver(r *Replica, m *Message, p *peer) {
 	switch {
 	case m.View != r.view:
 		r.drop(NoteEarlierView)
-	case m.From != r.members.Primary(r.view) || p == nil:
+	case m.From != r.primary() || p == nil:
 		r.drop(NoteNotPrimary)
 	case m.Target <= m.View || m.Target.Epoch() != m.View.Epoch():
 		r.drop(NotePurpose)
@@ -123,7 +123,7 @@ func (r *Replica) handOverIfStuck() bool {
 	if r.handOverIfFull() {
 		return true
 	}
-	if r.voters < 3 {
+	if len(r.voters) < 3 {
 		return false
 	}
 	hung := r.issued > r.durable && r.now >= r.backlogSince+uint64(r.cfg.SyncTicksMax)

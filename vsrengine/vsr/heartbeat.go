@@ -73,7 +73,7 @@ func (r *Replica) checkQuorumContact() {
 			n++
 		}
 	}
-	quiet := n < quorum(r.voters)
+	quiet := n < quorum(len(r.voters))
 	if quiet && !r.prim.lostQuorum {
 		r.failReads()
 	}
@@ -171,7 +171,7 @@ func (r *Replica) tickBackup() {
 // shortened until the primary is heard again. A view change still needs a quorum of
 // suspicions.
 func (r *Replica) Doubt(id ID) {
-	if r.phase != Normal || r.role != Voter || id == r.id || id != r.members.Primary(r.view) {
+	if r.phase != Normal || r.role != Voter || id == r.id || id != r.primary() {
 		return
 	}
 	r.Wake()

@@ -164,7 +164,7 @@ func (r *Replica) wantsSnapshot(s *Snapshot) bool {
 	case Recovering, RecoveringHead:
 		return true
 	case Retired:
-		return r.role != 0 && r.voters > 0
+		return r.role != 0 && len(r.voters) > 0
 	}
 	return false
 }

@@ -15,7 +15,7 @@ func Joiner(id ID, name string) *Record {
 const noEpoch = math.MaxUint64
 
 func (r *Replica) epochOfRecord() uint64 {
-	if r.voters == 0 {
+	if len(r.voters) == 0 {
 		return noEpoch
 	}
 	return r.members.Epoch
@@ -25,7 +25,7 @@ func (r *Replica) epochOfRecord() uint64 {
 // learner of that group. Every new member begins as a learner, so such a replica was a
 // voter before, and has lost its disk and the record of its votes (D15).
 func (r *Replica) isWiped(m *Membership) bool {
-	return r.phase == Retired && r.voters == 0 && m.Role(r.id) == Voter
+	return r.phase == Retired && len(r.voters) == 0 && m.Role(r.id) == Voter
 }
 
 // joinMembership adopts the configuration and view of the StartView by which this

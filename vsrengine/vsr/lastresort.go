@@ -168,7 +168,7 @@ func (r *Replica) precedesRecovery(v View) bool {
 // acknowledged an op, and normally enough nacks show that the op was not committed. After the
 // loss of a majority they do not show this: the voters that acknowledged the op may be gone.
 func (c *logChoice) chooseForRecovery(r *Replica) bool {
-	if c.n < r.voters {
+	if c.n < len(r.voters) {
 		return false
 	}
 	for _, l := range c.logs[:c.n] {

@@ -161,7 +161,7 @@ func (r *Replica) fromPrimary(m *Message) bool {
 		r.drop(NoteEarlierView)
 	case m.View > r.view:
 		onLaterView(r, m, nil)
-	case m.From != r.members.Primary(r.view):
+	case m.From != r.primary():
 		r.drop(NoteNotPrimary)
 	default:
 		return true
@@ -341,7 +341,7 @@ func (r *Replica) acknowledge() {
 		return
 	}
 	r.backup.ackedOp, r.backup.ackedFirm = r.ack, r.advanceFirm()
-	r.promise(r.members.Primary(r.view), Message{Kind: PrepareOK, View: r.view, Op: r.ack, Checksum: sum, Commit: r.applied, Seq: uint64(r.firm)})
+	r.promise(r.primary(), Message{Kind: PrepareOK, View: r.view, Op: r.ack, Checksum: sum, Commit: r.applied, Seq: uint64(r.firm)})
 }
 
 // ownSum returns the checksum of an op in this view's log. It returns false if the

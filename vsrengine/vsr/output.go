@@ -20,6 +20,23 @@ type Output struct {
 	Reads   []Read    // finished reads
 }
 
+// IsEmpty reports whether there is nothing to do.
+func (o *Output) IsEmpty() bool {
+	return len(o.Send)+len(o.Persist)+len(o.Promise)+len(o.Apply)+len(o.Reads) == 0 && o.Install == nil
+}
+
+// reset empties the output, and keeps the memory of its lists.
+func (o *Output) reset() {
+	if o.IsEmpty() {
+		return
+	}
+	clear(o.Send)
+	clear(o.Persist)
+	clear(o.Promise)
+	clear(o.Apply)
+	o.Send, o.Persist, o.Promise, o.Install, o.Apply, o.Reads = o.Send[:0], o.Persist[:0], o.Promise[:0], nil, o.Apply[:0], o.Reads[:0]
+}
+
 // WriteKind says what a Write changes on disk.
 type WriteKind uint8
 

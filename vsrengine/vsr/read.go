@@ -61,7 +61,7 @@ func (r *Replica) askFewVoters() {
 				better++
 			}
 		}
-		if r.peers[i].Role == Voter && better < meetQuorum(r.voters)-1 {
+		if r.peers[i].Role == Voter && better < meetQuorum(len(r.voters))-1 {
 			r.send(r.peers[i].ID, r.heartbeat())
 		}
 	}
@@ -91,7 +91,7 @@ func (r *Replica) finishRound() {
 			n++
 		}
 	}
-	if n < meetQuorum(r.voters) {
+	if n < meetQuorum(len(r.voters)) {
 		return
 	}
 	for _, token := range q.inRound {

@@ -208,9 +208,8 @@ func (r *Replica) adoptLearners(s *slot) {
 // adoptMembers makes a configuration the current one.
 func (r *Replica) adoptMembers(m Membership) {
 	old := r.peers
-	r.members = m
+	r.setMembers(m)
 	r.role = m.Role(r.id)
-	r.voters = m.Voters()
 	r.peers = make([]peer, 0, len(m.Members))
 	for _, x := range m.Members {
 		if x.ID == r.id {
@@ -222,6 +221,15 @@ func (r *Replica) adoptMembers(m Membership) {
 			p.Member = x
 		}
 		r.peers = append(r.peers, p)
+	}
+}
+
+func (r *Replica) setMembers(m Membership) {
+	r.members, r.voters = m, nil
+	for _, x := range m.Members {
+		if x.Role == Voter {
+			r.voters = append(r.voters, x.ID)
+		}
 	}
 }
 
@@ -278,10 +286,9 @@ func (r *Replica) sendAnnouncement() {
 func (r *Replica) retire(m Membership) {
 	r.failReads()
 	r.phase = Retired
-	r.members = m
+	r.setMembers(m)
 	r.role = 0
 	r.peers = nil
-	r.voters = m.Voters()
 	r.fetch = fetch{}
 }
 

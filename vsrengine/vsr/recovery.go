@@ -87,7 +87,7 @@ func (r *Replica) suspectForRecovery(m *Message) {
 		return
 	}
 	t := m.View
-	if r.members.Primary(t) == m.From && r.voters > 1 {
+	if r.members.Primary(t) == m.From && len(r.voters) > 1 {
 		t++
 	}
 	b := &r.backup
@@ -146,11 +146,11 @@ func (r *Replica) chooseRecovery() {
 		}
 	}
 	lead := r.members.Primary(best)
-	if r.cfg.Defect == DefectSelfRecovery && n >= meetQuorum(r.voters) && lead == r.id {
+	if r.cfg.Defect == DefectSelfRecovery && n >= meetQuorum(len(r.voters)) && lead == r.id {
 		r.recoverAlone(best)
 		return
 	}
-	if n < meetQuorum(r.voters) || best < r.recovery.stamp && r.cfg.Defect != DefectAmnesia || lead == r.id {
+	if n < meetQuorum(len(r.voters)) || best < r.recovery.stamp && r.cfg.Defect != DefectAmnesia || lead == r.id {
 		return
 	}
 	for _, a := range r.recovery.answers {
@@ -229,10 +229,10 @@ func (r *Replica) trouble() string {
 				lost++
 			}
 		}
-		if r.voters == 2 {
+		if len(r.voters) == 2 {
 			return "restarted empty in a group of two: if this replica was the primary, only group recover helps"
 		}
-		if r.voters-lost < meetQuorum(r.voters) {
+		if len(r.voters)-lost < meetQuorum(len(r.voters)) {
 			return "too many memory-mode replicas have restarted at once, so their data is lost. If a replica is still running, save its state first (group snapshot save --stale), then use group recover"
 		}
 		return "restarted empty: asking the others for the log"
@@ -246,7 +246,7 @@ func (r *Replica) trouble() string {
 		}
 		return "removed from the group"
 	case Halted:
-		if r.voters == 0 { // this replica has no membership yet, but the group already counts it as a voter
+		if len(r.voters) == 0 { // this replica has no membership yet, but the group already counts it as a voter
 			return "its disk is new or was wiped, but its group still counts it as a voter: " + useNewID
 		}
 		return "the disk is older than what this replica has acknowledged: treat it as wiped"

@@ -35,7 +35,7 @@ func (r *Replica) askState() {
 		}
 		return
 	}
-	r.send(r.members.Primary(r.view), Message{Kind: GetState, View: r.view, Op: op})
+	r.send(r.primary(), Message{Kind: GetState, View: r.view, Op: op})
 }
 
 func onGetState(r *Replica, m *Message, p *peer) {

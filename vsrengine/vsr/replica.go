@@ -39,7 +39,7 @@ type Replica struct {
 	members    Membership
 	role       Role
 	peers      []peer // the other members, ascending by ID
-	voters     int
+	voters     []ID   // the voters of "members", ascending
 	lastSentAt uint64 // each phase repeats a message; this is the tick when it was last sent
 
 	log            oplog
@@ -112,13 +112,10 @@ func (r *Replica) Take() *Output {
 	if !r.held && !r.booting && r.applied < r.commit {
 		r.applyCommitted()
 	}
-	r.out, r.taken = r.taken, r.out
-	o := &r.out
-	clear(o.Send)
-	clear(o.Persist)
-	clear(o.Promise)
-	clear(o.Apply)
-	*o = Output{Send: o.Send[:0], Persist: o.Persist[:0], Promise: o.Promise[:0], Apply: o.Apply[:0], Reads: o.Reads[:0]}
+	r.taken.reset()
+	if !r.out.IsEmpty() {
+		r.out, r.taken = r.taken, r.out
+	}
 	return &r.taken
 }
 
@@ -210,7 +207,7 @@ func (r *Replica) Hold(on bool) {
 // Status returns a copy of the replica's state.
 func (r *Replica) Status() Status {
 	s := Status{
-		ID: r.id, Phase: r.phase, Role: r.role, View: r.view, LogView: r.logView, Primary: r.members.Primary(r.view),
+		ID: r.id, Phase: r.phase, Role: r.role, View: r.view, LogView: r.logView, Primary: r.primary(),
 		Serving: r.serving(), Head: r.log.head, Commit: r.commit, Applied: r.applied, First: r.log.first,
 		Damaged: r.journalDamaged, Held: r.held, Members: r.members, Trouble: r.trouble(),
 	}
@@ -220,7 +217,15 @@ func (r *Replica) Status() Status {
 	return s
 }
 
-func (r *Replica) isPrimary() bool { return r.role == Voter && r.members.Primary(r.view) == r.id }
+// primary is r.members.Primary(r.view), without a search: every message needs it several times.
+func (r *Replica) primary() ID {
+	if len(r.voters) == 0 {
+		return 0
+	}
+	return r.voters[r.view.Counter()%uint64(len(r.voters))]
+}
+
+func (r *Replica) isPrimary() bool { return r.role == Voter && r.primary() == r.id }
 
 // started reports whether this replica is the primary and the beginning of its view is
 // durable on its disk.

@@ -50,7 +50,7 @@ func (r *Replica) RestsWith(id ID) bool {
 		return false
 	}
 	if !r.isPrimary() {
-		return id == r.members.Primary(r.view)
+		return id == r.primary()
 	}
 	p := r.peer(id)
 	return p != nil && p.agreedTo >= r.rest.seq
@@ -76,7 +76,7 @@ func (r *Replica) Rested(ticks uint64, silent func(ID) uint64) {
 		}
 	} else {
 		b := &r.backup
-		b.heardAt = max(b.heardAt, r.now-min(silent(r.members.Primary(r.view)), r.now))
+		b.heardAt = max(b.heardAt, r.now-min(silent(r.primary()), r.now))
 		over = over || r.now >= b.heardAt+b.suspectAfter*3/4
 	}
 	if over {
@@ -97,7 +97,7 @@ func (r *Replica) Wake() {
 	if r.isPrimary() {
 		r.prim.heartbeatAt, r.prim.offered = 0, 0 // the next tick sends a heartbeat
 	} else {
-		r.send(r.members.Primary(r.view), Message{Kind: CommitOK, View: r.view})
+		r.send(r.primary(), Message{Kind: CommitOK, View: r.view})
 	}
 }
 

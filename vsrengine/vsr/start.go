@@ -35,7 +35,7 @@ func New(cfg Config, st State) (*Replica, error) {
 	switch {
 	case st.Record.Virgin:
 		r.startVirgin(&st)
-	case r.voters == 0:
+	case len(r.voters) == 0:
 		r.phase = Retired
 	case cfg.Memory:
 		r.recovery.stamp = r.view
@@ -60,10 +60,10 @@ func (r *Replica) startVirgin(st *State) {
 	r.prim.startViewSent = true
 	r.prim.stalledSince = r.now
 	switch {
-	case r.role == Voter && r.voters == 1:
+	case r.role == Voter && len(r.voters) == 1:
 		r.logView = r.view
 		r.startFromSnapshot(st)
-	case r.view > 0, r.voters == 0:
+	case r.view > 0, len(r.voters) == 0:
 		r.phase = Retired // the group is already running, so its log is not empty: wait until a primary sends it
 	}
 	r.writeRecord(&Log{LogView: r.logView, First: 1, Intact: true})
@@ -71,7 +71,7 @@ func (r *Replica) startVirgin(st *State) {
 
 func (r *Replica) startFromDisk(st *State) error {
 	rec := r.load(st)
-	if r.voters == 1 && r.role == Voter && r.journalDamaged && r.hasLostEntries() {
+	if len(r.voters) == 1 && r.role == Voter && r.journalDamaged && r.hasLostEntries() {
 		return ErrNoCopy
 	}
 	r.resume(rec)
@@ -266,14 +266,14 @@ func (r *Replica) resume(rec *Log) {
 		return
 	}
 	r.ack = min(r.commit, r.log.head)
-	if r.headUncertain && r.voters > 1 {
+	if r.headUncertain && len(r.voters) > 1 {
 		r.phase = RecoveringHead
 		r.askAllForView()
 		return
 	}
 	if r.isPrimary() && r.cfg.Defect != DefectAbdicatedStartView {
 		r.phase = Normal
-		if r.voters == 1 {
+		if len(r.voters) == 1 {
 			r.enterView(r.view + 1)
 			return
 		}

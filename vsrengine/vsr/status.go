@@ -61,7 +61,7 @@ type Where struct {
 func (r *Replica) Where() Where {
 	return Where{
 		Phase: r.phase, View: r.view, LogView: r.logView, Head: r.log.head, Commit: r.commit, Applied: r.applied,
-		Serving: r.serving(), Primary: r.members.Primary(r.view), Role: r.role, Last: cmp.Or(r.positionOf(r.log.head), r.nextPosition-1),
+		Serving: r.serving(), Primary: r.primary(), Role: r.role, Last: cmp.Or(r.positionOf(r.log.head), r.nextPosition-1),
 	}
 }
 

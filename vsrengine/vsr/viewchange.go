@@ -41,7 +41,7 @@ func (r *Replica) suspect() {
 		b.suspecting = true
 		b.targetAt = r.now
 		b.target = max(r.view+1, r.highestTarget())
-		if r.phase == ViewChange && r.members.Primary(b.target) == r.members.Primary(r.view) {
+		if r.phase == ViewChange && r.members.Primary(b.target) == r.primary() {
 			b.target++ // otherwise the target's primary would be the candidate that has just failed
 		}
 		if r.phase == ViewChange {
@@ -82,7 +82,7 @@ func (r *Replica) skipSilentPrimaries(t View) View {
 	for i := range r.peers {
 		alone = alone && !lively(&r.peers[i])
 	}
-	for u := t; !alone && u < t+View(r.voters); u++ {
+	for u := t; !alone && u < t+View(len(r.voters)); u++ {
 		if p := r.peer(r.members.Primary(u)); p == nil || lively(p) {
 			return u
 		}
@@ -141,7 +141,7 @@ func (r *Replica) enterTargetView() {
 			n++
 		}
 	}
-	q := quorum(r.voters)
+	q := quorum(len(r.voters))
 	if n < q {
 		return
 	}
@@ -264,7 +264,7 @@ func (r *Replica) sendViewChange() {
 		m := r.members
 		members = &m
 	}
-	to := r.members.Primary(r.view)
+	to := r.primary()
 	for i := range r.peers {
 		p := &r.peers[i]
 		if p.ID == to {
