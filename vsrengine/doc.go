@@ -3,13 +3,14 @@
 // decisions. This package carries out the core's output in the required order, and reports
 // to the core which writes, messages and ticks have happened.
 //
-// Read driver.go first: one goroutine owns the core and carries out its output. Then:
+// Read driver.go first: one loop owns the core and carries out its output. Then:
+//   - loop.go: how input reaches the loop, and which goroutine runs it
 //   - engine.go: start and stop
 //   - propose.go, pending.go: how proposals become batches, and how each proposal gets
 //     exactly one outcome
 //   - applied.go: the entries that the host can read again
-//   - hub.go, lane.go: two connections to each peer, shared by all groups of a node. One lane
-//     is for control messages, and the other is for bulk data.
+//   - hub.go, lane.go, connect.go: two lanes to each peer, shared by all groups of a node. One
+//     lane is for control messages, and the other is for bulk data.
 //   - hello.go: which peers are trusted
 //   - clock.go, rest.go: ticks, and idle groups that need none
 //   - snapshot.go, membership.go, recover.go
@@ -22,9 +23,9 @@
 //
 // # Goroutines
 //
-// Each replica has four goroutines: the loop (driver.go), and the writer, the janitor and
+// Each replica has four goroutines: one for the loop (loop.go), and the writer, the janitor and
 // the scrubber of its journal. All groups of a node share a ticker, an acceptor for each
-// kind of connection (engine.Plane), a reader for each accepted connection and a writer for
+// kind of connection (engine.Plane), a reader for each connection and a writer for
 // each lane. No command or message starts a goroutine. But if the host
 // has fallen behind, a temporary goroutine reads the entries that it needs from the journal
 // (driver.go).

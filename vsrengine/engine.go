@@ -20,9 +20,8 @@ import (
 
 // replica is one replica of a group on Viewstamped Replication.
 //
-// The loop is the goroutine that owns the protocol core (see the method "run"). Only the
-// loop uses the fields under "owned by the loop". The other fields are safe for concurrent
-// use.
+// The loop (loop.go) owns the protocol core. Only the loop uses the fields under "owned by the
+// loop". The other fields are safe for concurrent use.
 type replica struct {
 	*enginekit.Lifecycle
 	*enginekit.Inbox
@@ -42,6 +41,7 @@ type replica struct {
 	counts      counts
 
 	wakeUp    chan struct{}                           // buffered: holds one signal
+	turn      chan struct{}                           // holds one token while a goroutine may run the loop, and before and after the replica runs
 	due       atomic.Uint64                           // the tick of the hub's clock at which the hub must wake the loop
 	quiet     atomic.Int32                            // number of coming ticks at which the core has nothing to do, so the hub does not wake the loop for them
 	restsWith atomic.Pointer[map[engine.NodeID]*link] // the nodes whose beats replace heartbeats while this replica rests; see rest.go
@@ -174,13 +174,14 @@ func start(c engine.Config, all *enginekit.Hubs[*hub], s seams) (*replica, error
 func newEngine(c *engine.Config, set settings) *replica {
 	e := &replica{
 		conf: *c, set: set, id: replicaID(c.Self), seed: vsr.Seed(c.Cluster, c.Group.ID), host: c.Host, log: c.Logger,
-		wakeUp: make(chan struct{}, 1), begun: time.Now(),
+		wakeUp: make(chan struct{}, 1), turn: make(chan struct{}, 1), begun: time.Now(),
 		peers: map[vsr.ID]*peer{}, nodes: map[vsr.ID]engine.NodeID{}, links: map[vsr.ID]*link{},
 		superseded: engine.ErrNotLeader.Because("another leader's entry took the proposal's place: it did not happen"),
 		maybe:      engine.ErrMaybe.Because("leadership was lost while the proposal was on its way: it may have happened"),
 	}
 	e.Lifecycle = enginekit.NewLifecycle("vsr", c.Logger, e.end)
 	e.Inbox, e.Reads = enginekit.NewInbox(c, set.entryBytes, e.wake), enginekit.NewReads(e.wake)
+	e.turn <- struct{}{}
 	e.mail.calls = []func(){}
 	e.spareCalls = []func(){}
 	e.restsWith.Store(new(map[engine.NodeID]*link))
@@ -291,7 +292,6 @@ func (e *replica) begin() {
 	e.passed = e.hub.clock.ticks.Load()
 	e.hub.setAwake(e, true)
 	e.loop.Go(e.run)
-	e.wake()
 }
 
 func drawNonce() vsr.Nonce {

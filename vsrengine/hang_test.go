@@ -2,6 +2,8 @@ package vsrengine
 
 import (
 	"errors"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -101,6 +103,44 @@ func TestFollowerHangs(t *testing.T) {
 			if silent := time.Since(p.Contact); p.Node == hanging.ID && silent < 3*time.Second {
 				t.Errorf("the follower seems to have answered %s ago", silent)
 			}
+		}
+	})
+}
+
+// hangingHost is a host whose Announce waits until the channel "end" is closed.
+type hangingHost struct {
+	engine.Host
+	begun func()
+	end   chan struct{}
+}
+
+func (h hangingHost) Announce(entries []engine.Entry, through engine.Position) {
+	h.begun()
+	<-h.end
+	h.Host.Announce(entries, through)
+}
+
+// TestHangSparesOtherGroups: a follower's loop hangs while it handles a message. The other group of its
+// node goes on receiving messages over the same connection.
+func TestHangSparesOtherGroups(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		others := c.moreGroups(1)
+		defer c.closeAll(others)
+		lead := c.Leader()
+		hanging, other := follower(lead), others[slices.Index(c.Nodes, lead)]
+		if leaderOf(others) != other {
+			t.Fatal("the groups have different leaders")
+		}
+		begun, end := make(chan struct{}), make(chan struct{})
+		defer close(end)
+		hanging.E.enqueue(func() { hanging.E.host = hangingHost{hanging.Host, sync.OnceFunc(func() { close(begun) }), end} })
+		lead.Write("a")
+		<-begun
+		other.Propose([]engine.Proposal{{Kind: engine.KindCommand, Data: []byte("b"), Ref: 1}})
+		time.Sleep(time.Second)
+		if s := others[slices.Index(c.Nodes, hanging)].Status(); s.Commit != 1 {
+			t.Errorf("the other group on the node has committed up to %d, want 1", s.Commit)
 		}
 	})
 }

@@ -17,8 +17,7 @@ import (
 // replica stops if a peer remembers a later start of this replica, or a promise that is not
 // on this replica's disk: the disk is then an old copy.
 
-// peer is what this replica knows of another replica. Only the goroutine that owns the
-// protocol core uses it.
+// peer is what this replica knows of another replica. Only the loop uses it.
 type peer struct {
 	node        engine.NodeID
 	member      bool // this replica has seen the peer in a membership

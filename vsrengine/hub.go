@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -16,11 +17,9 @@ import (
 // hub is shared by the replicas of all groups on a node. It has a control and a bulk
 // connection to each peer, the listeners for the peers' connections, and one ticker.
 // The heartbeats of all groups are therefore due together and share a frame (D19).
-//
-// Each side sends on the connections that it dialed, and only reads from those that it
-// accepted. The two sides therefore never have to choose between two connections.
 type hub struct {
 	*enginekit.Hub
+	self  engine.NodeID
 	log   *slog.Logger
 	links sync.Map // engine.NodeID to *link: one for each peer that this node has sent anything to, or received anything from
 
@@ -33,6 +32,10 @@ type hub struct {
 	mu     sync.RWMutex
 	groups map[engine.UUID]*replica // the replicas that accept messages
 	awake  map[*replica]bool        // the replicas that need ticks; those of idle groups need none
+
+	// Every message needs these facts, so they can be read without a lock. They change under mu.
+	only         atomic.Pointer[replica] // the replica in "groups", if there is exactly one
+	severalAwake atomic.Bool             // "awake" has more than one replica
 }
 
 // frameLimits bound one frame. They are checked before memory is allocated for the
@@ -41,10 +44,10 @@ var frameLimits = wire.Limits{Control: 8 << 20, Bodies: batchBytesCeiling + 8<<2
 
 func joinHub(all *enginekit.Hubs[*hub], e *replica) (*hub, error) {
 	h, err := all.Join(e.conf.Streams, func(base *enginekit.Hub) (*hub, error) {
-		h := &hub{Hub: base, log: e.log, begun: time.Now(), awoken: make(chan struct{}, 1), groups: map[engine.UUID]*replica{}, awake: map[*replica]bool{}}
+		h := &hub{Hub: base, self: e.conf.Self, log: e.log, begun: time.Now(), awoken: make(chan struct{}, 1), groups: map[engine.UUID]*replica{}, awake: map[*replica]bool{}}
 		h.clock.at = h.begun
 		h.Go(h.run)
-		return h, errors.Join(h.Listen(engine.PlaneVSR, h.serveControl), h.Listen(engine.PlaneBulk, h.serveBulk))
+		return h, errors.Join(h.listen(engine.PlaneVSR), h.listen(engine.PlaneBulk))
 	})
 	if err != nil {
 		return nil, err
@@ -54,6 +57,7 @@ func joinHub(all *enginekit.Hubs[*hub], e *replica) (*hub, error) {
 	_, taken := h.groups[id]
 	if !taken {
 		h.groups[id] = e
+		h.publish()
 	}
 	h.mu.Unlock()
 	if taken {
@@ -67,8 +71,21 @@ func (h *hub) leave(e *replica) {
 	h.mu.Lock()
 	delete(h.groups, e.conf.Group.ID)
 	delete(h.awake, e)
+	h.publish()
 	h.mu.Unlock()
 	h.Leave()
+}
+
+// publish updates the fields "only" and severalAwake. The caller holds mu.
+func (h *hub) publish() {
+	var only *replica
+	if len(h.groups) == 1 {
+		for _, e := range h.groups {
+			only = e
+		}
+	}
+	h.only.Store(only)
+	h.severalAwake.Store(len(h.awake) > 1)
 }
 
 // setAwake records whether a replica needs ticks.
@@ -79,6 +96,7 @@ func (h *hub) setAwake(e *replica, on bool) {
 	} else {
 		delete(h.awake, e)
 	}
+	h.publish()
 	h.mu.Unlock()
 	if on {
 		select {
@@ -88,17 +106,15 @@ func (h *hub) setAwake(e *replica, on bool) {
 	}
 }
 
-func (h *hub) serveControl(c engine.PeerConn) {
-	h.each(func(e *replica) { e.onConnect(c.From()) })
-	h.serve(c, h.link(c.From()).onFrame)
+func (h *hub) listen(plane engine.Plane) error {
+	return h.Listen(plane, func(c engine.PeerConn) { h.serve(c, c.From(), plane) })
 }
 
-func (h *hub) serveBulk(c engine.PeerConn) { h.serve(c, func() {}) }
-
-// serve reads one accepted connection until it ends.
-func (h *hub) serve(c engine.PeerConn, onFrame func()) {
-	from := c.From()
-	err := h.read(c, from, onFrame)
+// serve reads one connection until it ends.
+func (h *hub) serve(c net.Conn, from engine.NodeID, plane engine.Plane) {
+	back := h.link(from)
+	used, err := h.read(c, back, plane)
+	back.control.withdrawOffer(c)
 	if h.Context().Err() != nil {
 		return
 	}
@@ -106,14 +122,9 @@ func (h *hub) serve(c engine.PeerConn, onFrame func()) {
 	if errors.As(err, &corrupt) {
 		h.log.Warn("a frame from another replica is damaged; the connection is dropped", "peer", from, "err", err)
 	}
-	h.each(func(e *replica) { e.onDisconnect(from) })
-}
-
-// isShared reports whether several groups use the hub.
-func (h *hub) isShared() bool {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	return len(h.groups) > 1
+	if used {
+		h.each(func(e *replica) { e.onDisconnect(from) })
+	}
 }
 
 func (h *hub) each(f func(*replica)) {
@@ -124,30 +135,56 @@ func (h *hub) each(f func(*replica)) {
 	}
 }
 
-// read passes received messages to their groups, until the connection fails.
-func (h *hub) read(c net.Conn, from engine.NodeID, onFrame func()) error {
-	r, back := wire.NewReader(c, frameLimits), h.link(from)
-	for {
-		back.resetBackoff()
+// read passes received messages to their groups, until the connection fails. It reports whether
+// the peer has sent anything on the connection.
+func (h *hub) read(c net.Conn, back *link, plane engine.Plane) (used bool, err error) {
+	for r := wire.NewReader(c, frameLimits); ; used = true {
 		items, err := r.Next(h.seed)
 		if err != nil {
-			return err
+			return used, err
 		}
-		onFrame()
-		for len(items) > 0 {
-			n := 1
-			for n < len(items) && items[n].Group == items[0].Group {
-				n++
+		back.resetBackoff()
+		if plane == engine.PlaneVSR {
+			back.onFrame()
+			if !used {
+				h.onFirstFrame(c, back, items)
 			}
-			if e := h.group(items[0].Group); e != nil {
-				e.receive(from, items[:n])
-			}
-			items = items[n:]
 		}
+		h.deliver(back.to, items)
+	}
+}
+
+// onFirstFrame is called for each control connection, before its first messages are delivered.
+func (h *hub) onFirstFrame(c net.Conn, back *link, items []wire.Item) {
+	if items[0].Group == offerGroup && !back.control.offers() {
+		back.control.onOffer(c)
+	}
+	h.each(func(e *replica) { e.onConnect(back.to) })
+}
+
+// deliver passes the items of a frame to their groups.
+func (h *hub) deliver(from engine.NodeID, items []wire.Item) {
+	for len(items) > 0 {
+		n := 1
+		for n < len(items) && items[n].Group == items[0].Group {
+			n++
+		}
+		if e := h.group(items[0].Group); e != nil {
+			e.receive(from, items[:n])
+			if h.only.Load() == e {
+				e.iterateOrWake()
+			} else {
+				e.wake() // this reader serves other groups too, which must continue if e's loop hangs
+			}
+		}
+		items = items[n:]
 	}
 }
 
 func (h *hub) group(id [16]byte) *replica {
+	if e := h.only.Load(); e != nil && e.conf.Group.ID == id {
+		return e
+	}
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return h.groups[id]

@@ -2,8 +2,6 @@ package vsrengine
 
 import (
 	"context"
-	"errors"
-	"io"
 	"net"
 	"runtime"
 	"sync"
@@ -68,8 +66,8 @@ func isBulk(m *vsr.Message) bool {
 }
 
 // lane sends messages to one peer over one connection. The lane's goroutine starts with
-// the first message, dials on demand and does all writes that may block. If the node
-// has only one group, the goroutine that queued a message also does small writes
+// the first message, dials on demand and does all writes that may block. If only one
+// group of the node is active, the goroutine that queued a message also does small writes
 // (trySend), because waking another goroutine costs more than the write.
 //
 // The mutex mu guards the fields from "queue" to "backoff". The mutex "sending" guards
@@ -86,16 +84,17 @@ type lane struct {
 	bytes   int  // size of the queue
 	up      bool // there is a connection
 	started bool
+	offered net.Conn  // a connection that the peer has offered, and that the lane does not use yet
 	dialAt  time.Time // earliest time of the next dial
 	backoff time.Duration
 
 	sending     sync.Mutex
-	conn        net.Conn
+	conn        net.Conn // the connection in use: the last one that the peer has offered, or else "dialed"
+	dialed      net.Conn
 	unsent      net.Buffers // rest of a frame that was written only in part; the rest is written before any other frame
 	spare       []outgoing
-	cancelClose func() bool // cancels the function that would close conn when the hub ends
-	needsHello  bool        // the connection is new, and its first frame must begin with hellos
-	deadlineSet time.Time   // when the write deadline was last set
+	needsHello  bool      // the connection is new, and its first frame must begin with hellos
+	deadlineSet time.Time // when the write deadline was last set
 	enc         wire.Encoder
 	bufs        net.Buffers
 	rate        bucket
@@ -121,14 +120,10 @@ func (p *outgoing) bytes() int {
 }
 
 const (
-	laneBytesMax       = 32 << 20 // most bytes queued for a slow peer
-	laneBytesDown      = 1 << 20  // most bytes queued for a peer that is not connected
-	frameBytes         = 1 << 20  // a frame that has reached this size gets no further messages
-	dialTimeout        = 2 * time.Second
-	writeTimeout       = 10 * time.Second
-	dialBackoffMin     = 20 * time.Millisecond
-	dialBackoffMax     = 100 * time.Millisecond
-	dialBackoffRefused = time.Second
+	laneBytesMax  = 32 << 20 // most bytes queued for a slow peer
+	laneBytesDown = 1 << 20  // most bytes queued for a peer that is not connected
+	frameBytes    = 1 << 20  // a frame that has reached this size gets no further messages
+	writeTimeout  = 10 * time.Second
 )
 
 // put queues a message. It returns false if the queue is full or the hub has ended. put
@@ -163,7 +158,7 @@ func (l *lane) notify() {
 // trySend sends the queue if that needs no waiting, and otherwise leaves it to the
 // lane's goroutine.
 func (l *lane) trySend() {
-	if l.h.isShared() || !l.sending.TryLock() {
+	if l.h.severalAwake.Load() || !l.sending.TryLock() {
 		l.notify()
 		return
 	}
@@ -178,10 +173,13 @@ func (l *lane) trySend() {
 // it was sent. The caller holds l.sending.
 func (l *lane) writeNonBlocking() bool {
 	c, ok := l.conn.(tryWriter)
-	if !ok || l.needsHello || len(l.unsent) > 0 || !l.fitsOneFrame() {
+	if !ok || l.needsHello || len(l.unsent) > 0 {
 		return false
 	}
-	batch := l.takeQueue(l.spare)
+	batch, ok := l.takeFrame()
+	if !ok {
+		return false
+	}
 	l.enc.Reset()
 	for i := range batch {
 		_ = l.add(&batch[i]) // only messages that need the disk can fail
@@ -193,11 +191,7 @@ func (l *lane) writeNonBlocking() bool {
 	}
 	l.bufs = l.enc.Frame(l.bufs[:0])
 	l.unsent = l.bufs
-	err := l.extendDeadline()
-	if err == nil {
-		ok, err = c.TryWriteBuffers(&l.unsent)
-	}
-	switch {
+	switch ok, err := c.TryWriteBuffers(&l.unsent); {
 	case err != nil:
 		l.disconnect()
 	case !ok || len(l.unsent) > 0:
@@ -207,10 +201,16 @@ func (l *lane) writeNonBlocking() bool {
 	return true
 }
 
-func (l *lane) fitsOneFrame() bool {
+// takeFrame is like takeQueue, but returns false and takes nothing if the queue needs the lane's
+// goroutine: it does not fit into one frame, or the lane must change its connection first.
+func (l *lane) takeFrame() (batch []outgoing, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.bytes <= frameBytes
+	if l.bytes > frameBytes || l.offered != nil {
+		return nil, false
+	}
+	batch, l.queue, l.bytes = l.queue, l.spare[:0], 0
+	return batch, true
 }
 
 // countDropped counts messages that are dropped because the peer is unreachable.
@@ -222,23 +222,13 @@ func (l *lane) countDropped(batch []outgoing) {
 	}
 }
 
-// takeQueue returns the queue and starts a new one, which reuses the memory of the
-// given slice.
-func (l *lane) takeQueue(spare []outgoing) []outgoing {
+// takeQueue returns the queue and starts a new one, which reuses the memory of l.spare.
+func (l *lane) takeQueue() []outgoing {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	out := l.queue
-	l.queue, l.bytes = spare[:0], 0
+	l.queue, l.bytes = l.spare[:0], 0
 	return out
-}
-
-func (l *lane) resetBackoff() {
-	if !l.dialFailed.Load() {
-		return
-	}
-	l.mu.Lock()
-	l.dialAt, l.backoff = time.Time{}, 0
-	l.mu.Unlock()
 }
 
 // run is the lane's goroutine.
@@ -255,7 +245,7 @@ func (l *lane) run() {
 			return
 		}
 		for more := true; more; {
-			if l.h.isShared() {
+			if l.h.severalAwake.Load() {
 				runtime.Gosched() // lets other groups queue their heartbeats, so that one frame carries them all
 			}
 			l.sending.Lock()
@@ -271,7 +261,7 @@ func (l *lane) sendAll() bool {
 	if len(l.unsent) > 0 && l.writeRest() != nil {
 		l.disconnect()
 	}
-	batch := l.takeQueue(l.spare)
+	batch := l.takeQueue()
 	if len(batch) == 0 {
 		l.spare = batch
 		return false
@@ -286,81 +276,11 @@ func (l *lane) sendAll() bool {
 	return true
 }
 
-func (l *lane) disconnect() {
-	if l.conn == nil {
-		return
-	}
-	l.cancelClose()
-	_ = l.conn.Close()
-	l.conn, l.unsent = nil, nil
-	l.mu.Lock()
-	l.up = false
-	l.mu.Unlock()
-}
-
-// connect dials if there is no connection. After a failed dial it returns false until
-// the backoff has passed: the messages are dropped, and the protocol repeats them.
-func (l *lane) connect() bool {
-	if l.conn != nil {
-		return true
-	}
-	l.mu.Lock()
-	early := time.Now().Before(l.dialAt)
-	l.mu.Unlock()
-	if early {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(l.h.Context(), dialTimeout)
-	conn, err := l.h.Streams.Dial(ctx, l.to, l.plane, engine.GroupIdentity{})
-	cancel()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.dialFailed.Store(err != nil)
-	if err != nil {
-		l.backoff = min(max(2*l.backoff, dialBackoffMin), dialBackoffMax)
-		var refused *engine.RefusedError
-		if errors.As(err, &refused) {
-			l.backoff = dialBackoffRefused // the peer is up but not ready; its first message resets the backoff
-		}
-		l.dialAt = time.Now().Add(l.backoff)
-		return false
-	}
-	l.conn, l.up, l.backoff, l.dialAt, l.deadlineSet = conn, true, 0, time.Time{}, time.Time{}
-	l.h.Go(func() { closeOnEOF(conn) })
-	l.cancelClose = context.AfterFunc(l.h.Context(), func() { _ = conn.Close() })
-	l.needsHello = l.plane == engine.PlaneVSR
-	return true
-}
-
-// closeOnEOF closes a connection when the peer has closed it. The peer sends nothing on this
-// connection, so the read blocks until the connection ends.
-func closeOnEOF(c net.Conn) {
-	var b [1]byte
-	_, _ = io.ReadFull(c, b[:])
-	_ = c.Close()
-}
-
-// addHellos begins the first frame of a connection with a hello of every group. Each
-// group's loop then sends a second hello, with what the group remembers of the peer's
-// promises (D18).
-func (l *lane) addHellos() {
-	l.needsHello = false
-	id := replicaID(l.to)
-	l.h.each(func(e *replica) {
-		l.enc.AddHello(e.newHello(id))
-		e.enqueue(func() {
-			if e.peers[id] != nil {
-				e.sayHello(l.to, false)
-			}
-		})
-	})
-}
-
 // write sends messages in as few frames as the frame size allows.
 func (l *lane) write(batch []outgoing) error {
 	l.enc.Reset()
 	if l.needsHello {
-		l.addHellos()
+		l.greet()
 	}
 	for i := range batch {
 		if err := l.add(&batch[i]); err != nil {

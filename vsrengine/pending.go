@@ -6,7 +6,7 @@ import (
 )
 
 // pending holds the batches that this primary proposed and that have no outcome yet, in
-// the order of their ops. Only the goroutine that owns the protocol core uses it.
+// the order of their ops. Only the loop uses it.
 //
 //   - If an op is applied with the proposed entry, the batch's commands are committed.
 //   - If the op is applied with another entry, the batch's commands did not happen and

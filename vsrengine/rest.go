@@ -23,7 +23,8 @@ import (
 // a group with this ID, so the receiver skips the message.
 var beatGroup = engine.UUID{'b', 'e', 'a', 't'}
 
-var beatMessage = vsr.Message{Kind: vsr.Commit}
+// emptyMessage is the message of a beat and of an offer. Only its group has a meaning.
+var emptyMessage = vsr.Message{Kind: vsr.Commit}
 
 // heard is when a node has received the last frame from a peer.
 type heard struct {
@@ -44,11 +45,15 @@ func (l *link) silence() uint64 {
 }
 
 // contact returns the time at which the last frame came from the peer.
-func (l *link) contact() time.Time { return l.h.begun.Add(time.Duration(l.heard.after.Load())) }
+// It counts back from now, because the time of day may have been set since the hub's start.
+func (l *link) contact() time.Time {
+	now := time.Now()
+	return now.Add(time.Duration(l.heard.after.Load()) - now.Sub(l.h.begun))
+}
 
 // beat sends an empty message, without waiting.
 func (l *lane) beat() {
-	l.put(outgoing{msg: beatMessage})
+	l.put(outgoing{msg: emptyMessage})
 	if l.sending.TryLock() {
 		sent := l.writeNonBlocking()
 		l.sending.Unlock()

@@ -9,10 +9,10 @@ import (
 
 // tryWriter writes to a TCP connection, but never waits for room in the send buffer. Its
 // fields hold the arguments and results of the running call, so that a call allocates
-// nothing. Only one goroutine may use it at a time.
+// nothing. It must not run at the same time as another write. It ignores the write deadline.
 type tryWriter struct {
 	raw   syscall.RawConn
-	call  func(fd uintptr) bool
+	call  func(fd uintptr)
 	bufs  [][]byte
 	wrote int
 	err   error
@@ -31,9 +31,12 @@ func newTryWriter(c net.Conn) *tryWriter {
 		return nil
 	}
 	w := &tryWriter{raw: raw}
-	w.call = func(fd uintptr) bool {
-		w.wrote, w.err = unix.Writev(int(fd), w.bufs)
-		return true
+	w.call = func(fd uintptr) {
+		if len(w.bufs) == 1 {
+			w.wrote, w.err = unix.Write(int(fd), w.bufs[0])
+		} else {
+			w.wrote, w.err = unix.Writev(int(fd), w.bufs)
+		}
 	}
 	return w
 }
@@ -42,7 +45,7 @@ func newTryWriter(c net.Conn) *tryWriter {
 // and returns their number.
 func (w *tryWriter) write(b *net.Buffers) (int, error) {
 	w.bufs, w.wrote, w.err = (*b)[:min(len(*b), writevMax)], 0, nil
-	err := w.raw.Write(w.call)
+	err := w.raw.Control(w.call)
 	w.bufs = nil
 	if err == nil && w.err != unix.EAGAIN && w.err != unix.EINTR {
 		err = w.err

@@ -1,0 +1,158 @@
+package vsrengine
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+)
+
+// A lane dials its connection when it has something to send. So two nodes begin with two control
+// connections, one for each direction. That doubles the packets: TCP confirms every frame with a
+// packet of its own if no data flows back on the same connection.
+//
+// So the node with the lower id offers its connection in the first frame, and reads from it. The
+// other node then sends on this connection too. It leaves its own connection open, because the end
+// of a connection makes backups doubt their primary. Releases that do not know the offer skip it,
+// and keep one connection for each direction.
+
+// offerGroup is the group ID in the message that offers a connection. No node has a group with
+// this ID.
+var offerGroup = engine.UUID{'o', 'f', 'f', 'e', 'r'}
+
+const (
+	dialTimeout        = 2 * time.Second
+	dialBackoffMin     = 20 * time.Millisecond
+	dialBackoffMax     = 100 * time.Millisecond
+	dialBackoffRefused = time.Second
+)
+
+// offers reports whether this lane offers its connections to the peer.
+func (l *lane) offers() bool { return l.plane == engine.PlaneVSR && l.h.self < l.to }
+
+// onOffer is called by the reader of a connection that the peer has offered. The lane sends its
+// next frame on this connection.
+func (l *lane) onOffer(conn net.Conn) {
+	l.mu.Lock()
+	l.offered = conn
+	l.mu.Unlock()
+}
+
+// withdrawOffer is called when an accepted connection has ended.
+func (l *lane) withdrawOffer(conn net.Conn) {
+	l.mu.Lock()
+	if l.offered == conn {
+		l.offered = nil
+	}
+	l.mu.Unlock()
+}
+
+// connect makes sure that the lane has a connection. It prefers a new one that the peer has
+// offered. After a failed dial it returns false until the backoff has passed: the messages are
+// dropped, and the protocol repeats them.
+func (l *lane) connect() bool {
+	l.mu.Lock()
+	offered, dialAt := l.offered, l.dialAt
+	l.offered = nil
+	l.mu.Unlock()
+	switch {
+	case offered != nil:
+		if l.conn != l.dialed {
+			_ = l.conn.Close() // an earlier offer, which the peer has given up
+		}
+		l.use(offered)
+	case l.conn == nil && !time.Now().Before(dialAt):
+		l.dial()
+	}
+	return l.conn != nil
+}
+
+func (l *lane) dial() {
+	ctx, cancel := context.WithTimeout(l.h.Context(), dialTimeout)
+	conn, err := l.h.Streams.Dial(ctx, l.to, l.plane, engine.GroupIdentity{})
+	cancel()
+	if err != nil {
+		l.backOff(err)
+		return
+	}
+	l.dialed = conn
+	l.use(conn)
+	l.h.Go(func() { l.watch(conn) })
+}
+
+// use makes the lane send on a new connection.
+func (l *lane) use(conn net.Conn) {
+	l.conn, l.deadlineSet, l.needsHello = conn, time.Time{}, l.plane == engine.PlaneVSR
+	l.dialFailed.Store(false)
+	l.mu.Lock()
+	l.up, l.backoff, l.dialAt = true, 0, time.Time{}
+	l.mu.Unlock()
+}
+
+// watch reads from a dialed connection until the peer closes it or the hub ends, and then closes it.
+func (l *lane) watch(conn net.Conn) {
+	defer conn.Close()
+	defer context.AfterFunc(l.h.Context(), func() { _ = conn.Close() })()
+	if l.offers() {
+		l.h.serve(conn, l.to, engine.PlaneVSR)
+		return
+	}
+	var b [1]byte
+	_, _ = io.ReadFull(conn, b[:]) // the peer sends nothing, so this returns when the connection ends
+}
+
+// backOff delays the next dial after one has failed.
+func (l *lane) backOff(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.dialFailed.Store(true)
+	l.backoff = min(max(2*l.backoff, dialBackoffMin), dialBackoffMax)
+	var refused *engine.RefusedError
+	if errors.As(err, &refused) {
+		l.backoff = dialBackoffRefused // the peer is up but not ready; its first message resets the backoff
+	}
+	l.dialAt = time.Now().Add(l.backoff)
+}
+
+func (l *lane) resetBackoff() {
+	if !l.dialFailed.Load() {
+		return
+	}
+	l.mu.Lock()
+	l.dialAt, l.backoff = time.Time{}, 0
+	l.mu.Unlock()
+}
+
+// disconnect closes the lane's connections.
+func (l *lane) disconnect() {
+	for _, conn := range []net.Conn{l.conn, l.dialed} {
+		if conn != nil {
+			_ = conn.Close()
+		}
+	}
+	l.conn, l.dialed, l.unsent = nil, nil, nil
+	l.mu.Lock()
+	l.up = false
+	l.mu.Unlock()
+}
+
+// greet begins the first frame on a connection with a hello of every group. Each group's loop then
+// sends a second hello, with what the group remembers of the peer's promises (D18).
+func (l *lane) greet() {
+	l.needsHello = false
+	if l.offers() {
+		_ = l.enc.Add(offerGroup, &emptyMessage) // cannot fail
+	}
+	id := replicaID(l.to)
+	l.h.each(func(e *replica) {
+		l.enc.AddHello(e.newHello(id))
+		e.enqueue(func() {
+			if e.peers[id] != nil {
+				e.sayHello(l.to, false)
+			}
+		})
+	})
+}

@@ -1,0 +1,122 @@
+package vsrengine
+
+import (
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// dialedConn is the dialing side of a connection. It counts the bytes.
+type dialedConn struct {
+	net.Conn
+	sent, arrived atomic.Int64
+}
+
+func (c *dialedConn) Write(p []byte) (int, error) {
+	c.sent.Add(int64(len(p)))
+	return c.Conn.Write(p)
+}
+
+func (c *dialedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.arrived.Add(int64(n))
+	return n, err
+}
+
+// dialedConns records all connections of a cluster.
+type dialedConns struct {
+	mu  sync.Mutex
+	all []*dialedConn
+}
+
+func (c *cluster) recordConns() *dialedConns {
+	d := &dialedConns{}
+	c.Network.Wrap = func(conn net.Conn) net.Conn {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.all = append(d.all, &dialedConn{Conn: conn})
+		return d.all[len(d.all)-1]
+	}
+	return d
+}
+
+// usedBy writes a command on the leader, and waits until all replicas have it. It returns the
+// connections that have carried bytes meanwhile, in both directions and in only one.
+func (d *dialedConns) usedBy(lead *node) (bothWays, oneWay []*dialedConn) {
+	lead.c.T.Helper()
+	d.mu.Lock()
+	for _, c := range d.all {
+		c.sent.Store(0)
+		c.arrived.Store(0)
+	}
+	d.mu.Unlock()
+	at := lead.Write("probe")
+	for _, n := range lead.c.Others(lead) {
+		n.Host.UntilThrough(at)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, c := range d.all {
+		switch sent, arrived := c.sent.Load() > 0, c.arrived.Load() > 0; {
+		case sent && arrived:
+			bothWays = append(bothWays, c)
+		case sent || arrived:
+			oneWay = append(oneWay, c)
+		}
+	}
+	return bothWays, oneWay
+}
+
+// sharedBy checks that the leader uses one connection to each follower, and returns these connections.
+func (d *dialedConns) sharedBy(lead *node) []*dialedConn {
+	lead.c.T.Helper()
+	time.Sleep(time.Second) // virtual time: the nodes connect
+	bothWays, oneWay := d.usedBy(lead)
+	if len(bothWays) != 2 || len(oneWay) != 0 {
+		lead.c.T.Fatalf("%d connections are used in both directions and %d in one, want 2 and 0", len(bothWays), len(oneWay))
+	}
+	return bothWays
+}
+
+// TestNodesShareAConnection: a command and its acknowledgement use the same connection, whichever node
+// leads. The change to this connection does not disturb the first leader.
+func TestNodesShareAConnection(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		conns := c.recordConns()
+		c.Start()
+		first := c.Leader()
+		term := first.E.Status().Term
+		conns.sharedBy(first)
+		if now := first.E.Status().Term; now != term {
+			t.Errorf("the term has changed from %d to %d", term, now)
+		}
+		for _, next := range c.Others(first) {
+			if err := c.Leader().E.Transfer(t.Context(), next.ID); err != nil {
+				t.Fatal(err)
+			}
+			conns.sharedBy(c.Leader(next))
+		}
+	})
+}
+
+// TestSharedConnectionEnds: the nodes share a new connection after the old one has broken, and after
+// either of them has restarted.
+func TestSharedConnectionEnds(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		conns := c.recordConns()
+		c.Start()
+		for _, shared := range conns.sharedBy(c.Leader()) {
+			shared.Close()
+			time.Sleep(time.Second)
+			conns.sharedBy(c.Leader())
+		}
+		for _, n := range c.Nodes {
+			n.crash()
+			n.Start()
+			time.Sleep(time.Second)
+			conns.sharedBy(c.Leader())
+		}
+	})
+}

@@ -1,0 +1,137 @@
+package vsrengine
+
+import (
+	"context"
+	"sync"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/vsrengine/vsr"
+	"github.com/diarchy/diarchy/vsrengine/wire"
+)
+
+// The loop passes input to the core and carries out the core's output (driver.go). One goroutine at a
+// time runs an iteration of the loop: the goroutine that holds the token in replica.turn. Usually
+// that is the replica's own goroutine. But waking it costs more than a short iteration. So the
+// journal's writer runs an iteration itself if the token is free, and so does the reader of a
+// connection if the node has only this group.
+
+// mail holds what other goroutines have left for the loop.
+type mail struct {
+	mu         sync.Mutex
+	messages   []arrival
+	bytes      int
+	calls      []func()
+	durable    vsr.Ticket
+	sealFailed bool
+}
+
+// arrival is a message or a hello from a node. If both are nil, "connected" is true:
+// the node has opened a new connection.
+type arrival struct {
+	from      engine.NodeID
+	message   *vsr.Message
+	hello     *wire.Hello
+	connected bool
+}
+
+// mailBytesMax bounds the messages that wait for the loop. Messages beyond it are
+// dropped: the protocol repeats everything that matters.
+const mailBytesMax = 64 << 20
+
+// wake makes the loop check its mail, its inbox and the waiting reads.
+func (e *replica) wake() {
+	select {
+	case e.wakeUp <- struct{}{}:
+	default:
+	}
+}
+
+// enqueue makes the loop run f. It returns false if the loop has ended.
+func (e *replica) enqueue(f func()) bool {
+	e.mail.mu.Lock()
+	ended := e.mail.calls == nil
+	if !ended {
+		e.mail.calls = append(e.mail.calls, f)
+	}
+	e.mail.mu.Unlock()
+	e.wake()
+	return !ended
+}
+
+// onDurable is called by the journal's writer.
+func (e *replica) onDurable(t vsr.Ticket) {
+	e.mail.mu.Lock()
+	e.mail.durable = max(e.mail.durable, t)
+	e.mail.mu.Unlock()
+	e.iterateOrWake()
+}
+
+// onTicks is called by the hub while the replica does not rest. It wakes the loop if the
+// replica has something to do. It returns the number of ticks until the next call.
+func (e *replica) onTicks(now uint64) int {
+	if due := e.due.Load(); now < due {
+		return int(due - now)
+	}
+	e.wake()
+	return int(e.quiet.Load()) + 1 // the loop has not run yet, so assume that the replica will be idle for as many ticks as before
+}
+
+// receive is called by the hub's readers with messages for this group. The caller must make the loop
+// run afterwards.
+func (e *replica) receive(from engine.NodeID, items []wire.Item) {
+	dropped := 0
+	e.mail.mu.Lock()
+	for i := range items {
+		if e.mail.bytes+items[i].Bytes > mailBytesMax {
+			dropped++
+			continue
+		}
+		e.mail.bytes += items[i].Bytes
+		e.mail.messages = append(e.mail.messages, arrival{from: from, message: items[i].Message, hello: items[i].Hello})
+	}
+	e.mail.mu.Unlock()
+	if dropped > 0 {
+		e.counts.receiveDropped.Add(uint64(dropped))
+	}
+}
+
+// onConnect is called by the hub's readers when a peer opens a control connection,
+// before any message from that connection.
+func (e *replica) onConnect(from engine.NodeID) {
+	e.mail.mu.Lock()
+	e.mail.messages = append(e.mail.messages, arrival{from: from, connected: true})
+	e.mail.mu.Unlock()
+	e.wake()
+}
+
+// run is the replica's own goroutine. It has the token when it begins, and keeps it when it ends.
+func (e *replica) run() {
+	defer context.AfterFunc(e.Context(), e.wake)() // cheaper than a select in each iteration
+	for !e.HasStopped() {
+		e.iterateAndRelease()
+		<-e.wakeUp
+		e.turn <- struct{}{}
+	}
+}
+
+// iterateOrWake runs an iteration in the calling goroutine. If another goroutine has the token, it
+// leaves the iteration to the replica's own goroutine.
+func (e *replica) iterateOrWake() {
+	select {
+	case e.turn <- struct{}{}:
+		if e.HasStopped() {
+			<-e.turn
+			return
+		}
+		e.iterateAndRelease()
+	default:
+		e.wake()
+	}
+}
+
+func (e *replica) iterateAndRelease() {
+	e.turns.Add(1)
+	e.iterate()
+	e.turns.Add(1)
+	<-e.turn
+}
