@@ -176,7 +176,9 @@ func (b *batches) send(failed <-chan error) error {
 		}
 		// The framework completes many calls in a row, in one goroutine. Letting that goroutine
 		// run first combines the answers into one message.
-		runtime.Gosched()
+		if b.expectsMore() {
+			runtime.Gosched()
+		}
 		done, pings, left := b.swap()
 		if err := b.sendAll(done, pings > 0); err != nil {
 			return err
@@ -188,6 +190,13 @@ func (b *batches) send(failed <-chan error) error {
 			return end
 		}
 	}
+}
+
+// expectsMore reports whether the framework still executes calls of this stream.
+func (b *batches) expectsMore() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.done != nil && len(b.done.list) < b.inFlight
 }
 
 // sendAll sends the answers. If there are none but the client has sent a ping, it sends an empty
