@@ -11,19 +11,28 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/bench"
 	"github.com/diarchy/diarchy/internal/program"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
-// costs are the targets of BenchmarkCost.
+// costs are the targets of BenchmarkCost. They have two replicas, so that every batch waits for both. A
+// third replica would handle several batches together whenever it is late, so the counts would depend on
+// the speed of the disk.
 var costs = map[string]func(b *testing.B) bench.Batcher{
-	"engine-vsr": func(b *testing.B) bench.Batcher {
-		return bench.StartEngines(b, bench.EnginesConfig{Driver: vsrengine.Driver()})
+	"engine-vsr": func(b *testing.B) bench.Batcher { return bench.StartEngines(b, pairOn(vsrengine.Driver())) },
+	"group-vsr": func(b *testing.B) bench.Batcher {
+		return bench.StartGroupOn(b, pairOn(vsrengine.Driver()), bench.MapMachine)
 	},
-	"group-vsr":  func(b *testing.B) bench.Batcher { return bench.StartGroup(b, vsrengine.Driver(), bench.MapMachine) },
-	"group-raft": func(b *testing.B) bench.Batcher { return bench.StartGroup(b, raftengine.Driver(), bench.MapMachine) },
+	"group-raft": func(b *testing.B) bench.Batcher {
+		return bench.StartGroupOn(b, pairOn(raftengine.Driver()), bench.MapMachine)
+	},
+}
+
+func pairOn(driver engine.Driver) bench.EnginesConfig {
+	return bench.EnginesConfig{Driver: driver, Replicas: 2}
 }
 
 // costBatches is how many batches BenchmarkCost executes, one after the other.

@@ -25,8 +25,8 @@ type EnginesConfig struct {
 	// Apart runs each replica except the first in its own process. The benchmark starts these
 	// processes.
 	Apart bool
-	// Idle makes the state machines do nothing.
-	Idle bool
+	// Work is what the hosts do with each command.
+	Work HostWork
 }
 
 // Engines are the replicas of one group without the framework's layers: no sessions, no
@@ -254,7 +254,7 @@ func (r *member) start() error {
 		return err
 	}
 	r.moved()
-	host := newHost(r.calls, r.c.Idle)
+	host := newHost(r.calls, r.c.Work)
 	engine, err := r.c.Driver.New(context.Background(), engine.Config{
 		Cluster: testnet.Cluster, Group: benchGroup, Self: r.id, Dir: r.dir, Bootstrap: r.members, Streams: streams, Host: host,
 		Durability: r.c.Durability, Options: r.c.Options, EntryBytesMax: EntryBytesMax, QueueBytesMax: 1 << 30,
@@ -291,6 +291,9 @@ func (r *member) apply(c *call, data []byte) error {
 	e, _ := r.running()
 	if e == nil {
 		return engine.ErrNotLeader
+	}
+	if r.c.Work >= StampCommands {
+		data = c.stamp(data)
 	}
 	c.batch[0].Data = data
 	e.Propose(c.batch[:])

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,6 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/bench/limit"
 	"github.com/diarchy/diarchy/internal/eventually"
 	"github.com/diarchy/diarchy/internal/testnet"
 )
@@ -23,7 +23,7 @@ import (
 // replicas is the default number of replicas.
 const replicas = 3
 
-// Group is three replicas of a group in this process. They use TCP on loopback, and each
+// Group is the replicas of a group in this process. They use TCP on loopback, and each
 // has its own directory.
 type Group struct {
 	all    []*replica.Group
@@ -31,7 +31,7 @@ type Group struct {
 	leader atomic.Pointer[replica.Group]
 }
 
-// Replicas returns all three replicas.
+// Replicas returns all replicas.
 func (g *Group) Replicas() []*replica.Group { return g.all }
 
 // Apply implements Target. After a change of leader, it uses the new leader.
@@ -76,12 +76,11 @@ func StartGroup(b *testing.B, driver engine.Driver, machine func(member int) fsm
 	return StartGroupOn(b, EnginesConfig{Driver: driver}, machine)
 }
 
-// StartGroupOn is StartGroup with the engine, durability and other settings of c. The group
-// always has three replicas.
+// StartGroupOn is StartGroup with the engine, durability and other settings of c.
 func StartGroupOn(b *testing.B, c EnginesConfig, machine func(member int) fsm.Factory) *Group {
 	b.Helper()
 	dir := b.TempDir()
-	members, streams := connect(b)
+	members, streams := connect(b, cmp.Or(c.Replicas, replicas))
 	g := &Group{memory: c.Durability == "memory"}
 	for i, m := range members {
 		one, err := replica.OpenGroup(context.Background(), replica.GroupConfig{
@@ -104,10 +103,10 @@ func StartGroupOn(b *testing.B, c EnginesConfig, machine func(member int) fsm.Fa
 
 // connect opens the streams between the replicas of a group in this process. They close
 // when the benchmark ends.
-func connect(b *testing.B) (members []engine.Member, streams []*streamnet.Net) {
+func connect(b *testing.B, count int) (members []engine.Member, streams []*streamnet.Net) {
 	b.Helper()
 	network := testnet.OverTCP()
-	for i := range replicas {
+	for i := range count {
 		s, err := network.Connect(nodeID(i), nil)
 		if err != nil {
 			b.Fatal(err)
@@ -135,7 +134,7 @@ func leaderOf(b *testing.B, groups []*replica.Group) *replica.Group {
 	}
 }
 
-// MapMachine makes state machines that put commands into a map, as package limit does.
+// MapMachine makes state machines that put copies of the commands into a map.
 func MapMachine(int) fsm.Factory {
 	return func(context.Context) (fsm.Machine, error) { return &mapMachine{state: map[uint64][]byte{}}, nil }
 }
@@ -153,9 +152,7 @@ func (m *mapMachine) Open(context.Context) (fsm.Opened, error) {
 
 func (m *mapMachine) Apply(_ context.Context, batch fsm.Batch, _ []fsm.Result) error {
 	for i := range batch.Entries {
-		data := batch.Entries[i].Data
-		key := limit.Key(data)
-		m.state[key] = append(m.state[key][:0], data...)
+		storeCopy(m.state, batch.Entries[i].Data)
 	}
 	return nil
 }

@@ -1,9 +1,13 @@
 package bench
 
 import (
+	"encoding/binary"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/bench/limit"
@@ -13,9 +17,11 @@ import (
 // callers. It starts no goroutine.
 type host struct {
 	calls *calls
+	work  HostWork
 
 	mu       sync.Mutex
-	machine  map[uint64][]byte // nil: commands are dropped
+	machine  map[uint64][]byte
+	digest   uint64
 	through  engine.Position
 	installs int              // number of snapshots installed
 	late     []engine.Outcome // outcomes that the engine reported before it announced their entries
@@ -29,24 +35,59 @@ type waiter struct {
 	reached chan struct{}
 }
 
-func newHost(c *calls, idle bool) *host {
-	h := &host{calls: c}
-	if !idle {
-		h.machine = map[uint64][]byte{}
-	}
-	return h
+// HostWork is what the host of an engine does with each command. The values from CopyCommands on add,
+// step by step, what a group must do besides its engine's work. Each includes the one before it.
+type HostWork int
+
+const (
+	DropCommands  HostWork = iota - 1
+	KeepCommands           // the map points to the command's bytes, as in the limit program
+	CopyCommands           // the map has a copy, because an fsm.Machine must not keep the bytes
+	HashCommands           // each command is hashed, for the digests
+	StampCommands          // each command gets a header with the leader's time
+)
+
+// stampBytes is the size of a group's header for a command without a session.
+const stampBytes = 25
+
+func newHost(c *calls, work HostWork) *host {
+	return &host{calls: c, work: work, machine: map[uint64][]byte{}}
 }
 
 // Announce implements engine.Host.
 func (h *host) Announce(entries []engine.Entry, through engine.Position) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.machine != nil {
+	if h.work != DropCommands {
 		for i := range entries {
-			h.machine[limit.Key(entries[i].Data)] = entries[i].Data
+			h.execute(entries[i].Data)
 		}
 	}
 	h.reach(through)
+}
+
+func (h *host) execute(data []byte) {
+	if h.work == KeepCommands {
+		h.machine[limit.Key(data)] = data
+		return
+	}
+	if h.work >= StampCommands {
+		data = data[stampBytes:]
+	}
+	storeCopy(h.machine, data)
+	if h.work >= HashCommands {
+		h.digest += xxhash.Sum64(data)
+	}
+}
+
+// storeCopy puts a copy of a command into a map. It reuses the memory of the key's previous value.
+func storeCopy(state map[uint64][]byte, data []byte) {
+	key := limit.Key(data)
+	if old := state[key]; len(old) == len(data) {
+		copy(old, data)
+	} else {
+		state[key] = append(old[:0], data...)
+	}
 }
 
 // Install implements engine.Host.
@@ -130,6 +171,16 @@ type call struct {
 	done  chan struct{} // holds one signal
 	err   error
 	batch [1]engine.Proposal
+	entry []byte // reused by the method "stamp"
+}
+
+// stamp returns a command with a header like that of a group. The engine must have the feature
+// CopiesData, because the next call reuses the memory.
+func (c *call) stamp(data []byte) []byte {
+	var header [stampBytes]byte
+	binary.LittleEndian.PutUint64(header[:], uint64(time.Now().UnixNano()))
+	c.entry = append(append(c.entry[:0], header[:]...), data...)
+	return c.entry
 }
 
 func newCalls() *calls {

@@ -18,7 +18,7 @@ func answered(c *call) bool {
 
 func TestHostReleasesCallersOfAppliedCommands(t *testing.T) {
 	all := newCalls()
-	h := newHost(all, false)
+	h := newHost(all, KeepCommands)
 	first, second, lost := all.take(), all.take(), all.take()
 	why := errors.New("lost")
 	h.Resolve([]engine.Outcome{
@@ -51,7 +51,7 @@ func TestCallsKeepTheirRefs(t *testing.T) {
 }
 
 func TestHostUntil(t *testing.T) {
-	h := newHost(newCalls(), false)
+	h := newHost(newCalls(), KeepCommands)
 	two, three := h.until(2), h.until(3)
 	h.Install(2)
 	<-two

@@ -58,7 +58,7 @@ type idleGroups struct {
 func startIdle(b *testing.B, e Engine, n int, options map[string]string) *idleGroups {
 	b.Helper()
 	g := &idleGroups{b: b, dir: b.TempDir()}
-	members, streams := connect(b)
+	members, streams := connect(b, replicas)
 	b.Cleanup(g.close)
 	var wg sync.WaitGroup
 	room := make(chan struct{}, openAtOnce)
@@ -85,7 +85,7 @@ const openAtOnce = 24
 // open starts one replica. The argument needs only the settings in which the replicas differ:
 // open sets the others.
 func (g *idleGroups) open(e Engine, c engine.Config) {
-	c.Cluster, c.Durability, c.Dir, c.Host = testnet.Cluster, e.Durability, filepath.Join(g.dir, string(c.Self), c.Group.Name), newHost(newCalls(), true)
+	c.Cluster, c.Durability, c.Dir, c.Host = testnet.Cluster, e.Durability, filepath.Join(g.dir, string(c.Self), c.Group.Name), newHost(newCalls(), DropCommands)
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		g.b.Error(err)
 		return

@@ -17,7 +17,7 @@ const loaders = 512
 func Restart(b *testing.B, e Engine) {
 	n := entriesOf(b)
 	for range b.N {
-		s := e.start(b, EnginesConfig{Idle: true})
+		s := e.start(b, EnginesConfig{Work: DropCommands})
 		load := drive(b, s, loaders, Commands(CommandBytes), commands(n))
 		s.must(s.Level())
 		at, _ := s.leader.Load().at()

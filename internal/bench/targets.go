@@ -57,8 +57,13 @@ func Raw(store raw.Store) Named {
 
 // EngineRow returns a target that consists of an engine's replicas, without the framework.
 func EngineRow(name string, driver engine.Driver, durability string) Named {
+	return HostRow(name, driver, durability, KeepCommands)
+}
+
+// HostRow is like EngineRow, but the engine's hosts do the given work.
+func HostRow(name string, driver engine.Driver, durability string, work HostWork) Named {
 	return Named{Name: name, Start: func(b *testing.B) Target {
-		return StartEngines(b, EnginesConfig{Driver: driver, Durability: durability})
+		return StartEngines(b, EnginesConfig{Driver: driver, Durability: durability, Work: work})
 	}}
 }
 
