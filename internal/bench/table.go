@@ -100,9 +100,11 @@ func (t Table) compare(b *testing.B, clients int, row, reference Named) (own, pa
 		rest(b, n)
 		return drive(b, n.Target, clients, t.Command, after(length))
 	}
-	if f, ok := row.Target.(Filler); ok {
-		if err := f.FillLog(); err != nil {
-			b.Fatalf("%s: %v", row.Name, err)
+	for _, n := range []Named{reference, row} {
+		if f, ok := n.Target.(Filler); ok {
+			if err := f.FillLog(); err != nil {
+				b.Fatalf("%s: %v", n.Name, err)
+			}
 		}
 	}
 	warmUp(func() { one(reference) })

@@ -29,6 +29,11 @@ func WorkingLimit(durability string, work limit.Work) Named {
 	return limitRow(name, durability, limit.Config{Replicas: replicas, Work: work})
 }
 
+// DirectLimit is like Limit on disk, but its files bypass the page cache.
+func DirectLimit() Named {
+	return limitRow("limit, disk, direct", "disk", limit.Config{Replicas: replicas, Direct: true})
+}
+
 func limitRow(name, durability string, c limit.Config) Named {
 	return Named{Name: name, Start: func(b *testing.B) Target {
 		if durability != "memory" {

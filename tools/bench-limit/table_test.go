@@ -20,6 +20,7 @@ func BenchmarkTableDisk(b *testing.B) {
 		Title: "On disk", Clients: bench.Clients, Reference: bench.Limit("disk", 3, false),
 		Rows: []bench.Named{
 			bench.Limit("disk", 3, true),
+			bench.DirectLimit(),
 			bench.WorkingLimit("disk", limit.Kept),
 			bench.Raw(raw.Bolt),
 			bench.Raw(raw.WAL),
@@ -43,6 +44,23 @@ func BenchmarkTableMemory(b *testing.B) {
 			bench.Raw(raw.Memory),
 			bench.EngineRow("vsrengine", vsrengine.Driver(), "memory"),
 			bench.GroupRow("group on vsrengine", vsrengine.Driver(), "memory"),
+		},
+	}.Run(b)
+}
+
+// BenchmarkTableGroup compares a group with its engine alone. The rows in between add, step by step, the
+// work that every group must do, in the engine's own goroutine.
+func BenchmarkTableGroup(b *testing.B) {
+	host := func(name string, work bench.HostWork) bench.Named {
+		return bench.HostRow(name, vsrengine.Driver(), "disk", work)
+	}
+	bench.Table{
+		Title: "A group against its engine, on disk", Clients: bench.Clients, Reference: host("engine alone", bench.KeepCommands),
+		Rows: []bench.Named{
+			host("machines copy", bench.CopyCommands),
+			host("digests", bench.HashCommands),
+			host("headers", bench.StampCommands),
+			bench.GroupRow("whole group", vsrengine.Driver(), "disk"),
 		},
 	}.Run(b)
 }

@@ -25,7 +25,7 @@ const putBytes = 320
 
 func newLimitLog(dir string, followers []string) (l *limitLog, err error) {
 	l = &limitLog{waiting: waiting{wake: make(chan struct{}, 1)}, acked: make(chan uint64)}
-	if l.disk, err = limit.OpenDisk(dir, 0); err != nil {
+	if l.disk, err = limit.OpenDisk(dir, 0, false); err != nil {
 		return nil, err
 	}
 	for _, addr := range followers {
@@ -85,7 +85,7 @@ func (l *limitLog) run() {
 // serveLimitFollower writes and syncs what it receives. After each sync, it sends the number of bytes
 // that it has received since the start of the connection. It runs until its process is killed.
 func serveLimitFollower(addr, dir string) error {
-	disk, err := limit.OpenDisk(dir, 0)
+	disk, err := limit.OpenDisk(dir, 0, false)
 	if err != nil {
 		return err
 	}

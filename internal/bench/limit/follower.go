@@ -22,7 +22,7 @@ type follower struct {
 }
 
 // startFollower returns a follower and the leader's end of the connection to it.
-func startFollower(dir string, i int, work Work) (*follower, net.Conn, error) {
+func startFollower(conf Config, i int) (*follower, net.Conn, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, nil, err
@@ -36,8 +36,8 @@ func startFollower(dir string, i int, work Work) (*follower, net.Conn, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, leaders.Close())
 	}
-	f := &follower{conn: own, work: work, machine: map[uint64][]byte{}, done: make(chan struct{})}
-	if f.disk, err = OpenDisk(dir, i); err != nil {
+	f := &follower{conn: own, work: conf.Work, machine: map[uint64][]byte{}, done: make(chan struct{})}
+	if f.disk, err = OpenDisk(conf.Dir, i, conf.Direct); err != nil {
 		return nil, nil, errors.Join(err, leaders.Close(), own.Close())
 	}
 	go f.run()

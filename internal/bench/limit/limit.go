@@ -60,6 +60,8 @@ type Config struct {
 	// lets other goroutines run. Those goroutines may add their commands, and one large
 	// batch costs one sync instead of two.
 	Eager bool
+	// Direct makes the files bypass the page cache, as the logs of the engines do.
+	Direct bool
 	// Work is what the replicas do besides storing batches.
 	Work Work
 }
@@ -81,19 +83,19 @@ func Start(conf Config) (*Cluster, error) {
 	c := &Cluster{
 		eager: conf.Eager, work: conf.Work, machine: map[uint64][]byte{}, wake: make(chan struct{}, 1), agreed: make(chan struct{}, 1), next: newBatch(nil),
 	}
-	if err := c.start(conf.Dir, conf.Replicas); err != nil {
+	if err := c.start(conf); err != nil {
 		return nil, errors.Join(fmt.Errorf("start the limit program: %w", err), c.Close())
 	}
 	c.running.Go(c.run)
 	return c, nil
 }
 
-func (c *Cluster) start(dir string, replicas int) (err error) {
-	if c.disk, err = OpenDisk(dir, 0); err != nil {
+func (c *Cluster) start(conf Config) (err error) {
+	if c.disk, err = OpenDisk(conf.Dir, 0, conf.Direct); err != nil {
 		return err
 	}
-	for i := 1; i < replicas; i++ {
-		f, conn, err := startFollower(dir, i, c.work)
+	for i := 1; i < conf.Replicas; i++ {
+		f, conn, err := startFollower(conf, i)
 		if err != nil {
 			return fmt.Errorf("follower %d: %w", i, err)
 		}

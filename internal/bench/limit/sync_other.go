@@ -4,4 +4,6 @@ package limit
 
 import "os"
 
+const directFlag = 0
+
 func datasync(f *os.File) error { return f.Sync() }
