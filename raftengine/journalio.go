@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -66,10 +67,24 @@ func (l *journalLog) GetLog(index uint64, into *raft.Log) error {
 		return err
 	}
 	logOf(&es[0], into)
-	l.mu.Lock()
-	l.ahead.keep(es[:n])
-	l.mu.Unlock()
+	l.keepAhead(es[:n])
 	return nil
+}
+
+// keepAhead keeps the entries of a read for the next calls of GetLog.
+func (l *journalLog) keepAhead(entries []vsr.Entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ahead.keep(entries)
+	if l.dropAhead != nil {
+		l.dropAhead.Reset(windowsFor)
+		return
+	}
+	l.dropAhead = time.AfterFunc(windowsFor, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.ahead = readAhead{}
+	})
 }
 
 // foundDamaged is called by the journal's scrubber.

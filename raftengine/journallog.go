@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -54,6 +55,7 @@ type journalLog struct {
 	highest   uint64
 	values    map[string][]byte
 	ahead     readAhead
+	dropAhead *time.Timer // empties "ahead"; nil before the first read
 }
 
 // lostEntry is what is still known of a damaged entry.

@@ -1,6 +1,10 @@
 package raftengine
 
-import "github.com/diarchy/diarchy/vsrengine/vsr"
+import (
+	"time"
+
+	"github.com/diarchy/diarchy/vsrengine/vsr"
+)
 
 // raft reads its log entry by entry, and the journal reads from the disk, not from the page cache. So
 // each read also fetches the entries that follow. Several readers may be at different places of the log:
@@ -9,6 +13,9 @@ const (
 	readAheadMin = 64   // entries in a reader's first window
 	readAheadMax = 4096 // the journal also limits a read to about 1 MiB
 	windowsMax   = 8
+	// windowsFor is how long the windows are kept after the last read from the disk. A follower that has
+	// caught up usually leaves a part of its window unused.
+	windowsFor = 2 * time.Second
 )
 
 // readAhead holds the entries that were read from the disk before raft has asked for them.

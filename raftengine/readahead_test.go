@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"log/slog"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -49,6 +51,24 @@ func TestReadersTakeTurns(t *testing.T) {
 	if reads := fs.Count(memfs.Read) - before; reads > 40 {
 		t.Errorf("%d reads from the disk for %d entries", reads, len(logs))
 	}
+}
+
+// TestUnusedWindowIsDropped: the entries that a reader has not taken do not stay in memory.
+func TestUnusedWindowIsDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		logs := entries(1, 1, 20)
+		l, fs := logInMemory(t, logs)
+		for i, wantRead := range []bool{true, false, true, false} {
+			if wantRead {
+				time.Sleep(windowsFor + time.Second)
+			}
+			before := fs.Count(memfs.Read)
+			checkGet(t, l, logs[i])
+			if read := fs.Count(memfs.Read) > before; read != wantRead {
+				t.Errorf("entry %d was read from the disk: %v, want %v", i+1, read, wantRead)
+			}
+		}
+	})
 }
 
 // TestReadAheadOfReplacedEntries: a new leader replaces entries that were read ahead.
