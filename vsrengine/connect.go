@@ -35,16 +35,16 @@ func (l *lane) offers() bool { return l.plane == engine.PlaneVSR && l.h.self < l
 
 // onOffer is called by the reader of a connection that the peer has offered. The lane sends its
 // next frame on this connection.
-func (l *lane) onOffer(conn net.Conn) {
+func (l *lane) onOffer(r *reader) {
 	l.mu.Lock()
-	l.offered = conn
+	l.offered = r
 	l.mu.Unlock()
 }
 
-// withdrawOffer is called when an accepted connection has ended.
-func (l *lane) withdrawOffer(conn net.Conn) {
+// withdrawOffer is called when a connection has ended.
+func (l *lane) withdrawOffer(r *reader) {
 	l.mu.Lock()
-	if l.offered == conn {
+	if l.offered == r {
 		l.offered = nil
 	}
 	l.mu.Unlock()
@@ -60,10 +60,11 @@ func (l *lane) connect() bool {
 	l.mu.Unlock()
 	switch {
 	case offered != nil:
-		if l.conn != l.dialed {
-			_ = l.conn.Close() // an earlier offer, which the peer has given up
+		if l.accepted != nil {
+			_ = l.accepted.Close() // an earlier offer, which the peer has given up
 		}
-		l.use(offered)
+		l.accepted = offered.conn
+		l.use(l.accepted)
 	case l.conn == nil && !time.Now().Before(dialAt):
 		l.dial()
 	}
@@ -128,12 +129,12 @@ func (l *lane) resetBackoff() {
 
 // disconnect closes the lane's connections.
 func (l *lane) disconnect() {
-	for _, conn := range []net.Conn{l.conn, l.dialed} {
+	for _, conn := range []net.Conn{l.accepted, l.dialed} {
 		if conn != nil {
 			_ = conn.Close()
 		}
 	}
-	l.conn, l.dialed, l.unsent = nil, nil, nil
+	l.conn, l.accepted, l.dialed, l.unsent = nil, nil, nil, nil
 	l.mu.Lock()
 	l.up = false
 	l.mu.Unlock()

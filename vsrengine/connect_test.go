@@ -12,6 +12,12 @@ import (
 type dialedConn struct {
 	net.Conn
 	sent, arrived atomic.Int64
+	closed        atomic.Bool
+}
+
+func (c *dialedConn) Close() error {
+	c.closed.Store(true)
+	return c.Conn.Close()
 }
 
 func (c *dialedConn) Write(p []byte) (int, error) {
@@ -81,22 +87,25 @@ func (d *dialedConns) sharedBy(lead *node) []*dialedConn {
 }
 
 // TestNodesShareAConnection: a command and its acknowledgement use the same connection, whichever node
-// leads. The change to this connection does not disturb the first leader.
+// leads. No connection ends at the change, because that would make a backup doubt its primary.
 func TestNodesShareAConnection(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		conns := c.recordConns()
 		c.Start()
 		first := c.Leader()
-		term := first.E.Status().Term
 		conns.sharedBy(first)
-		if now := first.E.Status().Term; now != term {
-			t.Errorf("the term has changed from %d to %d", term, now)
-		}
 		for _, next := range c.Others(first) {
 			if err := c.Leader().E.Transfer(t.Context(), next.ID); err != nil {
 				t.Fatal(err)
 			}
 			conns.sharedBy(c.Leader(next))
+		}
+		conns.mu.Lock()
+		defer conns.mu.Unlock()
+		for _, conn := range conns.all {
+			if conn.closed.Load() {
+				t.Errorf("the connection from %s to %s was closed", conn.LocalAddr(), conn.RemoteAddr())
+			}
 		}
 	})
 }

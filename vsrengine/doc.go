@@ -9,8 +9,8 @@
 //   - propose.go, pending.go: how proposals become batches, and how each proposal gets
 //     exactly one outcome
 //   - applied.go: the entries that the host can read again
-//   - hub.go, lane.go, connect.go: two lanes to each peer, shared by all groups of a node. One
-//     lane is for control messages, and the other is for bulk data.
+//   - hub.go, lane.go, connect.go, reader.go: two lanes to each peer, shared by all groups of a
+//     node. One lane is for control messages, and the other is for bulk data.
 //   - hello.go: which peers are trusted
 //   - clock.go, rest.go: ticks, and idle groups that need none
 //   - snapshot.go, membership.go, recover.go

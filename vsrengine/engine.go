@@ -46,6 +46,7 @@ type replica struct {
 	quiet     atomic.Int32                            // number of coming ticks at which the core has nothing to do, so the hub does not wake the loop for them
 	restsWith atomic.Pointer[map[engine.NodeID]*link] // the nodes whose beats replace heartbeats while this replica rests; see rest.go
 	turns     atomic.Uint64                           // how often the loop has begun or ended an iteration; so it is odd during an iteration
+	inReader  atomic.Pointer[reader]                  // the reader that runs the present iteration, or nil
 	seenTurns uint64                                  // value of "turns" at the last call of checkLoop; see hang.go
 	hangs     atomic.Bool                             // the loop hangs; see hang.go
 	mail      mail

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -110,74 +109,11 @@ func (h *hub) listen(plane engine.Plane) error {
 	return h.Listen(plane, func(c engine.PeerConn) { h.serve(c, c.From(), plane) })
 }
 
-// serve reads one connection until it ends.
-func (h *hub) serve(c net.Conn, from engine.NodeID, plane engine.Plane) {
-	back := h.link(from)
-	used, err := h.read(c, back, plane)
-	back.control.withdrawOffer(c)
-	if h.Context().Err() != nil {
-		return
-	}
-	var corrupt *wire.CorruptError
-	if errors.As(err, &corrupt) {
-		h.log.Warn("a frame from another replica is damaged; the connection is dropped", "peer", from, "err", err)
-	}
-	if used {
-		h.each(func(e *replica) { e.onDisconnect(from) })
-	}
-}
-
 func (h *hub) each(f func(*replica)) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	for _, e := range h.groups {
 		f(e)
-	}
-}
-
-// read passes received messages to their groups, until the connection fails. It reports whether
-// the peer has sent anything on the connection.
-func (h *hub) read(c net.Conn, back *link, plane engine.Plane) (used bool, err error) {
-	for r := wire.NewReader(c, frameLimits); ; used = true {
-		items, err := r.Next(h.seed)
-		if err != nil {
-			return used, err
-		}
-		back.resetBackoff()
-		if plane == engine.PlaneVSR {
-			back.onFrame()
-			if !used {
-				h.onFirstFrame(c, back, items)
-			}
-		}
-		h.deliver(back.to, items)
-	}
-}
-
-// onFirstFrame is called for each control connection, before its first messages are delivered.
-func (h *hub) onFirstFrame(c net.Conn, back *link, items []wire.Item) {
-	if items[0].Group == offerGroup && !back.control.offers() {
-		back.control.onOffer(c)
-	}
-	h.each(func(e *replica) { e.onConnect(back.to) })
-}
-
-// deliver passes the items of a frame to their groups.
-func (h *hub) deliver(from engine.NodeID, items []wire.Item) {
-	for len(items) > 0 {
-		n := 1
-		for n < len(items) && items[n].Group == items[0].Group {
-			n++
-		}
-		if e := h.group(items[0].Group); e != nil {
-			e.receive(from, items[:n])
-			if h.only.Load() == e {
-				e.iterateOrWake()
-			} else {
-				e.wake() // this reader serves other groups too, which must continue if e's loop hangs
-			}
-		}
-		items = items[n:]
 	}
 }
 

@@ -84,12 +84,13 @@ type lane struct {
 	bytes   int  // size of the queue
 	up      bool // there is a connection
 	started bool
-	offered net.Conn  // a connection that the peer has offered, and that the lane does not use yet
+	offered *reader   // the reader of a connection that the peer has offered, and that the lane does not use yet
 	dialAt  time.Time // earliest time of the next dial
 	backoff time.Duration
 
 	sending     sync.Mutex
-	conn        net.Conn // the connection in use: the last one that the peer has offered, or else "dialed"
+	conn        net.Conn // the connection in use: "accepted" if there is one, or else "dialed"
+	accepted    net.Conn // the last connection that the peer has offered
 	dialed      net.Conn
 	unsent      net.Buffers // rest of a frame that was written only in part; the rest is written before any other frame
 	spare       []outgoing

@@ -58,12 +58,18 @@ func (e *replica) enqueue(f func()) bool {
 	return !ended
 }
 
-// onDurable is called by the journal's writer.
+// onDurable is called by the journal's writer. Messages that wait may bring new entries. The writer should
+// be free to write those at once, so it runs the loop only if there are no messages.
 func (e *replica) onDurable(t vsr.Ticket) {
 	e.mail.mu.Lock()
 	e.mail.durable = max(e.mail.durable, t)
+	busy := len(e.mail.messages) > 0
 	e.mail.mu.Unlock()
-	e.iterateOrWake()
+	if busy {
+		e.wake()
+	} else {
+		e.iterateOrWake(nil)
+	}
 }
 
 // onTicks is called by the hub while the replica does not rest. It wakes the loop if the
@@ -108,30 +114,34 @@ func (e *replica) onConnect(from engine.NodeID) {
 func (e *replica) run() {
 	defer context.AfterFunc(e.Context(), e.wake)() // cheaper than a select in each iteration
 	for !e.HasStopped() {
-		e.iterateAndRelease()
+		e.countedIteration()
+		<-e.turn
 		<-e.wakeUp
 		e.turn <- struct{}{}
 	}
 }
 
-// iterateOrWake runs an iteration in the calling goroutine. If another goroutine has the token, it
-// leaves the iteration to the replica's own goroutine.
-func (e *replica) iterateOrWake() {
+// iterateOrWake runs an iteration in the calling goroutine: that of a reader, or of the journal's writer
+// if the argument is nil. If another goroutine has the token, it leaves the iteration to the replica's own
+// goroutine.
+func (e *replica) iterateOrWake(r *reader) {
 	select {
 	case e.turn <- struct{}{}:
-		if e.HasStopped() {
-			<-e.turn
-			return
-		}
-		e.iterateAndRelease()
 	default:
 		e.wake()
+		return
 	}
+	if !e.HasStopped() {
+		e.inReader.Store(r)
+		e.countedIteration()
+		e.inReader.Store(nil)
+	}
+	<-e.turn
 }
 
-func (e *replica) iterateAndRelease() {
+// countedIteration lets the hub see whether the iteration ends (hang.go).
+func (e *replica) countedIteration() {
 	e.turns.Add(1)
 	e.iterate()
 	e.turns.Add(1)
-	<-e.turn
 }

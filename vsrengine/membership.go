@@ -66,7 +66,7 @@ func retriable(err error) bool {
 }
 
 // tryChange asks the protocol core for a change. It returns true if the node already has
-// the wanted role. Only the goroutine that owns the core may call it.
+// the wanted role. Only the loop may call it.
 func (e *replica) tryChange(change engine.Change, basedOn uint64) (done bool, err error) {
 	st := e.core.Status()
 	id := replicaID(change.Node)
@@ -172,8 +172,7 @@ func (e *replica) transferTimeout() time.Duration {
 	return time.Duration(6*e.set.core().ViewChangeTicks) * tick
 }
 
-// handOver makes the protocol core hand leadership over. Only the goroutine that owns the
-// core may call it.
+// handOver makes the protocol core hand leadership over. Only the loop may call it.
 func (e *replica) handOver(to engine.NodeID) (vsr.View, error) {
 	if !e.leading {
 		return 0, e.notLeader("")

@@ -90,7 +90,7 @@ type Journal struct {
 
 // Stats are counters since Open, and the present state of the log.
 type Stats struct {
-	Flushes         uint64 // vectored writes to the log
+	Flushes         uint64 // writes to the log
 	Syncs           uint64 // calls of Sync
 	Bytes           uint64 // written to the log
 	Records         int    // entries in the log

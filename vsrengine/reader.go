@@ -1,0 +1,80 @@
+package vsrengine
+
+import (
+	"errors"
+	"net"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/vsrengine/wire"
+)
+
+// reader passes the messages that arrive on one connection to their groups.
+type reader struct {
+	h     *hub
+	conn  net.Conn
+	back  *link // to the node at the other end
+	plane engine.Plane
+	used  bool // a frame has arrived
+}
+
+// serve reads one connection until it ends.
+func (h *hub) serve(c net.Conn, from engine.NodeID, plane engine.Plane) {
+	r := &reader{h: h, conn: c, back: h.link(from), plane: plane}
+	err := r.run()
+	r.back.control.withdrawOffer(r)
+	if h.Context().Err() != nil {
+		return
+	}
+	var corrupt *wire.CorruptError
+	if errors.As(err, &corrupt) {
+		h.log.Warn("a frame from another replica is damaged; the connection is dropped", "peer", from, "err", err)
+	}
+	if r.used {
+		h.each(func(e *replica) { e.onDisconnect(from) })
+	}
+}
+
+// run returns when the connection has failed.
+func (r *reader) run() error {
+	for frames := wire.NewReader(r.conn, frameLimits); ; r.used = true {
+		items, err := frames.Next(r.h.seed)
+		if err != nil {
+			return err
+		}
+		r.back.resetBackoff()
+		if r.plane == engine.PlaneVSR {
+			r.back.onFrame()
+			if !r.used {
+				r.onFirstFrame(items)
+			}
+		}
+		r.deliver(items)
+	}
+}
+
+// onFirstFrame is called for each control connection, before its first messages are delivered.
+func (r *reader) onFirstFrame(items []wire.Item) {
+	if items[0].Group == offerGroup && !r.back.control.offers() {
+		r.back.control.onOffer(r)
+	}
+	r.h.each(func(e *replica) { e.onConnect(r.back.to) })
+}
+
+// deliver passes the items of a frame to their groups.
+func (r *reader) deliver(items []wire.Item) {
+	for len(items) > 0 {
+		n := 1
+		for n < len(items) && items[n].Group == items[0].Group {
+			n++
+		}
+		if e := r.h.group(items[0].Group); e != nil {
+			e.receive(r.back.to, items[:n])
+			if r.h.only.Load() == e {
+				e.iterateOrWake(r)
+			} else {
+				e.wake() // this reader serves other groups too, which must continue if e's loop hangs
+			}
+		}
+		items = items[n:]
+	}
+}
