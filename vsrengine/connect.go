@@ -98,7 +98,8 @@ func (l *lane) watch(conn net.Conn) {
 	defer conn.Close()
 	defer context.AfterFunc(l.h.Context(), func() { _ = conn.Close() })()
 	if l.offers() {
-		l.h.serve(conn, l.to, engine.PlaneVSR)
+		r := &reader{h: l.h, conn: conn, back: l.h.link(l.to), plane: l.plane, shared: true}
+		r.serve()
 		return
 	}
 	var b [1]byte

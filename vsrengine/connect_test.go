@@ -2,10 +2,14 @@ package vsrengine
 
 import (
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/testnet"
 )
 
 // dialedConn is the dialing side of a connection. It counts the bytes.
@@ -128,4 +132,35 @@ func TestSharedConnectionEnds(t *testing.T) {
 			conns.sharedBy(c.Leader())
 		}
 	})
+}
+
+// TestSharedSockets: on plain TCP, the readers of shared connections wait for bytes in another way
+// (wire.EachReader). Small and large commands arrive, and each node in turn can stop and return.
+func TestSharedSockets(t *testing.T) {
+	c := newClusterOn(t, testnet.OverTCP(), 3)
+	defer c.Close()
+	for _, n := range c.Nodes {
+		n.Faults = nil
+	}
+	c.Start()
+	writeEverywhere := func(among []*node) {
+		for _, size := range []int{1, 100, 20 << 10, 1, 200 << 10, 1} {
+			var o engine.Outcome
+			c.Until("a command is committed", func() bool { // a busy computer may change the leader
+				lead := c.Leader(among...)
+				o = lead.Outcome(lead.Send(strings.Repeat("x", size))[0])
+				return o.Err == nil
+			})
+			for _, n := range among {
+				n.Host.UntilThrough(o.Position)
+			}
+		}
+	}
+	for _, n := range c.Nodes {
+		writeEverywhere(c.Nodes)
+		n.Stop()
+		writeEverywhere(c.Others(n))
+		n.Start()
+	}
+	writeEverywhere(c.Nodes)
 }

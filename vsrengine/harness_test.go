@@ -50,8 +50,12 @@ func bubble(t *testing.T, n int, f func(t *testing.T, c *cluster)) {
 
 // newCluster creates n members without starting them.
 func newCluster(t *testing.T, n int) *cluster {
+	return newClusterOn(t, testnet.InMemory(memnet.Quality{Delay: 200 * time.Microsecond}), n)
+}
+
+func newClusterOn(t *testing.T, network *testnet.Network, n int) *cluster {
 	c := &cluster{rng: rand.New(rand.NewPCG(1, 2))}
-	c.Group = enginerig.NewGroup(t, testnet.InMemory(memnet.Quality{Delay: 200 * time.Microsecond}), n)
+	c.Group = enginerig.NewGroup(t, network, n)
 	for range n {
 		c.add(c.First)
 	}

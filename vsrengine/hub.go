@@ -106,7 +106,10 @@ func (h *hub) setAwake(e *replica, on bool) {
 }
 
 func (h *hub) listen(plane engine.Plane) error {
-	return h.Listen(plane, func(c engine.PeerConn) { h.serve(c, c.From(), plane) })
+	return h.Listen(plane, func(c engine.PeerConn) {
+		r := &reader{h: h, conn: c, back: h.link(c.From()), plane: plane}
+		r.serve()
+	})
 }
 
 func (h *hub) each(f func(*replica)) {

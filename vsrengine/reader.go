@@ -10,16 +10,17 @@ import (
 
 // reader passes the messages that arrive on one connection to their groups.
 type reader struct {
-	h     *hub
-	conn  net.Conn
-	back  *link // to the node at the other end
-	plane engine.Plane
-	used  bool // a frame has arrived
+	h      *hub
+	conn   net.Conn
+	back   *link // to the node at the other end
+	plane  engine.Plane
+	shared bool // the control lane to that node sends on this connection (connect.go)
+	used   bool // a frame has arrived
 }
 
-// serve reads one connection until it ends.
-func (h *hub) serve(c net.Conn, from engine.NodeID, plane engine.Plane) {
-	r := &reader{h: h, conn: c, back: h.link(from), plane: plane}
+// serve reads the connection until it ends.
+func (r *reader) serve() {
+	h, from := r.h, r.back.to
 	err := r.run()
 	r.back.control.withdrawOffer(r)
 	if h.Context().Err() != nil {
@@ -36,25 +37,35 @@ func (h *hub) serve(c net.Conn, from engine.NodeID, plane engine.Plane) {
 
 // run returns when the connection has failed.
 func (r *reader) run() error {
-	for frames := wire.NewReader(r.conn, frameLimits); ; r.used = true {
+	frames := wire.NewReader(r.conn, frameLimits)
+	for {
 		items, err := frames.Next(r.h.seed)
 		if err != nil {
 			return err
 		}
-		r.back.resetBackoff()
-		if r.plane == engine.PlaneVSR {
-			r.back.onFrame()
-			if !r.used {
-				r.onFirstFrame(items)
-			}
+		r.onFrame(items)
+		if c, ok := r.conn.(wire.EachReader); ok && r.shared {
+			return frames.Each(c, r.h.seed, r.onFrame) // it may notice the end only at a write, so it needs a lane that writes
 		}
-		r.deliver(items)
 	}
+}
+
+func (r *reader) onFrame(items []wire.Item) {
+	r.back.resetBackoff()
+	if r.plane == engine.PlaneVSR {
+		r.back.onFrame()
+		if !r.used {
+			r.onFirstFrame(items)
+		}
+	}
+	r.used = true
+	r.deliver(items)
 }
 
 // onFirstFrame is called for each control connection, before its first messages are delivered.
 func (r *reader) onFirstFrame(items []wire.Item) {
 	if items[0].Group == offerGroup && !r.back.control.offers() {
+		r.shared = true
 		r.back.control.onOffer(r)
 	}
 	r.h.each(func(e *replica) { e.onConnect(r.back.to) })

@@ -21,7 +21,14 @@ type streamConn struct {
 	from     engine.NodeID
 	name     string
 	inbound  bool
-	try      *tryWriter // nil if TryWriteBuffers is not supported
+	socket   socket // nil with TLS, with Faults, and on systems other than Linux
+}
+
+// socket is a plain TCP connection with calls that package net does not have.
+type socket interface {
+	net.Conn
+	tryWrite(b *net.Buffers) (int, error)                   // see TryWriteBuffers; returns the number of bytes
+	readEach(buf []byte, got func(n int) (more bool)) error // see ReadEach
 }
 
 func (s *Net) newConn(c, raw net.Conn, from engine.NodeID, name string, inbound bool) *streamConn {
@@ -29,8 +36,8 @@ func (s *Net) newConn(c, raw net.Conn, from engine.NodeID, name string, inbound 
 		c = newFaultConn(c, s.c.Faults.link(from))
 	}
 	out := &streamConn{Conn: c, raw: raw, owner: s, from: from, name: name, inbound: inbound}
-	if c == raw {
-		out.try = newTryWriter(raw)
+	if socket := newSocket(c); socket != nil {
+		out.Conn, out.raw, out.socket = socket, socket, socket
 	}
 	return out
 }
@@ -74,14 +81,30 @@ func (c *streamConn) WriteBuffers(b *net.Buffers) (int64, error) {
 
 // TryWriteBuffers writes as much as the connection accepts without waiting, and leaves
 // the rest in b. It returns false and writes nothing if that is not supported: with
-// TLS, with Faults, and on systems other than Linux.
+// TLS, with Faults, and on systems other than Linux. It must not run at the same time as
+// another write, and it ignores the write deadline.
 func (c *streamConn) TryWriteBuffers(b *net.Buffers) (bool, error) {
-	if c.try == nil {
+	if c.socket == nil {
 		return false, nil
 	}
-	n, err := c.try.write(b)
+	n, err := c.socket.tryWrite(b)
 	c.owner.sent.Add(uint64(n))
 	return true, err
+}
+
+// ReadEach reads into buf whenever bytes have arrived, and calls the given function with their number.
+// It returns if the function returns false, or after an error. It returns nil at once in the cases in
+// which TryWriteBuffers is not supported. The function must not read from the connection.
+//
+// A loop of Read calls needs a second system call each time, to find that no more bytes are there.
+// ReadEach saves that call. The price is that it may not notice the end of the connection if the end
+// arrives together with the last bytes. The next write then reveals the end. So use ReadEach only on a
+// connection that is also written to regularly.
+func (c *streamConn) ReadEach(buf []byte, got func(n int) (more bool)) error {
+	if c.socket == nil {
+		return nil
+	}
+	return c.socket.readEach(buf, got)
 }
 
 // setTCPOptions makes TCP send small frames at once and detect dead peers.
