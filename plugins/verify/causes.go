@@ -52,8 +52,8 @@ func (c cause) remedy() string {
 	return ""
 }
 
-// An experiment runs processes that differ in one aspect at most. If this system allows it
-// (movesClocks), the clocks that the processes see do not advance.
+// An experiment runs processes that differ in one aspect at most. If this computer allows it
+// (see varies), the clocks that the processes see do not advance.
 type experiment struct{ aspect int }
 
 const nothing = -1
@@ -96,7 +96,7 @@ func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte) 
 		return err != nil && ctx.Err() == nil
 	}
 	chances := []cause{chance, files, network}
-	if !movesClocks { // the clocks run during the experiment, so they can be the cause too
+	if !v.varies(theClock) { // the clocks run during the experiment, so they can be the cause too
 		chances = []cause{chance, theClock, files, network}
 	}
 	byChance := fails(nothing, whole)
@@ -121,6 +121,11 @@ func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte) 
 		return chances
 	}
 	return nil
+}
+
+// varies reports whether this computer can make a cause differ between processes.
+func (v *verifier) varies(c cause) bool {
+	return slices.ContainsFunc(v.processes.aspects, func(a aspect) bool { return a.cause == c })
 }
 
 // A Cause is a likely reason for a failed check.
@@ -159,7 +164,7 @@ func (v *verifier) withSuspects(list []cause) []Cause {
 func (v *verifier) doubts() []Cause {
 	list := []cause{floats}
 	for _, c := range []cause{theClock, hostName, network, files} {
-		if !slices.ContainsFunc(v.processes.aspects, func(a aspect) bool { return a.cause == c }) {
+		if !v.varies(c) {
 			list = append(list, c)
 		}
 	}
