@@ -2,10 +2,7 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"math"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -144,6 +141,9 @@ func (s *stream) do(ctx context.Context, r request) (answer, *Error) {
 	if !utf8.ValidString(r.group) { // protobuf cannot encode such a name, and the error would end the stream
 		return answer{}, &Error{Code: pb.CodeNoSuchGroup, Message: fmt.Sprintf("no such group: %q", r.group)}
 	}
+	if err := ctx.Err(); err != nil { // the method submit may send the request at once
+		return answer{}, abandonedUnsent(err)
+	}
 	c := calls.Get().(*call)
 	id, e := s.submit(ctx, c, r)
 	if e != nil {
@@ -163,12 +163,16 @@ func (s *stream) do(ctx context.Context, r request) (answer, *Error) {
 		if sent {
 			return answer{}, lost(ctx.Err())
 		}
-		return answer{}, &Error{Code: pb.CodeDeadline, Message: "the caller stopped waiting before the request was sent: " + ctx.Err().Error(), cause: ctx.Err()}
+		return answer{}, abandonedUnsent(ctx.Err())
 	}
 	ans, e := c.ans, c.err
 	c.ans, c.err = answer{}, nil
 	calls.Put(c)
 	return ans, e
+}
+
+func abandonedUnsent(cause error) *Error {
+	return &Error{Code: pb.CodeDeadline, Message: "the caller stopped waiting before the request was sent: " + cause.Error(), cause: cause}
 }
 
 // submit queues a call. It waits while too much is in flight.
@@ -206,22 +210,6 @@ func (s *stream) submit(ctx context.Context, c *call, r request) (uint64, *Error
 		notify(s.room) // there is room for another waiting caller
 	}
 	return r.id, nil
-}
-
-// directBytes is the size limit for requests that a caller's goroutine sends itself. sendLoop sends
-// longer requests. The socket's buffer has room for directBytes, so the caller does not wait for the
-// node.
-const directBytes = 32 << 10
-
-// sendNow sends the queued requests in the caller's goroutine, which is faster than waking
-// sendLoop. It returns false if it has not sent them: because another goroutine is sending, because
-// the queued requests exceed directBytes by now, or because the connection failed.
-func (s *stream) sendNow() bool {
-	if !s.sending.TryLock() {
-		return false
-	}
-	defer s.sending.Unlock()
-	return s.sendPending(directBytes) == nil
 }
 
 func (s *stream) addLocked(c *call, size int, retrySafe bool) uint64 {
@@ -271,112 +259,6 @@ func (s *stream) removeCall(id uint64) (sent, removed bool) {
 	s.releaseLocked(id, sl)
 	notify(s.room)
 	return sent, true
-}
-
-func (s *stream) sendLoop() {
-	for {
-		select {
-		case <-s.wake:
-		case <-s.dead:
-			return
-		}
-		// Answers wake many callers at once, and each soon sends its next request. If these
-		// callers run first, one message can carry all their requests.
-		runtime.Gosched()
-		s.sending.Lock()
-		err := s.sendPending(math.MaxInt)
-		s.sending.Unlock()
-		if err != nil {
-			return
-		}
-	}
-}
-
-var errTooMuch = errors.New("too much is queued")
-
-// sendPending sends all queued requests, or returns errTooMuch if their data exceeds bytesMax.
-// After any other error the stream ends. The caller holds the mutex "sending".
-func (s *stream) sendPending(bytesMax int) error {
-	s.mu.Lock()
-	if len(s.arena) > bytesMax {
-		s.mu.Unlock()
-		return errTooMuch
-	}
-	batch, arena, ping := s.takeLocked()
-	s.mu.Unlock()
-	if len(batch) == 0 && !ping {
-		return nil
-	}
-	if err := s.send(batch); err != nil {
-		if !errors.Is(err, io.EOF) { // after io.EOF, RecvMsg returns the real reason
-			s.end(lost(err))
-		}
-		return err
-	}
-	s.recycle(batch, arena)
-	return nil
-}
-
-// send splits a batch into messages that every node accepts. An empty batch is a ping.
-func (s *stream) send(batch []request) error {
-	for {
-		n := countFitting(batch)
-		if err := s.t.SendMsg(encode(batch[:n])); err != nil {
-			return err
-		}
-		if batch = batch[n:]; len(batch) == 0 {
-			return nil
-		}
-	}
-}
-
-const (
-	// Messages are split at messageBytes. Every node accepts this much: a node's limit for
-	// a message is its limit for a command plus 1 MiB.
-	messageBytes = 1 << 20
-	// callBytes is an upper bound for a call's overhead, without its data and group name.
-	callBytes = 128
-)
-
-// countFitting returns how many calls fit into one message. The first call always counts,
-// even if it is too long.
-func countFitting(batch []request) int {
-	size := 0
-	for i := range batch {
-		if size += len(batch[i].data) + len(batch[i].group) + callBytes; size > messageBytes && i > 0 {
-			return i
-		}
-	}
-	return len(batch)
-}
-
-// takeLocked takes all queued requests that were not cancelled.
-func (s *stream) takeLocked() (batch []request, arena []byte, ping bool) {
-	batch, ping, arena = s.pending, s.ping, s.arena
-	s.pending, s.ping, s.arena = s.spare[:0], false, s.spareArena[:0]
-	s.spare, s.spareArena = nil, nil
-	kept := batch[:0]
-	for i := range batch {
-		if sl := s.slotLocked(batch[i].id); sl != nil {
-			sl.sent = true
-			kept = append(kept, batch[i])
-		}
-	}
-	return kept, arena, ping
-}
-
-// arenaKept limits the memory that an idle stream keeps for its next batch.
-const arenaKept = 1 << 20
-
-// recycle keeps the memory of a sent batch for the next one.
-func (s *stream) recycle(batch []request, arena []byte) {
-	clear(batch)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.spare = batch[:0]
-	if cap(arena) <= arenaKept {
-		s.spareArena = arena
-	}
 }
 
 func (s *stream) receiveLoop() {

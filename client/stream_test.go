@@ -123,11 +123,28 @@ func TestCallerGivesUp(t *testing.T) {
 		t.Errorf("%v (happened %v)", err, client.HappenedOf(err))
 	}
 	release()
-	// With a context that has already ended, the command must not be executed.
-	gone, cancel := context.WithCancel(context.Background())
+}
+
+// A command whose context has already ended is not sent, even if the stream is open and idle.
+func TestEndedContextSendsNothing(t *testing.T) {
+	g := start(t, 1, nil).group(nil)
+	ctx := within(t, 20*time.Second)
+	ended, cancel := context.WithCancel(ctx)
 	cancel()
-	if _, err := g.Propose(gone, kv.Put("k", nil, 0)); client.HappenedOf(err) == client.Yes || err == nil {
-		t.Errorf("with an ended context: %v", err)
+	for name, propose := range map[string]func(context.Context, []byte) (client.Result, error){
+		"in a session": g.Propose, "without a session": g.ProposeWithoutSession,
+	} {
+		before, err := propose(ctx, kv.Put("k", nil, 0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := propose(ended, kv.Put("k", nil, 0)); client.HappenedOf(err) != client.No || !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: %v (happened: %v)", name, err, client.HappenedOf(err))
+		}
+		after, err := propose(ctx, kv.Put("k", nil, 0))
+		if err != nil || after.Token.Number != before.Token.Number+1 {
+			t.Errorf("%s: command %d is followed by command %d: %v", name, before.Token.Number, after.Token.Number, err)
+		}
 	}
 }
 
