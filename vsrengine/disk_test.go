@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -30,14 +31,15 @@ func TestFailedWriteStopsTheReplica(t *testing.T) {
 func (l *ledger) failsOnce(leads bool, kind memfs.Kind, file string) {
 	t := l.T
 	n := l.startWith(5, leads)
-	failed, after := false, 0
+	var failed atomic.Bool // several goroutines of the journal use the file system
+	var after atomic.Int64
 	n.fs.Hook(func(op memfs.Op) error {
 		switch {
 		case op.Kind != memfs.Write && op.Kind != memfs.Sync && op.Kind != memfs.Preallocate && op.Kind != memfs.Rename:
-		case failed:
-			after++
+		case failed.Load():
+			after.Add(1)
 		case op.Kind == kind && strings.Contains(filepath.ToSlash(op.Name), file):
-			failed = true
+			failed.Store(true)
 			return syscall.EIO
 		}
 		return nil
@@ -51,8 +53,8 @@ func (l *ledger) failsOnce(leads bool, kind memfs.Kind, file string) {
 	}
 	l.commit(5, l.Others(n)...)
 	l.stop(n)
-	if after > 0 {
-		t.Errorf("%d more writes after the failed write", after)
+	if more := after.Load(); more > 0 {
+		t.Errorf("%d more writes after the failed write", more)
 	}
 	n.fs.Hook(nil)
 	n.fs = n.fs.Crash(l.rng) // drop unsynced data

@@ -3,6 +3,7 @@ package journal_test
 import (
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,10 +64,10 @@ func TestCreate(t *testing.T) {
 
 			fs := memfs.New()
 			o = o.onDisk(journal.Reserving(fs))
-			written := 0
+			var written atomic.Int64
 			fs.Hook(func(op memfs.Op) error {
 				if op.Kind == memfs.Write {
-					written += op.Len
+					written.Add(int64(op.Len))
 				}
 				return nil
 			})
@@ -74,8 +75,9 @@ func TestCreate(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if n := fs.Count(memfs.Sync) + fs.Count(memfs.SyncDir); n > 8 || written > 16<<10 {
-				t.Errorf("%d syncs, and %d bytes written", n, written)
+			synctest.Wait() // the journal creates two log files in the background, with two syncs each
+			if n := fs.Count(memfs.Sync) + fs.Count(memfs.SyncDir); n > 12 || written.Load() > 16<<10 {
+				t.Errorf("%d syncs, and %d bytes written", n, written.Load())
 			}
 			found.Report.Took, want.Report.Took = 0, 0
 			if !reflect.DeepEqual(found, want) {
