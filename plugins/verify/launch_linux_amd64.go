@@ -115,7 +115,7 @@ type tracee struct {
 	symbols map[string]uintptr
 }
 
-// roomBytes is how much unused space the vDSO must have.
+// roomBytes is how much of the unused space the method "put" may take.
 const roomBytes = 1024
 
 func (t *tracee) stopped() error {
@@ -152,13 +152,14 @@ func (t *tracee) findKernelCode() error {
 	if _, err := syscall.PtracePeekText(t.pid, t.code, t.image); err != nil {
 		return err
 	}
-	if room := t.image[len(t.image)-roomBytes:]; !bytes.Equal(room, make([]byte, roomBytes)) {
-		return errors.New("its vDSO has no unused space")
-	}
-	t.free = end - roomBytes
 	file, err := elf.NewFile(bytes.NewReader(t.image))
 	if err != nil {
 		return err
+	}
+	// Programs use only the segments. Behind them are the section headers, and then perhaps zeros.
+	t.free = end - roomBytes
+	for _, p := range file.Progs {
+		t.free = max(t.free, t.code+uintptr(p.Vaddr+p.Memsz))
 	}
 	symbols, err := file.DynamicSymbols()
 	t.symbols = map[string]uintptr{}
