@@ -1,10 +1,9 @@
 package vsrengine
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"io"
-	"net"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -41,14 +40,9 @@ func (l *lane) onOffer(r *reader) {
 	l.mu.Unlock()
 }
 
-// withdrawOffer is called when a connection has ended.
-func (l *lane) withdrawOffer(r *reader) {
-	l.mu.Lock()
-	if l.offered == r {
-		l.offered = nil
-	}
-	l.mu.Unlock()
-}
+// current returns the reader of the connection that the lane sends on, or nil. The caller holds
+// l.sending.
+func (l *lane) current() *reader { return cmp.Or(l.accepted, l.dialed) }
 
 // connect makes sure that the lane has a connection. It prefers a new one that the peer has
 // offered. After a failed dial it returns false until the backoff has passed: the messages are
@@ -58,17 +52,20 @@ func (l *lane) connect() bool {
 	offered, dialAt := l.offered, l.dialAt
 	l.offered = nil
 	l.mu.Unlock()
-	switch {
-	case offered != nil:
+	if offered != nil && !offered.ended.Load() {
 		if l.accepted != nil {
-			_ = l.accepted.Close() // an earlier offer, which the peer has given up
+			_ = l.accepted.conn.Close() // an earlier offer, which the peer has given up
 		}
-		l.accepted = offered.conn
-		l.use(l.accepted)
-	case l.conn == nil && !time.Now().Before(dialAt):
+		l.accepted = offered
+		l.onNewConnection()
+	}
+	if r := l.current(); r != nil && r.ended.Load() {
+		l.disconnect() // a frame on this connection would be lost
+	}
+	if l.current() == nil && !time.Now().Before(dialAt) {
 		l.dial()
 	}
-	return l.conn != nil
+	return l.current() != nil
 }
 
 func (l *lane) dial() {
@@ -79,31 +76,19 @@ func (l *lane) dial() {
 		l.backOff(err)
 		return
 	}
-	l.dialed = conn
-	l.use(conn)
-	l.h.Go(func() { l.watch(conn) })
+	r := &reader{h: l.h, conn: conn, back: l.h.link(l.to), plane: l.plane, shared: l.offers()}
+	l.dialed = r
+	l.onNewConnection()
+	l.h.Go(r.watch)
 }
 
-// use makes the lane send on a new connection.
-func (l *lane) use(conn net.Conn) {
-	l.conn, l.deadlineSet, l.needsHello = conn, time.Time{}, l.plane == engine.PlaneVSR
+// onNewConnection is called when the lane begins to send on another connection.
+func (l *lane) onNewConnection() {
+	l.deadlineSet, l.needsHello = time.Time{}, l.plane == engine.PlaneVSR
 	l.dialFailed.Store(false)
 	l.mu.Lock()
 	l.up, l.backoff, l.dialAt = true, 0, time.Time{}
 	l.mu.Unlock()
-}
-
-// watch reads from a dialed connection until the peer closes it or the hub ends, and then closes it.
-func (l *lane) watch(conn net.Conn) {
-	defer conn.Close()
-	defer context.AfterFunc(l.h.Context(), func() { _ = conn.Close() })()
-	if l.offers() {
-		r := &reader{h: l.h, conn: conn, back: l.h.link(l.to), plane: l.plane, shared: true}
-		r.serve()
-		return
-	}
-	var b [1]byte
-	_, _ = io.ReadFull(conn, b[:]) // the peer sends nothing, so this returns when the connection ends
 }
 
 // backOff delays the next dial after one has failed.
@@ -130,12 +115,12 @@ func (l *lane) resetBackoff() {
 
 // disconnect closes the lane's connections.
 func (l *lane) disconnect() {
-	for _, conn := range []net.Conn{l.accepted, l.dialed} {
-		if conn != nil {
-			_ = conn.Close()
+	for _, r := range []*reader{l.accepted, l.dialed} {
+		if r != nil {
+			_ = r.conn.Close()
 		}
 	}
-	l.conn, l.accepted, l.dialed, l.unsent = nil, nil, nil, nil
+	l.accepted, l.dialed, l.unsent = nil, nil, nil
 	l.mu.Lock()
 	l.up = false
 	l.mu.Unlock()

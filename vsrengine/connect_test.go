@@ -17,6 +17,7 @@ type dialedConn struct {
 	net.Conn
 	sent, arrived atomic.Int64
 	closed        atomic.Bool
+	late          atomic.Int64 // writes after Close
 }
 
 func (c *dialedConn) Close() error {
@@ -26,6 +27,9 @@ func (c *dialedConn) Close() error {
 
 func (c *dialedConn) Write(p []byte) (int, error) {
 	c.sent.Add(int64(len(p)))
+	if c.closed.Load() {
+		c.late.Add(1)
+	}
 	return c.Conn.Write(p)
 }
 
@@ -132,6 +136,36 @@ func TestSharedConnectionEnds(t *testing.T) {
 			conns.sharedBy(c.Leader())
 		}
 	})
+}
+
+// TestNoFrameOnAnEndedConnection: backups send each other nothing for long times. If one restarts
+// meanwhile, the other must not lose its next frame on the old connection, because that frame may be the
+// first of a view change.
+func TestNoFrameOnAnEndedConnection(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		conns := c.recordConns()
+		c.Start()
+		conns.sharedBy(c.Leader())
+		for _, n := range c.Others(c.Leader()) {
+			n.crash()
+			time.Sleep(time.Second)
+			before := conns.lateWrites() // a write at the moment of the crash may be late
+			n.Start()
+			conns.sharedBy(c.Leader())
+			if late := conns.lateWrites() - before; late > 0 {
+				t.Errorf("%d writes on connections that had ended when %s returned", late, n.ID)
+			}
+		}
+	})
+}
+
+func (d *dialedConns) lateWrites() (n int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, c := range d.all {
+		n += c.late.Load()
+	}
+	return n
 }
 
 // TestSharedSockets: on plain TCP, the readers of shared connections wait for bytes in another way

@@ -89,9 +89,8 @@ type lane struct {
 	backoff time.Duration
 
 	sending     sync.Mutex
-	conn        net.Conn // the connection in use: "accepted" if there is one, or else "dialed"
-	accepted    net.Conn // the last connection that the peer has offered
-	dialed      net.Conn
+	accepted    *reader     // of the last connection that the peer has offered
+	dialed      *reader     // of the lane's own connection
 	unsent      net.Buffers // rest of a frame that was written only in part; the rest is written before any other frame
 	spare       []outgoing
 	needsHello  bool      // the connection is new, and its first frame must begin with hellos
@@ -173,11 +172,15 @@ func (l *lane) trySend() {
 // writeNonBlocking sends the queue if that needs no waiting, and reports whether all of
 // it was sent. The caller holds l.sending.
 func (l *lane) writeNonBlocking() bool {
-	c, ok := l.conn.(tryWriter)
-	if !ok || l.needsHello || len(l.unsent) > 0 {
+	r := l.current()
+	if r == nil || r.ended.Load() || l.needsHello || len(l.unsent) > 0 {
 		return false
 	}
-	batch, ok := l.takeFrame()
+	c, ok := r.conn.(tryWriter)
+	if !ok {
+		return false
+	}
+	batch, ok := l.takeQueue(true)
 	if !ok {
 		return false
 	}
@@ -202,18 +205,6 @@ func (l *lane) writeNonBlocking() bool {
 	return true
 }
 
-// takeFrame is like takeQueue, but returns false and takes nothing if the queue needs the lane's
-// goroutine: it does not fit into one frame, or the lane must change its connection first.
-func (l *lane) takeFrame() (batch []outgoing, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.bytes > frameBytes || l.offered != nil {
-		return nil, false
-	}
-	batch, l.queue, l.bytes = l.queue, l.spare[:0], 0
-	return batch, true
-}
-
 // countDropped counts messages that are dropped because the peer is unreachable.
 func (l *lane) countDropped(batch []outgoing) {
 	for i := range batch {
@@ -223,13 +214,17 @@ func (l *lane) countDropped(batch []outgoing) {
 	}
 }
 
-// takeQueue returns the queue and starts a new one, which reuses the memory of l.spare.
-func (l *lane) takeQueue() []outgoing {
+// takeQueue returns the queue and starts a new one, which reuses the memory of l.spare. With "atOnce",
+// it returns false and takes nothing if the queue needs the lane's goroutine: it does not fit into one
+// frame, or the lane must change its connection first.
+func (l *lane) takeQueue(atOnce bool) (batch []outgoing, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	out := l.queue
-	l.queue, l.bytes = l.spare[:0], 0
-	return out
+	if atOnce && (l.bytes > frameBytes || l.offered != nil) {
+		return nil, false
+	}
+	batch, l.queue, l.bytes = l.queue, l.spare[:0], 0
+	return batch, true
 }
 
 // run is the lane's goroutine.
@@ -262,7 +257,7 @@ func (l *lane) sendAll() bool {
 	if len(l.unsent) > 0 && l.writeRest() != nil {
 		l.disconnect()
 	}
-	batch := l.takeQueue()
+	batch, _ := l.takeQueue(false)
 	if len(batch) == 0 {
 		l.spare = batch
 		return false
@@ -346,13 +341,14 @@ func (l *lane) flush() error {
 
 // writeRest writes the rest of a frame. It may block up to the write deadline.
 func (l *lane) writeRest() error {
-	err := l.extendDeadline()
-	if w, ok := l.conn.(buffersWriter); err != nil {
+	conn := l.current().conn
+	err := l.extendDeadline(conn)
+	if w, ok := conn.(buffersWriter); err != nil {
 		return err
 	} else if ok {
 		_, err = w.WriteBuffers(&l.unsent)
 	} else {
-		_, err = l.unsent.WriteTo(l.conn)
+		_, err = l.unsent.WriteTo(conn)
 	}
 	l.resetFrame()
 	return err
@@ -367,13 +363,13 @@ func (l *lane) resetFrame() {
 
 // extendDeadline bounds how long a write can block. It moves the deadline only every
 // writeTimeout/4, because setting a deadline costs as much as sending a small frame.
-func (l *lane) extendDeadline() error {
+func (l *lane) extendDeadline(conn net.Conn) error {
 	now := time.Now()
 	if now.Sub(l.deadlineSet) < writeTimeout/4 {
 		return nil
 	}
 	l.deadlineSet = now
-	return l.conn.SetWriteDeadline(now.Add(writeTimeout))
+	return conn.SetWriteDeadline(now.Add(writeTimeout))
 }
 
 // bucket limits the rate of bytes.

@@ -1,8 +1,11 @@
 package vsrengine
 
 import (
+	"context"
 	"errors"
+	"io"
 	"net"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/vsrengine/wire"
@@ -16,13 +19,28 @@ type reader struct {
 	plane  engine.Plane
 	shared bool // the control lane to that node sends on this connection (connect.go)
 	used   bool // a frame has arrived
+
+	ended atomic.Bool // the connection has ended, so a lane must not send on it
+}
+
+// watch reads from a dialed connection until the peer closes it or the hub ends, and then closes it.
+func (r *reader) watch() {
+	defer r.conn.Close()
+	defer context.AfterFunc(r.h.Context(), func() { _ = r.conn.Close() })()
+	if r.shared {
+		r.serve()
+		return
+	}
+	var b [1]byte
+	_, _ = io.ReadFull(r.conn, b[:]) // the peer sends nothing, so this returns when the connection ends
+	r.ended.Store(true)
 }
 
 // serve reads the connection until it ends.
 func (r *reader) serve() {
 	h, from := r.h, r.back.to
 	err := r.run()
-	r.back.control.withdrawOffer(r)
+	r.ended.Store(true)
 	if h.Context().Err() != nil {
 		return
 	}
