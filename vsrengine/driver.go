@@ -15,7 +15,7 @@ import (
 // iterate runs one iteration of the loop: new input for the core, then the core's
 // output.
 func (e *replica) iterate() {
-	e.yielded, e.answered, e.unstored = false, false, 0
+	e.yielded, e.answered, e.unstored = false, 0, 0
 	ticks, quiet := e.newTicks()
 	in := &e.mail
 	in.mu.Lock()
@@ -263,7 +263,6 @@ func (e *replica) announce(entries []vsr.Entry) {
 		}
 		if b, ours := e.pending.settle(x.Op); ours {
 			bytes += b.bytes
-			e.answered = true
 			e.outcomes = b.appendOutcomes(engine.Position(x.First), e.outcomeOf(x), e.outcomes)
 			e.pending.recycle(b)
 		}
@@ -271,6 +270,11 @@ func (e *replica) announce(entries []vsr.Entry) {
 	if through := engine.Position(entries[len(entries)-1].Next() - 1); through > e.announced && !e.Inbox.IsMuted() {
 		e.announced = through
 		e.host.Announce(e.entries, through)
+	}
+	if n := len(e.outcomes); n > 0 {
+		if e.answered = n; n > 1 {
+			e.unanswered = e.Inbox.Held() - n
+		}
 	}
 	e.Inbox.Settle(e.outcomes, bytes)
 	clear(e.entries)

@@ -56,6 +56,7 @@ type replica struct {
 
 	superseded *engine.Error // outcome of a proposal that another leader's entry replaced
 	maybe      *engine.Error // outcome of a proposal that may have happened
+	willTake   atomic.Bool   // the loop will take new proposals without being woken
 
 	// Owned by the loop.
 	core           *vsr.Replica
@@ -76,7 +77,8 @@ type replica struct {
 	pending        pending
 	concurrentFor  int  // number of further batches for which the loop assumes several concurrent callers
 	yielded        bool // in this iteration, the loop has already let other goroutines run (yield)
-	answered       bool // this iteration has answered callers, and no batch was proposed since
+	answered       int  // callers that this iteration has answered together; 0 once it has proposed another batch
+	unanswered     int  // proposals that still had no outcome then; set only if several callers were answered
 	leading        bool
 	refusal        *engine.Error // why proposals and reads are refused; nil while they are accepted
 	stalled        time.Duration // age of the oldest unfinished write, if above the limit; else 0
@@ -181,7 +183,7 @@ func newEngine(c *engine.Config, set settings) *replica {
 		maybe:      engine.ErrMaybe.Because("leadership was lost while the proposal was on its way: it may have happened"),
 	}
 	e.Lifecycle = enginekit.NewLifecycle("vsr", c.Logger, e.end)
-	e.Inbox, e.Reads = enginekit.NewInbox(c, set.entryBytes, e.wake), enginekit.NewReads(e.wake)
+	e.Inbox, e.Reads = enginekit.NewInbox(c, set.entryBytes, e.onProposal), enginekit.NewReads(e.wake)
 	e.turn <- struct{}{}
 	e.mail.calls = []func(){}
 	e.spareCalls = []func(){}

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -132,40 +131,6 @@ func TestFullQueueRefusesProposals(t *testing.T) {
 			l.checkAgreement()
 		})
 	}
-}
-
-// TestCallersShareBatches: two callers send one command after the other. At first each command is
-// sent while the other caller's command is in flight. Soon both share their batches.
-func TestCallersShareBatches(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.Start()
-		lead := c.Leader()
-		head := func() (op vsr.Op) {
-			if err := lead.E.runInLoop(func() error { op = lead.E.core.Status().Head; return nil }); err != nil {
-				t.Fatal(err)
-			}
-			return op
-		}
-		const commands = 100
-		before := head()
-		var callers sync.WaitGroup
-		for i := range 2 {
-			callers.Go(func() {
-				time.Sleep(time.Duration(i) * 100 * time.Microsecond)
-				for k := range commands {
-					ref := uint64(1000*(i+1) + k)
-					lead.E.Propose([]engine.Proposal{{Kind: engine.KindCommand, Data: []byte("a"), Ref: ref}})
-					if o := lead.Outcome(ref); o.Err != nil {
-						t.Error(o.Err)
-					}
-				}
-			})
-		}
-		callers.Wait()
-		if batches := head() - before; batches > commands*5/4 {
-			t.Errorf("%d batches for %d commands of each caller", batches, commands)
-		}
-	})
 }
 
 // countingConn counts the writes to a connection.

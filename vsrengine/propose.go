@@ -22,26 +22,72 @@ const concurrentBatches = 16
 
 // proposeWaiting proposes the waiting commands in batches, while the protocol core has room.
 func (e *replica) proposeWaiting() {
-	for e.canPropose() {
-		if e.concurrentFor > 0 {
-			// Callers whose commands were answered together usually send their next
-			// commands together. One batch should hold all of them. Otherwise there would be
-			// a small batch now, and a large one after the next fsync.
-			e.yield()
+	if e.answered > 1 && e.canPropose() {
+		e.awaitCallers()
+	}
+	for batches := 0; e.canPropose(); batches++ {
+		if batches == e.set.pipeline {
+			// A single replica in memory commits each batch at once, and its callers may never pause. Reads
+			// and ticks need the next iteration.
+			e.wake()
+			return
 		}
+		if e.concurrentFor > 0 {
+			e.yield() // other callers may be about to send
+		}
+		e.willTake.Store(false)
 		items := e.takeBatch()
 		if len(items) == 0 {
 			return
 		}
+		e.willTake.Store(true)
 		// If this iteration has just answered a caller, and other commands were waiting already, there are
 		// several callers. Without a yield, each of them would get its own batches.
-		several := len(items) > 1 || e.answered && !e.yielded
-		e.answered = false
+		several := len(items) > 1 || e.answered > 0 && !e.yielded
+		e.answered = 0
 		if e.concurrentFor = max(e.concurrentFor-1, 0); several {
 			e.concurrentFor = concurrentBatches
 		}
 		e.proposeBatch(items)
 		e.handleOutput()
+	}
+	if e.pending.len() == 0 {
+		e.willTake.Store(false) // no reply will make the loop run
+	}
+}
+
+// onProposal is called by the inbox when it has accepted a proposal. While a batch is in flight, it does
+// not wake the loop. The loop then runs at each reply and each tick, and cannot propose anything before.
+func (e *replica) onProposal() {
+	if !e.willTake.Load() {
+		e.wake()
+	}
+}
+
+// awaitCallers waits no longer than awaitMax, and stops if awaitIdleMax yields in a row bring no command.
+const (
+	awaitMax     = time.Millisecond
+	awaitIdleMax = 20
+)
+
+// awaitCallers lets the callers that were answered together send their next commands. One batch should
+// hold all of them. Otherwise there would be a small batch now, and a large one after the next fsync.
+//
+// One yield is not enough, because the Go scheduler resumes the loop after at most 61 other goroutines,
+// or at once on an idle processor. So the loop yields again while commands keep arriving. It does not
+// sleep, so callers that take longer, such as clients on the network, delay it only by microseconds.
+func (e *replica) awaitCallers() {
+	begin := time.Now()
+	e.yield()
+	for before, idle := 0, 0; idle < awaitIdleMax; {
+		arrived := e.Inbox.Held() - e.unanswered
+		if arrived >= e.answered || time.Since(begin) > awaitMax {
+			return
+		}
+		if idle++; arrived > before {
+			before, idle = arrived, 0
+		}
+		runtime.Gosched()
 	}
 }
 

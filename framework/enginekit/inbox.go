@@ -107,6 +107,13 @@ func (in *Inbox) Refuse(why *engine.Error) {
 // IsRefusing reports whether the inbox refuses all proposals. The caller holds the lock.
 func (in *Inbox) IsRefusing() bool { return in.refusal != nil }
 
+// Held returns the number of accepted proposals that have no outcome yet, whether waiting or taken.
+func (in *Inbox) Held() int {
+	in.Lock()
+	defer in.Unlock()
+	return in.held
+}
+
 // Take removes and returns the oldest proposals. The given function gets the waiting
 // proposals, perhaps none, and returns how many to take; nil takes all. This function is
 // called under the lock. After the call, the caller must use only the result, because the

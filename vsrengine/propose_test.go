@@ -1,0 +1,136 @@
+package vsrengine
+
+import (
+	"runtime"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/memnet"
+	"github.com/diarchy/diarchy/internal/testnet"
+	"github.com/diarchy/diarchy/vsrengine/vsr"
+)
+
+// head returns the last op in the replica's log. It makes the loop run.
+func (n *node) head() (op vsr.Op) {
+	n.c.T.Helper()
+	if err := n.E.runInLoop(func() error { op = n.E.core.Status().Head; return nil }); err != nil {
+		n.c.T.Fatal(err)
+	}
+	return op
+}
+
+// batchesOf returns how many batches the leader needs for callers that each send one command after the
+// other. All callers except the first begin while the first command is in flight.
+func (n *node) batchesOf(callers, commandsEach int) int {
+	before := n.head()
+	var running sync.WaitGroup
+	for i := range callers {
+		running.Go(func() {
+			time.Sleep(time.Duration(min(i, 1)) * 100 * time.Microsecond)
+			for k := range commandsEach {
+				ref := uint64(1000*(i+1) + k)
+				n.E.Propose([]engine.Proposal{{Kind: engine.KindCommand, Data: []byte("a"), Ref: ref}})
+				if o := n.Outcome(ref); o.Err != nil {
+					n.c.T.Error(o.Err)
+				}
+			}
+		})
+	}
+	running.Wait()
+	return int(n.head() - before)
+}
+
+// TestCallersShareBatches: at first, each of two callers sends its command while the other's is in flight.
+// Soon both share their batches.
+func TestCallersShareBatches(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		const commands = 100
+		if batches := c.Leader().batchesOf(2, commands); batches > commands*5/4 {
+			t.Errorf("%d batches for %d commands of each caller", batches, commands)
+		}
+	})
+}
+
+// TestManyCallersShareBatches: callers stay together even if they are more than the Go scheduler runs
+// during one yield.
+func TestManyCallersShareBatches(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so a busy computer cannot delay the callers without the loop
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		const commands = 40
+		if batches := c.Leader().batchesOf(200, commands); batches > commands*3/2 {
+			t.Errorf("%d batches for %d commands of each caller", batches, commands)
+		}
+	})
+}
+
+// TestSecondBatchToDistantReplicas: a command that arrives while a batch is in flight does not wake the
+// loop. Still, it is sent two ticks after that batch, and does not wait for the reply.
+func TestSecondBatchToDistantReplicas(t *testing.T) {
+	const oneWay = 4 * tick
+	synctest.Test(t, func(t *testing.T) {
+		c := newClusterOn(t, testnet.InMemory(memnet.Quality{Delay: oneWay}), 3)
+		defer c.Close()
+		c.Start()
+		lead := c.Leader()
+		lead.Write("connect")
+		lead.Send("first")
+		synctest.Wait()
+		sent := time.Now()
+		if o := lead.Outcome(lead.Send("second")[0]); o.Err != nil {
+			t.Fatal(o.Err)
+		}
+		if took := time.Since(sent); took > 2*oneWay+3*tick { // virtual time
+			t.Errorf("the command took %s, and a round trip takes %s", took, 2*oneWay)
+		}
+	})
+}
+
+// eagerHost calls a function after it has recorded outcomes.
+type eagerHost struct {
+	engine.Host
+	next func()
+}
+
+func (h eagerHost) Resolve(outcomes []engine.Outcome) {
+	h.Host.Resolve(outcomes)
+	h.next()
+}
+
+// TestProposalsLeaveTimeForOtherWork: a single replica in memory answers each command at once. Its loop
+// must do its other work even if the next command is always there already.
+func TestProposalsLeaveTimeForOtherWork(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		const commands = 1000
+		n := c.Nodes[0]
+		var sent uint64 // after the first command, only the loop uses it
+		send := func() {
+			if sent++; sent <= commands {
+				n.E.Propose([]engine.Proposal{{Kind: engine.KindCommand, Data: []byte("a"), Ref: sent}})
+			}
+		}
+		ranAfter := make(chan uint64, 1)
+		open := n.New
+		n.Config.Durability = "memory"
+		n.New = func(conf engine.Config) (*replica, error) {
+			conf.Host = eagerHost{conf.Host, func() {
+				if sent == 1 {
+					n.E.enqueue(func() { ranAfter <- sent })
+				}
+				send()
+			}}
+			return open(conf)
+		}
+		c.Start()
+		c.Leader()
+		send()
+		n.Outcome(commands)
+		if after := <-ranAfter; after > commands/10 {
+			t.Errorf("other work had to wait for %d commands", after)
+		}
+	})
+}
