@@ -30,8 +30,7 @@ func (s *Engines) ApplyAll(commands [][]byte) error {
 	e.Propose(batch)
 	var failed [][]byte
 	for i, c := range waiting {
-		<-c.done
-		if c.err != nil {
+		if <-c.done != nil {
 			failed = append(failed, commands[i])
 		}
 		s.calls.give(c)

@@ -128,16 +128,12 @@ func (s *Engines) Apply(data []byte) error {
 // Client implements PerClient.
 func (s *Engines) Client() (own Target, leave func()) {
 	c := s.calls.take()
-	return &engineClient{s, c}, func() { s.calls.give(c) }
+	c.engines = s
+	return c, func() { s.calls.give(c) }
 }
 
-type engineClient struct {
-	s    *Engines
-	call *call
-}
-
-// Apply implements Target.
-func (c *engineClient) Apply(data []byte) error { return c.s.apply(c.call, data) }
+// Apply implements Target, for the calls that the method Client returns.
+func (c *call) Apply(data []byte) error { return c.engines.apply(c, data) }
 
 // apply executes a command. After a change of leader, it sends the command to the new leader.
 func (s *Engines) apply(c *call, data []byte) error {
@@ -297,8 +293,7 @@ func (r *member) apply(c *call, data []byte) error {
 	}
 	c.batch[0].Data = data
 	e.Propose(c.batch[:])
-	<-c.done
-	return c.err
+	return <-c.done
 }
 
 func (r *member) at() (engine.Position, bool) {

@@ -127,14 +127,12 @@ func (h *host) Resolve(outcomes []engine.Outcome) {
 // settle wakes the callers of commands that have been applied or have failed. The caller
 // holds mu.
 func (h *host) settle(outcomes []engine.Outcome) {
-	table := *h.calls.table.Load()
+	answers := *h.calls.answers.Load()
 	for i := range outcomes {
 		if o := &outcomes[i]; o.Err == nil && o.Position > h.through {
 			h.late = append(h.late, *o)
 		} else {
-			c := table[o.Ref]
-			c.err = o.Err
-			c.done <- struct{}{}
+			answers[o.Ref] <- o.Err
 		}
 	}
 }
@@ -158,20 +156,21 @@ func (h *host) at() (through engine.Position, installs int) {
 	return h.through, h.installs
 }
 
-// calls holds all call objects, which are reused. The index of a call in the table never
-// changes, and is the Ref of its proposal.
+// calls holds all call objects, which are reused.
 type calls struct {
-	table atomic.Pointer[[]*call]
+	// answers has the channel of each call, at the Ref of its proposal. The host reads no other memory
+	// of a call, because with thousands of clients each further object is a cache miss.
+	answers atomic.Pointer[[]chan error]
 
 	mu   sync.Mutex
 	free []*call
 }
 
 type call struct {
-	done  chan struct{} // holds one signal
-	err   error
-	batch [1]engine.Proposal
-	entry []byte // reused by the method "stamp"
+	engines *Engines
+	done    chan error // holds one answer
+	batch   [1]engine.Proposal
+	entry   []byte // reused by the method "stamp"
 }
 
 // stamp returns a command with a header like that of a group. The engine must have the feature
@@ -185,7 +184,7 @@ func (c *call) stamp(data []byte) []byte {
 
 func newCalls() *calls {
 	c := &calls{}
-	c.table.Store(&[]*call{})
+	c.answers.Store(&[]chan error{})
 	return c
 }
 
@@ -197,16 +196,16 @@ func (c *calls) take() *call {
 		c.free = c.free[:n-1]
 		return x
 	}
-	old := *c.table.Load()
-	x := &call{done: make(chan struct{}, 1)}
+	old := *c.answers.Load()
+	x := &call{done: make(chan error, 1)}
 	x.batch[0] = engine.Proposal{Kind: engine.KindCommand, Ref: uint64(len(old))}
-	table := slices.Concat(old, []*call{x})
-	c.table.Store(&table)
+	answers := slices.Concat(old, []chan error{x.done})
+	c.answers.Store(&answers)
 	return x
 }
 
 func (c *calls) give(x *call) {
-	x.batch[0].Data, x.err = nil, nil
+	x.batch[0].Data = nil
 	c.mu.Lock()
 	c.free = append(c.free, x)
 	c.mu.Unlock()

@@ -7,14 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 )
 
-func answered(c *call) bool {
-	select {
-	case <-c.done:
-		return true
-	default:
-		return false
-	}
-}
+func answered(c *call) bool { return len(c.done) > 0 }
 
 func TestHostReleasesCallersOfAppliedCommands(t *testing.T) {
 	all := newCalls()
@@ -24,8 +17,8 @@ func TestHostReleasesCallersOfAppliedCommands(t *testing.T) {
 	h.Resolve([]engine.Outcome{
 		{Ref: second.batch[0].Ref, Position: 2}, {Ref: lost.batch[0].Ref, Err: why}, {Ref: first.batch[0].Ref, Position: 1},
 	})
-	if !answered(lost) || lost.err != why {
-		t.Errorf("expected the failure at once, got %v", lost.err)
+	if !answered(lost) || <-lost.done != why {
+		t.Error("expected the failure at once")
 	}
 	if answered(first) || answered(second) {
 		t.Error("a caller was released before its command was applied")

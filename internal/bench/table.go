@@ -16,8 +16,8 @@ import (
 )
 
 // Table compares the target of each row with a reference target, for each number of
-// clients. Each round of a row is paired with a round of the reference, in alternating
-// order (A B B A …). Ratios are calculated only within a pair, so changes in the computer's
+// clients. Each round of a row is paired with a round of the reference, and the two take
+// short turns (A B B A …). Ratios are calculated only within a pair, so changes in the computer's
 // speed do not distort them. The target of a row runs only while that row is measured: an idle
 // engine also has goroutines and a heap, which would slow the others down.
 type Table struct {
@@ -96,9 +96,10 @@ func (s spread) noisy() bool { return s.high-s.low > noisy*s.median }
 // compare returns the rounds of a row and the paired rounds of the reference.
 func (t Table) compare(b *testing.B, clients int, row, reference Named) (own, paired []round) {
 	rounds, length := roundsOf(b)
-	one := func(n Named) round {
+	turns := int((length + turnMax - 1) / turnMax)
+	turn := func(n Named) round {
 		rest(b, n)
-		return drive(b, n.Target, clients, t.Command, after(length))
+		return drive(b, n.Target, clients, t.Command, after(length/time.Duration(turns)))
 	}
 	for _, n := range []Named{reference, row} {
 		if f, ok := n.Target.(Filler); ok {
@@ -107,27 +108,49 @@ func (t Table) compare(b *testing.B, clients int, row, reference Named) (own, pa
 			}
 		}
 	}
-	warmUp(func() { one(reference) })
-	warmUp(func() { one(row) })
+	warmUp(func() { turn(reference) })
+	warmUp(func() { turn(row) })
 	for i := range rounds {
-		if i%2 == 0 {
-			paired = append(paired, one(reference))
-			own = append(own, one(row))
-		} else {
-			own = append(own, one(row))
-			paired = append(paired, one(reference))
+		var ownTurns, pairedTurns []round
+		for k := range turns {
+			if (i*turns+k)%2 == 0 {
+				pairedTurns = append(pairedTurns, turn(reference))
+				ownTurns = append(ownTurns, turn(row))
+			} else {
+				ownTurns = append(ownTurns, turn(row))
+				pairedTurns = append(pairedTurns, turn(reference))
+			}
 		}
+		own, paired = append(own, joinTurns(ownTurns)), append(paired, joinTurns(pairedTurns))
 	}
 	return own, paired
 }
 
-// warmUp runs rounds that are not measured, until the heap hardly grows any more. Before that, a
+// turnMax is the longest time that a target runs before the other one takes its turn. The speed of a
+// shared computer changes within seconds, and both targets must see the same changes.
+const turnMax = 200 * time.Millisecond
+
+// joinTurns returns the round that consists of these turns. Its rate counts every command and all the
+// time, so a target cannot hide a stall in one turn.
+func joinTurns(turns []round) (whole round) {
+	var seconds float64
+	var p50s []float64
+	for _, t := range turns {
+		whole.ops += t.ops
+		seconds += float64(t.ops) / t.rate
+		p50s = append(p50s, float64(t.p50))
+	}
+	whole.rate, whole.p50 = float64(whole.ops)/seconds, time.Duration(spreadOf(p50s).median)
+	return whole
+}
+
+// warmUp runs turns that are not measured, until the heap hardly grows any more. Before that, a
 // large part of the time is spent on the first access to each new page of memory.
-func warmUp(round func()) {
+func warmUp(turn func()) {
 	var m runtime.MemStats
 	for range 10 {
 		before := m.HeapSys
-		round()
+		turn()
 		runtime.ReadMemStats(&m)
 		if m.HeapSys <= before+before/20 {
 			return

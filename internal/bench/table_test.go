@@ -24,3 +24,10 @@ func TestRatiosUsePairedRounds(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestRoundCountsAStalledTurn(t *testing.T) {
+	// The second turn takes three seconds instead of one.
+	if got := joinTurns([]round{{ops: 300, rate: 300}, {ops: 300, rate: 100}}); got.ops != 600 || got.rate != 150 {
+		t.Errorf("got %+v", got)
+	}
+}

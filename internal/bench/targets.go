@@ -22,11 +22,16 @@ func Limit(durability string, replicas int, eager bool) Named {
 	return limitRow(name, durability, limit.Config{Replicas: replicas, Eager: eager})
 }
 
-// WorkingLimit is like Limit, but its three replicas also do the given work. Each value of
+// WorkingLimit is like PatientLimit, but its three replicas also do the given work. Each value of
 // limit.Work includes the values before it; the row is named after the given value only.
 func WorkingLimit(durability string, work limit.Work) Named {
 	name := "limit, " + durability + []string{"", ", machines", ", checksums", ", answers", ", all work"}[work]
-	return limitRow(name, durability, limit.Config{Replicas: replicas, Work: work})
+	return limitRow(name, durability, limit.Config{Replicas: replicas, Patient: true, Work: work})
+}
+
+// PatientLimit is like Limit, but it waits for its callers as vsrengine does.
+func PatientLimit(durability string) Named {
+	return limitRow("limit, "+durability+", patient", durability, limit.Config{Replicas: replicas, Patient: true})
 }
 
 // DirectLimit is like Limit on disk, but its files bypass the page cache.

@@ -20,6 +20,7 @@ func BenchmarkTableDisk(b *testing.B) {
 		Title: "On disk", Clients: bench.Clients, Reference: bench.Limit("disk", 3, false),
 		Rows: []bench.Named{
 			bench.Limit("disk", 3, true),
+			bench.PatientLimit("disk"),
 			bench.DirectLimit(),
 			bench.WorkingLimit("disk", limit.Kept),
 			bench.Raw(raw.Bolt),
@@ -40,7 +41,9 @@ func BenchmarkTableMemory(b *testing.B) {
 		Title: "In memory", Clients: bench.Clients, Reference: bench.Limit("memory", 3, false),
 		Rows: []bench.Named{
 			bench.Limit("memory", 3, true),
+			bench.PatientLimit("memory"),
 			bench.WorkingLimit("memory", limit.Kept),
+			bench.BareCore(),
 			bench.Raw(raw.Memory),
 			bench.EngineRow("vsrengine", vsrengine.Driver(), "memory"),
 			bench.GroupRow("group on vsrengine", vsrengine.Driver(), "memory"),

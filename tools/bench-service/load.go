@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -23,8 +22,28 @@ const (
 	fillWithin = time.Minute
 )
 
-// round has the results of one round. Times are in µs; the CPU times are per operation.
-type round struct{ rate, p50, p99, servers, client float64 }
+// round has the sums of a service's turns in one round.
+type round struct {
+	latencies       *hdrhistogram.Histogram // in µs
+	elapsed         time.Duration
+	servers, client time.Duration // CPU times
+}
+
+func newLatencies() *hdrhistogram.Histogram {
+	return hdrhistogram.New(1, int64(time.Minute/time.Microsecond), 2)
+}
+
+func (r round) rate() float64 { return float64(r.latencies.TotalCount()) / r.elapsed.Seconds() }
+
+// latency returns a percentile in ms.
+func (r round) latency(percent float64) float64 {
+	return float64(r.latencies.ValueAtPercentile(percent)) / 1000
+}
+
+// perOperation divides a CPU time by the number of operations. The result is in µs.
+func (r round) perOperation(cpu time.Duration) float64 {
+	return float64(cpu.Microseconds()) / float64(r.latencies.TotalCount())
+}
 
 var value = make([]byte, 256)
 
@@ -43,24 +62,23 @@ func (s *service) fill(ctx context.Context) error {
 }
 
 // measure runs a closed loop: each client waits for its answer before it sends its next
-// request.
-func (s *service) measure(ctx context.Context, load string, clients int, length time.Duration) (round, error) {
+// request. It adds the results to a round.
+func (s *service) measure(ctx context.Context, load string, clients int, length time.Duration, into *round) error {
 	ctx, cancel := context.WithTimeout(ctx, length+30*time.Second)
 	defer cancel()
-	var next atomic.Int64
 	hists := make([]*hdrhistogram.Histogram, clients)
 	servers, err := cpuOf(s.pids)
 	own, err2 := cputime.Used()
 	if err := errors.Join(err, err2); err != nil {
-		return round{}, err
+		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	begin := time.Now()
 	for c := range clients {
-		hists[c] = hdrhistogram.New(1, int64(time.Minute/time.Microsecond), 2)
+		hists[c] = newLatencies()
 		g.Go(func() (err error) {
 			for now := time.Now(); now.Sub(begin) < length; {
-				if k := key(next.Add(1)); load == "put" {
+				if k := key(s.nextKey.Add(1)); load == "put" {
 					err = s.put(ctx, k, value)
 				} else {
 					err = s.get(ctx, k)
@@ -80,17 +98,18 @@ func (s *service) measure(ctx context.Context, load string, clients int, length 
 	serversAfter, err := cpuOf(s.pids)
 	ownAfter, err2 := cputime.Used()
 	if err := errors.Join(failed, err, err2); err != nil {
-		return round{}, err
+		return err
 	}
-	all := hists[0]
-	for _, h := range hists[1:] {
-		all.Merge(h)
+	if into.latencies == nil {
+		into.latencies = newLatencies()
 	}
-	n := float64(all.TotalCount())
-	return round{
-		rate: n / elapsed.Seconds(), p50: float64(all.ValueAtPercentile(50)), p99: float64(all.ValueAtPercentile(99)),
-		servers: float64((serversAfter - servers).Microseconds()) / n, client: float64((ownAfter - own).Microseconds()) / n,
-	}, nil
+	for _, h := range hists {
+		into.latencies.Merge(h)
+	}
+	into.elapsed += elapsed
+	into.servers += serversAfter - servers
+	into.client += ownAfter - own
+	return nil
 }
 
 // cpuOf returns the CPU time that the processes and their children have used.
@@ -131,12 +150,12 @@ func report(services []*service, rounds [][]round, load string, clients int) {
 		of := func(f func(round) float64) float64 { return median(mapped(rounds[k], f)) }
 		ratios := make([]float64, len(rounds[k]))
 		for i := range ratios {
-			ratios[i] = rounds[k][i].rate / rounds[0][i].rate
+			ratios[i] = rounds[k][i].rate() / rounds[0][i].rate()
 		}
 		fmt.Printf("%-22s %9.0f %9.2f %9.2f %12.1f %12.1f  %.2f (%.2f to %.2f)\n", s.name,
-			of(func(r round) float64 { return r.rate }), of(func(r round) float64 { return r.p50 / 1000 }),
-			of(func(r round) float64 { return r.p99 / 1000 }), of(func(r round) float64 { return r.servers }),
-			of(func(r round) float64 { return r.client }), median(ratios), slices.Min(ratios), slices.Max(ratios))
+			of(round.rate), of(func(r round) float64 { return r.latency(50) }),
+			of(func(r round) float64 { return r.latency(99) }), of(func(r round) float64 { return r.perOperation(r.servers) }),
+			of(func(r round) float64 { return r.perOperation(r.client) }), median(ratios), slices.Min(ratios), slices.Max(ratios))
 	}
 }
 

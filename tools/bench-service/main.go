@@ -13,6 +13,7 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -23,6 +24,8 @@ type service struct {
 	get  func(ctx context.Context, key string) error // linearizable
 	pids []int                                       // the servers; plugins are their children
 	stop func()
+
+	nextKey atomic.Int64 // counts the operations, so that short turns also use all keys
 }
 
 type options struct {
@@ -49,7 +52,7 @@ func main() {
 	limitAddr := flag.String("serve-limit", "", "run a limit server on the first of these addresses, and nothing else")
 	followerAddr := flag.String("serve-limit-follower", "", "run a follower of a limit server on this address, and nothing else")
 	flag.IntVar(&o.rounds, "rounds", 6, "rounds of each measurement")
-	flag.DurationVar(&o.length, "length", time.Second, "length of a round")
+	flag.DurationVar(&o.length, "length", time.Second, "how long each service is under load in a round")
 	flag.StringVar(&o.dir, "dir", "", "directory for the data, on a disk; empty uses a temporary one")
 	flag.Parse()
 	if *echoAddr != "" {
@@ -151,19 +154,26 @@ func start(ctx context.Context, o options, dir string) (out []*service, err erro
 	return out, nil
 }
 
-// compare measures the services in turn, in alternating order: A B B A.
+// turnMax is the longest time that a service is under load before the next one takes its turn. The
+// speed of a shared computer changes within seconds, and all services must see the same changes.
+const turnMax = 250 * time.Millisecond
+
+// compare measures the services in short turns, in alternating order: A B B A.
 func compare(ctx context.Context, o options, services []*service, load string, clients int) error {
+	turns := int((o.length + turnMax - 1) / turnMax)
 	rounds := make([][]round, len(services))
-	for i := range o.rounds {
+	for k := range rounds {
+		rounds[k] = make([]round, o.rounds)
+	}
+	for i := range o.rounds * turns {
 		for k := range services {
 			if i%2 == 1 {
 				k = len(services) - 1 - k
 			}
-			r, err := services[k].measure(ctx, load, clients, o.length)
+			err := services[k].measure(ctx, load, clients, o.length/time.Duration(turns), &rounds[k][i/turns])
 			if err != nil {
 				return fmt.Errorf("%s: %w", services[k].name, err)
 			}
-			rounds[k] = append(rounds[k], r)
 		}
 	}
 	report(services, rounds, load, clients)

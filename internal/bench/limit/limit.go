@@ -17,6 +17,7 @@ import (
 // Cluster is a leader and its followers, all in this process.
 type Cluster struct {
 	eager     bool
+	patient   bool
 	work      Work
 	disk      *Disk // nil if in memory
 	followers []*follower
@@ -60,6 +61,9 @@ type Config struct {
 	// lets other goroutines run. Those goroutines may add their commands, and one large
 	// batch costs one sync instead of two.
 	Eager bool
+	// With Patient, the leader goes on letting other goroutines run, as vsrengine does: until the next
+	// batch is as large as the last one, or has stopped growing.
+	Patient bool
 	// Direct makes the files bypass the page cache, as the logs of the engines do.
 	Direct bool
 	// Work is what the replicas do besides storing batches.
@@ -81,7 +85,7 @@ const (
 // Start starts a leader and its followers.
 func Start(conf Config) (*Cluster, error) {
 	c := &Cluster{
-		eager: conf.Eager, work: conf.Work, machine: map[uint64][]byte{}, wake: make(chan struct{}, 1), agreed: make(chan struct{}, 1), next: newBatch(nil),
+		eager: conf.Eager, patient: conf.Patient, work: conf.Work, machine: map[uint64][]byte{}, wake: make(chan struct{}, 1), agreed: make(chan struct{}, 1), next: newBatch(nil),
 	}
 	if err := c.start(conf); err != nil {
 		return nil, errors.Join(fmt.Errorf("start the limit program: %w", err), c.Close())
@@ -190,6 +194,9 @@ func (c *Cluster) run() {
 		if !c.eager {
 			runtime.Gosched()
 		}
+		if c.patient {
+			AwaitCallers(len(spare), c.waiting)
+		}
 		c.mu.Lock()
 		b, ended := c.next, c.err
 		c.next = newBatch(spare)
@@ -204,6 +211,26 @@ func (c *Cluster) run() {
 		}
 		clear(b.commands)
 		spare = b.commands
+	}
+}
+
+func (c *Cluster) waiting() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.next.commands)
+}
+
+// AwaitCallers lets other goroutines run until the expected number of commands is waiting, or until
+// this number has stopped growing.
+func AwaitCallers(expected int, waiting func() int) {
+	for before, idle := 0, 0; idle < 20; runtime.Gosched() {
+		n := waiting()
+		if n >= expected {
+			return
+		}
+		if idle++; n > before {
+			before, idle = n, 0
+		}
 	}
 }
 

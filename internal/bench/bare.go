@@ -1,43 +1,51 @@
 package bench
 
 import (
+	"encoding/binary"
 	"errors"
 	"net"
 	"sync"
 	"testing"
 
 	"github.com/diarchy/diarchy/internal/bench/limit"
-	"github.com/diarchy/diarchy/vsrengine"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
-// BenchmarkBare shows the highest rate that any driver of the VSR core can reach with one client in
-// memory.
-func BenchmarkBare(b *testing.B) {
-	Table{
-		Title: "The VSR core without a driver", Clients: []int{1}, Reference: Limit("memory", replicas, false),
-		Rows: []Named{{Name: "bare core", Start: startBare}, EngineRow("vsrengine", vsrengine.Driver(), "memory")},
-	}.Run(b)
-}
+// BareCore is the VSR core in memory mode without its engine. It shows the highest rate that any engine
+// around this core can reach.
+func BareCore() Named { return Named{Name: "VSR core without its engine", Start: startBare} }
 
 // bareGroup is three VSR cores in memory mode that exchange frames over TCP, with nothing else around
 // them. Whichever goroutine has an input passes it to the core and carries out the output. There are no
-// queues, ticks, limits or status. So it survives no fault, and it serves only one client.
+// ticks, limits or status, and no message is queued. So it survives no fault.
 type bareGroup struct {
 	replicas [replicas]*bareReplica
 	primary  *bareReplica
 }
 
 type bareReplica struct {
-	mu       sync.Mutex
-	core     *vsr.Replica
-	peers    [replicas + 1]net.Conn // by id
-	enc      wire.Encoder
-	frame    net.Buffers
-	machine  map[uint64][]byte
-	answered chan struct{} // nil on backups
+	mu      sync.Mutex
+	core    *vsr.Replica
+	peers   [replicas + 1]net.Conn // by id
+	enc     wire.Encoder
+	frame   net.Buffers
+	machine map[uint64][]byte
+
+	// These fields are used only on the primary.
+	flying   []bareCall // the batch in flight
+	answered int        // callers that have been answered since the last proposal
+	queueMu  sync.Mutex
+	queue    []bareCall
+	busy     bool // a batch is in flight, or a goroutine is about to propose one
 }
+
+type bareCall struct {
+	data []byte
+	done chan struct{}
+}
+
+var bareAnswers = sync.Pool{New: func() any { return make(chan struct{}, 1) }}
 
 func startBare(b *testing.B) Target {
 	g := &bareGroup{}
@@ -55,7 +63,6 @@ func startBare(b *testing.B) Target {
 		g.replicas[i] = &bareReplica{core: core, machine: map[uint64][]byte{}}
 	}
 	g.primary = g.replicas[0]
-	g.primary.answered = make(chan struct{}, 1)
 	for i, backup := range g.replicas[1:] {
 		g.primary.peers[i+2], backup.peers[1] = connectedPair(b)
 	}
@@ -93,17 +100,51 @@ func connectedPair(b *testing.B) (dialed, accepted net.Conn) {
 
 // Apply implements Target.
 func (g *bareGroup) Apply(data []byte) error {
-	r := g.primary
+	r, done := g.primary, bareAnswers.Get().(chan struct{})
+	r.queueMu.Lock()
+	r.queue = append(r.queue, bareCall{data, done})
+	idle := !r.busy
+	r.busy = true
+	r.queueMu.Unlock()
+	if idle {
+		if err := r.proposeQueue(); err != nil {
+			return err
+		}
+	}
+	<-done
+	bareAnswers.Put(done)
+	return nil
+}
+
+func (r *bareReplica) waiting() int {
+	r.queueMu.Lock()
+	defer r.queueMu.Unlock()
+	return len(r.queue)
+}
+
+// proposeQueue proposes all waiting commands as one batch. No batch may be in flight.
+func (r *bareReplica) proposeQueue() error {
 	r.mu.Lock()
-	_, err := r.core.Propose(vsr.Batch{Kind: vsr.KindUser, Count: 1, Body: data})
-	if err == nil {
-		err = r.carryOut()
+	defer r.mu.Unlock()
+	r.queueMu.Lock()
+	r.flying, r.queue = r.queue, r.flying[:0]
+	r.busy = len(r.flying) > 0
+	r.queueMu.Unlock()
+	if len(r.flying) == 0 {
+		return nil
 	}
-	r.mu.Unlock()
-	if err == nil {
-		<-r.answered
+	size := 0
+	for _, c := range r.flying {
+		size += 4 + len(c.data)
 	}
-	return err
+	body := make([]byte, 0, size)
+	for _, c := range r.flying {
+		body = append(binary.LittleEndian.AppendUint32(body, uint32(len(c.data))), c.data...)
+	}
+	if _, err := r.core.Propose(vsr.Batch{Kind: vsr.KindUser, Count: uint32(len(r.flying)), Body: body}); err != nil {
+		return err
+	}
+	return r.carryOut()
 }
 
 // Rest implements Rester. It lets the cores drop their logs.
@@ -129,7 +170,15 @@ func (r *bareReplica) read(c net.Conn) {
 			r.core.Step(items[i].Message)
 		}
 		err = errors.Join(err, r.carryOut())
+		answered := r.answered
+		r.answered = 0
 		r.mu.Unlock()
+		if answered > 1 {
+			limit.AwaitCallers(answered, r.waiting)
+		}
+		if err == nil && answered > 0 {
+			err = r.proposeQueue()
+		}
 		if err != nil {
 			return
 		}
@@ -144,17 +193,27 @@ func (r *bareReplica) carryOut() error {
 			return err
 		}
 		for i := range out.Apply {
-			data := out.Apply[i].Body
-			r.machine[limit.Key(data)] = data
-			if r.answered != nil {
-				r.answered <- struct{}{}
-			}
+			r.execute(out.Apply[i].Body)
 		}
 		if len(out.Persist) == 0 {
 			return nil
 		}
 		r.core.Persisted(out.Persist[len(out.Persist)-1].Ticket)
 	}
+}
+
+// execute executes a batch. The primary then answers the callers.
+func (r *bareReplica) execute(body []byte) {
+	for len(body) > 0 {
+		end := 4 + binary.LittleEndian.Uint32(body)
+		r.machine[limit.Key(body[4:end])] = body[4:end]
+		body = body[end:]
+	}
+	for _, c := range r.flying {
+		c.done <- struct{}{}
+	}
+	r.answered = len(r.flying)
+	clear(r.flying)
 }
 
 func (r *bareReplica) send(messages []vsr.Message) error {
@@ -164,7 +223,8 @@ func (r *bareReplica) send(messages []vsr.Message) error {
 			return err
 		}
 		r.frame = r.enc.Frame(r.frame[:0])
-		if _, err := r.peers[messages[i].To].Write(r.frame[0]); err != nil { // small frames have one buffer
+		frame := r.frame // WriteTo consumes its slice
+		if _, err := frame.WriteTo(r.peers[messages[i].To]); err != nil {
 			return err
 		}
 	}
