@@ -20,7 +20,7 @@ import (
 // result is known. Apply must be safe for concurrent use, and may keep the slice "data".
 type Target interface{ Apply(data []byte) error }
 
-// A Rester is a Target that cleans up between two rounds, for example by truncating logs.
+// A Rester is a Target that cleans up between two turns, for example by truncating logs.
 type Rester interface{ Rest() error }
 
 // Named is a target with its name in a table.
