@@ -43,7 +43,7 @@ func BenchmarkTableMemory(b *testing.B) {
 			bench.Limit("memory", 3, true),
 			bench.PatientLimit("memory"),
 			bench.WorkingLimit("memory", limit.Kept),
-			bench.BareCore(),
+			{Name: "VSR core without its engine", Start: startBare},
 			bench.Raw(raw.Memory),
 			bench.EngineRow("vsrengine", vsrengine.Driver(), "memory"),
 			bench.GroupRow("group on vsrengine", vsrengine.Driver(), "memory"),

@@ -1,4 +1,4 @@
-package bench
+package benchlimit
 
 import (
 	"encoding/binary"
@@ -7,18 +7,16 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/bench"
 	"github.com/diarchy/diarchy/internal/bench/limit"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
-// BareCore is the VSR core in memory mode without its engine. It shows the highest rate that any engine
-// around this core can reach.
-func BareCore() Named { return Named{Name: "VSR core without its engine", Start: startBare} }
-
 // bareGroup is three VSR cores in memory mode that exchange frames over TCP, with nothing else around
 // them. Whichever goroutine has an input passes it to the core and carries out the output. There are no
-// ticks, limits or status, and no message is queued. So it survives no fault.
+// ticks, limits or status, and no message is queued. So it survives no fault, but it shows the highest
+// rate that an engine around this core can reach.
 type bareGroup struct {
 	replicas [replicas]*bareReplica
 	primary  *bareReplica
@@ -47,7 +45,7 @@ type bareCall struct {
 
 var bareAnswers = sync.Pool{New: func() any { return make(chan struct{}, 1) }}
 
-func startBare(b *testing.B) Target {
+func startBare(b *testing.B) bench.Target {
 	g := &bareGroup{}
 	var members []vsr.Member
 	for i := range replicas {
@@ -94,11 +92,11 @@ func connectedPair(b *testing.B) (dialed, accepted net.Conn) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	endWith(b, func() error { return errors.Join(dialed.Close(), accepted.Close()) })
+	b.Cleanup(func() { _, _ = dialed.Close(), accepted.Close() })
 	return dialed, accepted
 }
 
-// Apply implements Target.
+// Apply implements bench.Target.
 func (g *bareGroup) Apply(data []byte) error {
 	r, done := g.primary, bareAnswers.Get().(chan struct{})
 	r.queueMu.Lock()
@@ -147,7 +145,7 @@ func (r *bareReplica) proposeQueue() error {
 	return r.carryOut()
 }
 
-// Rest implements Rester. It lets the cores drop their logs.
+// Rest implements bench.Rester. It lets the cores drop their logs.
 func (g *bareGroup) Rest() (err error) {
 	for _, r := range g.replicas {
 		r.mu.Lock()
