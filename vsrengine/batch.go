@@ -86,16 +86,3 @@ func unbatch(e *vsr.Entry, out []engine.Entry) ([]engine.Entry, error) {
 	}
 	return out, nil
 }
-
-// If at least manyCommands commands are committed at once, the journal may begin its next write
-// before the host gets the commands. The host may need 100 µs for so many commands. On a follower,
-// the next batch arrives together with the news that these commands are committed. Without this
-// exception, the write of the next batch would wait for the host.
-const manyCommands = 128
-
-func commandsIn(entries []vsr.Entry) (n int) {
-	for i := range entries {
-		n += int(entries[i].Count)
-	}
-	return n
-}

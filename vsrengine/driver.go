@@ -3,7 +3,6 @@ package vsrengine
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"time"
 
@@ -188,9 +187,6 @@ func (e *replica) handleOutput() {
 		e.sendAll(out.Promise)
 		if out.Install != nil {
 			e.install(out.Install)
-		}
-		if len(out.Persist) > 0 && commandsIn(out.Apply) >= manyCommands {
-			runtime.Gosched() // the journal's writer should begin now
 		}
 		e.apply(out.Apply)
 		e.decide(out.Reads)

@@ -35,6 +35,10 @@ type Config struct {
 	PinOpsMax      int // largest number of ops kept for a replica that is receiving a snapshot (D9)
 	ApplyMax       int // largest number of entries in one Output.Apply
 
+	// LargeCommit is a number of commands. A primary that commits so many at once tells the backups
+	// immediately. They learn of other commits from the next Prepare or heartbeat. 0: no commit is large.
+	LargeCommit int
+
 	// Defect reintroduces a known mistake, to prove that tests find it. Always zero
 	// outside of tests.
 	Defect Defect
@@ -47,6 +51,7 @@ func DefaultConfig() Config {
 		HeartbeatTicks: 2, SuspectTicksMin: 10, SuspectTicksMax: 50, ResendTicks: 4, ViewChangeTicks: 20,
 		SyncTicksMax: 100, StallTicksMax: 100,
 		RepairBytesMax: 1 << 20, ChunkBytes: 256 << 10, ReadsMax: 1 << 16, LagOpsMax: 1 << 14, PinOpsMax: 1 << 16, ApplyMax: 1 << 12,
+		LargeCommit: 128,
 	}
 }
 

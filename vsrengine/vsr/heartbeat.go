@@ -101,6 +101,19 @@ func (r *Replica) heartbeat() Message {
 	return Message{Kind: Commit, View: r.view, Op: r.log.head, Commit: r.commit, Seq: r.prim.heartbeatSeq}
 }
 
+// tellIfLarge tells the backups of a commit with the given number of commands, if it is large. They then
+// execute these commands at the same time as the primary. Otherwise they would do so when the next batch
+// arrives, and that would delay the batch. For a small commit, the messages would cost more than they save.
+// A Commit without Seq is no heartbeat, and needs no answer.
+func (r *Replica) tellIfLarge(commands Position) {
+	if r.cfg.LargeCommit <= 0 || commands < Position(r.cfg.LargeCommit) {
+		return
+	}
+	for i := range r.peers {
+		r.send(r.peers[i].ID, Message{Kind: Commit, View: r.view, Op: r.log.head, Commit: r.commit})
+	}
+}
+
 func onCommit(r *Replica, m *Message, _ *peer) {
 	if !r.fromPrimary(m) {
 		return
@@ -108,7 +121,7 @@ func onCommit(r *Replica, m *Message, _ *peer) {
 	r.heardPrimary()
 	r.backup.primaryHead = max(r.backup.primaryHead, m.Op)
 	r.learnCommit(m.Commit)
-	if r.phase != Normal {
+	if r.phase != Normal || m.Seq == 0 {
 		return
 	}
 	answer := Message{Kind: CommitOK, View: r.view, Seq: m.Seq}

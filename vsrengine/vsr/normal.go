@@ -402,11 +402,15 @@ func (r *Replica) countAcks() {
 	if r.cfg.Defect == DefectAckBeforeQuorum && need > 1 {
 		need--
 	}
+	view, first := r.view, r.nextPosition
 	if op := acks[n-need]; op > r.commit {
 		r.commit = op
 		r.startRound()
 	}
 	r.applyCommitted()
+	if r.view == view && r.started() { // a committed Reconfigure ends the view
+		r.tellIfLarge(r.nextPosition - first)
+	}
 }
 
 // learnCommit raises r.commit to the value that the primary sent, even beyond this

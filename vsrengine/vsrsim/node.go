@@ -53,7 +53,7 @@ func (w *world) config(n *node) vsr.Config {
 		Jitter: w.dNode.word(), HeartbeatTicks: o.Heartbeat, SuspectTicksMin: o.SuspectMin, SuspectTicksMax: o.SuspectMax,
 		ResendTicks: o.Resend, ViewChangeTicks: o.ViewChange, SyncTicksMax: o.SyncTicks, StallTicksMax: o.StallTicks,
 		RepairBytesMax: o.RepairBytes, ChunkBytes: o.ChunkBytes, ReadsMax: o.ReadsMax, RestTicks: o.Rest, LagOpsMax: o.LagOps, PinOpsMax: o.PinOps, ApplyMax: o.ApplyMax,
-		Defect: o.Defect,
+		LargeCommit: o.LargeCommit, Defect: o.Defect,
 	}
 }
 
