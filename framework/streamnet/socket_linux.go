@@ -119,7 +119,7 @@ func read(fd uintptr, buf []byte) (int, error) {
 
 // isShort reports whether shortCall may read or write b. With the race detector it may not: the detector
 // must learn that a write happens before the read of its bytes.
-func isShort(b []byte) bool { return len(b) > 0 && len(b) <= 16<<10 && !race.Enabled }
+func isShort(b []byte) bool { return len(b) > 0 && len(b) <= 64<<10 && !race.Enabled }
 
 // shortCall calls recvfrom or sendto, which skip the kernel's layer for files. It does not tell the Go
 // scheduler, because the socket never blocks and the call takes only microseconds. So it does not wake the

@@ -59,7 +59,7 @@ func TestEachIsLikeNext(t *testing.T) {
 	for seed := range uint64(300) {
 		g, c := newGenerator(seed), &pieces{t: t, rng: rand.New(rand.NewPCG(seed, 2))}
 		for i := range 20 {
-			c.frames = append(c.frames, frame(t, Item{Group: groupA, Message: g.message([]int{10, 300, 2 * readAhead}[i%3])}))
+			c.frames = append(c.frames, frame(t, Item{Group: groupA, Message: g.message([]int{10, 300, 2 * readAhead, 2 * sourceSize}[i%4])}))
 		}
 		switch last := &c.frames[len(c.frames)-1]; seed % 3 {
 		case 1:

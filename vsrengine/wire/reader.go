@@ -68,7 +68,7 @@ type EachReader interface {
 
 // Each calls a function with the items of each frame, until an error occurs. Items and errors are those
 // of [Reader.Next]. The connection c is the one that the Reader was made with. Each uses its method
-// ReadEach as long as frames arrive in one piece.
+// ReadEach as long as frames arrive in one piece and fit into the buffer.
 func (r *Reader) Each(c EachReader, seed func(group [16]byte) (uint64, bool), handle func([]Item)) error {
 	handleNext := func() bool {
 		items, err := r.Next(seed)
@@ -88,7 +88,7 @@ func (r *Reader) Each(c EachReader, seed func(group [16]byte) (uint64, bool), ha
 	}
 	for {
 		if src.start == src.end && src.err == nil && r.err == nil {
-			src.err = c.ReadEach(src.buf[:readAhead], got)
+			src.err = c.ReadEach(src.buf, got)
 		}
 		if !handleNext() {
 			return r.err

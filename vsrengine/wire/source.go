@@ -7,7 +7,7 @@ const (
 	readAhead  = 16 << 10 // size of a TLS record; larger reads of a body bypass the buffer
 )
 
-// source buffers reads, so that small frames need few system calls. It reads only a
+// source buffers reads, so that small frames need few system calls. Its own methods read only a
 // little ahead, because the buffered part of a large body has to be copied.
 type source struct {
 	r          io.Reader
