@@ -81,8 +81,9 @@ fix: ## format
 	gofmt -w $(OWN)
 
 BENCH := $(GO) test -run '^$$' -benchtime 1x -timeout 180m -bench
+# madvdontneed=0: a target keeps its pages while it waits for its turn; see docs/performance.md.
 bench-limit: ## the engines, other libraries, and a program that replicates without a protocol
-	cd tools/bench-limit && $(BENCH) '^BenchmarkTable' .
+	cd tools/bench-limit && GODEBUG=madvdontneed=0 $(BENCH) '^BenchmarkTable' .
 
 bench: bench-limit ## the tables of docs/performance.md; BENCH_ROUNDS and BENCH_ROUND lengthen it
 	$(BENCH) '^BenchmarkTable' ./raftengine
