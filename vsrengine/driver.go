@@ -14,7 +14,7 @@ import (
 // iterate runs one iteration of the loop: new input for the core, then the core's
 // output.
 func (e *replica) iterate() {
-	e.yielded, e.answered, e.unstored = false, 0, 0
+	e.yielded, e.justAnswered, e.unstored = false, false, 0
 	ticks, quiet := e.newTicks()
 	in := &e.mail
 	in.mu.Lock()
@@ -268,7 +268,7 @@ func (e *replica) announce(entries []vsr.Entry) {
 		e.host.Announce(e.entries, through)
 	}
 	if n := len(e.outcomes); n > 0 {
-		if e.answered = n; n > 1 {
+		if e.answered, e.justAnswered = n, true; n > 1 {
 			e.unanswered = e.Inbox.Held() - n
 		}
 	}

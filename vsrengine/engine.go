@@ -77,7 +77,8 @@ type replica struct {
 	pending        pending
 	concurrentFor  int  // number of further batches for which the loop assumes several concurrent callers
 	yielded        bool // in this iteration, the loop has already let other goroutines run (yield)
-	answered       int  // callers that this iteration has answered together; 0 once it has proposed another batch
+	answered       int  // callers that were last answered together; 0 once another batch is proposed
+	justAnswered   bool // this iteration has answered them
 	unanswered     int  // proposals that still had no outcome then; set only if several callers were answered
 	leading        bool
 	refusal        *engine.Error // why proposals and reads are refused; nil while they are accepted

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/callers"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -43,8 +44,8 @@ func (e *replica) proposeWaiting() {
 		e.willTake.Store(true)
 		// If this iteration has just answered a caller, and other commands were waiting already, there are
 		// several callers. Without a yield, each of them would get its own batches.
-		several := len(items) > 1 || e.answered > 0 && !e.yielded
-		e.answered = 0
+		several := len(items) > 1 || e.justAnswered && !e.yielded
+		e.answered, e.justAnswered = 0, false
 		if e.concurrentFor = max(e.concurrentFor-1, 0); several {
 			e.concurrentFor = concurrentBatches
 		}
@@ -64,30 +65,14 @@ func (e *replica) onProposal() {
 	}
 }
 
-// awaitCallers waits no longer than awaitMax, and stops if awaitIdleMax yields in a row bring no command.
-const (
-	awaitMax     = time.Millisecond
-	awaitIdleMax = 20
-)
-
-// awaitCallers lets the callers that were answered together send their next commands. One batch should
-// hold all of them. Otherwise there would be a small batch now, and a large one after the next fsync.
-//
-// One yield is not enough, because the Go scheduler resumes the loop after at most 61 other goroutines,
-// or at once on an idle processor. So the loop yields again while commands keep arriving. It does not
-// sleep, so callers that take longer, such as clients on the network, delay it only by microseconds.
+// awaitCallers lets the callers that were answered together send their next commands. If the host answers
+// them in another goroutine, none may come during the iteration that has reported their outcomes. So the
+// loop waits again when the first of them has come.
 func (e *replica) awaitCallers() {
-	begin := time.Now()
-	e.yield()
-	for before, idle := 0, 0; idle < awaitIdleMax; {
-		arrived := e.Inbox.Held() - e.unanswered
-		if arrived >= e.answered || time.Since(begin) > awaitMax {
-			return
-		}
-		if idle++; arrived > before {
-			before, idle = arrived, 0
-		}
-		runtime.Gosched()
+	arrived := func() int { return e.Inbox.Held() - e.unanswered }
+	if e.justAnswered || arrived() > 0 {
+		e.yield()
+		callers.Await(e.answered, arrived)
 	}
 }
 

@@ -23,8 +23,9 @@ func (n *node) head() (op vsr.Op) {
 }
 
 // batchesOf returns how many batches the leader needs for callers that each send one command after the
-// other. All callers except the first begin while the first command is in flight.
-func (n *node) batchesOf(callers, commandsEach int) int {
+// other. All callers except the first begin while the first command is in flight. After a few commands,
+// which bring them together, the callers pause after each answer.
+func (n *node) batchesOf(callers, commandsEach int, pause time.Duration) int {
 	before := n.head()
 	var running sync.WaitGroup
 	for i := range callers {
@@ -35,6 +36,9 @@ func (n *node) batchesOf(callers, commandsEach int) int {
 				n.E.Propose([]engine.Proposal{{Kind: engine.KindCommand, Data: []byte("a"), Ref: ref}})
 				if o := n.Outcome(ref); o.Err != nil {
 					n.c.T.Error(o.Err)
+				}
+				if k >= 5 {
+					time.Sleep(pause)
 				}
 			}
 		})
@@ -49,23 +53,25 @@ func TestCallersShareBatches(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.Start()
 		const commands = 100
-		if batches := c.Leader().batchesOf(2, commands); batches > commands*5/4 {
+		if batches := c.Leader().batchesOf(2, commands, 0); batches > commands*5/4 {
 			t.Errorf("%d batches for %d commands of each caller", batches, commands)
 		}
 	})
 }
 
 // TestManyCallersShareBatches: callers stay together even if they are more than the Go scheduler runs
-// during one yield.
+// during one yield. With a pause, they are like the callers of a host that answers in another goroutine.
 func TestManyCallersShareBatches(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so a busy computer cannot delay the callers without the loop
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.Start()
-		const commands = 40
-		if batches := c.Leader().batchesOf(200, commands); batches > commands*3/2 {
-			t.Errorf("%d batches for %d commands of each caller", batches, commands)
-		}
-	})
+	for _, pause := range []time.Duration{0, time.Microsecond} {
+		bubble(t, 3, func(t *testing.T, c *cluster) {
+			c.Start()
+			const commands = 40
+			if batches := c.Leader().batchesOf(200, commands, pause); batches > commands*3/2 {
+				t.Errorf("with a pause of %s: %d batches for %d commands of each caller", pause, batches, commands)
+			}
+		})
+	}
 }
 
 // TestSecondBatchToDistantReplicas: a command that arrives while a batch is in flight does not wake the

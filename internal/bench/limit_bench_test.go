@@ -9,8 +9,8 @@ import (
 
 // BenchmarkLimit runs only the limit program, which shows what this computer can achieve.
 func BenchmarkLimit(b *testing.B) {
-	for _, eager := range []bool{false, true} {
-		disk, memory := bench.Limit("disk", 3, eager), bench.Limit("memory", 3, eager)
+	for _, wait := range []limit.Wait{limit.Once, limit.Eager} {
+		disk, memory := bench.Limit("disk", 3, wait), bench.Limit("memory", 3, wait)
 		bench.Table{Title: "Limit", Reference: disk, Rows: []bench.Named{memory}, Clients: bench.Clients}.Run(b)
 	}
 }
@@ -20,7 +20,7 @@ func BenchmarkLimit(b *testing.B) {
 func BenchmarkWork(b *testing.B) {
 	for _, durability := range []string{"disk", "memory"} {
 		b.Run(durability, func(b *testing.B) {
-			t := bench.Table{Title: "Work of the replicas", Reference: bench.Limit(durability, 3, false), Clients: bench.Clients}
+			t := bench.Table{Title: "Work of the replicas", Reference: bench.Limit(durability, 3, limit.Once), Clients: bench.Clients}
 			for work := limit.Machines; work <= limit.Kept; work++ {
 				t.Rows = append(t.Rows, bench.WorkingLimit(durability, work))
 			}

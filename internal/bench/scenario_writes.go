@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/bench/limit"
 	"github.com/diarchy/diarchy/internal/cputime"
 )
 
@@ -13,7 +14,7 @@ import (
 // command, the CPU time of each command, and the rate. It counts the writes of the whole disk, because
 // only this count includes the file system's journal. So no other program should write meanwhile.
 func Writes(b *testing.B, e Engine, clients ...int) {
-	targets := []Named{Limit(e.Durability, replicas, false).started(b), e.named(e.start(b, EnginesConfig{}), "")}
+	targets := []Named{Limit(e.Durability, replicas, limit.Once).started(b), e.named(e.start(b, EnginesConfig{}), "")}
 	rounds, length := roundsOf(b)
 	for range b.N {
 		for _, n := range clients {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/bench/limit"
 )
 
 // Engine is the engine that a scenario runs with.
@@ -49,7 +50,7 @@ func Down(b *testing.B, e Engine) {
 
 // Sizes compares an engine with the program of package limit, for several sizes of commands.
 func Sizes(b *testing.B, e Engine) {
-	limits, own := Limit(e.Durability, replicas, false).started(b), e.named(e.start(b, EnginesConfig{}), "")
+	limits, own := Limit(e.Durability, replicas, limit.Once).started(b), e.named(e.start(b, EnginesConfig{}), "")
 	for _, size := range []int{16, CommandBytes, 4 << 10, 64 << 10, EntryBytesMax} {
 		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {
 			Table{
@@ -66,7 +67,7 @@ func Replicas(b *testing.B, e Engine) {
 		b.Run(fmt.Sprintf("%dreplicas", n), func(b *testing.B) {
 			Table{
 				Title: fmt.Sprintf("%d replicas", n), Clients: []int{1, 64, 512},
-				Reference: Limit(e.Durability, n, false), Rows: []Named{e.named(e.start(b, EnginesConfig{Replicas: n}), "")},
+				Reference: Limit(e.Durability, n, limit.Once), Rows: []Named{e.named(e.start(b, EnginesConfig{Replicas: n}), "")},
 			}.Run(b)
 		})
 	}

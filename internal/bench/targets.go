@@ -12,26 +12,17 @@ import (
 var Clients = []int{1, 64, 512, 2048}
 
 // Limit is the program of package limit, which replicates with as little work as possible. The
-// program's data is on "disk" or in "memory". The last argument is the value for
-// limit.Config.Eager.
-func Limit(durability string, replicas int, eager bool) Named {
-	name := "limit, " + durability
-	if eager {
-		name += ", eager"
-	}
-	return limitRow(name, durability, limit.Config{Replicas: replicas, Eager: eager})
+// program's data is on "disk" or in "memory".
+func Limit(durability string, replicas int, wait limit.Wait) Named {
+	name := "limit, " + durability + []string{"", ", eager", ", patient"}[wait]
+	return limitRow(name, durability, limit.Config{Replicas: replicas, Wait: wait})
 }
 
-// WorkingLimit is like PatientLimit, but its three replicas also do the given work. Each value of
+// WorkingLimit is like a patient Limit, but its three replicas also do the given work. Each value of
 // limit.Work includes the values before it; the row is named after the given value only.
 func WorkingLimit(durability string, work limit.Work) Named {
 	name := "limit, " + durability + []string{"", ", machines", ", checksums", ", answers", ", all work"}[work]
-	return limitRow(name, durability, limit.Config{Replicas: replicas, Patient: true, Work: work})
-}
-
-// PatientLimit is like Limit, but it waits for its callers as vsrengine does.
-func PatientLimit(durability string) Named {
-	return limitRow("limit, "+durability+", patient", durability, limit.Config{Replicas: replicas, Patient: true})
+	return limitRow(name, durability, limit.Config{Replicas: replicas, Wait: limit.Patient, Work: work})
 }
 
 // DirectLimit is like Limit on disk, but its files bypass the page cache.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/internal/bench"
 	"github.com/diarchy/diarchy/internal/bench/limit"
+	"github.com/diarchy/diarchy/internal/callers"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
@@ -172,7 +173,7 @@ func (r *bareReplica) read(c net.Conn) {
 		r.answered = 0
 		r.mu.Unlock()
 		if answered > 1 {
-			limit.AwaitCallers(answered, r.waiting)
+			callers.Await(answered, r.waiting)
 		}
 		if err == nil && answered > 0 {
 			err = r.proposeQueue()

@@ -17,10 +17,10 @@ import (
 // the commands have no session.
 func BenchmarkTableDisk(b *testing.B) {
 	bench.Table{
-		Title: "On disk", Clients: bench.Clients, Reference: bench.Limit("disk", 3, false),
+		Title: "On disk", Clients: bench.Clients, Reference: bench.Limit("disk", 3, limit.Once),
 		Rows: []bench.Named{
-			bench.Limit("disk", 3, true),
-			bench.PatientLimit("disk"),
+			bench.Limit("disk", 3, limit.Eager),
+			bench.Limit("disk", 3, limit.Patient),
 			bench.DirectLimit(),
 			bench.WorkingLimit("disk", limit.Kept),
 			bench.Raw(raw.Bolt),
@@ -38,10 +38,10 @@ func BenchmarkTableDisk(b *testing.B) {
 // lost if a majority stops.
 func BenchmarkTableMemory(b *testing.B) {
 	bench.Table{
-		Title: "In memory", Clients: bench.Clients, Reference: bench.Limit("memory", 3, false),
+		Title: "In memory", Clients: bench.Clients, Reference: bench.Limit("memory", 3, limit.Once),
 		Rows: []bench.Named{
-			bench.Limit("memory", 3, true),
-			bench.PatientLimit("memory"),
+			bench.Limit("memory", 3, limit.Eager),
+			bench.Limit("memory", 3, limit.Patient),
 			bench.WorkingLimit("memory", limit.Kept),
 			{Name: "VSR core without its engine", Start: startBare},
 			bench.Raw(raw.Memory),

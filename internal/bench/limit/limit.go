@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/diarchy/diarchy/internal/callers"
 )
 
 // Cluster is a leader and its followers, all in this process.
 type Cluster struct {
-	eager     bool
-	patient   bool
+	wait      Wait
 	work      Work
 	disk      *Disk // nil if in memory
 	followers []*follower
@@ -57,18 +58,22 @@ type Config struct {
 	Dir string
 	// Replicas is the number of replicas, including the leader.
 	Replicas int
-	// With Eager, the leader sends a batch as soon as one command waits. Otherwise it first
-	// lets other goroutines run. Those goroutines may add their commands, and one large
-	// batch costs one sync instead of two.
-	Eager bool
-	// With Patient, the leader goes on letting other goroutines run, as vsrengine does: until the next
-	// batch is as large as the last one, or has stopped growing.
-	Patient bool
+	// Wait is how long the leader waits for further commands before it sends a batch.
+	Wait Wait
 	// Direct makes the files bypass the page cache, as the logs of the engines do.
 	Direct bool
 	// Work is what the replicas do besides storing batches.
 	Work Work
 }
+
+// Wait is a way to wait for further commands. One large batch costs one sync, and two small ones cost two.
+type Wait int
+
+const (
+	Once    Wait = iota // the leader lets other goroutines run once
+	Eager               // it sends a batch as soon as one command waits
+	Patient             // it waits for all callers of the last batch, as vsrengine does
+)
 
 // Work is what the replicas of a state machine must do besides storing batches. Each value
 // includes the values before it.
@@ -85,7 +90,7 @@ const (
 // Start starts a leader and its followers.
 func Start(conf Config) (*Cluster, error) {
 	c := &Cluster{
-		eager: conf.Eager, patient: conf.Patient, work: conf.Work, machine: map[uint64][]byte{}, wake: make(chan struct{}, 1), agreed: make(chan struct{}, 1), next: newBatch(nil),
+		wait: conf.Wait, work: conf.Work, machine: map[uint64][]byte{}, wake: make(chan struct{}, 1), agreed: make(chan struct{}, 1), next: newBatch(nil),
 	}
 	if err := c.start(conf); err != nil {
 		return nil, errors.Join(fmt.Errorf("start the limit program: %w", err), c.Close())
@@ -191,11 +196,11 @@ func signal(c chan struct{}) {
 func (c *Cluster) run() {
 	var spare [][]byte
 	for range c.wake {
-		if !c.eager {
+		if c.wait != Eager {
 			runtime.Gosched()
 		}
-		if c.patient {
-			AwaitCallers(len(spare), c.waiting)
+		if c.wait == Patient {
+			callers.Await(len(spare), c.waiting)
 		}
 		c.mu.Lock()
 		b, ended := c.next, c.err
@@ -218,20 +223,6 @@ func (c *Cluster) waiting() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.next.commands)
-}
-
-// AwaitCallers lets other goroutines run until the expected number of commands is waiting, or until
-// this number has stopped growing.
-func AwaitCallers(expected int, waiting func() int) {
-	for before, idle := 0, 0; idle < 20; runtime.Gosched() {
-		n := waiting()
-		if n >= expected {
-			return
-		}
-		if idle++; n > before {
-			before, idle = n, 0
-		}
-	}
 }
 
 // replicate replicates a batch. It returns when a majority has the commands and the
