@@ -76,9 +76,9 @@ func unbatch(e *vsr.Entry, out []engine.Entry) ([]engine.Entry, error) {
 			return out, errBatch
 		}
 		end := used + int(n)
-		out = append(out, engine.Entry{
-			Position: engine.Position(e.First) + engine.Position(i), Term: termOf(e.View), Kind: kind, Data: body[used:end:end],
-		})
+		out = append(out, engine.Entry{})
+		x := &out[len(out)-1] // set in place: copying a struct that was just written stalls the processor
+		x.Position, x.Term, x.Kind, x.Data = engine.Position(e.First)+engine.Position(i), termOf(e.View), kind, body[used:end:end]
 		body = body[end:]
 	}
 	if len(body) != 0 {
