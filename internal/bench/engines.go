@@ -120,9 +120,9 @@ func (s *Engines) must(err error) {
 
 // Apply implements Target.
 func (s *Engines) Apply(data []byte) error {
-	c := s.calls.take()
-	defer s.calls.give(c)
-	return s.apply(c, data)
+	own, leave := s.Client()
+	defer leave()
+	return own.Apply(data)
 }
 
 // Client implements PerClient.
@@ -132,13 +132,14 @@ func (s *Engines) Client() (own Target, leave func()) {
 	return c, func() { s.calls.give(c) }
 }
 
-// Apply implements Target, for the calls that the method Client returns.
-func (c *call) Apply(data []byte) error { return c.engines.apply(c, data) }
-
-// apply executes a command. After a change of leader, it sends the command to the new leader.
-func (s *Engines) apply(c *call, data []byte) error {
-	for {
-		err := s.leader.Load().apply(c, data)
+// Apply implements Target. After a change of leader, it sends the command to the new leader. It waits in
+// this function itself, like the limit program: after a wait, the processor mispredicts each return.
+func (c *call) Apply(data []byte) error {
+	for s := c.engines; ; {
+		var err error = engine.ErrNotLeader
+		if s.leader.Load().propose(c, data) {
+			err = <-c.done
+		}
 		switch {
 		case err == nil:
 			return nil
@@ -283,17 +284,18 @@ func (r *member) leads() bool {
 	return e != nil && e.Status().Role == engine.RoleLeader
 }
 
-func (r *member) apply(c *call, data []byte) error {
+// propose reports false if the replica is not running.
+func (r *member) propose(c *call, data []byte) bool {
 	e, _ := r.running()
 	if e == nil {
-		return engine.ErrNotLeader
+		return false
 	}
 	if r.c.Work >= StampCommands {
 		data = c.stamp(data)
 	}
 	c.batch[0].Data = data
 	e.Propose(c.batch[:])
-	return <-c.done
+	return true
 }
 
 func (r *member) at() (engine.Position, bool) {
