@@ -104,7 +104,7 @@ func (r *Replica) heartbeat() Message {
 // tellIfLarge tells the backups of a commit with the given number of commands, if it is large. They then
 // execute these commands at the same time as the primary. Otherwise they would do so when the next batch
 // arrives, and that would delay the batch. For a small commit, the messages would cost more than they save.
-// A Commit without Seq is no heartbeat, and needs no answer.
+// A Commit without Seq is not a heartbeat, and needs no answer.
 func (r *Replica) tellIfLarge(commands Position) {
 	if r.cfg.LargeCommit <= 0 || commands < Position(r.cfg.LargeCommit) {
 		return

@@ -11,7 +11,7 @@ const (
 	KindInvalid      Kind = iota
 	Prepare               // primary: append Entries[0]; ops up to Commit are committed
 	PrepareOK             // backup: every op up to Op is durable on the sender, and Op has this Checksum
-	Commit                // primary's heartbeat: ops up to Commit are committed; answer with Seq, unless it is 0
+	Commit                // primary: ops up to Commit are committed; with a Seq it is a heartbeat, so answer with that Seq
 	CommitOK              // backup: answer to heartbeat Seq
 	StartViewChange       // backup suspects the primary and wants to move to View; needs no durable write. Seq 1 withdraws the suspicion
 	DoViewChange          // voter to the new primary: my log is Log

@@ -408,7 +408,7 @@ func (r *Replica) countAcks() {
 		r.startRound()
 	}
 	r.applyCommitted()
-	if r.view == view && r.started() { // a committed Reconfigure ends the view
+	if r.view == view && r.started() { // a committed Reconfigure may have ended the view
 		r.tellIfLarge(r.nextPosition - first)
 	}
 }

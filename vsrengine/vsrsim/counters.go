@@ -37,6 +37,8 @@ type Counters struct {
 	// that replicas have rested. RestsEnded counts the rests that ended because another node was
 	// silent or the time was over.
 	RestTicks, RestsEnded uint64
+	// LargeCommits counts the messages that tell a backup of a large commit.
+	LargeCommits uint64
 
 	// The protocol.
 	ViewsEntered, ViewsBegun, Epochs, HandOvers, Recoveries uint64

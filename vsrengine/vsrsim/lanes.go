@@ -58,7 +58,11 @@ var lanes = []lane{
 		needs: []string{"Filled", "FilledLeaders", "FullBehind", "Installs", "Doubts", "ViewsEntered"}},
 	{name: "wipe", odds: 0.05, on: []string{"wipe", "members"}, off: []string{"memory"}, shape: atLeastThree,
 		needs: []string{"Wiped", "Replaced", "Promotions", "Removals", "Epochs"}},
+	{name: "large-commits", odds: 0.3, shape: largeCommits, needs: []string{"LargeCommits", "Crashes", "Lost", "ViewsEntered", "Epochs", "RestTicks"}},
 }
+
+// largeCommits makes primaries treat commits of a few commands as large. In other lanes no commit is large.
+func largeCommits(o *Options, d *rng) { o.LargeCommit = d.within(1, 3) }
 
 // Lanes returns the names of all presets.
 func Lanes() []Lane {

@@ -47,6 +47,9 @@ func (w *world) send(n *node, m *vsr.Message) {
 	if m.Kind == vsr.HandOver {
 		w.counts.HandOvers++
 	}
+	if m.Kind == vsr.Commit && m.Seq == 0 {
+		w.counts.LargeCommits++
+	}
 	t.ids++
 	id := t.ids
 	w.noteMessage(Sent, m, id)

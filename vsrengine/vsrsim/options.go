@@ -115,9 +115,6 @@ func Draw(seed uint64, lane Lane) Options {
 	o := drawBase(newRNG(seed, string(lane)+" base"))
 	drawLength(&o, newRNG(seed, string(lane)+" length"))
 	o.ApplyMax = 1 << newRNG(seed, string(lane)+" portions").within(0, 8)
-	if d := newRNG(seed, string(lane)+" large commits"); d.pick(2) == 0 {
-		o.LargeCommit = d.within(1, o.BatchMax)
-	}
 	if d := newRNG(seed, string(lane)+" rest"); lane == "rest" || d.pick(2) == 0 {
 		o.Rest, o.Beat = d.within(10, 600), d.within(1, max(1, o.SuspectMin/3))
 	}
