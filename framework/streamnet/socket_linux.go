@@ -118,7 +118,8 @@ func read(fd uintptr, buf []byte) (int, error) {
 }
 
 // isShort reports whether shortCall may read or write b. With the race detector it may not: the detector
-// must learn that a write happens before the read of its bytes.
+// must learn that a write happens before the read of its bytes. The limit is the size of the buffer that
+// vsrengine/wire passes to ReadEach.
 func isShort(b []byte) bool { return len(b) > 0 && len(b) <= 64<<10 && !race.Enabled }
 
 // shortCall calls recvfrom or sendto, which skip the kernel's layer for files. It does not tell the Go

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"testing"
+
+	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
 // pieces is a connection whose bytes arrive in pieces of random lengths.
@@ -82,5 +84,35 @@ func TestEachIsLikeNext(t *testing.T) {
 	}
 	if calls < 1000 {
 		t.Errorf("only %d pieces came through ReadEach", calls)
+	}
+}
+
+// onePiece is a connection whose bytes have all arrived.
+type onePiece struct {
+	*bytes.Reader
+	reads int
+}
+
+func (c *onePiece) Read(p []byte) (int, error) {
+	c.reads++
+	return c.Reader.Read(p)
+}
+
+func (c *onePiece) ReadEach(buf []byte, got func(n int) bool) error {
+	for {
+		if n, err := c.Read(buf); err != nil || !got(n) {
+			return err
+		}
+	}
+}
+
+// TestEachReadsABatchAtOnce: a frame that fits into the buffer needs one read.
+func TestEachReadsABatchAtOnce(t *testing.T) {
+	chunk := &vsr.Message{Kind: vsr.Chunk, Data: make([]byte, sourceSize-1000)}
+	c := &onePiece{Reader: bytes.NewReader(frame(t, Item{Group: groupA, Message: chunk}))}
+	reads := 0
+	err := NewReader(c, Limits{Control: 1 << 20, Bodies: 1 << 20}).Each(c, seeds, func([]Item) { reads = c.reads })
+	if reads != 1 || err != io.EOF {
+		t.Errorf("%d reads and %v; want one read and the end", reads, err)
 	}
 }

@@ -3,7 +3,7 @@ package wire
 import "io"
 
 const (
-	sourceSize = 64 << 10
+	sourceSize = 64 << 10 // framework/streamnet has a faster way to read into a buffer of up to this size
 	readAhead  = 16 << 10 // size of a TLS record; larger reads of a body bypass the buffer
 )
 
