@@ -77,7 +77,7 @@ type replica struct {
 	pending        pending
 	concurrentFor  int  // number of further batches for which the loop assumes several concurrent callers
 	yielded        bool // in this iteration, the loop has already let other goroutines run (yield)
-	answered       int  // callers that were last answered together; 0 once another batch is proposed
+	answered       int  // callers that were last answered together; 0 once the loop no longer waits for them
 	justAnswered   bool // this iteration has answered them
 	unanswered     int  // proposals that still had no outcome then; set only if several callers were answered
 	leading        bool

@@ -66,14 +66,21 @@ func (e *replica) onProposal() {
 }
 
 // awaitCallers lets the callers that were answered together send their next commands. If the host answers
-// them in another goroutine, none may come during the iteration that has reported their outcomes. So the
-// loop waits again when the first of them has come.
+// them in another goroutine, none may come during the iteration that has reported their outcomes. Commands
+// of other callers are then proposed without them. If there are none, the loop waits once more when the
+// first command has come.
 func (e *replica) awaitCallers() {
 	arrived := func() int { return e.Inbox.Held() - e.unanswered }
-	if e.justAnswered || arrived() > 0 {
-		e.yield()
-		callers.Await(e.answered, arrived)
+	expected := e.answered
+	if !e.justAnswered {
+		if arrived() <= 0 {
+			return
+		}
+		e.answered = 0
 	}
+	e.handleOutput() // reads must not wait for these callers
+	e.yielded = true
+	callers.Await(expected, arrived)
 }
 
 // yield lets other goroutines run, at most once in each iteration of the replica's loop. So the

@@ -74,6 +74,28 @@ func TestManyCallersShareBatches(t *testing.T) {
 	}
 }
 
+// TestReadsDoNotWaitForCallers: a read that is decided gets its answer before the loop waits for callers.
+func TestReadsDoNotWaitForCallers(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		c.Start()
+		lead := c.Leader()
+		lead.Write("a")
+		e, answered := lead.E, false
+		err := e.runInLoop(func() error {
+			e.ReadIndexAsync(func(_ engine.Position, err error) { answered = err == nil })
+			e.askReads()
+			e.answered, e.justAnswered = 2, true
+			if e.awaitCallers(); !answered {
+				t.Error("the read has no answer after the wait")
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 // TestSecondBatchToDistantReplicas: a command that arrives while a batch is in flight does not wake the
 // loop. Still, it is sent two ticks after that batch, and does not wait for the reply.
 func TestSecondBatchToDistantReplicas(t *testing.T) {

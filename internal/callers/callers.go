@@ -19,8 +19,8 @@ const (
 // large one after the next fsync.
 //
 // One yield is not enough, because the Go scheduler resumes a goroutine after at most 61 others, or at
-// once on an idle processor. Await does not sleep, so callers that take longer, such as clients on the
-// network, delay it only by microseconds.
+// once on an idle processor. Await does not sleep. So if nothing else is running, callers that take longer,
+// such as clients on the network, delay it only by microseconds.
 func Await(expected int, arrived func() int) {
 	begin := time.Now()
 	for before, left := 0, idleBeforeFirst; left > 0; left-- {

@@ -9,21 +9,21 @@ import (
 func TestAwait(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		arrived func(look int) int // look counts from 1
-		looks   int
+		arrived func(check int) int // check counts from 1
+		checks  int
 	}{
 		{"all are there", func(int) int { return 10 }, 1},
 		{"none comes", func(int) int { return 0 }, idleBeforeFirst},
 		{"some never come", func(int) int { return 9 }, idleAfterFirst},
-		{"they come slowly", func(look int) int { return 1 + look/50 }, 450},
-		{"they take too long", func(look int) int { time.Sleep(waitMax * 2 / 5); return look }, 3},
+		{"they come slowly", func(check int) int { return 1 + check/50 }, 450},
+		{"they take too long", func(check int) int { time.Sleep(waitMax * 2 / 5); return check }, 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				looks := 0
-				Await(10, func() int { looks++; return c.arrived(looks) })
-				if looks != c.looks {
-					t.Errorf("Await has looked %d times, want %d", looks, c.looks)
+				checks := 0
+				Await(10, func() int { checks++; return c.arrived(checks) })
+				if checks != c.checks {
+					t.Errorf("Await has checked %d times, want %d", checks, c.checks)
 				}
 			})
 		})
