@@ -234,6 +234,10 @@ func TestReplicaWithLostDataDoesNotStart(t *testing.T) {
 	nodes := r.form(3)
 	info := r.create(nodes[0], "notes", 3)
 	r.propose(nodes[0], "notes", "x")
+	r.eventually("n3 runs its replica", func() bool { // the command has needed only a majority
+		s, err := nodes[2].LocalStatus("notes")
+		return err == nil && s.Machine.State == "running"
+	})
 	r.stop("n3")
 	if err := os.RemoveAll(filepath.Join(nodes[2].dir, "groups", info.ID.String(), "replica")); err != nil {
 		t.Fatal(err)
