@@ -3,10 +3,7 @@ package journal
 import (
 	"errors"
 	"io"
-	"math/bits"
 	"os"
-	"sync"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -16,10 +13,8 @@ import (
 // direct too, because Linux does not promise that the cache stays coherent with direct writes.
 //
 // Direct I/O needs positions, lengths and memory that are aligned to blocks. The log writes only
-// whole blocks. Its bytes are copied to and from aligned buffers, which all files share.
-
-// directBytesMax is the size of the largest aligned buffer. Longer reads and writes are split.
-const directBytesMax = 2 << 20
+// whole blocks. Its bytes are copied to and from aligned buffers (aligned_linux.go). Reads and writes
+// that are longer than a buffer are split.
 
 // bypassCache implements cacheBypasser. If the file system has no direct I/O, the file goes on
 // using the cache.
@@ -138,28 +133,3 @@ func (f *osFile) writeDirect(bufs [][]byte, off int64) (done int, err error) {
 	}
 	return done, nil
 }
-
-// aligned is memory that begins at a multiple of the block size. Its length is the block size
-// times a power of two.
-type aligned struct {
-	bytes []byte
-	pool  *sync.Pool
-}
-
-// alignedPools has a pool for each length. The garbage collector frees buffers that are not in use.
-var alignedPools = make([]sync.Pool, bits.Len(directBytesMax/block))
-
-// takeAligned returns a buffer of at least n bytes, or of directBytesMax if n is larger.
-func takeAligned(n int) *aligned {
-	class := bits.Len(uint(min(max(n, 1), directBytesMax)-1) / block)
-	pool := &alignedPools[class]
-	if a, ok := pool.Get().(*aligned); ok {
-		return a
-	}
-	size := block << class
-	b := make([]byte, size+block)
-	b = b[-uintptr(unsafe.Pointer(&b[0]))%block:]
-	return &aligned{bytes: b[:size:size], pool: pool}
-}
-
-func (a *aligned) release() { a.pool.Put(a) }
