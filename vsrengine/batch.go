@@ -44,13 +44,18 @@ const (
 	cacheLineBytes       = 64
 )
 
-// prefetch loads b into the processor's cache. Its result and the directive only keep the compiler
-// from removing the loads.
+// prefetch loads a body with n commands into the processor's cache. If the commands seem to have equal
+// lengths, it loads only their beginnings. Its result and the directive only keep the compiler from
+// removing the loads.
 //
 //go:noinline
-func prefetch(b []byte) (sum byte) {
-	for i := 0; i < len(b); i += cacheLineBytes {
-		sum += b[i]
+func prefetch(body []byte, n int) (sum byte) {
+	step := cacheLineBytes
+	if len(body)%n == 0 {
+		step = max(step, len(body)/n)
+	}
+	for i := 0; i < len(body); i += step {
+		sum += body[i]
 	}
 	return sum
 }
@@ -68,7 +73,7 @@ func unbatch(e *vsr.Entry, out []engine.Entry) ([]engine.Entry, error) {
 	}
 	body := e.Body
 	if e.Count >= prefetchFrom && len(body) <= prefetchCommandBytes*int(e.Count) {
-		prefetch(body)
+		prefetch(body, int(e.Count))
 	}
 	for i := range e.Count {
 		n, used := binary.Uvarint(body)

@@ -73,11 +73,11 @@ func (p *pending) recycle(b proposed) {
 // appendOutcomes appends the outcomes of the batch's proposals, in order.
 func (b *proposed) appendOutcomes(first engine.Position, err error, into []engine.Outcome) []engine.Outcome {
 	for i, ref := range b.refs {
-		o := engine.Outcome{Ref: ref, Err: err}
-		if err == nil {
+		into = append(into, engine.Outcome{})
+		o := &into[len(into)-1] // set in place, as in unbatch
+		if o.Ref, o.Err = ref, err; err == nil {
 			o.Position = first + engine.Position(i)
 		}
-		into = append(into, o)
 	}
 	return into
 }

@@ -49,17 +49,20 @@ func (in *Inbox) Propose(batch []engine.Proposal) {
 	took, full := false, false
 	in.Lock()
 	for i := range batch {
-		err := in.admit(&batch[i])
+		p := &batch[i]
+		err := in.admit(p)
 		if full = full || err == engine.ErrBusy; full {
 			err = engine.ErrBusy // later proposals of the batch are refused too, to keep the order
 		}
 		if err != nil {
-			refused = append(refused, engine.Outcome{Ref: batch[i].Ref, Err: err})
+			refused = append(refused, engine.Outcome{Ref: p.Ref, Err: err})
 			continue
 		}
-		in.waiting = append(in.waiting, batch[i])
+		in.waiting = append(in.waiting, engine.Proposal{})
+		w := &in.waiting[len(in.waiting)-1] // set field by field: copying a struct that was just written stalls the processor
+		w.Kind, w.Data, w.Ref = p.Kind, p.Data, p.Ref
 		in.held++
-		in.heldBytes += len(batch[i].Data)
+		in.heldBytes += len(p.Data)
 		took = true
 	}
 	in.Unlock()

@@ -245,8 +245,8 @@ func (r *Reader) bodies(it *Item, n *bodiesNeed) error {
 		}
 		return nil
 	}
-	b := make([]byte, n.bytes)
-	if err := r.src.fill(b); err != nil {
+	b, err := r.src.takeCopy(int(n.bytes))
+	if err != nil {
 		return cutShort(err)
 	}
 	for i := range m.Entries {

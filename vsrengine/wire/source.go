@@ -1,6 +1,9 @@
 package wire
 
-import "io"
+import (
+	"bytes"
+	"io"
+)
 
 const (
 	sourceSize = 64 << 10 // framework/streamnet has a faster way to read into a buffer of up to this size
@@ -43,12 +46,22 @@ func (s *source) peek(n int) ([]byte, error) {
 // allocates memory for the bytes.
 func (s *source) take(n int) ([]byte, error) {
 	if n > len(s.buf) {
-		b := make([]byte, n)
-		return b, s.fill(b)
+		return s.takeCopy(n)
 	}
 	b, err := s.peek(n)
 	s.start += len(b)
 	return b, err
+}
+
+// takeCopy is like take, but the bytes always have memory of their own.
+func (s *source) takeCopy(n int) ([]byte, error) {
+	if n > s.end-s.start {
+		b := make([]byte, n)
+		return b, s.fill(b)
+	}
+	b := bytes.Clone(s.buf[s.start:][:n]) // unlike make, this does not write zeros first
+	s.start += n
+	return b[:n:n], nil
 }
 
 // fill reads exactly len(p) bytes.
