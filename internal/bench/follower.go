@@ -1,12 +1,9 @@
 package bench
 
 import (
-	"bufio"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"sync"
 	"testing"
 	"time"
@@ -15,17 +12,12 @@ import (
 	"github.com/diarchy/diarchy/internal/testnet"
 )
 
-// remoteMember is a replica in its own process. That process is this test binary, running
-// only FollowerBenchmark. The two processes exchange questions and answers as lines of
-// JSON.
+// remoteMember is a replica in its own process, which runs FollowerBenchmark.
 type remoteMember struct {
 	*member
 
-	mu      sync.Mutex
-	cmd     *exec.Cmd
-	ask     *json.Encoder
-	answers *json.Decoder
-	pipes   []*os.File
+	mu    sync.Mutex
+	child *child // nil while the replica does not run
 }
 
 // FollowerBenchmark is the name of the benchmark that calls Follow. Every package that sets
@@ -70,40 +62,21 @@ func (a *remoteMember) start() error {
 	return nil
 }
 
-func (a *remoteMember) spawn() error {
-	askR, askW, err := os.Pipe()
-	if err != nil {
-		return err
-	}
-	answerR, answerW, err := os.Pipe()
-	if err != nil {
-		return errors.Join(err, askR.Close(), askW.Close())
-	}
-	cmd := exec.Command(os.Args[0], "-test.run=^$", "-test.bench=^"+FollowerBenchmark+"$", "-test.benchtime=1x", "-test.timeout=0")
-	cmd.Env = append(os.Environ(), followerEnv+"=1")
-	cmd.Stderr = os.Stderr
-	cmd.ExtraFiles = []*os.File{askR, answerW}
-	err = errors.Join(cmd.Start(), askR.Close(), answerW.Close())
-	if err != nil {
-		return errors.Join(err, askW.Close(), answerR.Close())
-	}
+func (a *remoteMember) spawn() (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.cmd, a.ask, a.answers, a.pipes = cmd, json.NewEncoder(askW), json.NewDecoder(bufio.NewReader(answerR)), []*os.File{askW, answerR}
-	return nil
+	a.child, err = startChild(FollowerBenchmark, followerEnv)
+	return err
 }
 
 func (a *remoteMember) call(q question) (answer, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var got answer
-	if a.cmd == nil {
+	if a.child == nil {
 		return got, fmt.Errorf("%s does not run", a.id)
 	}
-	err := a.ask.Encode(q)
-	if err == nil {
-		err = a.answers.Decode(&got)
-	}
+	err := a.child.ask(q, &got)
 	if err == nil && got.Err != "" {
 		err = errors.New(got.Err)
 	}
@@ -116,14 +89,11 @@ func (a *remoteMember) call(q question) (answer, error) {
 func (a *remoteMember) stop() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.cmd == nil {
+	if a.child == nil {
 		return nil
 	}
-	for _, p := range a.pipes {
-		_ = p.Close() // a closed pipe makes the process exit
-	}
-	err := a.cmd.Wait()
-	a.cmd = nil
+	err := a.child.stop()
+	a.child = nil
 	return err
 }
 
@@ -150,7 +120,7 @@ func (a *remoteMember) snapshot(size int64) error {
 func (a *remoteMember) process() *os.Process {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.cmd.Process
+	return a.child.cmd.Process
 }
 
 func (a *remoteMember) tellPeers() {
@@ -164,21 +134,14 @@ func Follow(b *testing.B, driver engine.Driver) {
 		b.Skip("only other benchmarks run this")
 	}
 	r := &member{c: EnginesConfig{Driver: driver}, calls: newCalls(), book: testnet.OverTCP(), moved: func() {}}
-	asked, answers := json.NewDecoder(os.NewFile(3, "questions")), json.NewEncoder(os.NewFile(4, "answers"))
 	defer func() { _ = r.stop() }()
-	for {
-		var q question
-		if asked.Decode(&q) != nil {
-			return
-		}
+	answerParent(func(q question) answer {
 		got, err := r.answer(q)
 		if err != nil {
 			got.Err = err.Error()
 		}
-		if answers.Encode(got) != nil {
-			return
-		}
-	}
+		return got
+	})
 }
 
 // answer answers a question. It runs in a follower's process.

@@ -5,7 +5,6 @@ import (
 	"io"
 	"math"
 	"os"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +26,10 @@ type Table struct {
 	Clients   []int
 	// Command makes the bytes of a client's i-th command; nil means Commands(CommandBytes).
 	Command func(client, i int) []byte
+	// Apart runs the reference in a process of its own. In one process, the target with the larger heap
+	// decides how often the garbage collector runs for both. The other process runs the same benchmark,
+	// which must therefore do nothing but run this table.
+	Apart bool
 }
 
 // noisy is the largest acceptable width of a ratio's range, as a fraction of the median.
@@ -38,17 +41,20 @@ func (t Table) Run(b *testing.B) {
 	if t.Command == nil {
 		t.Command = Commands(CommandBytes)
 	}
-	reference := t.Reference.started(b)
+	reference := t.startReference(b)
+	if reference == nil {
+		return
+	}
 	paired := map[int][]round{} // the rounds of the reference, for each number of clients
-	cells := map[string]map[int]cell{reference.Name: {}}
+	cells := map[string]map[int]cell{t.Reference.Name: {}}
 	for _, r := range t.Rows {
 		cells[r.Name] = map[int]cell{}
 		b.Run(metricName(r.Name), func(b *testing.B) {
-			row := r.started(b)
+			row := t.player(b, r)
 			for _, n := range t.Clients {
 				b.Run(strconv.Itoa(n), func(b *testing.B) {
 					for range b.N { // use -benchtime 1x, because each iteration is a whole cell
-						own, other := t.compare(b, n, row, reference)
+						own, other := compare(b, n, row, reference)
 						cells[r.Name][n] = cellOf(own, other)
 						paired[n] = append(paired[n], other...)
 					}
@@ -60,7 +66,7 @@ func (t Table) Run(b *testing.B) {
 		})
 	}
 	for n, rounds := range paired {
-		cells[reference.Name][n] = cellOf(rounds, nil)
+		cells[t.Reference.Name][n] = cellOf(rounds, nil)
 	}
 	t.print(os.Stdout, cells)
 }
@@ -94,31 +100,23 @@ func spreadOf(values []float64) spread {
 func (s spread) noisy() bool { return s.high-s.low > noisy*s.median }
 
 // compare returns the rounds of a row and the paired rounds of the reference.
-func (t Table) compare(b *testing.B, clients int, row, reference Named) (own, paired []round) {
+func compare(b *testing.B, clients int, row, reference player) (own, paired []round) {
 	rounds, length := roundsOf(b)
 	turns := int((length + turnMax - 1) / turnMax)
-	turn := func(n Named) round {
-		rest(b, n)
-		return drive(b, n.Target, clients, t.Command, after(length/time.Duration(turns)))
-	}
-	for _, n := range []Named{reference, row} {
-		if f, ok := n.Target.(Filler); ok {
-			if err := f.FillLog(); err != nil {
-				b.Fatalf("%s: %v", n.Name, err)
-			}
-		}
-	}
-	warmUp(func() { turn(reference) })
-	warmUp(func() { turn(row) })
+	each := turn{Clients: clients, Length: length / time.Duration(turns)}
+	first := each
+	first.WarmUp = true
+	reference(b, first)
+	row(b, first)
 	for i := range rounds {
 		var ownTurns, pairedTurns []round
 		for k := range turns {
 			if (i*turns+k)%2 == 0 {
-				pairedTurns = append(pairedTurns, turn(reference))
-				ownTurns = append(ownTurns, turn(row))
+				pairedTurns = append(pairedTurns, reference(b, each))
+				ownTurns = append(ownTurns, row(b, each))
 			} else {
-				ownTurns = append(ownTurns, turn(row))
-				pairedTurns = append(pairedTurns, turn(reference))
+				ownTurns = append(ownTurns, row(b, each))
+				pairedTurns = append(pairedTurns, reference(b, each))
 			}
 		}
 		own, paired = append(own, joinTurns(ownTurns)), append(paired, joinTurns(pairedTurns))
@@ -142,28 +140,6 @@ func joinTurns(turns []round) (whole round) {
 	}
 	whole.rate, whole.p50 = float64(whole.ops)/seconds, time.Duration(spreadOf(p50s).median)
 	return whole
-}
-
-// warmUp runs turns that are not measured, until the heap hardly grows any more. Before that, a
-// large part of the time is spent on the first access to each new page of memory.
-func warmUp(turn func()) {
-	var m runtime.MemStats
-	for range 10 {
-		before := m.HeapSys
-		turn()
-		runtime.ReadMemStats(&m)
-		if m.HeapSys <= before+before/20 {
-			return
-		}
-	}
-}
-
-func rest(b *testing.B, n Named) {
-	if r, ok := n.Target.(Rester); ok {
-		if err := r.Rest(); err != nil {
-			b.Fatalf("%s: %v", n.Name, err)
-		}
-	}
 }
 
 func cellOf(own, paired []round) cell {

@@ -17,7 +17,7 @@ import (
 // the commands have no session.
 func BenchmarkTableDisk(b *testing.B) {
 	bench.Table{
-		Title: "On disk", Clients: bench.Clients, Reference: bench.Limit("disk", 3, limit.Once),
+		Title: "On disk", Clients: bench.Clients, Apart: true, Reference: bench.Limit("disk", 3, limit.Once),
 		Rows: []bench.Named{
 			bench.Limit("disk", 3, limit.Eager),
 			bench.Limit("disk", 3, limit.Patient),
@@ -38,7 +38,7 @@ func BenchmarkTableDisk(b *testing.B) {
 // lost if a majority stops.
 func BenchmarkTableMemory(b *testing.B) {
 	bench.Table{
-		Title: "In memory", Clients: bench.Clients, Reference: bench.Limit("memory", 3, limit.Once),
+		Title: "In memory", Clients: bench.Clients, Apart: true, Reference: bench.Limit("memory", 3, limit.Once),
 		Rows: []bench.Named{
 			bench.Limit("memory", 3, limit.Eager),
 			bench.Limit("memory", 3, limit.Patient),
@@ -58,7 +58,7 @@ func BenchmarkTableGroup(b *testing.B) {
 		return bench.HostRow(name, vsrengine.Driver(), "disk", work)
 	}
 	bench.Table{
-		Title: "A group against its engine, on disk", Clients: bench.Clients, Reference: host("engine alone", bench.KeepCommands),
+		Title: "A group against its engine, on disk", Clients: bench.Clients, Apart: true, Reference: host("engine alone", bench.KeepCommands),
 		Rows: []bench.Named{
 			host("machines copy", bench.CopyCommands),
 			host("digests", bench.HashCommands),

@@ -1,0 +1,99 @@
+package bench
+
+import (
+	"os"
+	"runtime"
+	"testing"
+	"time"
+)
+
+// turn is a request to drive a target for some time.
+type turn struct {
+	Clients int
+	Length  time.Duration
+	WarmUp  bool // prepare the target for such turns, and measure nothing
+}
+
+// A player runs the turns of one target, in this process or in another.
+type player func(*testing.B, turn) round
+
+// player starts a target in this process.
+func (t Table) player(b *testing.B, n Named) player {
+	n = n.started(b)
+	return func(b *testing.B, tn turn) round {
+		play := func() round {
+			rest(b, n)
+			return drive(b, n.Target, tn.Clients, t.Command, after(tn.Length))
+		}
+		if !tn.WarmUp {
+			return play()
+		}
+		if f, ok := n.Target.(Filler); ok {
+			if err := f.FillLog(); err != nil {
+				b.Fatalf("%s: %v", n.Name, err)
+			}
+		}
+		warmUp(play)
+		return round{}
+	}
+}
+
+// warmUp runs turns that are not measured, until the heap hardly grows any more. Before that, a
+// large part of the time is spent on the first access to each new page of memory.
+func warmUp(play func() round) {
+	var m runtime.MemStats
+	for range 10 {
+		before := m.HeapSys
+		play()
+		runtime.ReadMemStats(&m)
+		if m.HeapSys <= before+before/20 {
+			return
+		}
+	}
+}
+
+func rest(b *testing.B, n Named) {
+	if r, ok := n.Target.(Rester); ok {
+		if err := r.Rest(); err != nil {
+			b.Fatalf("%s: %v", n.Name, err)
+		}
+	}
+}
+
+// referenceEnv is set in the process that runs the reference of a table.
+const referenceEnv = "BENCH_REFERENCE"
+
+// sentRound is a round as JSON.
+type sentRound struct {
+	Ops      int
+	Rate     float64
+	P50, P99 time.Duration
+}
+
+// startReference starts the table's reference. In the process that runs the reference for another one, it
+// plays all turns that are asked for, and then returns nil.
+func (t Table) startReference(b *testing.B) player {
+	if !t.Apart {
+		return t.player(b, t.Reference)
+	}
+	if os.Getenv(referenceEnv) != "" {
+		play := t.player(b, t.Reference)
+		answerParent(func(tn turn) sentRound {
+			r := play(b, tn)
+			return sentRound{r.ops, r.rate, r.p50, r.p99}
+		})
+		return nil
+	}
+	c, err := startChild(b.Name(), referenceEnv)
+	if err != nil {
+		b.Fatal(err)
+	}
+	endWith(b, c.stop)
+	return func(b *testing.B, tn turn) round {
+		var r sentRound
+		if err := c.ask(tn, &r); err != nil {
+			b.Fatalf("ask the process of %s for a turn: %v", t.Reference.Name, err)
+		}
+		return round{r.Ops, r.Rate, r.P50, r.P99}
+	}
+}
