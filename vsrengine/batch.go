@@ -44,9 +44,9 @@ const (
 	cacheLineBytes       = 64
 )
 
-// prefetch loads a body with n commands into the processor's cache. If the commands seem to have equal
-// lengths, it loads only their beginnings. Its result and the directive only keep the compiler from
-// removing the loads.
+// prefetch loads a body with n commands into the processor's cache. If the body's length is a multiple
+// of n, the commands probably have equal lengths, and it loads only their beginnings. Its result and the
+// directive only keep the compiler from removing the loads.
 //
 //go:noinline
 func prefetch(body []byte, n int) (sum byte) {

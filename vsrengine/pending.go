@@ -75,7 +75,8 @@ func (b *proposed) appendOutcomes(first engine.Position, err error, into []engin
 	for i, ref := range b.refs {
 		into = append(into, engine.Outcome{})
 		o := &into[len(into)-1] // set in place, as in unbatch
-		if o.Ref, o.Err = ref, err; err == nil {
+		o.Ref, o.Err = ref, err
+		if err == nil {
 			o.Position = first + engine.Position(i)
 		}
 	}

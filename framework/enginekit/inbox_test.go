@@ -176,3 +176,10 @@ func TestReadersShareARound(t *testing.T) {
 		t.Error("the same round was taken twice")
 	}
 }
+
+// Propose copies a proposal field by field. If the type gets another field, this no longer compiles.
+var _ = struct {
+	Kind engine.Kind
+	Data []byte
+	Ref  uint64
+}(engine.Proposal{})

@@ -12,8 +12,8 @@ import (
 // systems.
 const directBytesMax = 2 << 20
 
-// aligned is a buffer for direct I/O, which all files share. It begins at a multiple of the block
-// size. Its length is the block size times a power of two.
+// aligned is a buffer for direct I/O. It begins at a multiple of the block size, and its length is the
+// block size times a power of two. All files share these buffers.
 type aligned struct {
 	bytes   []byte
 	release func() // gives the buffer back

@@ -33,13 +33,18 @@ func TestAlignedBuffers(t *testing.T) {
 	}
 }
 
-// TestLargeBuffersAskForHugePages: a process has only a few such buffers, so each must come back after its use.
+// TestLargeBuffersAskForHugePages: a process has only a few such buffers, so reads and writes must give them back.
 func TestLargeBuffersAskForHugePages(t *testing.T) {
 	if _, err := os.Stat("/sys/kernel/mm/transparent_hugepage"); err != nil {
 		t.Skip("this kernel has no transparent huge pages")
 	}
-	for range len(hugeBuffers) + 1 {
-		a := takeAligned(hugeFrom + 1)
+	f, data := directFile(t, nil), randomBytes(2*hugeFrom)
+	for range hugeBuffers {
+		_, writeErr := f.WriteAt(data, 0)
+		if _, err := f.ReadAt(data, 0); err != nil || writeErr != nil {
+			t.Fatal(writeErr, err)
+		}
+		a := takeAligned(len(data))
 		at := addressOf(a.bytes)
 		a.release()
 		mappings, err := os.ReadFile("/proc/self/smaps")
