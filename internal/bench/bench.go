@@ -1,5 +1,5 @@
-// Package bench has the benchmarks of this repository. It starts engines and groups in this
-// process and compares them in alternating rounds. It prints medians, ranges and ratios,
+// Package bench has the benchmarks of this repository. It starts engines and groups, and
+// compares them in alternating rounds. It prints medians, ranges and ratios,
 // and draws no conclusions. For users there is package compare, which runs real clusters
 // with faults and checks, and ranks the engines.
 //

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"strings"
 )
 
@@ -19,8 +20,8 @@ type child struct {
 	decoder   *json.Decoder
 }
 
-// startChild starts a process that runs the benchmark with this name, with the given environment variable set.
-func startChild(benchmark, variable string) (*child, error) {
+// startChild starts a process that runs the benchmark with this name, and has this setting in its environment.
+func startChild(benchmark, setting string) (*child, error) {
 	askR, askW, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -31,7 +32,7 @@ func startChild(benchmark, variable string) (*child, error) {
 	}
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(benchmark), "/", "$/^") + "$"
 	cmd := exec.Command(os.Args[0], "-test.run=^$", "-test.bench="+pattern, "-test.benchtime=1x", "-test.timeout=0")
-	cmd.Env = append(os.Environ(), variable+"=1")
+	cmd.Env = append(os.Environ(), setting, fmt.Sprint("GOMAXPROCS=", runtime.GOMAXPROCS(0)))
 	cmd.Stdout, cmd.Stderr = new(strings.Builder), os.Stderr
 	cmd.ExtraFiles = []*os.File{askR, answerW}
 	if err := errors.Join(cmd.Start(), askR.Close(), answerW.Close()); err != nil {
@@ -47,8 +48,11 @@ func (c *child) ask(question, answer any) error {
 	return c.decoder.Decode(answer)
 }
 
-// stop waits until the process has ended. If its benchmark has failed, the error has its output.
+// stop waits until the process has ended. If its benchmark has failed, the first call returns its output.
 func (c *child) stop() error {
+	if c.cmd.ProcessState != nil {
+		return nil
+	}
 	_, _ = c.questions.Close(), c.answers.Close() // a closed pipe makes the process exit
 	if err := c.cmd.Wait(); err != nil {
 		return fmt.Errorf("process %d: %w\n%s", c.cmd.Process.Pid, err, c.cmd.Stdout)

@@ -149,9 +149,10 @@ func (l *latencies) round(elapsed time.Duration) round {
 }
 
 // The function "after" returns a value for drive's parameter "stop". It ends a round after the
-// given time.
+// given time, but not before the first command: a round without commands has no rate.
 func after(length time.Duration) func(time.Duration) bool {
-	return func(d time.Duration) bool { return d >= length }
+	var begun atomic.Bool
+	return func(d time.Duration) bool { return (begun.Load() || begun.Swap(true)) && d >= length }
 }
 
 // commands returns a value for drive's parameter "stop". It ends a round after about n commands

@@ -65,7 +65,7 @@ func (a *remoteMember) start() error {
 func (a *remoteMember) spawn() (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.child, err = startChild(FollowerBenchmark, followerEnv)
+	a.child, err = startChild(FollowerBenchmark, followerEnv+"=1")
 	return err
 }
 

@@ -20,7 +20,7 @@ func BenchmarkLimit(b *testing.B) {
 func BenchmarkWork(b *testing.B) {
 	for _, durability := range []string{"disk", "memory"} {
 		b.Run(durability, func(b *testing.B) {
-			t := bench.Table{Title: "Work of the replicas", Reference: bench.Limit(durability, 3, limit.Once), Clients: bench.Clients, Apart: true}
+			t := bench.Table{Title: "Work of the replicas", Reference: bench.Limit(durability, 3, limit.Once), Clients: bench.Clients, OwnProcess: true}
 			for work := limit.Machines; work <= limit.Kept; work++ {
 				t.Rows = append(t.Rows, bench.WorkingLimit(durability, work))
 			}

@@ -26,10 +26,10 @@ type Table struct {
 	Clients   []int
 	// Command makes the bytes of a client's i-th command; nil means Commands(CommandBytes).
 	Command func(client, i int) []byte
-	// Apart runs the reference in a process of its own. In one process, the target with the larger heap
+	// OwnProcess runs the reference in a process of its own. In one process, the target with the larger heap
 	// decides how often the garbage collector runs for both. The other process runs the same benchmark,
-	// which must therefore do nothing but run this table.
-	Apart bool
+	// so this benchmark should do nothing but run such tables, each with another title.
+	OwnProcess bool
 }
 
 // noisy is the largest acceptable width of a ratio's range, as a fraction of the median.

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"errors"
 	"os"
 	"runtime"
 	"testing"
@@ -23,6 +24,7 @@ func (t Table) player(b *testing.B, n Named) player {
 	return func(b *testing.B, tn turn) round {
 		play := func() round {
 			rest(b, n)
+			defer runtime.GC() // otherwise an unfinished collection would slow the other target's turn down
 			return drive(b, n.Target, tn.Clients, t.Command, after(tn.Length))
 		}
 		if !tn.WarmUp {
@@ -60,31 +62,26 @@ func rest(b *testing.B, n Named) {
 	}
 }
 
-// referenceEnv is set in the process that runs the reference of a table.
-const referenceEnv = "BENCH_REFERENCE"
+// referenceEnv has the table's title in the child process that runs its reference.
+const referenceEnv = "DIARCHY_CHILD_RUNS_REFERENCE"
 
-// sentRound is a round as JSON.
-type sentRound struct {
-	Ops      int
-	Rate     float64
-	P50, P99 time.Duration
-}
-
-// startReference starts the table's reference. In the process that runs the reference for another one, it
-// plays all turns that are asked for, and then returns nil.
+// startReference starts the table's reference. In the child process, it answers the parent's requests
+// and returns nil.
 func (t Table) startReference(b *testing.B) player {
-	if !t.Apart {
+	if !t.OwnProcess || runtime.GOOS == "windows" { // Windows cannot pass the pipes to a child
 		return t.player(b, t.Reference)
 	}
-	if os.Getenv(referenceEnv) != "" {
-		play := t.player(b, t.Reference)
-		answerParent(func(tn turn) sentRound {
-			r := play(b, tn)
-			return sentRound{r.ops, r.rate, r.p50, r.p99}
-		})
+	if title, ok := os.LookupEnv(referenceEnv); ok {
+		if title == t.Title {
+			play := t.player(b, t.Reference)
+			answerParent(func(tn turn) sentRound {
+				r := play(b, tn)
+				return sentRound{r.ops, r.rate, r.p50}
+			})
+		}
 		return nil
 	}
-	c, err := startChild(b.Name(), referenceEnv)
+	c, err := startChild(b.Name(), referenceEnv+"="+t.Title)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -92,8 +89,15 @@ func (t Table) startReference(b *testing.B) player {
 	return func(b *testing.B, tn turn) round {
 		var r sentRound
 		if err := c.ask(tn, &r); err != nil {
-			b.Fatalf("ask the process of %s for a turn: %v", t.Reference.Name, err)
+			b.Fatalf("ask the process of %s for a turn: %v", t.Reference.Name, errors.Join(err, c.stop()))
 		}
-		return round{r.Ops, r.Rate, r.P50, r.P99}
+		return round{ops: r.Ops, rate: r.Rate, p50: r.P50}
 	}
+}
+
+// sentRound has the fields of a round that a table needs.
+type sentRound struct {
+	Ops  int
+	Rate float64
+	P50  time.Duration
 }

@@ -3,46 +3,48 @@
 package bench
 
 import (
-	"errors"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 )
 
-// fixed is a target that answers every command with the same result.
-type fixed struct{ err error }
+// instant is a target that does nothing.
+type instant struct{}
 
-func (f fixed) Apply([]byte) error { return f.err }
+func (instant) Apply([]byte) error { return nil }
 
-// BenchmarkApart is for TestReferenceApart. Each of its targets fails if it runs in the wrong process.
-func BenchmarkApart(b *testing.B) {
-	works, fails := fixed{}, fixed{errors.New("the target has failed")}
-	reference, row := fails, works
-	if os.Getenv(referenceEnv) != "" {
-		reference, row = works, fails
+// BenchmarkOwnProcess is for TestReferenceInOwnProcess. Its targets fail if they start in the wrong process.
+func BenchmarkOwnProcess(b *testing.B) {
+	if os.Getenv("DIARCHY_TEST_RUNS_BENCHMARK") == "" {
+		b.Skip("only a test runs this")
 	}
-	for name, reference := range map[string]Target{"works": reference, "fails": fails} {
-		b.Run(name, func(b *testing.B) {
-			if os.Getenv("BENCH_TEST") == "" {
-				b.Skip("only a test runs this")
+	in := func(title string) Named {
+		return Named{Name: "in " + title, Start: func(b *testing.B) Target {
+			if got := os.Getenv(referenceEnv); got != title {
+				b.Fatalf("the target for %q was started for %q", title, got)
 			}
-			Table{Reference: Named{Name: "first", Target: reference}, Rows: []Named{{Name: "second", Target: row}}, Clients: []int{2}, Apart: true}.Run(b)
-		})
+			return instant{}
+		}}
+	}
+	for _, title := range []string{"one", "two", "broken"} {
+		reference := in(title)
+		if title == "broken" {
+			reference.Start = func(b *testing.B) Target { b.Fatal("the reference cannot start"); return nil }
+		}
+		Table{Title: title, Reference: reference, Rows: []Named{in("")}, Clients: []int{1}, OwnProcess: true}.Run(b)
 	}
 }
 
-func TestReferenceApart(t *testing.T) {
-	run := func(name string) (string, error) {
-		cmd := exec.Command(os.Args[0], "-test.run=^$", "-test.bench=^BenchmarkApart$/"+name, "-test.benchtime=1x")
-		cmd.Env = append(os.Environ(), "BENCH_TEST=1", "BENCH_ROUNDS=2", "BENCH_ROUND=1ms")
-		out, err := cmd.CombinedOutput()
-		return string(out), err
+func TestReferenceInOwnProcess(t *testing.T) {
+	cmd := exec.Command(os.Args[0], "-test.run=^$", "-test.bench=^BenchmarkOwnProcess$", "-test.benchtime=1x")
+	cmd.Env = append(os.Environ(), "DIARCHY_TEST_RUNS_BENCHMARK=1", "BENCH_ROUNDS=1", "BENCH_ROUND=1ns")
+	out, err := cmd.CombinedOutput()
+	if rates := regexp.MustCompile(`\| in (one|two) \| [1-9][\d,]* op/s`).FindAll(out, -1); len(rates) != 2 {
+		t.Errorf("expected the rates of two references:\n%s", out)
 	}
-	if out, err := run("works"); err != nil || strings.Count(out, "| first |") != 1 || strings.Count(out, "| second |") != 1 {
-		t.Errorf("expected one table: %v\n%s", err, out)
-	}
-	if out, err := run("fails"); err == nil || !strings.Contains(out, "the target has failed") {
-		t.Errorf("expected the failure of the other process: %v\n%s", err, out)
+	if err == nil || strings.Count(string(out), "the reference cannot start") != 1 {
+		t.Errorf("expected the failure of the third: %v\n%s", err, out)
 	}
 }

@@ -17,8 +17,9 @@ import (
 // the commands have no session.
 func BenchmarkTableDisk(b *testing.B) {
 	bench.Table{
-		Title: "On disk", Clients: bench.Clients, Apart: true, Reference: bench.Limit("disk", 3, limit.Once),
+		Title: "On disk", Clients: bench.Clients, OwnProcess: true, Reference: bench.Limit("disk", 3, limit.Once),
 		Rows: []bench.Named{
+			control("disk"),
 			bench.Limit("disk", 3, limit.Eager),
 			bench.Limit("disk", 3, limit.Patient),
 			bench.DirectLimit(),
@@ -38,8 +39,9 @@ func BenchmarkTableDisk(b *testing.B) {
 // lost if a majority stops.
 func BenchmarkTableMemory(b *testing.B) {
 	bench.Table{
-		Title: "In memory", Clients: bench.Clients, Apart: true, Reference: bench.Limit("memory", 3, limit.Once),
+		Title: "In memory", Clients: bench.Clients, OwnProcess: true, Reference: bench.Limit("memory", 3, limit.Once),
 		Rows: []bench.Named{
+			control("memory"),
 			bench.Limit("memory", 3, limit.Eager),
 			bench.Limit("memory", 3, limit.Patient),
 			bench.WorkingLimit("memory", limit.Kept),
@@ -58,7 +60,7 @@ func BenchmarkTableGroup(b *testing.B) {
 		return bench.HostRow(name, vsrengine.Driver(), "disk", work)
 	}
 	bench.Table{
-		Title: "A group against its engine, on disk", Clients: bench.Clients, Apart: true, Reference: host("engine alone", bench.KeepCommands),
+		Title: "A group against its engine, on disk", Clients: bench.Clients, OwnProcess: true, Reference: host("engine alone", bench.KeepCommands),
 		Rows: []bench.Named{
 			host("machines copy", bench.CopyCommands),
 			host("digests", bench.HashCommands),
@@ -66,6 +68,13 @@ func BenchmarkTableGroup(b *testing.B) {
 			bench.GroupRow("whole group", vsrengine.Driver(), "disk"),
 		},
 	}.Run(b)
+}
+
+// control is the reference again, as a row. Its ratio shows the error of the method.
+func control(durability string) bench.Named {
+	n := bench.Limit(durability, 3, limit.Once)
+	n.Name += ", again"
+	return n
 }
 
 func startDragonboat(b *testing.B) bench.Target {
