@@ -44,18 +44,13 @@ const (
 	cacheLineBytes       = 64
 )
 
-// prefetch loads a body with n commands into the processor's cache. If the body's length is a multiple
-// of n, the commands probably have equal lengths, and it loads only their beginnings. Its result and the
-// directive only keep the compiler from removing the loads.
+// prefetch loads b into the processor's cache. Its result and the directive only keep the compiler
+// from removing the loads.
 //
 //go:noinline
-func prefetch(body []byte, n int) (sum byte) {
-	step := cacheLineBytes
-	if len(body)%n == 0 {
-		step = max(step, len(body)/n)
-	}
-	for i := 0; i < len(body); i += step {
-		sum += body[i]
+func prefetch(b []byte) (sum byte) {
+	for i := 0; i < len(b); i += cacheLineBytes {
+		sum += b[i]
 	}
 	return sum
 }
@@ -73,7 +68,7 @@ func unbatch(e *vsr.Entry, out []engine.Entry) ([]engine.Entry, error) {
 	}
 	body := e.Body
 	if e.Count >= prefetchFrom && len(body) <= prefetchCommandBytes*int(e.Count) {
-		prefetch(body, int(e.Count))
+		prefetch(body)
 	}
 	for i := range e.Count {
 		n, used := binary.Uvarint(body)

@@ -10,10 +10,9 @@ import (
 // TestUnbatch: the commands come back whatever their lengths are. A wrong count is an error.
 func TestUnbatch(t *testing.T) {
 	for name, length := range map[string]func(i int) int{
-		"empty":                      func(int) int { return 0 },
-		"equal":                      func(int) int { return 256 },
-		"different":                  func(i int) int { return i * 7 },
-		"different, but seems equal": func(i int) int { return 200 + i%2*2 },
+		"empty":     func(int) int { return 0 },
+		"equal":     func(int) int { return 256 },
+		"different": func(i int) int { return i * 7 },
 	} {
 		const count = 2 * prefetchFrom
 		command := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, length(i)) }
