@@ -61,20 +61,20 @@ type applier struct {
 // shared is the part of the applier that is safe for concurrent use. It is the engine's
 // Host.
 type shared struct {
-	cfg     *GroupConfig
-	limits  service.Limits
-	log     *slog.Logger
-	origin  uint64
-	engine  engine.Engine // set once, before run starts
-	ring    *ring
-	pending *pending
-	gate    gate
-	tail    *tail
-	staged  *staging
-	ctx     context.Context
-	cancel  context.CancelFunc
-	done    chan struct{}
-	loaded  chan struct{} // closed when the first machine has loaded its state
+	cfg      *GroupConfig
+	limits   service.Limits
+	log      *slog.Logger
+	origin   uint64
+	openedAt time.Time     // by the clock GroupConfig.Now
+	engine   engine.Engine // set once, before run starts
+	ring     *ring
+	pending  *pending
+	tail     *tail
+	staged   *staging
+	ctx      context.Context
+	cancel   context.CancelFunc
+	done     chan struct{}
+	loaded   chan struct{} // closed when the first machine has loaded its state
 
 	progress      appliedProgress
 	state         machineState
@@ -122,7 +122,7 @@ type activeMachine struct {
 
 func newShared(c *GroupConfig, origin uint64, st *staging, changed func()) *shared {
 	s := &shared{
-		cfg: c, limits: c.Limits, log: c.Logger, origin: origin,
+		cfg: c, limits: c.Limits, log: c.Logger, origin: origin, openedAt: c.Now(),
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), tail: newTail(c.Queues.TailBytes),
 		staged: st, done: make(chan struct{}), loaded: make(chan struct{}), snapshotSlot: make(chan struct{}, 1),
 		changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{replica: c.Dir},
@@ -161,7 +161,7 @@ func (s *shared) Resolve(outcomes []engine.Outcome) {
 			continue // the caller is answered when the entry is applied
 		}
 		if w, ok := s.pending.take(outcomes[i].Ref); ok {
-			w.caller.complete(w.index, service.Receipt{}, outcomes[i].Err, time.Time{})
+			w.caller.complete(w.index, service.Receipt{}, outcomes[i].Err)
 		}
 	}
 }

@@ -202,10 +202,7 @@ func (a *applier) finish(resultsKnown bool) {
 		defer a.openGate()
 	}
 	a.pending.takeAll(b.steps)
-	now := b.began.Add(b.took)
-	if b.began.IsZero() { // the machine did not have to execute the batch
-		now = time.Now()
-	}
+	now := a.cfg.Now().Sub(a.openedAt)
 	for i := range b.steps {
 		s := &b.steps[i]
 		if s.session != nil {
@@ -218,7 +215,10 @@ func (a *applier) finish(resultsKnown bool) {
 		if s.waiter.times != nil {
 			r.Stages = s.waiter.times.stages(b)
 		}
-		s.waiter.caller.complete(s.waiter.index, r, err, now)
+		if err == nil {
+			a.metrics.latency.observe(now - s.waiter.began)
+		}
+		s.waiter.caller.complete(s.waiter.index, r, err)
 	}
 }
 

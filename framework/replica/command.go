@@ -77,6 +77,9 @@ func appendEntry(dst []byte, h *header, data []byte) []byte {
 	return append(dst, data...)
 }
 
+// setRef replaces the ref in an entry that appendEntry has written.
+func setRef(entry []byte, ref uint64) { binary.LittleEndian.PutUint64(entry[9:], ref) }
+
 // encodedBytes is the length of the entry that appendEntry writes.
 func encodedBytes(h *header, data []byte) int {
 	n := headerBytes + len(data)

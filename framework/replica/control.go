@@ -35,7 +35,7 @@ func (a *applier) answerControl(h *header, refusal error) {
 		return
 	}
 	if w, ok := a.pending.take(h.ref); ok {
-		w.caller.complete(w.index, service.Receipt{Token: service.Token{History: a.history, Number: a.st.number}}, refusal, time.Now())
+		w.caller.complete(w.index, service.Receipt{Token: service.Token{History: a.history, Number: a.st.number}}, refusal)
 	}
 }
 

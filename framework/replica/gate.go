@@ -18,7 +18,7 @@ import (
 //
 // Invariant: proposals are held only while the gate is closed.
 type gate struct {
-	mu      sync.Mutex
+	mu      *sync.Mutex // the lock of "pending", so that a command needs only one lock
 	closed  bool
 	passing bool // a goroutine passes the held proposals to the engine, and then opens the gate
 	held    []engine.Proposal
@@ -91,13 +91,19 @@ func (g *gate) takeOrOpen(batch *[]engine.Proposal) bool {
 // propose passes proposals to the engine, or holds them while the gate is closed.
 func (g *gate) propose(e engine.Engine, batch []engine.Proposal) {
 	g.mu.Lock()
+	held := g.holdLocked(batch...)
+	g.mu.Unlock()
+	if !held {
+		e.Propose(batch)
+	}
+}
+
+// holdLocked holds proposals if the gate is closed, and reports whether it is.
+func (g *gate) holdLocked(batch ...engine.Proposal) bool {
 	if g.closed {
 		g.held = append(g.held, batch...)
-		g.mu.Unlock()
-		return
 	}
-	g.mu.Unlock()
-	e.Propose(batch)
+	return g.closed
 }
 
 // closeGate closes the gate if the batch has enough callers. A small batch is enough if openGate
@@ -106,7 +112,7 @@ func (a *applier) closeGate(callers int) bool {
 	if callers < someCallers && !a.gateKept || callers < manyCallers && a.opened.Process == nil {
 		return false
 	}
-	a.gate.close()
+	a.pending.gate.close()
 	return true
 }
 
@@ -121,8 +127,8 @@ func (a *applier) openGate() {
 	b := &a.batch
 	a.gateKept = !a.gateKept && a.opened.Process != nil && len(b.steps) < manyCallers && b.took < gateWait && a.ring.isReady()
 	if a.gateKept {
-		a.gate.openLater(a.engine)
+		a.pending.gate.openLater(a.engine)
 		return
 	}
-	a.gate.open(a.engine)
+	a.pending.gate.open(a.engine)
 }

@@ -32,7 +32,7 @@ func (e *gatedEngine) Propose(batch []engine.Proposal) {
 }
 
 func TestGateHoldsProposals(t *testing.T) {
-	g := new(gate)
+	g := &newPending(QueueLimits{}).gate
 	e := &gatedEngine{}
 	e.during = func() { g.propose(e, []engine.Proposal{{Ref: 4}}) }
 	g.close()
@@ -53,7 +53,7 @@ func TestGateHoldsProposals(t *testing.T) {
 
 // The timer and the applier may open the gate at the same time. The proposals keep their order.
 func TestGateOpenedTwice(t *testing.T) {
-	g := new(gate)
+	g := &newPending(QueueLimits{}).gate
 	e := &gatedEngine{}
 	e.during = func() {
 		g.propose(e, []engine.Proposal{{Ref: 2}})

@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -66,14 +65,8 @@ func (m *groupMetrics) lost(err error) {
 	m.died.Inc()
 }
 
-// observe counts a command that got its result or an error after the given time.
-func (m *groupMetrics) observe(took time.Duration, err error) {
-	if err != nil {
-		m.outcomes[engine.HappenedOf(err)].Inc()
-		return
-	}
-	m.latency.observe(took)
-}
+// failed counts a command whose answer is an error. The applier counts the other commands, in "latency".
+func (m *groupMetrics) failed(err error) { m.outcomes[engine.HappenedOf(err)].Inc() }
 
 // statusMetrics are read from the replica's status when the metrics are collected.
 type statusMetrics struct {

@@ -278,7 +278,7 @@ func (a *applier) readDecisionEntry(e *engine.Entry) {
 		return
 	}
 	if w, ok := a.pending.take(h.ref); ok {
-		w.caller.complete(w.index, service.Receipt{}, refusal, time.Now())
+		w.caller.complete(w.index, service.Receipt{}, refusal)
 	}
 }
 

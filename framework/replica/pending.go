@@ -9,10 +9,9 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// completer receives the result of a proposal. Its method must not block. The time "now" may
-// be zero if err is not nil.
+// completer receives the result of a proposal. Its method must not block.
 type completer interface {
-	complete(i int, r service.Receipt, err error, now time.Time)
+	complete(i int, r service.Receipt, err error)
 }
 
 // pending holds the waiters: the callers that wait for their commands. Each waiter gets a
@@ -26,6 +25,7 @@ type completer interface {
 //   - len(slots) >= count; slots grows when many callers wait.
 type pending struct {
 	mu    sync.Mutex
+	gate  gate
 	slots []waiter // the length is a power of two
 	last  uint64   // the newest ref given
 	count int
@@ -41,36 +41,57 @@ type waiter struct {
 	caller completer
 	index  int
 	bytes  int
+	began  time.Duration // when the command was proposed, counted from shared.openedAt
 	times  *commandTimes // nil unless the caller has asked how long the stages of the command take
 }
 
 // commandTimes are the times from which the stages of a measured command are computed.
 type commandTimes struct{ proposed, committed time.Time }
 
+// timesOf returns the value of waiter.times for a command that is proposed now.
+func timesOf(c *service.Command) *commandTimes {
+	if !c.Measure {
+		return nil
+	}
+	return &commandTimes{proposed: time.Now()}
+}
+
 const slotsMin = 64
 
 func newPending(l QueueLimits) *pending {
-	return &pending{slots: make([]waiter, slotsMin), limit: l}
+	p := &pending{slots: make([]waiter, slotsMin), limit: l}
+	p.gate.mu = &p.mu
+	return p
 }
 
-// add registers a waiter and returns its ref, 0 when the queue is full.
-func (p *pending) add(caller completer, i, bytes int) uint64 {
+// add registers the waiter of a proposal, unless the queue is full. It writes the waiter's ref into the proposal and its
+// entry. If the gate does not hold the proposal, the caller must pass it to the engine.
+func (p *pending) add(w *waiter, proposal *engine.Proposal) (added, held bool) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.addLocked(caller, i, bytes)
+	if proposal.Ref = p.addLocked(w); proposal.Ref != 0 {
+		setRef(proposal.Data, proposal.Ref)
+		added, held = true, p.gate.holdLocked(*proposal)
+	}
+	p.mu.Unlock()
+	return added, held
 }
 
-func (p *pending) addLocked(caller completer, i, bytes int) uint64 {
-	if p.count >= p.limit.Proposals || p.bytes+bytes > p.limit.ProposalBytes {
+// addLocked registers a waiter and returns its ref, 0 when the queue is full.
+func (p *pending) addLocked(w *waiter) uint64 {
+	if p.count >= p.limit.Proposals || p.bytes+w.bytes > p.limit.ProposalBytes {
 		return 0
+	}
+	if w.times != nil {
+		p.measured.Add(1)
 	}
 	for {
 		p.last++
 		s := &p.slots[p.last&uint64(len(p.slots)-1)]
 		if s.ref == 0 {
-			*s = waiter{ref: p.last, caller: caller, index: i, bytes: bytes}
+			*s = *w
+			s.ref = p.last
 			p.count++
-			p.bytes += bytes
+			p.bytes += w.bytes
 			return p.last
 		}
 		// The slot still has a caller from an earlier round of the ring: try the next
@@ -155,47 +176,7 @@ func (p *pending) failAll(err error) {
 	}
 	p.mu.Unlock()
 	for _, w := range out {
-		w.caller.complete(w.index, service.Receipt{}, err, time.Time{})
-	}
-}
-
-// call is one call of Propose, which blocks.
-type call struct {
-	done     chan struct{} // capacity 1
-	receipt  service.Receipt
-	err      error
-	proposal [1]engine.Proposal
-	entry    []byte // memory for the next call's entry
-}
-
-func newCall() any { return &call{done: make(chan struct{}, 1)} }
-
-func (c *call) complete(_ int, r service.Receipt, err error, _ time.Time) {
-	c.receipt, c.err = r, err
-	c.done <- struct{}{}
-}
-
-// asyncCall is one call of ProposeAsync.
-type asyncCall struct {
-	done    func(i int, r service.Receipt, err error)
-	start   time.Time
-	metrics *groupMetrics
-	open    atomic.Int64 // commands not answered yet, plus one for the call itself
-	refs    []uint64
-	stop    func() bool // unregisters from the context; may be nil
-}
-
-func (c *asyncCall) complete(i int, r service.Receipt, err error, now time.Time) {
-	c.metrics.observe(now.Sub(c.start), err)
-	c.done(i, r, err)
-	c.finish(1)
-}
-
-// finish counts answers. After the last answer it unregisters the call from the context,
-// because a context that lives long would keep the call in memory.
-func (c *asyncCall) finish(n int) {
-	if c.open.Add(int64(-n)) == 0 && c.stop != nil {
-		c.stop()
+		w.caller.complete(w.index, service.Receipt{}, err)
 	}
 }
 
@@ -203,16 +184,6 @@ func (p *pending) waiting() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.count
-}
-
-// measure makes the waiter of ref remember the times of its command.
-func (p *pending) measure(ref uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if s := &p.slots[ref&uint64(len(p.slots)-1)]; s.ref == ref {
-		s.times = &commandTimes{proposed: time.Now()}
-		p.measured.Add(1)
-	}
 }
 
 // The method "committed" records when measured commands were committed.
@@ -242,13 +213,4 @@ func (t *commandTimes) stages(b *batch) service.Stages {
 		committed = began
 	}
 	return service.Stages{Replicating: max(0, committed.Sub(t.proposed)), Waiting: began.Sub(committed), Executing: b.took}
-}
-
-func anyMeasured(cs []service.Command) bool {
-	for i := range cs {
-		if cs[i].Measure {
-			return true
-		}
-	}
-	return false
 }

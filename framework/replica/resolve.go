@@ -41,7 +41,7 @@ func (g *Group) Resolve(ctx context.Context, r service.Resolution) error {
 	if err != nil {
 		return err
 	}
-	_, err = g.await(ctx, g.cfg.Now(), engine.KindControl, &service.Command{Data: decision{number: r.At, tick: h.Tick, at: h.Position, overrules: h.Tried, machine: r.Upgrade}.body()})
+	_, err = g.controlUnchecked(ctx, decision{number: r.At, tick: h.Tick, at: h.Position, overrules: h.Tried, machine: r.Upgrade}.body())
 	if err != nil {
 		return err
 	}
