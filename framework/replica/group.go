@@ -96,7 +96,7 @@ type QueueLimits struct {
 	Proposals     int // commands proposed and not answered: 16,384
 	ProposalBytes int // total size of the proposed commands without an answer: 64 MiB
 	RingBytes     int // size of the committed entries that are not applied yet: 32 MiB
-	TailBytes     int // size of the applied commands that are kept for Tail: 8 MiB
+	TailBytes     int // size of the applied commands that are kept for Tail, at most: 8 MiB
 }
 
 // Group is this node's replica of a group: an engine and a machine, joined by the

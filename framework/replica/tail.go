@@ -3,6 +3,8 @@ package replica
 import (
 	"context"
 	"math"
+	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -15,18 +17,30 @@ import (
 // each batch the applier copies only slice headers. A subscriber that is too slow misses
 // commands, but does not slow down the replica.
 //
-// Invariant: the numbers of entries[first:] have no gaps; a skipped command is an entry
+// The commands are kept in blocks, and the oldest block is dropped as a whole. So a command costs
+// nothing after it was added.
+//
+// Invariants: no block is empty. The numbers of the entries have no gaps; a skipped command is an entry
 // with skippedTime. The field "next" is the number of the next command, 0 if nothing was
 // applied yet.
 type tail struct {
-	mu      sync.Mutex
-	max     int
-	bytes   int
-	first   int // entries before this index are dropped, but their memory is not freed yet
-	entries []fsm.Entry
-	next    uint64
-	more    chan struct{} // closed when something was added; nil while nobody waits
+	mu     sync.Mutex
+	max    int
+	bytes  int
+	blocks []tailBlock
+	spare  []fsm.Entry // memory for the next block
+	next   uint64
+	more   chan struct{} // closed when something was added; nil while nobody waits
 }
+
+type tailBlock struct {
+	entries []fsm.Entry
+	bytes   int
+}
+
+// tailBlocks is the number of blocks in a full tail, if its commands are small. A block with
+// several commands has at most that part of the tail's bytes.
+const tailBlocks = 64
 
 const skippedTime = math.MinInt64
 
@@ -48,22 +62,52 @@ func (t *tail) add(es []fsm.Entry) {
 	if es[0].Index > t.next {
 		t.drop() // a snapshot has replaced the commands between the tail's last entry and es[0]
 	}
-	t.entries = append(t.entries, es...)
-	for i := range es {
-		t.bytes += len(es[i].Data) + service.EntryOverhead
-	}
+	t.push(es)
+}
+
+// push appends entries, and drops the oldest blocks if the tail is too large. The caller holds mu.
+func (t *tail) push(es []fsm.Entry) {
 	t.next = es[len(es)-1].Index + 1
-	for t.bytes > t.max && t.first < len(t.entries) {
-		t.bytes -= len(t.entries[t.first].Data) + service.EntryOverhead
-		t.entries[t.first] = fsm.Entry{}
-		t.first++
-	}
-	if t.first > len(t.entries)/2 {
-		n := copy(t.entries, t.entries[t.first:])
-		clear(t.entries[n:])
-		t.entries, t.first = t.entries[:n], 0
+	for len(es) > 0 {
+		if len(t.blocks) == 0 {
+			t.addBlock()
+		}
+		b := &t.blocks[len(t.blocks)-1]
+		before := b.bytes
+		es = b.fill(es, t.max/tailBlocks)
+		t.bytes += b.bytes - before
+		for t.bytes > t.max && len(t.blocks) > 0 {
+			t.dropOldest()
+		}
+		if len(es) > 0 {
+			t.addBlock()
+		}
 	}
 	t.notify()
+}
+
+// fill adds the first entries that fit into the block, and returns the others. An empty block takes at least one.
+func (b *tailBlock) fill(es []fsm.Entry, maxBytes int) (rest []fsm.Entry) {
+	n := 0
+	for ; n < len(es); n++ {
+		size := len(es[n].Data) + service.EntryOverhead
+		if b.bytes > 0 && b.bytes+size > maxBytes {
+			break
+		}
+		b.bytes += size
+	}
+	b.entries = append(b.entries, es[:n]...)
+	return es[n:]
+}
+
+func (t *tail) addBlock() {
+	t.blocks, t.spare = append(t.blocks, tailBlock{entries: t.spare}), nil
+}
+
+func (t *tail) dropOldest() {
+	b := t.blocks[0]
+	clear(b.entries)
+	t.blocks, t.bytes, t.spare = slices.Delete(t.blocks, 0, 1), t.bytes-b.bytes, b.entries[:0]
 }
 
 // skip adds an entry for a command that was not executed. Subscribers do not get it.
@@ -71,10 +115,7 @@ func (t *tail) skip(number uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if number == t.next {
-		t.entries = append(t.entries, fsm.Entry{Index: number, Time: skippedTime})
-		t.bytes += service.EntryOverhead
-		t.next++
-		t.notify()
+		t.push([]fsm.Entry{{Index: number, Time: skippedTime}})
 	}
 }
 
@@ -88,7 +129,7 @@ func (t *tail) clear() {
 	t.notify()
 }
 
-func (t *tail) drop() { t.entries, t.first, t.bytes = nil, 0, 0 }
+func (t *tail) drop() { t.blocks, t.bytes = nil, 0 }
 
 // isAwaited reports whether a subscriber waits for the next command.
 func (t *tail) isAwaited() bool {
@@ -117,15 +158,16 @@ func (t *tail) from(want uint64, buf []service.TailEntry) (n int, more <-chan st
 		}
 		return 0, t.more, 0
 	}
-	kept := t.entries[t.first:]
 	oldest = t.next
-	if len(kept) > 0 {
-		oldest = kept[0].Index
+	if len(t.blocks) > 0 {
+		oldest = t.blocks[0].entries[0].Index
 	}
 	if want < oldest {
 		return 0, nil, oldest
 	}
-	kept = kept[want-oldest:]
+	after := sort.Search(len(t.blocks), func(i int) bool { return t.blocks[i].entries[0].Index > want })
+	kept := t.blocks[after-1].entries
+	kept = kept[want-kept[0].Index:]
 	for n < min(len(buf), len(kept)) {
 		e := &kept[n]
 		buf[n] = service.TailEntry{Number: e.Index, Data: e.Data}
