@@ -56,7 +56,7 @@ func TestControlEntryOfAnotherReplicaIsApplied(t *testing.T) {
 	r.engine.Mu.Lock()
 	r.engine.Last++
 	at := r.engine.Last
-	e := engine.Entry{Position: at, Term: 1, Kind: engine.KindControl, Data: appendEntry(nil, &h, body)}
+	e := engine.Entry{Position: at, Term: 1, Kind: engine.KindControl, Data: entryOf(&h, body)}
 	r.engine.Log = append(r.engine.Log, e)
 	r.engine.Host.Announce([]engine.Entry{e}, at)
 	r.engine.Mu.Unlock()
@@ -396,4 +396,11 @@ func TestProposeErrorsSayWhetherItMayHaveHappened(t *testing.T) {
 	if _, err := r.g.Propose(context.Background(), service.Command{Data: make([]byte, 2<<20)}); !errors.Is(err, engine.ErrTooLarge) || engine.HappenedOf(err) != engine.No {
 		t.Fatal(err)
 	}
+}
+
+// entryOf returns the entry with this header and command.
+func entryOf(h *header, data []byte) []byte {
+	entry := appendEntry(nil, h.origin, h.time, &service.Command{Session: h.session, Data: data})
+	setRef(entry, h.ref)
+	return entry
 }

@@ -98,21 +98,33 @@ func unknownEntry(at engine.Position, err error) error {
 // caller gets an answer, but the machine does not execute the command.
 func (a *applier) admit(h *header, data []byte) {
 	a.st.time = max(a.st.time, h.time)
-	s := step{number: a.st.number + 1, seq: h.session.Seq}
-	if h.origin == a.origin {
-		s.ref = h.ref
+	b, number := &a.batch, a.st.number+1
+	local := h.origin == a.origin && h.ref != 0
+	hasSession := h.session.ID != (service.SessionID{})
+	if local || hasSession {
+		s := extend(&b.steps)
+		s.number, s.seq, s.result = number, h.session.Seq, len(b.entries)
+		if local {
+			s.ref = h.ref
+		}
+		if hasSession {
+			s.session, s.verdict, s.err = a.st.sessions.admit(h.session, number)
+		}
+		if s.verdict != execute {
+			return
+		}
 	}
-	if h.session.ID != (service.SessionID{}) {
-		s.session, s.verdict, s.err = a.st.sessions.admit(h.session, s.number)
-	}
-	if s.verdict == execute {
-		a.st.number++
-		s.result = len(a.batch.entries)
-		a.batch.entries = append(a.batch.entries, fsm.Entry{Index: s.number, Time: a.st.time, Data: data})
-	}
-	if s.ref != 0 || s.session != nil {
-		a.batch.steps = append(a.batch.steps, s)
-	}
+	a.st.number = number
+	e := extend(&b.entries)
+	e.Index, e.Time, e.Data = number, a.st.time, data
+}
+
+// extend appends a zero element to a slice. The caller sets its fields in place, because copying a struct that was just
+// written stalls the processor.
+func extend[T any](s *[]T) *T {
+	var zero T
+	*s = append(*s, zero)
+	return &(*s)[len(*s)-1]
 }
 
 // flush executes the batch and answers its callers. Afterwards a.at >= to.

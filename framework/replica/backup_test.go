@@ -195,7 +195,7 @@ func TestBackupRefusedByTheMachineIsNotCommitted(t *testing.T) {
 func (r *rig) appendRestore(hash [32]byte, history engine.UUID) {
 	h := header{origin: 1, time: 1}
 	body := append(append([]byte{byte(controlRestore)}, hash[:]...), history[:]...)
-	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: appendEntry(nil, &h, body)})
+	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&h, body)})
 }
 
 // stagedElsewhere returns another replica that has staged the archive's payload.

@@ -60,30 +60,31 @@ type header struct {
 
 var errBadEntry = errors.New("entry of an unknown format")
 
-func appendEntry(dst []byte, h *header, data []byte) []byte {
+// appendEntry appends a command with its header. The ref is 0 until setRef is called.
+func appendEntry(dst []byte, origin uint64, time int64, c *service.Command) []byte {
 	first := byte(entryFormat)
-	if h.session.ID != (service.SessionID{}) {
+	if c.Session.ID != (service.SessionID{}) {
 		first |= flagSession
 	}
 	dst = append(dst, first)
-	dst = binary.LittleEndian.AppendUint64(dst, h.origin)
-	dst = binary.LittleEndian.AppendUint64(dst, h.ref)
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(h.time))
+	dst = binary.LittleEndian.AppendUint64(dst, origin)
+	dst = binary.LittleEndian.AppendUint64(dst, 0)
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(time))
 	if first&flagSession != 0 {
-		dst = append(dst, h.session.ID[:]...)
-		dst = binary.LittleEndian.AppendUint64(dst, h.session.Seq)
-		dst = binary.LittleEndian.AppendUint64(dst, h.session.AckedBelow)
+		dst = append(dst, c.Session.ID[:]...)
+		dst = binary.LittleEndian.AppendUint64(dst, c.Session.Seq)
+		dst = binary.LittleEndian.AppendUint64(dst, c.Session.AckedBelow)
 	}
-	return append(dst, data...)
+	return append(dst, c.Data...)
 }
 
 // setRef replaces the ref in an entry that appendEntry has written.
 func setRef(entry []byte, ref uint64) { binary.LittleEndian.PutUint64(entry[9:], ref) }
 
 // encodedBytes is the length of the entry that appendEntry writes.
-func encodedBytes(h *header, data []byte) int {
-	n := headerBytes + len(data)
-	if h.session.ID != (service.SessionID{}) {
+func encodedBytes(c *service.Command) int {
+	n := headerBytes + len(c.Data)
+	if c.Session.ID != (service.SessionID{}) {
 		n += sessionBytes
 	}
 	return n

@@ -5,7 +5,7 @@
 // The package does not know nodes, the catalogue, or which engine it has. A write goes
 // through these files:
 //
-//	group.go      Propose adds a header to the command and passes it to the engine
+//	propose.go    Propose adds a header to the command and passes it to the engine
 //	pending.go    the caller waits here
 //	ring.go       committed entries wait here for the applier
 //	applier.go    the group's applier goroutine takes the entries out in batches

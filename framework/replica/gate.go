@@ -91,7 +91,7 @@ func (g *gate) takeOrOpen(batch *[]engine.Proposal) bool {
 // propose passes proposals to the engine, or holds them while the gate is closed.
 func (g *gate) propose(e engine.Engine, batch []engine.Proposal) {
 	g.mu.Lock()
-	held := g.holdLocked(batch...)
+	held := g.holdLocked(batch)
 	g.mu.Unlock()
 	if !held {
 		e.Propose(batch)
@@ -99,7 +99,7 @@ func (g *gate) propose(e engine.Engine, batch []engine.Proposal) {
 }
 
 // holdLocked holds proposals if the gate is closed, and reports whether it is.
-func (g *gate) holdLocked(batch ...engine.Proposal) bool {
+func (g *gate) holdLocked(batch []engine.Proposal) bool {
 	if g.closed {
 		g.held = append(g.held, batch...)
 	}

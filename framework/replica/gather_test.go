@@ -24,7 +24,7 @@ func follower(t *testing.T) (r *rig, commit func(n int)) {
 	r = newRig(t, func(r *rig) { r.cfg.Dir, r.engine.NotLeader = "", true })
 	commit = func(n int) {
 		for range n {
-			r.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: appendEntry(nil, &header{origin: 1, time: 1}, num(1))})
+			r.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&header{origin: 1, time: 1}, num(1))})
 			synctest.Wait()
 		}
 	}

@@ -66,32 +66,32 @@ func newPending(l QueueLimits) *pending {
 
 // add registers the waiter of a proposal, unless the queue is full. It writes the waiter's ref into the proposal and its
 // entry. If the gate does not hold the proposal, the caller must pass it to the engine.
-func (p *pending) add(w *waiter, proposal *engine.Proposal) (added, held bool) {
+func (p *pending) add(c *call, began time.Duration, times *commandTimes) (added, held bool) {
+	proposal := &c.proposal[0]
 	p.mu.Lock()
-	if proposal.Ref = p.addLocked(w); proposal.Ref != 0 {
+	if proposal.Ref = p.addLocked(c, 0, len(proposal.Data), began, times); proposal.Ref != 0 {
 		setRef(proposal.Data, proposal.Ref)
-		added, held = true, p.gate.holdLocked(*proposal)
+		added, held = true, p.gate.holdLocked(c.proposal[:])
 	}
 	p.mu.Unlock()
 	return added, held
 }
 
 // addLocked registers a waiter and returns its ref, 0 when the queue is full.
-func (p *pending) addLocked(w *waiter) uint64 {
-	if p.count >= p.limit.Proposals || p.bytes+w.bytes > p.limit.ProposalBytes {
+func (p *pending) addLocked(caller completer, index, bytes int, began time.Duration, times *commandTimes) uint64 {
+	if p.count >= p.limit.Proposals || p.bytes+bytes > p.limit.ProposalBytes {
 		return 0
 	}
-	if w.times != nil {
+	if times != nil {
 		p.measured.Add(1)
 	}
 	for {
 		p.last++
 		s := &p.slots[p.last&uint64(len(p.slots)-1)]
 		if s.ref == 0 {
-			*s = *w
-			s.ref = p.last
+			s.ref, s.caller, s.index, s.bytes, s.began, s.times = p.last, caller, index, bytes, began, times
 			p.count++
-			p.bytes += w.bytes
+			p.bytes += bytes
 			return p.last
 		}
 		// The slot still has a caller from an earlier round of the ring: try the next

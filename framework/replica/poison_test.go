@@ -240,7 +240,7 @@ func TestKilledMachineIsNotHalted(t *testing.T) {
 
 // decided returns the log entry of another replica's decision.
 func decided(s decision) engine.Entry {
-	return engine.Entry{Kind: engine.KindControl, Data: appendEntry(nil, &header{origin: 1, ref: 1}, s.body())}
+	return engine.Entry{Kind: engine.KindControl, Data: entryOf(&header{origin: 1, ref: 1}, s.body())}
 }
 
 // The group skips a command that this replica has executed. The replica must restart

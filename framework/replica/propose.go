@@ -93,14 +93,13 @@ func (c *call) complete(_ int, r service.Receipt, err error) {
 // send proposes a command or a control entry. The call gets exactly one answer.
 func (g *Group) send(kind engine.Kind, c *service.Command) *call {
 	now := g.cfg.Now()
-	h := header{origin: g.a.origin, time: now.UnixNano(), session: c.Session}
 	w := g.calls.Get().(*call)
 	p := &w.proposal[0]
-	if n := encodedBytes(&h, c.Data); cap(p.Data) < n {
+	if n := encodedBytes(c); cap(p.Data) < n {
 		p.Data = make([]byte, 0, n)
 	}
-	p.Kind, p.Data = kind, appendEntry(p.Data[:0], &h, c.Data)
-	added, held := g.a.pending.add(&waiter{caller: w, bytes: len(p.Data), began: now.Sub(g.a.openedAt), times: timesOf(c)}, p)
+	p.Kind, p.Data = kind, appendEntry(p.Data[:0], g.a.origin, now.UnixNano(), c)
+	added, held := g.a.pending.add(w, now.Sub(g.a.openedAt), timesOf(c))
 	switch {
 	case !added:
 		g.a.metrics.full.Inc()

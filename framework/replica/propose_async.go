@@ -42,7 +42,7 @@ func (g *Group) enqueueAll(ctx context.Context, cs []service.Command, w *asyncCa
 		}
 	}
 	now := g.cfg.Now()
-	h, began := header{origin: g.a.origin, time: now.UnixNano()}, now.Sub(g.a.openedAt)
+	began := now.Sub(g.a.openedAt)
 	batch := make([]engine.Proposal, 0, len(cs))
 	places := make([]int, 0, len(cs))
 	bytes := 0
@@ -53,11 +53,10 @@ func (g *Group) enqueueAll(ctx context.Context, cs []service.Command, w *asyncCa
 		if refused[i] != nil {
 			continue
 		}
-		h.session = cs[i].Session
-		n := encodedBytes(&h, cs[i].Data)
+		n := encodedBytes(&cs[i])
 		var ref uint64
 		if !full {
-			ref = p.addLocked(&waiter{caller: w, index: i, bytes: n, began: began, times: timesOf(&cs[i])})
+			ref = p.addLocked(w, i, n, began, timesOf(&cs[i]))
 		}
 		if full = ref == 0; full {
 			g.a.metrics.full.Inc()
@@ -71,8 +70,8 @@ func (g *Group) enqueueAll(ctx context.Context, cs []service.Command, w *asyncCa
 	p.mu.Unlock()
 	room := entryRoom{left: bytes}
 	for k, i := range places {
-		h.session, h.ref = cs[i].Session, batch[k].Ref
-		batch[k].Data = appendEntry(room.take(encodedBytes(&h, cs[i].Data)), &h, cs[i].Data)
+		batch[k].Data = appendEntry(room.take(encodedBytes(&cs[i])), g.a.origin, now.UnixNano(), &cs[i])
+		setRef(batch[k].Data, batch[k].Ref)
 	}
 	for i, err := range refused {
 		w.complete(i, service.Receipt{}, err)

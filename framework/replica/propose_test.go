@@ -5,10 +5,12 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // countedContext counts the AfterFunc registrations that were not stopped.
@@ -243,4 +245,35 @@ func BenchmarkPropose(b *testing.B) {
 			}
 		})
 	}
+}
+
+// Each command is counted once, before its caller has the answer: with its latency, or else with its error.
+// The framework's own entries are not counted.
+func TestCommandsAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.cfg.Dir, r.cfg.Queues.ProposalBytes = "", 1000 })
+		time.Sleep(time.Minute)
+		if err := r.g.OpenSession(t.Context(), service.SessionID{1}, service.SessionOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		small, large := service.Command{Data: num(1)}, service.Command{Data: make([]byte, 1000)}
+		r.engine.Hold()
+		var answers sync.WaitGroup
+		answers.Add(2)
+		r.g.ProposeAsync(t.Context(), []service.Command{small, large}, func(int, service.Receipt, error) { answers.Done() })
+		answers.Go(func() { _, _ = r.g.Propose(t.Context(), small) })
+		answers.Go(func() { _, _ = r.g.Propose(t.Context(), large) })
+		time.Sleep(time.Second / 4)
+		r.engine.Release()
+		answers.Wait()
+		m := r.g.a.metrics
+		if done, took := m.latency.total(), r.g.Latency().Seconds; done != 2 || took != 0.5 {
+			t.Errorf("%d commands took %g s together", done, took)
+		}
+		registry := prometheus.NewRegistry()
+		registry.MustRegister(m.outcomes[engine.No])
+		if refused, err := registry.Gather(); err != nil || refused[0].Metric[0].Counter.GetValue() != 2 {
+			t.Errorf("commands that did not happen: %v, %v", refused, err)
+		}
+	})
 }

@@ -87,7 +87,7 @@ func TestQuarantineFailsInFlightCommands(t *testing.T) {
 		done := make(chan error, 1)
 		all[0].g.ProposeAsync(context.Background(), []service.Command{{Data: num(1)}}, func(_ int, _ service.Receipt, err error) { done <- err })
 		h := header{origin: 99}
-		e.Append(engine.Entry{Kind: engine.KindControl, Data: appendEntry(nil, &h, []byte{byte(controlQuarantine), 'a'})})
+		e.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&h, []byte{byte(controlQuarantine), 'a'})})
 		e.Release()
 		if err := <-done; !errors.Is(err, engine.ErrMaybe) {
 			t.Error(err)

@@ -89,7 +89,7 @@ func TestReadWaitsForTheRestoreOfItsToken(t *testing.T) {
 	next := engine.UUID{7}
 	h := header{origin: 1, time: 1}
 	body := append(append([]byte{byte(controlRestore)}, hash[:]...), next[:]...)
-	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: appendEntry(nil, &h, body)})
+	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&h, body)})
 	type answer struct {
 		a   service.Answer
 		err error

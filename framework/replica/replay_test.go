@@ -202,7 +202,7 @@ func TestDurableMachineGetsNoTickOrRestoreTwice(t *testing.T) {
 func TestDurableMachineDoesNotRepeatItsLastCommand(t *testing.T) {
 	r := newRig(t, func(r *rig) { r.shared.durable = true })
 	r.mustAdd(1, service.Session{})
-	r.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: appendEntry(nil, &header{}, num(2))})
+	r.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&header{}, num(2))})
 	r.until("command 2 is executed", func() bool { return r.g.Status().Number == 2 })
 	r.engine.Mu.Lock()
 	r.engine.CommitEntries(nil, r.engine.Last+1)
@@ -264,7 +264,7 @@ func TestBatchHasTheTimeOfItsLastCommand(t *testing.T) {
 	r.mustAdd(1, service.Session{})
 	entry := func(at int64, s service.Session) engine.Entry {
 		h := header{origin: 1, time: at, session: s}
-		return engine.Entry{Kind: engine.KindCommand, Data: appendEntry(nil, &h, num(1))}
+		return engine.Entry{Kind: engine.KindCommand, Data: entryOf(&h, num(1))}
 	}
 	far := time.Now().Add(time.Hour).UnixNano()
 	// The second command is refused, because its session is not open.
@@ -322,9 +322,9 @@ func TestUnknownEntryStopsTheMachine(t *testing.T) {
 	h := header{origin: 1, time: 1}
 	for what, e := range map[string]engine.Entry{
 		"format":    {Kind: engine.KindCommand, Data: []byte{0x0f, 1, 2}},
-		"control":   {Kind: engine.KindControl, Data: appendEntry(nil, &h, []byte{99})},
-		"malformed": {Kind: engine.KindControl, Data: appendEntry(nil, &h, []byte{byte(controlRestore), 1})},
-		"empty":     {Kind: engine.KindControl, Data: appendEntry(nil, &h, nil)},
+		"control":   {Kind: engine.KindControl, Data: entryOf(&h, []byte{99})},
+		"malformed": {Kind: engine.KindControl, Data: entryOf(&h, []byte{byte(controlRestore), 1})},
+		"empty":     {Kind: engine.KindControl, Data: entryOf(&h, nil)},
 	} {
 		t.Run(what, func(t *testing.T) {
 			r := newRig(t, nil)

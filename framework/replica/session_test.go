@@ -109,12 +109,12 @@ func FuzzSessionTable(f *testing.F) {
 
 func FuzzEntry(f *testing.F) {
 	h := header{origin: 1, ref: 2, time: 3, session: service.Session{ID: service.SessionID{1}, Seq: 1}}
-	f.Add(appendEntry(nil, &h, []byte("x")))
+	f.Add(entryOf(&h, []byte("x")))
 	f.Add([]byte{0x11})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var h header
 		data, err := decodeEntry(b, &h)
-		if err == nil && h.session.ID != (service.SessionID{}) && !bytes.Equal(appendEntry(nil, &h, data), b) {
+		if err == nil && h.session.ID != (service.SessionID{}) && !bytes.Equal(entryOf(&h, data), b) {
 			t.Fatalf("%x decodes to something else", b)
 		}
 	})
