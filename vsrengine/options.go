@@ -137,6 +137,9 @@ func (s *settings) core() vsr.Config {
 	if s.suspectN >= 2*beatTicks {
 		c.RestTicks = restTicks
 	}
+	if !s.memory {
+		c.LargeCommit = 0 // a backup has time to execute the commands while its disk writes the next batch
+	}
 	c.SyncTicksMax = max(1, int(s.stallAfter/tick))
 	c.StallTicksMax = max(c.StallTicksMax, 4*c.ViewChangeTicks)
 	return c

@@ -9,6 +9,9 @@ import "time"
 const (
 	gatherFor      = 10 * time.Millisecond
 	gatherBytesMax = 1 << 20 // the pause ends when the waiting entries have this many bytes
+	// gatherNotFrom is the size of an announcement that ends the pause. So many entries are worth waking the
+	// applier. And now is the best time for them: on vsrengine, the follower's disk has just begun to write the next batch.
+	gatherNotFrom = 128
 )
 
 // gather pauses until gatherFor has passed since the machine got its last batch. The pause
@@ -45,7 +48,7 @@ func (r *ring) startGathering() bool {
 }
 
 // mayGather reports whether there is room for more entries. The caller holds mu.
-func (r *ring) mayGather() bool { return r.bytes < min(gatherBytesMax, r.max/4) }
+func (r *ring) mayGather() bool { return !r.large && r.bytes < min(gatherBytesMax, r.max/4) }
 
 // endGathering wakes the applier if it gathers entries.
 func (r *ring) endGathering() {

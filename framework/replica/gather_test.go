@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -113,6 +114,19 @@ func TestGatheringEndsForSubscriber(t *testing.T) {
 		}
 		if late[1] != 0 {
 			t.Errorf("the second command came after %s", late[1])
+		}
+	})
+}
+
+func TestFollowerExecutesLargeBatchAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, commit := follower(t)
+		commit(2) // the follower gathers the second command
+		r.engine.Append(slices.Repeat([]engine.Entry{{Kind: engine.KindCommand, Data: entryOf(&header{origin: 1, time: 1}, num(1))}}, gatherNotFrom)...)
+		synctest.Wait()
+		commit(1) // and gathers again
+		if got := r.g.Status().Number; got != 2+gatherNotFrom {
+			t.Errorf("%d commands were executed, not %d", got, 2+gatherNotFrom)
 		}
 	})
 }

@@ -29,6 +29,7 @@ type ring struct {
 	// gathering is set while the applier waits for more entries (see applier.gather). Then
 	// new entries do not wake it.
 	gathering bool
+	large     bool // the entries include an announcement of at least gatherNotFrom entries
 }
 
 // taken is the content of the ring that the applier took out.
@@ -57,6 +58,7 @@ func (r *ring) announce(entries []engine.Entry, through engine.Position) (gather
 		if r.bytes+bytes <= r.max {
 			r.entries = append(r.entries, entries...)
 			r.bytes += bytes
+			r.large = r.large || len(entries) >= gatherNotFrom
 		} else {
 			r.behind = true
 		}
@@ -115,7 +117,7 @@ func (r *ring) take(spare []engine.Entry) taken {
 	defer r.mu.Unlock()
 	t := taken{entries: r.entries, behind: r.behind, through: r.through, install: r.install, jobs: r.jobs}
 	r.entries, r.bytes, r.jobs = spare[:0], 0, nil
-	r.gathering = false
+	r.gathering, r.large = false, false
 	return t
 }
 
