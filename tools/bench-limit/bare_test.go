@@ -7,9 +7,11 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/bench"
 	"github.com/diarchy/diarchy/internal/bench/limit"
 	"github.com/diarchy/diarchy/internal/callers"
+	"github.com/diarchy/diarchy/internal/testnet"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
@@ -26,9 +28,10 @@ type bareGroup struct {
 type bareReplica struct {
 	mu      sync.Mutex
 	core    *vsr.Replica
-	peers   [replicas + 1]net.Conn // by id
+	peers   [replicas + 1]bareConn // by id
 	enc     wire.Encoder
 	frame   net.Buffers
+	unsent  net.Buffers
 	machine map[uint64][]byte
 
 	// These fields are used only on the primary.
@@ -80,21 +83,34 @@ func startBare(b *testing.B) bench.Target {
 	return g
 }
 
+// bareConn is a connection of package streamnet. It has the short paths to the socket that vsrengine uses.
+type bareConn interface {
+	net.Conn
+	wire.EachReader
+	TryWriteBuffers(*net.Buffers) (bool, error)
+}
+
 // connectedPair returns both ends of a TCP connection. They are closed when the benchmark ends.
-func connectedPair(b *testing.B) (dialed, accepted net.Conn) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		b.Fatal(err)
+func connectedPair(b *testing.B) (dialed, accepted bareConn) {
+	must := func(err error) {
+		if err != nil {
+			b.Fatal(err)
+		}
 	}
-	defer l.Close()
-	if dialed, err = net.Dial("tcp", l.Addr().String()); err == nil {
-		accepted, err = l.Accept()
+	network := testnet.OverTCP()
+	node := func(id engine.NodeID) engine.Streams {
+		s, err := network.Connect(id, nil)
+		must(err)
+		b.Cleanup(func() { _ = s.Close() })
+		return s
 	}
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _, _ = dialed.Close(), accepted.Close() })
-	return dialed, accepted
+	l, err := node("backup").Listen(engine.PlaneVSR, engine.GroupIdentity{})
+	must(err)
+	out, err := node("primary").Dial(b.Context(), "backup", engine.PlaneVSR, engine.GroupIdentity{})
+	must(err)
+	in, err := l.Accept()
+	must(err)
+	return out.(bareConn), in.(bareConn)
 }
 
 // Apply implements bench.Target.
@@ -160,28 +176,32 @@ func (g *bareGroup) Rest() (err error) {
 }
 
 // read passes messages to the core until the connection is closed.
-func (r *bareReplica) read(c net.Conn) {
+func (r *bareReplica) read(c bareConn) {
 	frames := wire.NewReader(c, wire.Limits{Control: 1 << 20, Bodies: 1 << 20})
-	for {
-		items, err := frames.Next(func([16]byte) (uint64, bool) { return 0, true })
-		r.mu.Lock()
-		for i := range items {
-			r.core.Step(items[i].Message)
+	_ = frames.Each(c, func([16]byte) (uint64, bool) { return 0, true }, func(items []wire.Item) {
+		if err := r.step(items); err != nil {
+			_ = c.Close()
 		}
-		err = errors.Join(err, r.carryOut())
-		answered := r.answered
-		r.answered = 0
-		r.mu.Unlock()
-		if answered > 1 {
-			callers.Await(answered, r.waiting)
-		}
-		if err == nil && answered > 0 {
-			err = r.proposeQueue()
-		}
-		if err != nil {
-			return
-		}
+	})
+}
+
+// step passes messages to the core. If they commit a batch, the primary proposes the next one.
+func (r *bareReplica) step(items []wire.Item) error {
+	r.mu.Lock()
+	for i := range items {
+		r.core.Step(items[i].Message)
 	}
+	err := r.carryOut()
+	answered := r.answered
+	r.answered = 0
+	r.mu.Unlock()
+	if err != nil || answered == 0 {
+		return err
+	}
+	if answered > 1 {
+		callers.Await(answered, r.waiting)
+	}
+	return r.proposeQueue()
 }
 
 // carryOut handles the core's output. The caller holds mu.
@@ -222,8 +242,13 @@ func (r *bareReplica) send(messages []vsr.Message) error {
 			return err
 		}
 		r.frame = r.enc.Frame(r.frame[:0])
-		frame := r.frame // WriteTo consumes its slice
-		if _, err := frame.WriteTo(r.peers[messages[i].To]); err != nil {
+		r.unsent = r.frame // writing consumes the slice
+		c := r.peers[messages[i].To]
+		_, err := c.TryWriteBuffers(&r.unsent)
+		if err == nil && len(r.unsent) > 0 {
+			_, err = r.unsent.WriteTo(c)
+		}
+		if err != nil {
 			return err
 		}
 	}
