@@ -141,6 +141,8 @@ func (c *call) Apply(data []byte) error {
 			err = <-c.done
 		}
 		switch {
+		case err == nil && s.c.Work >= ReturnReceipts && c.receipt.Token.Number == 0:
+			return errors.New("a command got no receipt")
 		case err == nil:
 			return nil
 		case errors.Is(err, engine.ErrBusy), errors.Is(err, engine.ErrTooLarge), errors.Is(err, engine.ErrInvalid):
@@ -257,6 +259,7 @@ func (r *member) start() error {
 		Durability: r.c.Durability, Options: r.c.Options, EntryBytesMax: EntryBytesMax, QueueBytesMax: 1 << 30,
 	})
 	if err != nil {
+		host.stop()
 		return errors.Join(fmt.Errorf("start %s: %w", r.id, err), streams.Close())
 	}
 	r.now.Store(&running{engine, host, streams})
@@ -269,6 +272,7 @@ func (r *member) stop() error {
 		return nil
 	}
 	r.now.Store(&running{host: was.host})
+	defer was.host.stop()
 	return errors.Join(was.engine.Close(context.Background()), was.streams.Close())
 }
 
@@ -286,7 +290,7 @@ func (r *member) leads() bool {
 
 // propose reports false if the replica is not running.
 func (r *member) propose(c *call, data []byte) bool {
-	e, _ := r.running()
+	e, h := r.running()
 	if e == nil {
 		return false
 	}
@@ -294,7 +298,9 @@ func (r *member) propose(c *call, data []byte) bool {
 		data = c.stamp(data)
 	}
 	c.batch[0].Data = data
-	e.Propose(c.batch[:])
+	if r.c.Work < ExecuteApart || !h.gate.hold(e, c.batch[:]) {
+		e.Propose(c.batch[:])
+	}
 	return true
 }
 

@@ -10,14 +10,17 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/bench/limit"
 )
 
 // host is the simplest possible engine.Host: it puts commands into a map and wakes their
-// callers. It starts no goroutine.
+// callers. It starts no goroutine, except for the work ExecuteApart and above.
 type host struct {
-	calls *calls
-	work  HostWork
+	calls    *calls
+	work     HostWork
+	executor *executor // nil if the engine's goroutine executes the commands
+	gate     gate      // used only with an executor
 
 	mu       sync.Mutex
 	machine  map[uint64][]byte
@@ -40,22 +43,39 @@ type waiter struct {
 type HostWork int
 
 const (
-	DropCommands  HostWork = iota - 1
-	KeepCommands           // the map points to the command's bytes, as in the limit program
-	CopyCommands           // the map has a copy, because an fsm.Machine must not keep the bytes
-	HashCommands           // each command is hashed, for the digests
-	StampCommands          // each command gets a header with the leader's time
+	DropCommands   HostWork = iota - 1
+	KeepCommands            // the map points to the command's bytes, as in the limit program
+	CopyCommands            // the map has a copy, because an fsm.Machine must not keep the bytes
+	HashCommands            // each command is hashed, for the digests
+	StampCommands           // each command gets a header with the leader's time
+	ExecuteApart            // the machine has a goroutine of its own, so that it cannot stop the engine
+	ReturnReceipts          // the machine is an fsm.Machine, each caller gets a service.Receipt, and recent commands are kept for Tail
 )
 
 // stampBytes is the size of a group's header for a command without a session.
 const stampBytes = 25
 
 func newHost(c *calls, work HostWork) *host {
-	return &host{calls: c, work: work, machine: map[uint64][]byte{}}
+	h := &host{calls: c, work: work, machine: map[uint64][]byte{}}
+	if work >= ExecuteApart {
+		h.executor = startExecutor(h)
+	}
+	return h
+}
+
+// stop must be called when the engine has stopped.
+func (h *host) stop() {
+	if h.executor != nil {
+		h.executor.stop()
+	}
 }
 
 // Announce implements engine.Host.
 func (h *host) Announce(entries []engine.Entry, through engine.Position) {
+	if h.executor != nil {
+		h.executor.add(entries, through)
+		return
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.work != DropCommands {
@@ -100,15 +120,15 @@ func (h *host) Install(at engine.Position) {
 
 // reach records that the host has applied everything up to a position. The caller holds mu.
 func (h *host) reach(at engine.Position) {
-	h.through = at
+	h.through = max(h.through, at) // an executor may report entries after a snapshot has replaced them
 	if len(h.late) > 0 {
 		late := h.late
-		h.late = nil
+		h.late = late[:0]
 		h.settle(late)
 	}
 	kept := h.waiting[:0]
 	for _, w := range h.waiting {
-		if w.at > at {
+		if w.at > h.through {
 			kept = append(kept, w)
 		} else {
 			close(w.reached)
@@ -129,11 +149,15 @@ func (h *host) Resolve(outcomes []engine.Outcome) {
 func (h *host) settle(outcomes []engine.Outcome) {
 	answers := *h.calls.answers.Load()
 	for i := range outcomes {
-		if o := &outcomes[i]; o.Err == nil && o.Position > h.through {
+		o := &outcomes[i]
+		if o.Err == nil && o.Position > h.through {
 			h.late = append(h.late, *o)
-		} else {
-			answers[o.Ref] <- o.Err
+			continue
 		}
+		if h.work >= ReturnReceipts {
+			*(*h.calls.receipts.Load())[o.Ref] = service.Receipt{Token: service.Token{Number: uint64(o.Position)}}
+		}
+		answers[o.Ref] <- o.Err
 	}
 }
 
@@ -161,6 +185,8 @@ type calls struct {
 	// answers has the channel of each call, at the Ref of its proposal. The host reads no other memory
 	// of a call, because with thousands of clients each further object is a cache miss.
 	answers atomic.Pointer[[]chan error]
+	// receipts is the same for the receipt of each call. Only the work ReturnReceipts uses it.
+	receipts atomic.Pointer[[]*service.Receipt]
 
 	mu   sync.Mutex
 	free []*call
@@ -171,6 +197,7 @@ type call struct {
 	done    chan error // holds one answer
 	batch   [1]engine.Proposal
 	entry   []byte // reused by the method "stamp"
+	receipt *service.Receipt
 }
 
 // stamp returns a command with a header like that of a group. The engine must have the feature
@@ -185,6 +212,7 @@ func (c *call) stamp(data []byte) []byte {
 func newCalls() *calls {
 	c := &calls{}
 	c.answers.Store(&[]chan error{})
+	c.receipts.Store(&[]*service.Receipt{})
 	return c
 }
 
@@ -197,10 +225,12 @@ func (c *calls) take() *call {
 		return x
 	}
 	old := *c.answers.Load()
-	x := &call{done: make(chan error, 1)}
+	x := &call{done: make(chan error, 1), receipt: new(service.Receipt)}
 	x.batch[0] = engine.Proposal{Kind: engine.KindCommand, Ref: uint64(len(old))}
 	answers := slices.Concat(old, []chan error{x.done})
 	c.answers.Store(&answers)
+	receipts := slices.Concat(*c.receipts.Load(), []*service.Receipt{x.receipt})
+	c.receipts.Store(&receipts)
 	return x
 }
 

@@ -54,7 +54,7 @@ func BenchmarkTableMemory(b *testing.B) {
 }
 
 // BenchmarkTableGroup compares a group with its engine alone. The rows in between add, step by step, the
-// work that every group must do, in the engine's own goroutine.
+// work that every group must do.
 func BenchmarkTableGroup(b *testing.B) {
 	host := func(name string, work bench.HostWork) bench.Named {
 		return bench.HostRow(name, vsrengine.Driver(), "disk", work)
@@ -65,6 +65,8 @@ func BenchmarkTableGroup(b *testing.B) {
 			host("machines copy", bench.CopyCommands),
 			host("digests", bench.HashCommands),
 			host("headers", bench.StampCommands),
+			host("own goroutine", bench.ExecuteApart),
+			host("receipts", bench.ReturnReceipts),
 			bench.GroupRow("whole group", vsrengine.Driver(), "disk"),
 		},
 	}.Run(b)

@@ -1,0 +1,143 @@
+package bench
+
+import (
+	"context"
+	"runtime"
+	"sync"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+)
+
+// executor executes a host's commands in a goroutine of its own, as a group must. It is the least
+// that can do so: it has no sessions, limits, timeouts or metrics, and it survives no fault.
+type executor struct {
+	host *host
+	wake chan struct{}
+	done chan struct{} // closed when the goroutine has ended
+
+	mu      sync.Mutex
+	queue   []engine.Entry
+	through engine.Position
+
+	// Only the goroutine uses these fields, and only for the work ReturnReceipts.
+	entries []fsm.Entry
+	results []fsm.Result
+	tail    []fsm.Entry // the newest commands, at their position modulo the length
+}
+
+// tailCommands is how many commands of the usual size a group keeps for Tail.
+const tailCommands = 8 * mib / (CommandBytes + service.EntryOverhead)
+
+func startExecutor(h *host) *executor {
+	x := &executor{host: h, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	if h.work >= ReturnReceipts {
+		x.tail = make([]fsm.Entry, tailCommands)
+	}
+	go x.run()
+	return x
+}
+
+// stop ends the goroutine. The engine must have stopped.
+func (x *executor) stop() {
+	close(x.wake)
+	<-x.done
+}
+
+func (x *executor) add(entries []engine.Entry, through engine.Position) {
+	x.mu.Lock()
+	x.queue, x.through = append(x.queue, entries...), through
+	x.mu.Unlock()
+	select {
+	case x.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (x *executor) run() {
+	defer close(x.done)
+	var batch []engine.Entry
+	for range x.wake {
+		x.mu.Lock()
+		batch, x.queue = x.queue, batch[:0]
+		through := x.through
+		x.mu.Unlock()
+		if x.host.work >= ReturnReceipts {
+			x.applyToMachine(batch)
+		} else {
+			for i := range batch {
+				x.host.execute(batch[i].Data)
+			}
+		}
+		x.answer(through)
+	}
+}
+
+func (x *executor) applyToMachine(batch []engine.Entry) {
+	x.entries, x.results = x.entries[:0], x.results[:0]
+	for i := range batch {
+		x.entries = append(x.entries, fsm.Entry{Index: uint64(batch[i].Position), Data: batch[i].Data[stampBytes:]})
+	}
+	x.results = append(x.results, make([]fsm.Result, len(batch))...)
+	machine := mapMachine{state: x.host.machine}
+	_ = machine.Apply(context.Background(), fsm.Batch{Entries: x.entries}, x.results) // never fails
+	for i := range x.entries {
+		e := &x.entries[i]
+		x.host.digest += xxhash.Sum64(e.Data) + xxhash.Sum64(x.results[i].Value)
+		x.tail[e.Index%tailCommands] = *e
+	}
+}
+
+// answer wakes the callers of the executed commands. If they are many, it holds their next commands
+// meanwhile, like a group. Without that, the rate is lower.
+func (x *executor) answer(through engine.Position) {
+	const manyCallers = 128
+	h := x.host
+	h.mu.Lock()
+	many := len(h.late) >= manyCallers
+	if many {
+		h.gate.close()
+	}
+	h.reach(through)
+	h.mu.Unlock()
+	if many {
+		runtime.Gosched()
+		h.gate.open()
+	}
+}
+
+// gate holds proposals while it is closed.
+type gate struct {
+	mu     sync.Mutex
+	closed bool
+	held   []engine.Proposal
+	engine engine.Engine // gets the held proposals
+}
+
+func (g *gate) close() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.closed = true
+}
+
+func (g *gate) open() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.held) > 0 {
+		g.engine.Propose(g.held)
+	}
+	g.closed, g.held = false, g.held[:0]
+}
+
+// hold returns false if the gate is open.
+func (g *gate) hold(e engine.Engine, batch []engine.Proposal) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.closed {
+		g.engine, g.held = e, append(g.held, batch...)
+	}
+	return g.closed
+}
