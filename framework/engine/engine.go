@@ -67,6 +67,7 @@ type Engine interface {
 	// Propose accepts a batch and returns at once. Each proposal gets exactly one Outcome
 	// through Host.Resolve, perhaps before Propose returns. Proposals that do not fit
 	// into the queue get ErrBusy. On a replica that does not lead, all get ErrNotLeader.
+	// The caller may reuse the slice after the call.
 	Propose(batch []Proposal)
 
 	// ReadIndex returns a position for a linearizable read. Once the machine has applied

@@ -6,13 +6,14 @@
 // through these files:
 //
 //	propose.go    Propose adds a header to the command and passes it to the engine
-//	pending.go    the caller waits here
+//	pending.go    the caller is registered here, and waits
 //	ring.go       committed entries wait here for the applier
 //	applier.go    the group's applier goroutine takes the entries out in batches
 //	apply.go      decides from the log alone which commands are executed, and executes them
-//	pending.go    the caller gets its answer
+//	propose.go    the caller gets its answer
 //
-// The other files: group_read.go and reads.go answer reads, session.go recognises
+// The other files: propose_async.go proposes many commands at once, and gate.go lets callers
+// share a batch. group_read.go and reads.go answer reads, session.go recognises
 // retries, payload.go and snapshots.go save the state, reload.go restarts a lost machine,
 // poison.go finds a command that crashes every machine, halt.go stops the machine before
 // that command, upgrade.go switches to another version of the machine, and compare.go,

@@ -9,9 +9,9 @@ import "time"
 const (
 	gatherFor      = 10 * time.Millisecond
 	gatherBytesMax = 1 << 20 // the pause ends when the waiting entries have this many bytes
-	// gatherNotFrom is the size of an announcement that ends the pause. So many entries are worth waking the
-	// applier. And now is the best time for them: on vsrengine, the follower's disk has just begun to write the next batch.
-	gatherNotFrom = 128
+	// manyEntries is the size of an announcement that ends the pause. So many entries are worth waking the applier.
+	// The follower often has time for them, because it learns of a commit with the next batch, and then waits for its disk.
+	manyEntries = 128
 )
 
 // gather pauses until gatherFor has passed since the machine got its last batch. The pause
@@ -47,7 +47,7 @@ func (r *ring) startGathering() bool {
 	return r.gathering
 }
 
-// mayGather reports whether there is room for more entries. The caller holds mu.
+// mayGather reports whether the waiting entries are few enough to wait longer. The caller holds mu.
 func (r *ring) mayGather() bool { return !r.large && r.bytes < min(gatherBytesMax, r.max/4) }
 
 // endGathering wakes the applier if it gathers entries.

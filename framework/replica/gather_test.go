@@ -122,11 +122,11 @@ func TestFollowerExecutesLargeBatchAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, commit := follower(t)
 		commit(2) // the follower gathers the second command
-		r.engine.Append(slices.Repeat([]engine.Entry{{Kind: engine.KindCommand, Data: entryOf(&header{origin: 1, time: 1}, num(1))}}, gatherNotFrom)...)
+		r.engine.Append(slices.Repeat([]engine.Entry{{Kind: engine.KindCommand, Data: entryOf(&header{origin: 1, time: 1}, num(1))}}, manyEntries)...)
 		synctest.Wait()
 		commit(1) // and gathers again
-		if got := r.g.Status().Number; got != 2+gatherNotFrom {
-			t.Errorf("%d commands were executed, not %d", got, 2+gatherNotFrom)
+		if got := r.g.Status().Number; got != 2+manyEntries {
+			t.Errorf("%d commands were executed, not %d", got, 2+manyEntries)
 		}
 	})
 }

@@ -79,7 +79,7 @@ func (p *pending) add(c *call, began time.Duration, times *commandTimes) (added,
 
 // addLocked registers a waiter and returns its ref, 0 when the queue is full.
 func (p *pending) addLocked(caller completer, index, bytes int, began time.Duration, times *commandTimes) uint64 {
-	if p.count >= p.limit.Proposals || p.bytes+bytes > p.limit.ProposalBytes {
+	if !p.hasRoomLocked(bytes) {
 		return 0
 	}
 	if times != nil {
@@ -100,6 +100,16 @@ func (p *pending) addLocked(caller completer, index, bytes int, began time.Durat
 			p.grow()
 		}
 	}
+}
+
+func (p *pending) hasRoom(bytes int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.hasRoomLocked(bytes)
+}
+
+func (p *pending) hasRoomLocked(bytes int) bool {
+	return p.count < p.limit.Proposals && p.bytes+bytes <= p.limit.ProposalBytes
 }
 
 // grow doubles the slots. No two waiters collide in the larger ring, because they had

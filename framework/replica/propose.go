@@ -20,6 +20,10 @@ func (g *Group) Propose(ctx context.Context, c service.Command) (r service.Recei
 		return r, err
 	}
 	w := g.send(engine.KindCommand, &c)
+	if w == nil {
+		g.a.metrics.failed(engine.ErrBusy)
+		return r, engine.ErrBusy
+	}
 	if ctx.Done() == nil {
 		<-w.done // costs half as much as a select
 	} else {
@@ -43,6 +47,9 @@ func (g *Group) control(ctx context.Context, body []byte) (service.Receipt, erro
 // controlUnchecked is like control, but also proposes while the machine is halted.
 func (g *Group) controlUnchecked(ctx context.Context, body []byte) (service.Receipt, error) {
 	w := g.send(engine.KindControl, &service.Command{Data: body})
+	if w == nil {
+		return service.Receipt{}, engine.ErrBusy
+	}
 	defer g.recycle(w)
 	g.await(ctx, w)
 	return w.receipt, w.err
@@ -90,21 +97,27 @@ func (c *call) complete(_ int, r service.Receipt, err error) {
 	c.done <- struct{}{}
 }
 
-// send proposes a command or a control entry. The call gets exactly one answer.
+// send proposes a command or a control entry. The call gets exactly one answer. It is nil if the queue is full.
 func (g *Group) send(kind engine.Kind, c *service.Command) *call {
+	n := encodedBytes(c)
+	if n > reusedBytesMax && !g.a.pending.hasRoom(n) { // do not copy a large command only to refuse it
+		g.a.metrics.full.Inc()
+		return nil
+	}
 	now := g.cfg.Now()
 	w := g.calls.Get().(*call)
 	p := &w.proposal[0]
-	if n := encodedBytes(c); cap(p.Data) < n {
+	if cap(p.Data) < n {
 		p.Data = make([]byte, 0, n)
 	}
 	p.Kind, p.Data = kind, appendEntry(p.Data[:0], g.a.origin, now.UnixNano(), c)
 	added, held := g.a.pending.add(w, now.Sub(g.a.openedAt), timesOf(c))
-	switch {
-	case !added:
+	if !added {
 		g.a.metrics.full.Inc()
-		w.complete(0, service.Receipt{}, engine.ErrBusy)
-	case !held:
+		g.recycle(w)
+		return nil
+	}
+	if !held {
 		g.engine.Propose(w.proposal[:])
 	}
 	return w
@@ -127,7 +140,7 @@ func (g *Group) abandon(ref uint64, why error) {
 	}
 }
 
-// recycle puts an answered call back into the pool.
+// recycle puts a call back into the pool, after it was answered or refused.
 func (g *Group) recycle(w *call) {
 	if p := &w.proposal[0]; w.err != nil || !g.copiesData || cap(p.Data) > reusedBytesMax {
 		p.Data = nil // after an error, the engine may still hold the entry

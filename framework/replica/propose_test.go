@@ -126,6 +126,53 @@ func TestProposeReusesNoEntryInUse(t *testing.T) {
 	}
 }
 
+// The same holds if the earlier call's context has ended.
+func TestProposeReusesNoAbandonedEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.cfg.Dir, r.engine.CopiesData = "", true })
+		r.engine.Hold()
+		for n := range uint64(10) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			if _, err := r.g.Propose(ctx, service.Command{Data: num(1 << n)}); !errors.Is(err, engine.ErrMaybe) {
+				t.Fatal(err)
+			}
+			cancel()
+		}
+		r.engine.Release()
+		if got := r.sum(); got != 1<<10-1 {
+			t.Errorf("the machine has the sum %b", got)
+		}
+	})
+}
+
+// An overloaded replica must not spend memory on large commands that it refuses.
+func TestRefusedCommandIsNotCopied(t *testing.T) {
+	r := newRig(t, func(r *rig) { r.cfg.Queues.ProposalBytes = 1000 })
+	c := service.Command{Data: make([]byte, 2*reusedBytesMax)}
+	allocs := testing.AllocsPerRun(1000, func() {
+		if r.g.send(engine.KindCommand, &c) != nil {
+			t.Fatal("the command was accepted")
+		}
+	})
+	if allocs > 0 {
+		t.Errorf("%g allocations for each refused command", allocs)
+	}
+}
+
+func TestOnlyMeasuredCommandsHaveStages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.cfg.Dir, r.engine.Holding = "", true })
+		var took [2]time.Duration
+		r.g.ProposeAsync(t.Context(), []service.Command{{Data: num(1)}, {Data: num(1), Measure: true}},
+			func(i int, receipt service.Receipt, _ error) { took[i] = receipt.Stages.Replicating })
+		time.Sleep(time.Millisecond)
+		r.engine.Release()
+		if synctest.Wait(); took != [2]time.Duration{0, time.Millisecond} {
+			t.Errorf("replicating took %v", took)
+		}
+	})
+}
+
 // After a command was refused because the queue was full, the later commands of the
 // same call are refused too. Otherwise an ordered session would see a gap.
 func TestFullQueueRefusesTheRestOfTheBatch(t *testing.T) {

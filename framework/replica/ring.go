@@ -29,7 +29,7 @@ type ring struct {
 	// gathering is set while the applier waits for more entries (see applier.gather). Then
 	// new entries do not wake it.
 	gathering bool
-	large     bool // the entries include an announcement of at least gatherNotFrom entries
+	large     bool // the entries include an announcement of at least manyEntries entries
 }
 
 // taken is the content of the ring that the applier took out.
@@ -58,7 +58,7 @@ func (r *ring) announce(entries []engine.Entry, through engine.Position) (gather
 		if r.bytes+bytes <= r.max {
 			r.entries = append(r.entries, entries...)
 			r.bytes += bytes
-			r.large = r.large || len(entries) >= gatherNotFrom
+			r.large = r.large || len(entries) >= manyEntries
 		} else {
 			r.behind = true
 		}

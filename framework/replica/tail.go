@@ -17,8 +17,8 @@ import (
 // each batch the applier copies only slice headers. A subscriber that is too slow misses
 // commands, but does not slow down the replica.
 //
-// The commands are kept in blocks, and the oldest block is dropped as a whole. So a command costs
-// nothing after it was added.
+// The commands are kept in blocks, and the oldest block is dropped as a whole. So the applier
+// neither reads nor moves old entries, which have left the processor's cache.
 //
 // Invariants: no block is empty. The numbers of the entries have no gaps; a skipped command is an entry
 // with skippedTime. The field "next" is the number of the next command, 0 if nothing was
