@@ -4,8 +4,8 @@
 // with faults and checks, and ranks the engines.
 //
 // Read table.go first: it prints the results. Then read turns.go and drive.go (the clients' loop),
-// engines.go and host.go (an engine alone), group.go (an engine with the whole framework
-// above it) and follower.go (replicas in their own processes). Each scenario_*.go file has
+// engines.go, host.go and executor.go (an engine alone), group.go (an engine with the whole
+// framework above it) and follower.go (replicas in their own processes). Each scenario_*.go file has
 // one scenario.
 package bench
 

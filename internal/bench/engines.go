@@ -141,8 +141,8 @@ func (c *call) Apply(data []byte) error {
 			err = <-c.done
 		}
 		switch {
-		case err == nil && s.c.Work >= ReturnReceipts && c.receipt.Token.Number == 0:
-			return errors.New("a command got no receipt")
+		case err == nil && s.c.Work >= ReturnReceipts:
+			return c.takeReceipt()
 		case err == nil:
 			return nil
 		case errors.Is(err, engine.ErrBusy), errors.Is(err, engine.ErrTooLarge), errors.Is(err, engine.ErrInvalid):
@@ -153,6 +153,14 @@ func (c *call) Apply(data []byte) error {
 			return err
 		}
 	}
+}
+
+func (c *call) takeReceipt() error {
+	if c.receipt.Token.Number == 0 {
+		return errors.New("a command got no receipt")
+	}
+	c.receipt.Token.Number = 0
+	return nil
 }
 
 // awaitLeader waits until a replica in this process is the leader.
@@ -298,7 +306,7 @@ func (r *member) propose(c *call, data []byte) bool {
 		data = c.stamp(data)
 	}
 	c.batch[0].Data = data
-	if r.c.Work < ExecuteApart || !h.gate.hold(e, c.batch[:]) {
+	if r.c.Work < UseOwnGoroutine || !h.gate.hold(e, c.batch[:]) {
 		e.Propose(c.batch[:])
 	}
 	return true

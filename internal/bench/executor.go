@@ -12,8 +12,9 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// executor executes a host's commands in a goroutine of its own, as a group must. It is the least
-// that can do so: it has no sessions, limits, timeouts or metrics, and it survives no fault.
+// executor executes a host's commands in a goroutine of its own, as a group must. It has no sessions,
+// limits, timeouts or metrics, and it survives no fault. Unlike a group, it does not gather small batches on followers. So
+// only with large batches does it show the highest rate that a group can reach.
 type executor struct {
 	host *host
 	wake chan struct{}
@@ -73,6 +74,7 @@ func (x *executor) run() {
 			}
 		}
 		x.answer(through)
+		x.hash(batch) // after the answers, as in a group
 	}
 }
 
@@ -85,9 +87,16 @@ func (x *executor) applyToMachine(batch []engine.Entry) {
 	machine := mapMachine{state: x.host.machine}
 	_ = machine.Apply(context.Background(), fsm.Batch{Entries: x.entries}, x.results) // never fails
 	for i := range x.entries {
-		e := &x.entries[i]
-		x.host.digest += xxhash.Sum64(e.Data) + xxhash.Sum64(x.results[i].Value)
-		x.tail[e.Index%tailCommands] = *e
+		x.tail[x.entries[i].Index%tailCommands] = x.entries[i]
+	}
+}
+
+func (x *executor) hash(batch []engine.Entry) {
+	for i := range batch {
+		x.host.digest += xxhash.Sum64(batch[i].Data[stampBytes:])
+	}
+	for i := range x.results {
+		x.host.digest += xxhash.Sum64(x.results[i].Value)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // host is the simplest possible engine.Host: it puts commands into a map and wakes their
-// callers. It starts no goroutine, except for the work ExecuteApart and above.
+// callers. It starts no goroutine, except for the work UseOwnGoroutine and above.
 type host struct {
 	calls    *calls
 	work     HostWork
@@ -43,13 +43,13 @@ type waiter struct {
 type HostWork int
 
 const (
-	DropCommands   HostWork = iota - 1
-	KeepCommands            // the map points to the command's bytes, as in the limit program
-	CopyCommands            // the map has a copy, because an fsm.Machine must not keep the bytes
-	HashCommands            // each command is hashed, for the digests
-	StampCommands           // each command gets a header with the leader's time
-	ExecuteApart            // the machine has a goroutine of its own, so that it cannot stop the engine
-	ReturnReceipts          // the machine is an fsm.Machine, each caller gets a service.Receipt, and recent commands are kept for Tail
+	DropCommands    HostWork = iota - 1
+	KeepCommands             // the map points to the command's bytes, as in the limit program
+	CopyCommands             // the map has a copy, because an fsm.Machine must not keep the bytes
+	HashCommands             // each command is hashed, for the digests
+	StampCommands            // each command gets a header with the leader's time
+	UseOwnGoroutine          // the machine has a goroutine of its own, so that it cannot stop the engine
+	ReturnReceipts           // the machine is an fsm.Machine, each caller gets a service.Receipt, and recent commands are kept for Tail
 )
 
 // stampBytes is the size of a group's header for a command without a session.
@@ -57,7 +57,7 @@ const stampBytes = 25
 
 func newHost(c *calls, work HostWork) *host {
 	h := &host{calls: c, work: work, machine: map[uint64][]byte{}}
-	if work >= ExecuteApart {
+	if work >= UseOwnGoroutine {
 		h.executor = startExecutor(h)
 	}
 	return h
@@ -95,7 +95,7 @@ func (h *host) execute(data []byte) {
 		data = data[stampBytes:]
 	}
 	storeCopy(h.machine, data)
-	if h.work >= HashCommands {
+	if h.work >= HashCommands && h.executor == nil {
 		h.digest += xxhash.Sum64(data)
 	}
 }
@@ -197,7 +197,7 @@ type call struct {
 	done    chan error // holds one answer
 	batch   [1]engine.Proposal
 	entry   []byte // reused by the method "stamp"
-	receipt *service.Receipt
+	receipt service.Receipt
 }
 
 // stamp returns a command with a header like that of a group. The engine must have the feature
@@ -225,11 +225,11 @@ func (c *calls) take() *call {
 		return x
 	}
 	old := *c.answers.Load()
-	x := &call{done: make(chan error, 1), receipt: new(service.Receipt)}
+	x := &call{done: make(chan error, 1)}
 	x.batch[0] = engine.Proposal{Kind: engine.KindCommand, Ref: uint64(len(old))}
 	answers := slices.Concat(old, []chan error{x.done})
 	c.answers.Store(&answers)
-	receipts := slices.Concat(*c.receipts.Load(), []*service.Receipt{x.receipt})
+	receipts := slices.Concat(*c.receipts.Load(), []*service.Receipt{&x.receipt})
 	c.receipts.Store(&receipts)
 	return x
 }

@@ -65,7 +65,7 @@ func BenchmarkTableGroup(b *testing.B) {
 			host("machines copy", bench.CopyCommands),
 			host("digests", bench.HashCommands),
 			host("headers", bench.StampCommands),
-			host("own goroutine", bench.ExecuteApart),
+			host("own goroutine", bench.UseOwnGoroutine),
 			host("receipts", bench.ReturnReceipts),
 			bench.GroupRow("whole group", vsrengine.Driver(), "disk"),
 		},
