@@ -306,7 +306,7 @@ func (r *member) propose(c *call, data []byte) bool {
 		data = c.stamp(data)
 	}
 	c.batch[0].Data = data
-	if r.c.Work < UseOwnGoroutine || !h.gate.hold(e, c.batch[:]) {
+	if h.executor == nil || !h.executor.gate.hold(e, c.batch[:]) {
 		e.Propose(c.batch[:])
 	}
 	return true

@@ -17,6 +17,7 @@ import (
 // only with large batches does it show the highest rate that a group can reach.
 type executor struct {
 	host *host
+	gate gate
 	wake chan struct{}
 	done chan struct{} // closed when the goroutine has ended
 
@@ -108,13 +109,13 @@ func (x *executor) answer(through engine.Position) {
 	h.mu.Lock()
 	many := len(h.late) >= manyCallers
 	if many {
-		h.gate.close()
+		x.gate.close()
 	}
 	h.reach(through)
 	h.mu.Unlock()
 	if many {
 		runtime.Gosched()
-		h.gate.open()
+		x.gate.open()
 	}
 }
 

@@ -80,7 +80,7 @@ func StartGroup(b *testing.B, driver engine.Driver, machine func(member int) fsm
 func StartGroupOn(b *testing.B, c EnginesConfig, machine func(member int) fsm.Factory) *Group {
 	b.Helper()
 	dir := b.TempDir()
-	members, streams := connect(b, cmp.Or(c.Replicas, replicas))
+	members, streams := Connect(b, cmp.Or(c.Replicas, replicas))
 	g := &Group{memory: c.Durability == "memory"}
 	for i, m := range members {
 		one, err := replica.OpenGroup(context.Background(), replica.GroupConfig{
@@ -101,9 +101,9 @@ func StartGroupOn(b *testing.B, c EnginesConfig, machine func(member int) fsm.Fa
 	return g
 }
 
-// connect opens the streams between the replicas of a group in this process. They close
+// Connect opens the streams between the replicas of a group in this process. They close
 // when the benchmark ends.
-func connect(b *testing.B, count int) (members []engine.Member, streams []*streamnet.Net) {
+func Connect(b *testing.B, count int) (members []engine.Member, streams []*streamnet.Net) {
 	b.Helper()
 	network := testnet.OverTCP()
 	for i := range count {

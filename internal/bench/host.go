@@ -20,7 +20,6 @@ type host struct {
 	calls    *calls
 	work     HostWork
 	executor *executor // nil if the engine's goroutine executes the commands
-	gate     gate      // used only with an executor
 
 	mu       sync.Mutex
 	machine  map[uint64][]byte

@@ -58,7 +58,7 @@ type idleGroups struct {
 func startIdle(b *testing.B, e Engine, n int, options map[string]string) *idleGroups {
 	b.Helper()
 	g := &idleGroups{b: b, dir: b.TempDir()}
-	members, streams := connect(b, replicas)
+	members, streams := Connect(b, replicas)
 	b.Cleanup(g.close)
 	var wg sync.WaitGroup
 	room := make(chan struct{}, openAtOnce)

@@ -11,7 +11,6 @@ import (
 	"github.com/diarchy/diarchy/internal/bench"
 	"github.com/diarchy/diarchy/internal/bench/limit"
 	"github.com/diarchy/diarchy/internal/callers"
-	"github.com/diarchy/diarchy/internal/testnet"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
@@ -97,16 +96,10 @@ func connectedPair(b *testing.B) (dialed, accepted bareConn) {
 			b.Fatal(err)
 		}
 	}
-	network := testnet.OverTCP()
-	node := func(id engine.NodeID) engine.Streams {
-		s, err := network.Connect(id, nil)
-		must(err)
-		b.Cleanup(func() { _ = s.Close() })
-		return s
-	}
-	l, err := node("backup").Listen(engine.PlaneVSR, engine.GroupIdentity{})
+	members, streams := bench.Connect(b, 2)
+	l, err := streams[1].Listen(engine.PlaneVSR, engine.GroupIdentity{})
 	must(err)
-	out, err := node("primary").Dial(b.Context(), "backup", engine.PlaneVSR, engine.GroupIdentity{})
+	out, err := streams[0].Dial(b.Context(), members[1].ID, engine.PlaneVSR, engine.GroupIdentity{})
 	must(err)
 	in, err := l.Accept()
 	must(err)
