@@ -57,14 +57,7 @@ func (l *Lifecycle) Stopping() <-chan struct{} { return l.running.Done() }
 func (l *Lifecycle) Done() <-chan struct{} { return l.done }
 
 // HasStopped reports whether the replica has begun to stop.
-func (l *Lifecycle) HasStopped() bool {
-	select {
-	case <-l.running.Done():
-		return true
-	default:
-		return false
-	}
-}
+func (l *Lifecycle) HasStopped() bool { return l.running.Err() != nil }
 
 // CheckRunning returns ErrStopped once the replica has begun to stop.
 func (l *Lifecycle) CheckRunning() error {
