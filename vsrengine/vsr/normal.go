@@ -341,6 +341,9 @@ func (r *Replica) acknowledge() {
 		return
 	}
 	r.backup.ackedOp, r.backup.ackedFirm = r.ack, r.advanceFirm()
+	if n := len(r.out.Promise); n > 0 && r.out.Promise[n-1].Kind == PrepareOK {
+		r.out.Promise = r.out.Promise[:n-1] // the caller has not taken it yet, and the new one includes it
+	}
 	r.promise(r.primary(), Message{Kind: PrepareOK, View: r.view, Op: r.ack, Checksum: sum, Commit: r.applied, Seq: uint64(r.firm)})
 }
 
@@ -405,12 +408,23 @@ func (r *Replica) countAcks() {
 	view, first := r.view, r.nextPosition
 	if op := acks[n-need]; op > r.commit {
 		r.commit = op
+		for i := range r.peers {
+			r.peers[i].late = r.peers[i].acked < op
+		}
 		r.startRound()
 	}
 	r.applyCommitted()
 	if r.view == view && r.started() { // a committed Reconfigure may have ended the view
 		r.tellIfLarge(r.nextPosition - first)
 	}
+}
+
+// CanWait reports whether a message of Output.Send is a Prepare for a member that the latest commit did
+// not need. The next commit probably does not need it either, so the caller may save a packet by sending
+// the message a little later, together with others.
+func (r *Replica) CanWait(m *Message) bool {
+	p := r.peer(m.To)
+	return m.Kind == Prepare && p != nil && p.late
 }
 
 // learnCommit raises r.commit to the value that the primary sent, even beyond this

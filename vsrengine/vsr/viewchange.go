@@ -181,7 +181,7 @@ func (r *Replica) leaveView() {
 		p := &r.peers[i]
 		p.heartbeatSeq, p.agreedTo, p.log, p.firm, p.hasAnswered = 0, 0, nil, 0, false
 		if r.cfg.Defect != DefectOldAcks {
-			p.acked = 0
+			p.acked, p.late = 0, false
 		}
 		p.answeredAt, p.resendAt, p.resends = r.now, r.now, 0
 	}
