@@ -215,7 +215,10 @@ func (e *replica) sendAll(messages []vsr.Message) {
 		}
 	}
 	for i := range messages {
-		if l := e.linkTo(messages[i].To); l != nil {
+		m := &messages[i]
+		if l := e.linkTo(m.To); l != nil && e.canWait(m) {
+			l.control.sendSoon()
+		} else if l != nil {
 			l.control.trySend()
 		}
 	}
