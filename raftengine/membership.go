@@ -134,6 +134,7 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 	}
 	e.transferring.Store(true)
 	e.transferTried.Store(true)
+	e.trans.logEnd.interrupt() // see mayAwait
 	e.resetTimeouts()
 	e.holdProposals(false)
 	defer e.endTransfer()

@@ -25,7 +25,7 @@ import (
 //   - An AppendEntries is limited in bytes, not only in entries.
 //   - Responses are recorded (peers.go), for reads and for the followers' progress.
 //   - Heartbeats of all groups share a connection (hub.go). A follower that is up to date gets
-//     nothing else (rest.go).
+//     nothing else (rest.go), and neither does one that is away (away.go).
 //
 // transport does not implement raft.WithClose, so raft does not close it. A restarted raft uses
 // the same transport, and the engine closes it at the end.
@@ -41,6 +41,8 @@ type transport struct {
 	durableIndex func() uint64 // returns the last index that is durable on this replica
 	// ledTerm returns the term in which this replica leads, or 0.
 	ledTerm func() uint64
+	// mayAwait reports whether replication to a follower may wait until the follower returns.
+	mayAwait func(raft.ServerID) bool
 	// gatherFor is how long a heartbeat may wait to share a frame with heartbeats of other
 	// groups. patience is how long the answer to a heartbeat may take before the connection is
 	// replaced.
@@ -86,7 +88,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	log := e.log
 	t := &transport{
 		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(), group: c.Group,
-		log: log, ledTerm: e.ledTerm, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
+		log: log, ledTerm: e.ledTerm, mayAwait: e.mayAwait, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		gatherFor: e.set.heartbeat / gatherShare, patience: e.set.heartbeat / patienceShare,
 		beat: e.beat, beatEvery: e.set.heartbeat / beatsPerTimeout,
 	}
@@ -161,6 +163,8 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	confine(req, t.durableIndex())
 	sent := t.peers.stamp()
 	if err := t.net.AppendEntries(id, to, req, resp); err != nil {
+		req.Entries = nil // the wait may take days
+		t.awaitReturn(id, req.Term)
 		return err
 	}
 	t.peers.answered(id, req, resp, sent)
@@ -331,14 +335,18 @@ func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req
 		}
 	}
 	t.peers.sending(id, req.LastLogIndex)
-	defer t.peers.sending(id, 0)
-	if err := t.net.InstallSnapshot(id, to, req, resp, data); err != nil {
-		return err
-	}
-	if resp.Success {
+	err := t.net.InstallSnapshot(id, to, req, resp, data)
+	if err == nil && resp.Success {
 		t.peers.installed(id, req)
 	}
-	return nil
+	t.peers.sending(id, 0)
+	if err != nil {
+		if file, ok := data.(io.Closer); ok {
+			_ = file.Close() // its disk space must be freed when newer snapshots replace it; raft ignores the error of its own Close
+		}
+		t.awaitReturn(id, req.Term)
+	}
+	return err
 }
 
 // gate blocks sending while it is held.
