@@ -22,6 +22,11 @@ func BenchmarkScenarioHandOver(b *testing.B) { bench.HandOver(b, measured, 64) }
 func BenchmarkScenarioWrites(b *testing.B)   { bench.Writes(b, measured, 1, 512) }
 func BenchmarkScenarioGrowing(b *testing.B)  { bench.Growing(b, measured, 1, 64, 512) }
 
+var packed = bench.Engine{Name: "raftengine with option packed", Driver: raftengine.Driver(), Durability: "disk", Options: map[string]string{"packed": "true"}}
+
+func BenchmarkScenarioRestartPacked(b *testing.B) { bench.Restart(b, packed) }
+func BenchmarkScenarioCatchUpPacked(b *testing.B) { bench.CatchUp(b, packed) }
+
 // BenchmarkScenarioIdle has fewer groups than vsrengine's, since raft runs a dozen goroutines
 // for each group.
 func BenchmarkScenarioIdle(b *testing.B) { bench.IdleGroups(b, measured, 200, nil) }

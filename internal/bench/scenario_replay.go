@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -34,9 +36,7 @@ func Restart(b *testing.B, e Engine) {
 			s.must(r.stop())
 		}
 		begin = time.Now()
-		for _, r := range s.nodes {
-			s.must(r.start())
-		}
+		s.must(s.startTogether())
 		s.awaitLeader()
 		s.must(s.leader.Load().until(at))
 		all := time.Since(begin)
@@ -47,6 +47,17 @@ func Restart(b *testing.B, e Engine) {
 		b.ReportMetric(follower.Seconds(), "follower-s")
 		b.ReportMetric(serving.Seconds(), "serving-s")
 	}
+}
+
+// startTogether starts all replicas at the same time.
+func (s *Engines) startTogether() error {
+	var starting sync.WaitGroup
+	errs := make([]error, len(s.nodes))
+	for i, n := range s.nodes {
+		starting.Go(func() { errs[i] = n.start() })
+	}
+	starting.Wait()
+	return errors.Join(errs...)
 }
 
 // machineTime returns how long it takes to put n commands into a map.

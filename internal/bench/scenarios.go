@@ -18,13 +18,14 @@ type Engine struct {
 	Name       string
 	Driver     engine.Driver
 	Durability string
+	Options    map[string]string
 }
 
 func (e Engine) String() string { return e.Name + ", " + e.Durability }
 
 func (e Engine) start(b *testing.B, c EnginesConfig) *Engines {
 	b.Helper()
-	c.Driver, c.Durability = e.Driver, e.Durability
+	c.Driver, c.Durability, c.Options = e.Driver, e.Durability, e.Options
 	return StartEngines(b, c)
 }
 
