@@ -34,7 +34,7 @@ func (e *replica) startRaft() error {
 			result <- out
 		}()
 		e.store.scanning.Store(true)
-		defer e.store.scanning.Store(false)
+		defer e.store.scanning.Store(false) // if NewRaft fails before transport.onStart
 		out.r, out.err = raft.NewRaft(conf, e.fsm, raftLog{e.store}, raftStable{e.store}, e.snaps, trans)
 	}()
 	out := <-result

@@ -218,6 +218,7 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	e.snaps.checkOutdated = e.checkSnapshotOutdated
 	if l, ok := e.disk.(*journalLog); ok {
 		e.snaps.makeRoom = func() { l.j.MakeRoom() }
+		e.store.isInnerCommand = l.isInnerCommand
 	}
 	return nil
 }

@@ -138,6 +138,33 @@ func TestRestartWithManyEntriesAfterTheSnapshot(t *testing.T) {
 	})
 }
 
+// raft finds a configuration in the middle of the log, although it gets the commands only once.
+func TestRestartReadsCommandsOnce(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		c.Start()
+		n := c.Leader()
+		want := numbered("x", 1000)
+		n.Write(want[:500]...)
+		if err := n.E.Change(n.ctx(within), engine.Change{Op: engine.AddLearner, Node: "learner"}, 0); err != nil {
+			t.Fatal(err)
+		}
+		n.Write(want[500:]...)
+		n.Stop()
+		n.Start()
+		n.Host.UntilThrough(c.Leader().Write("last"))
+		if got := n.Host.Data(); !slices.Equal(got, append(want, "last")) {
+			t.Error("the entries are not the ones written")
+		}
+		if servers := n.E.raft.Load().GetConfiguration().Configuration().Servers; len(servers) != 2 {
+			t.Errorf("raft has the members %v", servers)
+		}
+		n.Stop()
+		if reads := n.disk.reads; reads > len(want)*11/10 {
+			t.Errorf("%d reads for %d commands", reads, len(want))
+		}
+	})
+}
+
 func TestRestartOfAllWithNewAddresses(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.Start()

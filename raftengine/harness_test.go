@@ -111,6 +111,7 @@ type faultyBackend struct {
 	mu    sync.Mutex
 	gate  chan struct{} // if set, writes wait until it is closed
 	fails map[string]error
+	reads int // calls of GetLog
 }
 
 func (b *faultyBackend) hang() (release func()) {
@@ -155,6 +156,7 @@ func (b *faultyBackend) StoreLogs(logs []*raft.Log) error {
 func (b *faultyBackend) GetLog(index uint64, l *raft.Log) error {
 	b.mu.Lock()
 	err := b.fails["GetLog"]
+	b.reads++
 	b.mu.Unlock()
 	if err != nil {
 		return err

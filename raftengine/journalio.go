@@ -210,6 +210,7 @@ func (l *journalLog) store(logs []*raft.Log, flags uint32, enter func(index uint
 	}
 	for i := range ws {
 		enter(uint64(ws[i].Entry.Op), ws[i].Entry.Checksum)
+		l.noteType(&ws[i].Entry.Header)
 	}
 	return nil
 }
@@ -278,6 +279,7 @@ func (l *journalLog) DeleteRange(low, high uint64) error {
 	default:
 		l.sums, l.first = l.sums[high+1-l.first:], high+1
 		maps.DeleteFunc(l.lost, func(i uint64, _ lostEntry) bool { return i <= high })
+		maps.DeleteFunc(l.special, func(i uint64, _ bool) bool { return i <= high })
 	}
 	l.submit([]vsr.Write{{Kind: vsr.WriteTrim, Op: vsr.Op(high + 1)}})
 	return l.failed

@@ -49,6 +49,8 @@ type journalLog struct {
 	first, last uint64
 	sums        []vsr.Checksum
 	lost        map[uint64]lostEntry
+	// special has the index of each entry that is not of type raft.LogCommand. It may have other indexes too.
+	special map[uint64]bool
 	// uncertain: there is damage whose place in the log is unknown. highest is then the highest
 	// index at which the log may have ended.
 	uncertain bool
@@ -80,7 +82,7 @@ func openJournalLog(c journal.Config, fresh bool, onLost func()) (*journalLog, e
 	if err != nil {
 		return nil, err
 	}
-	l := &journalLog{seed: vsr.Seed(c.Cluster, c.Group), storing: make(chan struct{}, 1), lost: map[uint64]lostEntry{}, onLost: onLost}
+	l := &journalLog{seed: vsr.Seed(c.Cluster, c.Group), storing: make(chan struct{}, 1), lost: map[uint64]lostEntry{}, special: map[uint64]bool{}, onLost: onLost}
 	l.stored.L = &l.mu
 	c.Durable, c.Failed, c.Damaged = l.durableThrough, l.fail, l.foundDamaged
 	var found journal.Found
@@ -193,11 +195,28 @@ func (l *journalLog) put(index uint64, s *vsr.Slot) {
 		l.extend(index, s.Checksum)
 	}
 	l.highest = max(l.highest, index)
+	l.noteType(&s.Header)
 	if s.Damaged {
 		l.lost[index] = lostEntry{term: uint64(s.View)}
 	} else {
 		delete(l.lost, index)
 	}
+}
+
+// noteType must be called for each entry that enters the log. The caller holds mu.
+func (l *journalLog) noteType(h *vsr.Header) {
+	if raft.LogType(h.Count&0xff) != raft.LogCommand {
+		l.special[uint64(h.Op)] = true
+	}
+}
+
+// isInnerCommand reports whether the log has an intact entry of type raft.LogCommand at an index, and
+// further entries after it. It does not read from the disk.
+func (l *journalLog) isInnerCommand(index uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, lost := l.lost[index]
+	return l.has(index) && index < l.last && !lost && !l.special[index]
 }
 
 // extend appends an entry. The caller holds mu.
@@ -217,6 +236,7 @@ func (l *journalLog) has(index uint64) bool {
 func (l *journalLog) clearEntries() {
 	l.first, l.last, l.sums = 0, 0, nil
 	clear(l.lost)
+	clear(l.special)
 }
 
 // truncate drops the entries from the given index on. The caller holds mu.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -162,4 +163,32 @@ func TestDeletedLogStaysDeleted(t *testing.T) {
 	if d, err := l.damage(0); err != nil || len(d.lost) != 1 || d.lost[0] != 6 || d.uncertain {
 		t.Errorf("damage %+v, %v; want only entry 6", d, err)
 	}
+}
+
+// TestInnerCommands: a start may skip only the entries that are intact commands and not the last one.
+func TestInnerCommands(t *testing.T) {
+	l := newJournalTest(t)
+	defer func() { l.close() }()
+	check := func(when string, want ...uint64) {
+		t.Helper()
+		var got []uint64
+		for index := range uint64(10) {
+			if l.isInnerCommand(index) {
+				got = append(got, index)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: the inner commands are %v, want %v", when, got, want)
+		}
+	}
+	all := entries(1, 1, 5)
+	all[2].Type = raft.LogConfiguration
+	l.must(l.StoreLogs(all))
+	check("after the write", 1, 2, 4)
+	l.corrupt(all[2], inHeader)
+	check("while the type of an entry is unknown", 1, 2, 4)
+	l.must(l.repair(all[2:3]))
+	check("after the repair", 1, 2, 4)
+	l.corrupt(all[3], 0)
+	check("while a command is damaged", 1, 2)
 }

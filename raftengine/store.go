@@ -30,6 +30,8 @@ type store struct {
 	// that entry counts as stored.
 	repair func(index uint64) error
 	onEnd  func(entryID) error
+	// isInnerCommand is the method of journalLog; nil for other backends.
+	isInnerCommand func(index uint64) bool
 	// raft's goroutines call these functions, which must not block.
 	onDispatch func([]*raft.Log) (inBackground bool) // called before entries are stored; returns true if they may be written in the background (writebehind.go)
 	onWipe     func(stale bool)                      // called after raft emptied the log for an installed snapshot; stale is true if raft still remembers the old log's end (restart.go)
@@ -349,7 +351,16 @@ func (l raftLog) LastIndex() (uint64, error) {
 	return l.last, l.failed
 }
 
+// logNotRead is the type of an entry that was not read. raft would panic if it had to apply one.
+const logNotRead raft.LogType = 0xff
+
+// GetLog implements raft.LogStore. NewRaft asks for all entries after the snapshot, but uses only the
+// configurations and the last entry. So the others are not read for it.
 func (l raftLog) GetLog(index uint64, into *raft.Log) error {
+	if l.scanning.Load() && l.isInnerCommand != nil && l.isInnerCommand(index) {
+		*into = raft.Log{Index: index, Type: logNotRead}
+		return nil
+	}
 	return l.exitBeforePanic(l.get(index, into))
 }
 

@@ -43,6 +43,8 @@ type transport struct {
 	ledTerm func() uint64
 	// mayAwait reports whether replication to a follower may wait until the follower returns.
 	mayAwait func(raft.ServerID) bool
+	// onStart is called by NewRaft after it has read the log, and before it starts its goroutines.
+	onStart func()
 	// gatherFor is how long a heartbeat may wait to share a frame with heartbeats of other
 	// groups. patience is how long the answer to a heartbeat may take before the connection is
 	// replaced.
@@ -90,7 +92,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(), group: c.Group,
 		log: log, ledTerm: e.ledTerm, mayAwait: e.mayAwait, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		gatherFor: e.set.heartbeat / gatherShare, patience: e.set.heartbeat / patienceShare,
-		beat: e.beat, beatEvery: e.set.heartbeat / beatsPerTimeout,
+		onStart: func() { e.store.scanning.Store(false) }, beat: e.beat, beatEvery: e.set.heartbeat / beatsPerTimeout,
 	}
 	t.gate = newGate(t.closed)
 	layer.awaitStorage = t.awaitStorage
@@ -138,6 +140,7 @@ func (t *transport) DecodePeer(b []byte) raft.ServerAddress { return t.net.Decod
 // SetHeartbeatHandler wraps raft's handler. A replica whose storage hangs answers with an error.
 // A raft that is shutting down gives no answer, so the wrapper answers with an error for it.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.onStart()
 	answer := func(rpc raft.RPC) {
 		if t.gate.held() {
 			rpc.Respond(nil, errStorageHangs)
