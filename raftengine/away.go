@@ -13,11 +13,12 @@ import (
 // Therefore the transport reports a failed request only when the follower answers heartbeats again.
 // raft then counts few failures, and its pause stays short.
 
-// awaitReturn waits while a follower does not answer the heartbeats of the given term.
+// awaitReturn waits while a follower does not answer the heartbeats of the given term. The wait also
+// ends if the follower is removed, because raft stops the heartbeats only after it.
 func (t *transport) awaitReturn(id raft.ServerID, term uint64) {
 	for {
 		_, changed := t.logEnd.watch()
-		if !t.peers.silent(id) || t.ledTerm() != term || !t.mayAwait(id) {
+		if !t.peers.isAwaited(id, term) || t.ledTerm() != term || !t.isMember(id) {
 			return
 		}
 		select {
@@ -28,11 +29,24 @@ func (t *transport) awaitReturn(id raft.ServerID, term uint64) {
 	}
 }
 
-// mayAwait reports whether replication to a follower may wait until the follower returns. It must not
-// if the follower was removed, because raft stops its heartbeats only after the wait. It must not after a
-// transfer of leadership either. raft's transfer can wait for the replication without a timeout, and raft
-// refuses all proposals meanwhile.
-func (e *replica) mayAwait(id raft.ServerID) bool {
-	latest, _ := e.confs.latest()
-	return !e.transferTried.Load() && slices.ContainsFunc(latest.conf.Servers, func(s raft.Server) bool { return s.ID == id })
+func (t *transport) isMember(id raft.ServerID) bool {
+	latest, _ := t.confs.latest()
+	return slices.ContainsFunc(latest.conf.Servers, func(s raft.Server) bool { return s.ID == id })
+}
+
+// stopAwaiting must be called before raft may transfer leadership to a follower. The transfer can wait for
+// the replication to that follower without a timeout, and raft refuses all proposals meanwhile. raft does not
+// tell when this is over. So if the transfer fails, that follower has raft's long pauses until the term ends.
+func (t *transport) stopAwaiting(id raft.ServerID, term uint64) {
+	t.peers.mu.Lock()
+	t.peers.get(id).transferIn = term
+	t.peers.mu.Unlock()
+	t.logEnd.interrupt()
+}
+
+func (p *peers) isAwaited(id raft.ServerID, term uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	x := p.known[id]
+	return x != nil && x.silent && x.transferIn != term
 }

@@ -5,7 +5,6 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -76,7 +75,18 @@ func TestFollowerLeavesDuringASnapshot(t *testing.T) {
 	}
 }
 
-// The leader's goroutines for a follower must end even if the follower never returns.
+// closeRecorder is an empty snapshot.
+type closeRecorder struct {
+	bytes.Reader
+	closed atomic.Bool
+}
+
+func (r *closeRecorder) Close() error {
+	r.closed.Store(true)
+	return nil
+}
+
+// A request to a follower keeps no snapshot open while it waits, and can end even if the follower never returns.
 func TestWaitForAFollowerEnds(t *testing.T) {
 	for name, end := range map[string]func(l, away, other *node){
 		"it is removed": func(l, away, _ *node) {
@@ -96,16 +106,18 @@ func TestWaitForAFollowerEnds(t *testing.T) {
 				l.Write("missed")
 				time.Sleep(time.Minute)
 				var ended atomic.Bool
-				trans, term := l.E.trans, l.E.ledTerm()
+				var snapshot closeRecorder
+				trans, req := l.E.trans, &raft.InstallSnapshotRequest{Term: l.E.ledTerm(), LastLogIndex: 1}
 				go func() {
-					trans.awaitReturn(raft.ServerID(away.ID), term)
-					ended.Store(true)
+					err := trans.InstallSnapshot(raft.ServerID(away.ID), raft.ServerAddress(away.ID), req, &raft.InstallSnapshotResponse{}, &snapshot)
+					ended.Store(err != nil)
 				}()
-				if synctest.Wait(); ended.Load() {
-					t.Fatal("the leader does not wait")
+				time.Sleep(time.Minute)
+				if ended.Load() || !snapshot.closed.Load() {
+					t.Fatalf("the request has ended: %v, want false; its snapshot is closed: %v, want true", ended.Load(), snapshot.closed.Load())
 				}
 				end(l, away, other)
-				c.Until("the wait has ended", ended.Load)
+				c.Until("the request has failed", ended.Load)
 			})
 		})
 	}
@@ -115,9 +127,9 @@ func TestWaitForAFollowerEnds(t *testing.T) {
 // proposals meanwhile.
 func TestTransfersToAFollowerThatIsAway(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.inMemory().Start()
+		c.Start()
 		l := c.Leader()
-		away := c.Others(l)[0]
+		away, other := c.Others(l)[0], c.Others(l)[1]
 		away.Stop()
 		l.Write("missed")
 		time.Sleep(time.Minute)
@@ -127,5 +139,13 @@ func TestTransfersToAFollowerThatIsAway(t *testing.T) {
 			}
 		}
 		c.Until("a command is committed", func() bool { return l.Outcome(l.Send("a")[0]).Err == nil })
+
+		away.Start()
+		away.Host.UntilThrough(l.Host.Through())
+		other.Stop()
+		at := l.Write("missed")
+		time.Sleep(outages[1])
+		other.Start()
+		other.expectCatchUp(at) // the transfers have changed nothing for this follower
 	})
 }

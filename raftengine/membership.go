@@ -134,7 +134,6 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 	}
 	e.transferring.Store(true)
 	e.transferTried.Store(true)
-	e.trans.logEnd.interrupt() // see mayAwait
 	e.resetTimeouts()
 	e.holdProposals(false)
 	defer e.endTransfer()
@@ -148,6 +147,11 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 		return e.WhyStopped()
 	}
 	r := e.raft.Load()
+	for _, m := range e.confs.membership().Members {
+		if to == "" || to == m.ID {
+			e.trans.stopAwaiting(raft.ServerID(m.ID), r.CurrentTerm())
+		}
+	}
 	if to == "" {
 		r.LeadershipTransfer()
 	} else {

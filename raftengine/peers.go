@@ -35,6 +35,8 @@ type peer struct {
 	silent bool   // the peer did not answer the last heartbeat
 	run    uint64 // identifies the run of raft that answered the last heartbeat; a restart changes it
 
+	transferIn uint64 // the last term in which raft may have tried to transfer leadership to the peer (away.go)
+
 	sendingFrom    uint64 // the index of a snapshot that is being sent, or 0
 	installedIndex uint64
 	installedTerm  uint64

@@ -30,7 +30,7 @@ type store struct {
 	// that entry counts as stored.
 	repair func(index uint64) error
 	onEnd  func(entryID) error
-	// isInnerCommand is the method of journalLog; nil for other backends.
+	// isInnerCommand reports whether NewRaft can do without an entry. It is nil if the backend would have to read the entry for that.
 	isInnerCommand func(index uint64) bool
 	// raft's goroutines call these functions, which must not block.
 	onDispatch func([]*raft.Log) (inBackground bool) // called before entries are stored; returns true if they may be written in the background (writebehind.go)
@@ -355,7 +355,7 @@ func (l raftLog) LastIndex() (uint64, error) {
 const logNotRead raft.LogType = 0xff
 
 // GetLog implements raft.LogStore. NewRaft asks for all entries after the snapshot, but uses only the
-// configurations and the last entry. So the others are not read for it.
+// configurations and the last entry. So it gets placeholders for commands, if the backend can tell them apart.
 func (l raftLog) GetLog(index uint64, into *raft.Log) error {
 	if l.scanning.Load() && l.isInnerCommand != nil && l.isInnerCommand(index) {
 		*into = raft.Log{Index: index, Type: logNotRead}

@@ -25,7 +25,8 @@ import (
 //   - An AppendEntries is limited in bytes, not only in entries.
 //   - Responses are recorded (peers.go), for reads and for the followers' progress.
 //   - Heartbeats of all groups share a connection (hub.go). A follower that is up to date gets
-//     nothing else (rest.go), and neither does one that is away (away.go).
+//     nothing else (rest.go).
+//   - After a failed request, replication waits until the follower answers heartbeats again (away.go).
 //
 // transport does not implement raft.WithClose, so raft does not close it. A restarted raft uses
 // the same transport, and the engine closes it at the end.
@@ -41,8 +42,8 @@ type transport struct {
 	durableIndex func() uint64 // returns the last index that is durable on this replica
 	// ledTerm returns the term in which this replica leads, or 0.
 	ledTerm func() uint64
-	// mayAwait reports whether replication to a follower may wait until the follower returns.
-	mayAwait func(raft.ServerID) bool
+	// confs has the group's members.
+	confs *configHistory
 	// onStart is called by NewRaft after it has read the log, and before it starts its goroutines.
 	onStart func()
 	// gatherFor is how long a heartbeat may wait to share a frame with heartbeats of other
@@ -90,7 +91,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	log := e.log
 	t := &transport{
 		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(), group: c.Group,
-		log: log, ledTerm: e.ledTerm, mayAwait: e.mayAwait, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
+		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		gatherFor: e.set.heartbeat / gatherShare, patience: e.set.heartbeat / patienceShare,
 		onStart: func() { e.store.scanning.Store(false) }, beat: e.beat, beatEvery: e.set.heartbeat / beatsPerTimeout,
 	}
