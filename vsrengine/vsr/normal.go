@@ -341,7 +341,7 @@ func (r *Replica) acknowledge() {
 		return
 	}
 	r.backup.ackedOp, r.backup.ackedFirm = r.ack, r.advanceFirm()
-	if n := len(r.out.Promise); n > 0 && r.out.Promise[n-1].Kind == PrepareOK {
+	if n := len(r.out.Promise); n > 0 && r.out.Promise[n-1].Kind == PrepareOK && r.out.Promise[n-1].View == r.view {
 		r.out.Promise = r.out.Promise[:n-1] // the caller has not taken it yet, and the new one includes it
 	}
 	r.promise(r.primary(), Message{Kind: PrepareOK, View: r.view, Op: r.ack, Checksum: sum, Commit: r.applied, Seq: uint64(r.firm)})
