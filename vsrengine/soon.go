@@ -13,7 +13,8 @@ import (
 // For the protocol, these members only have a slower network.
 //
 // The last batch of such a frame has not waited. So a member that has become faster answers it first,
-// and then gets the next batches at once. If a member of the majority fails, one commit waits for the timer.
+// and then gets the next batches at once. If a member of the majority fails, the batches in flight wait for
+// the timer.
 //
 // On disk, all members get each batch at once. The time of an fsync varies so much that any of them may
 // be the first to answer.
@@ -41,8 +42,9 @@ func (s *soon) init(send func()) {
 	s.timer.Stop()
 }
 
-// sendSoon makes the lane's goroutine send the queue, at most once in soonInterval. Any other message
-// takes the waiting ones along, so their order does not change.
+// sendSoon makes the lane's goroutine send the queue. The first call in each soonInterval does so at once.
+// The others leave it to the next interval's first call, or to a timer if no call comes for soonInterval.
+// Any other message takes the waiting ones along, so their order does not change.
 func (l *lane) sendSoon() {
 	s, now := &l.soon, time.Since(l.h.begun)
 	if int64(now) < s.next.Load() {
