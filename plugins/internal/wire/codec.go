@@ -20,18 +20,6 @@ type (
 	}
 )
 
-// buffers is a pool with a buffer size for each power of two from 2 KiB to 4 MiB. It replaces
-// gRPC's own pool, because that pool has no size between 32 KiB and 1 MiB, and clears a whole
-// buffer each time it hands one out. There is no smaller size, because gRPC never returns buffers
-// of up to 1 KiB to their pool.
-var buffers = func() mem.BufferPool {
-	p, err := mem.NewBinaryTieredBufferPool(11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22)
-	if err != nil {
-		panic(err) // only if a size overflows an int
-	}
-	return p
-}()
-
 // codec is gRPC's protobuf codec, except that the messages of Apply encode themselves.
 type codec struct{ rest encoding.CodecV2 }
 
