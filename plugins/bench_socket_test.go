@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -17,58 +18,93 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
-// crossing is the built-in machine in this process. For each batch it also sends the batch's
-// bytes to another process and waits for as many bytes as the results would have. Any
-// protocol between processes costs at least this round trip.
+// crossing executes commands on the built-in machine in another process, with as little work as possible: a
+// message is a list of byte strings, each after its length. Any protocol for plugins costs at least as much.
+// All other calls go to an empty machine in this process.
 type crossing struct {
 	*kv.Machine
-	conn net.Conn
-	in   *bufio.Reader
-	buf  []byte
+	socket
+	pid int
 }
 
-// resultBytes is the size of a put's result.
-const resultBytes = 16
+// Open reports the other process, so that the group forms its batches as it does for a plugin.
+func (c *crossing) Open(ctx context.Context) (fsm.Opened, error) {
+	opened, err := c.Machine.Open(ctx)
+	opened.Process = &fsm.Process{PID: c.pid}
+	return opened, err
+}
 
-func (c *crossing) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
-	c.buf = binary.LittleEndian.AppendUint32(c.buf[:0], 0)
-	for _, e := range b.Entries {
-		c.buf = append(c.buf, e.Data...)
-	}
-	binary.LittleEndian.PutUint32(c.buf, uint32(len(c.buf)-4))
-	answer := resultBytes * (1 + len(b.Entries))
-	c.buf = binary.LittleEndian.AppendUint32(c.buf, uint32(answer))
-	if _, err := c.conn.Write(c.buf); err != nil {
+func (c *crossing) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) error {
+	if err := c.send(len(b.Entries), func(i int) []byte { return b.Entries[i].Data }); err != nil {
 		return err
 	}
-	if _, err := c.in.Discard(answer); err != nil {
-		return err
-	}
-	return c.Machine.Apply(ctx, b, results)
+	return c.receive(func(i int, value []byte) { results[i].Value = value })
 }
 
 func (c *crossing) Close() error { return c.conn.Close() }
 
-// answerCrossings runs in the other process (see crossing). It reads and answers batches
-// until the connection closes.
-func answerCrossings() {
-	conn, err := net.FileConn(os.NewFile(3, "crossing"))
-	if err != nil {
-		panic(err)
+// socket is one end of a crossing's connection.
+type socket struct {
+	conn           io.ReadWriteCloser
+	in             *bufio.Reader
+	sent, received []byte // the last messages
+}
+
+func newSocket(conn io.ReadWriteCloser) socket {
+	return socket{conn: conn, in: bufio.NewReaderSize(conn, 64<<10)}
+}
+
+var le = binary.LittleEndian
+
+func (s *socket) send(n int, item func(i int) []byte) error {
+	s.sent = le.AppendUint32(s.sent[:0], 0)
+	for i := range n {
+		b := item(i)
+		s.sent = append(le.AppendUint32(s.sent, uint32(len(b))), b...)
 	}
-	in := bufio.NewReaderSize(conn, 256<<10)
-	var word [4]byte
-	for {
-		if _, err := io.ReadFull(in, word[:]); err != nil {
-			return
+	le.PutUint32(s.sent, uint32(len(s.sent)-4))
+	_, err := s.conn.Write(s.sent)
+	return err
+}
+
+func (s *socket) receive(take func(i int, item []byte)) error {
+	head, err := s.in.Peek(4)
+	if err != nil {
+		return err
+	}
+	size := 4 + int(le.Uint32(head))
+	s.received = slices.Grow(s.received[:0], size)[:size]
+	if _, err := io.ReadFull(s.in, s.received); err != nil {
+		return err
+	}
+	for i, b := 0, s.received[4:]; len(b) > 0; i++ {
+		end := 4 + le.Uint32(b)
+		take(i, b[4:end])
+		b = b[end:]
+	}
+	return nil
+}
+
+// answerCrossings runs in the other process (see crossing). It executes batches until the connection
+// closes. Like a plugin, it reads in a blocked thread.
+func answerCrossings() {
+	s, m := newSocket(os.NewFile(3, "crossing")), kv.New()
+	var (
+		index   uint64
+		entries []fsm.Entry
+		results []fsm.Result
+	)
+	add := func(_ int, data []byte) {
+		index++
+		entries, results = append(entries, fsm.Entry{Index: index, Data: data}), append(results, fsm.Result{})
+	}
+	for ; s.receive(add) == nil; entries, results = entries[:0], results[:0] {
+		if len(entries) > 0 {
+			if err := m.Apply(context.Background(), fsm.Batch{Entries: entries}, results); err != nil {
+				panic(err)
+			}
 		}
-		if _, err := in.Discard(int(binary.LittleEndian.Uint32(word[:]))); err != nil {
-			return
-		}
-		if _, err := io.ReadFull(in, word[:]); err != nil {
-			return
-		}
-		if _, err := conn.Write(make([]byte, binary.LittleEndian.Uint32(word[:]))); err != nil {
+		if s.send(len(results), func(i int) []byte { return results[i].Value }) != nil {
 			return
 		}
 	}
@@ -102,5 +138,5 @@ func newCrossing(b *testing.B) fsm.Machine {
 		_ = conn.Close()
 		_ = cmd.Wait()
 	})
-	return &crossing{Machine: kv.New(), conn: conn, in: bufio.NewReaderSize(conn, 64<<10)}
+	return &crossing{Machine: kv.New(), socket: newSocket(conn), pid: cmd.Process.Pid}
 }
