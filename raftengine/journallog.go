@@ -133,9 +133,12 @@ func entryOf(l *raft.Log, flags uint32, seed uint64) (vsr.Entry, error) {
 	return vsr.Entry{Header: h, Body: l.Data}, nil
 }
 
+// typeOf returns the type that entryOf has stored in a header.
+func typeOf(h *vsr.Header) raft.LogType { return raft.LogType(h.Count & 0xff) }
+
 // logOf is the reverse of entryOf.
 func logOf(e *vsr.Entry, into *raft.Log) {
-	*into = raft.Log{Index: uint64(e.Op), Term: uint64(e.View), Type: raft.LogType(e.Count & 0xff), Data: e.Body}
+	*into = raft.Log{Index: uint64(e.Op), Term: uint64(e.View), Type: typeOf(&e.Header), Data: e.Body}
 	var ext [8]byte
 	binary.LittleEndian.PutUint64(ext[:], uint64(e.Time))
 	if n := min(int(ext[0]), extensionsMax); n > 0 {
@@ -205,7 +208,7 @@ func (l *journalLog) put(index uint64, s *vsr.Slot) {
 
 // noteType must be called for each entry that enters the log. The caller holds mu.
 func (l *journalLog) noteType(h *vsr.Header) {
-	if raft.LogType(h.Count&0xff) != raft.LogCommand {
+	if typeOf(h) != raft.LogCommand {
 		l.special[uint64(h.Op)] = true
 	}
 }
