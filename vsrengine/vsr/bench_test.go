@@ -51,20 +51,24 @@ func (l *instantCluster) perform(i int) (applied int) {
 	}
 }
 
+// deliver passes a replica its messages, and then carries out its output.
+func (l *instantCluster) deliver(to vsr.ID) (applied int) {
+	i := int(to - 1)
+	in := l.inbox[i]
+	for k := range in {
+		l.replicas[i].Step(&in[k])
+	}
+	l.inbox[i] = in[:0]
+	return l.perform(i)
+}
+
 // settle delivers messages until none is left.
 func (l *instantCluster) settle() (applied int) {
 	for busy := true; busy; {
 		busy = false
 		for i := range l.replicas {
-			in := l.inbox[i]
-			for k := range in {
-				l.replicas[i].Step(&in[k])
-			}
-			l.inbox[i] = in[:0]
-			if len(in) > 0 {
-				busy = true
-			}
-			n := l.perform(i)
+			busy = busy || len(l.inbox[i]) > 0
+			n := l.deliver(vsr.ID(i + 1))
 			if i == 0 {
 				applied += n
 			}

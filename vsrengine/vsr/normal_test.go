@@ -16,16 +16,6 @@ func (l *instantCluster) propose(t *testing.T) {
 	l.perform(0)
 }
 
-// deliver passes a replica its messages, and then carries out its output.
-func (l *instantCluster) deliver(to vsr.ID) {
-	in := l.inbox[to-1]
-	l.inbox[to-1] = nil
-	for i := range in {
-		l.replicas[to-1].Step(&in[i])
-	}
-	l.perform(int(to - 1))
-}
-
 func TestCanWait(t *testing.T) {
 	l := newInstantCluster(t, true)
 	l.settle()

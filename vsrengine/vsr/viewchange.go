@@ -179,9 +179,9 @@ func (r *Replica) leaveView() {
 	r.failReads()
 	for i := range r.peers {
 		p := &r.peers[i]
-		p.heartbeatSeq, p.agreedTo, p.log, p.firm, p.hasAnswered = 0, 0, nil, 0, false
+		p.heartbeatSeq, p.agreedTo, p.log, p.firm, p.hasAnswered, p.late = 0, 0, nil, 0, false, false
 		if r.cfg.Defect != DefectOldAcks {
-			p.acked, p.late = 0, false
+			p.acked = 0
 		}
 		p.answeredAt, p.resendAt, p.resends = r.now, r.now, 0
 	}
