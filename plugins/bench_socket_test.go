@@ -19,7 +19,7 @@ import (
 )
 
 // crossing executes commands on the built-in machine in another process, with as little work as possible: a
-// message is a list of byte strings, each after its length. Any protocol for plugins costs at least as much.
+// message is a list of byte strings, each after its length. So it estimates the least that a plugin costs.
 // All other calls go to an empty machine in this process.
 type crossing struct {
 	*kv.Machine

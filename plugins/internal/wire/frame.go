@@ -302,7 +302,7 @@ func eachField(b []byte, take func(byte, value) error) error {
 // consume decodes the first field of b and returns its length, which is negative if the
 // field is malformed. If the field's number is above 15, the tag is 0, which no known field has.
 func consume(b []byte) (tag byte, v value, n int) {
-	if len(b) >= 3 && b[0] >= 1<<3 && b[0] < 0x80 && b[0]&7 == tagBytes { // the most frequent field: a known number, and less than 16 KiB
+	if len(b) >= 3 && b[0] >= 1<<3 && b[0] < 0x80 && b[0]&7 == tagBytes { // the most frequent field: a number below 16, and less than 16 KiB
 		size, from := int(b[1]), 2
 		if size >= 0x80 {
 			size, from = size&0x7f|int(b[2])<<7, 3
