@@ -100,19 +100,19 @@ func (h *hub) pass(now uint64) int {
 	if next = min(next, int(h.sweepAt-now)); silent {
 		next = min(next, ticksTogether)
 	}
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	for e := range h.awake {
+	h.ticked = h.appendAwake(h.ticked[:0])
+	for _, e := range h.ticked {
 		next = min(next, ticksTogether, e.onTicks(now))
 	}
+	clear(h.ticked)
 	if !sweep && !silent {
 		return next
 	}
-	for _, e := range h.groups {
+	for _, e := range h.replicas() {
 		if sweep {
 			e.checkLoop()
 		}
-		if !h.awake[e] && (silent || now >= e.due.Load()) {
+		if silent || now >= e.due.Load() {
 			e.wake()
 		}
 	}

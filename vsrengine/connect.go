@@ -134,12 +134,12 @@ func (l *lane) greet() {
 		_ = l.enc.Add(offerGroup, &emptyMessage) // cannot fail
 	}
 	id := replicaID(l.to)
-	l.h.each(func(e *replica) {
+	for _, e := range l.h.replicas() {
 		l.enc.AddHello(e.newHello(id))
 		e.enqueue(func() {
 			if e.peers[id] != nil {
 				e.sayHello(l.to, false)
 			}
 		})
-	})
+	}
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,10 +27,13 @@ type hub struct {
 	begun   time.Time
 	clock   clock
 	awoken  chan struct{} // buffered: holds one signal that a replica needs ticks again
-	beatAt  uint64        // tick of the next beat, the frame that replaces the heartbeats of idle groups; only the method run uses beatAt and sweepAt
+	beatAt  uint64        // tick of the next beat, the frame that replaces the heartbeats of idle groups; only the method run uses beatAt, sweepAt and ticked
 	sweepAt uint64
+	ticked  []*replica // memory for the list of replicas that get ticks
 
-	mu     sync.RWMutex
+	// Nothing slow happens under mu, and it is not an RWMutex: when many groups wake at once, its
+	// readers would wait for one writer after the other, and so would the beats and all messages.
+	mu     sync.Mutex
 	groups map[engine.UUID]*replica // the replicas that accept messages
 	awake  map[*replica]bool        // the replicas that need ticks; those of idle groups need none
 
@@ -96,8 +101,9 @@ func (h *hub) setAwake(e *replica, on bool) {
 		delete(h.awake, e)
 	}
 	h.publish()
+	first := on && len(h.awake) == 1 // while another replica is awake, the hub sleeps only briefly
 	h.mu.Unlock()
-	if on {
+	if first {
 		select {
 		case h.awoken <- struct{}{}:
 		default:
@@ -112,20 +118,29 @@ func (h *hub) listen(plane engine.Plane) error {
 	})
 }
 
-func (h *hub) each(f func(*replica)) {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	for _, e := range h.groups {
-		f(e)
+// replicas returns the replicas that accept messages.
+func (h *hub) replicas() []*replica {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.AppendSeq(make([]*replica, 0, len(h.groups)), maps.Values(h.groups))
+}
+
+// appendAwake appends the replicas that need ticks.
+func (h *hub) appendAwake(to []*replica) []*replica {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for e := range h.awake {
+		to = append(to, e)
 	}
+	return to
 }
 
 func (h *hub) group(id [16]byte) *replica {
 	if e := h.only.Load(); e != nil && e.conf.Group.ID == id {
 		return e
 	}
-	h.mu.RLock()
-	defer h.mu.RUnlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	return h.groups[id]
 }
 

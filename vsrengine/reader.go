@@ -49,7 +49,9 @@ func (r *reader) serve() {
 		h.log.Warn("a frame from another replica is damaged; the connection is dropped", "peer", from, "err", err)
 	}
 	if r.used {
-		h.each(func(e *replica) { e.onDisconnect(from) })
+		for _, e := range h.replicas() {
+			e.onDisconnect(from)
+		}
 	}
 }
 
@@ -86,7 +88,9 @@ func (r *reader) onFirstFrame(items []wire.Item) {
 		r.shared = true
 		r.back.control.onOffer(r)
 	}
-	r.h.each(func(e *replica) { e.onConnect(r.back.to) })
+	for _, e := range r.h.replicas() {
+		e.onConnect(r.back.to)
+	}
 }
 
 // deliver passes the items of a frame to their groups.

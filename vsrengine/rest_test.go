@@ -34,8 +34,8 @@ func (c *cluster) startAndRest() *node {
 }
 
 func (e *replica) isResting() bool {
-	e.hub.mu.RLock()
-	defer e.hub.mu.RUnlock()
+	e.hub.mu.Lock()
+	defer e.hub.mu.Unlock()
 	return !e.hub.awake[e]
 }
 
