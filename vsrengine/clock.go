@@ -100,6 +100,7 @@ func (h *hub) pass(now uint64) int {
 	if next = min(next, int(h.sweepAt-now)); silent {
 		next = min(next, ticksTogether)
 	}
+	h.wakes.freeOldSlots(now)
 	h.ticked = h.appendAwake(h.ticked[:0])
 	for _, e := range h.ticked {
 		next = min(next, ticksTogether, e.onTicks(now))
@@ -112,8 +113,8 @@ func (h *hub) pass(now uint64) int {
 		if sweep {
 			e.checkLoop()
 		}
-		if silent || now >= e.due.Load() {
-			e.wake()
+		if now >= e.due.Load() || silent && e.missesBeats() {
+			h.wakes.add(e)
 		}
 	}
 	return next
@@ -133,7 +134,7 @@ func (h *hub) beat(now uint64) (next int, silent bool) {
 			return true
 		}
 		next = int(h.beatAt - now)
-		silent = silent || l.silence() > 2*beatTicks
+		silent = silent || l.isSilent()
 		if due {
 			l.control.beat()
 		}

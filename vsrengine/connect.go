@@ -136,7 +136,7 @@ func (l *lane) greet() {
 	id := replicaID(l.to)
 	for _, e := range l.h.replicas() {
 		l.enc.AddHello(e.newHello(id))
-		e.enqueue(func() {
+		e.enqueueNews(func() {
 			if e.peers[id] != nil {
 				e.sayHello(l.to, false)
 			}

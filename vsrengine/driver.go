@@ -93,7 +93,7 @@ func (e *replica) step(a *arrival) {
 		return
 	case a.connected:
 		e.peerOn(a.from).accepted = false // messages on the new connection count only after a hello
-		e.endRest(a.from)
+		e.core.StopRestingWith(replicaID(a.from))
 		return
 	case a.hello != nil:
 		e.onHello(a.from, a.hello)

@@ -164,7 +164,7 @@ func start(c engine.Config, all *enginekit.Hubs[*hub], s seams) (*replica, error
 	if err := e.open(s); err != nil {
 		return nil, err
 	}
-	if e.hub, err = joinHub(all, e); err != nil {
+	if err := e.joinHub(all); err != nil {
 		return nil, errors.Join(err, e.journal.Close())
 	}
 	if e.unregister, err = e.registerMetrics(&c); err != nil {

@@ -12,9 +12,9 @@ import (
 // almost nothing, because the loop only counts its iterations.
 
 // checkLoop checks whether the loop hangs. It hangs if it is still in the same iteration as at the
-// previous call, or if the replica was already stopping at the previous call. Then checkLoop wakes
-// the other replicas if they rest (rest.go), so that they notice this replica's silence. It does so
-// at each call, because the message to them may get lost. Only the hub calls checkLoop, every
+// previous call, or if the replica was already stopping at the previous call. Then checkLoop makes
+// the other replicas stop resting with this one (rest.go), so that they notice its silence. It does
+// so at each call, because the message to them may get lost. Only the hub calls checkLoop, every
 // sweepTicks.
 func (e *replica) checkLoop() {
 	was, now := e.seenTurns, e.turns.Load()

@@ -94,7 +94,7 @@ func (e *replica) onHello(from engine.NodeID, h *wire.Hello) {
 	if h.From != replicaID(from) || h.To != e.id {
 		return
 	}
-	e.endRest(from)
+	e.core.StopRestingWith(h.From)
 	k := e.peerOn(from)
 	if why := e.whyIncompatible(h); why != "" {
 		e.refusePeer(k, why)
@@ -179,11 +179,10 @@ type forgotError struct{ error }
 const adviseReplace = "it must not vote again as it is: run 'diarchy group replace', which starts it afresh"
 
 func (e *replica) onDisconnect(from engine.NodeID) {
-	e.enqueue(func() {
-		e.endRest(from)
-		if id := replicaID(from); id == e.where.Primary {
-			e.core.Doubt(id)
-		}
+	e.enqueueNews(func() {
+		id := replicaID(from)
+		e.core.StopRestingWith(id)
+		e.core.Doubt(id)
 	})
 }
 

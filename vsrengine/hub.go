@@ -26,13 +26,14 @@ type hub struct {
 
 	begun   time.Time
 	clock   clock
+	wakes   *wakeQueue
 	awoken  chan struct{} // buffered: holds one signal that a replica needs ticks again
 	beatAt  uint64        // tick of the next beat, the frame that replaces the heartbeats of idle groups; only the method run uses beatAt, sweepAt and ticked
 	sweepAt uint64
 	ticked  []*replica // memory for the list of replicas that get ticks
 
-	// Nothing slow happens under mu, and it is not an RWMutex: when many groups wake at once, its
-	// readers would wait for one writer after the other, and so would the beats and all messages.
+	// Beats and messages need mu, so nothing slow happens under it. It is not an RWMutex: when many
+	// groups wake at once, its readers would wait for one writer after the other.
 	mu     sync.Mutex
 	groups map[engine.UUID]*replica // the replicas that accept messages
 	awake  map[*replica]bool        // the replicas that need ticks; those of idle groups need none
@@ -46,16 +47,18 @@ type hub struct {
 // frame.
 var frameLimits = wire.Limits{Control: 8 << 20, Bodies: batchBytesCeiling + 8<<20}
 
-func joinHub(all *enginekit.Hubs[*hub], e *replica) (*hub, error) {
+// joinHub adds the replica to its node's hub, which it starts if necessary.
+func (e *replica) joinHub(all *enginekit.Hubs[*hub]) error {
 	h, err := all.Join(e.conf.Streams, func(base *enginekit.Hub) (*hub, error) {
 		h := &hub{Hub: base, self: e.conf.Self, log: e.log, begun: time.Now(), awoken: make(chan struct{}, 1), groups: map[engine.UUID]*replica{}, awake: map[*replica]bool{}}
-		h.clock.at = h.begun
+		h.clock.at, h.wakes = h.begun, newWakeQueue(&h.clock)
 		h.Go(h.run)
 		return h, errors.Join(h.listen(engine.PlaneVSR), h.listen(engine.PlaneBulk))
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
+	e.hub = h // before the hub's goroutines can find the replica
 	id := e.conf.Group.ID
 	h.mu.Lock()
 	_, taken := h.groups[id]
@@ -66,9 +69,9 @@ func joinHub(all *enginekit.Hubs[*hub], e *replica) (*hub, error) {
 	h.mu.Unlock()
 	if taken {
 		h.Leave()
-		return nil, fmt.Errorf("group %s is running on this node already", id)
+		return fmt.Errorf("group %s is running on this node already", id)
 	}
-	return h, nil
+	return nil
 }
 
 func (h *hub) leave(e *replica) {
@@ -77,6 +80,7 @@ func (h *hub) leave(e *replica) {
 	delete(h.awake, e)
 	h.publish()
 	h.mu.Unlock()
+	h.wakes.freeSlot(e)
 	h.Leave()
 }
 

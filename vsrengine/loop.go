@@ -48,14 +48,24 @@ func (e *replica) wake() {
 
 // enqueue makes the loop run f. It returns false if the loop has ended.
 func (e *replica) enqueue(f func()) bool {
+	defer e.wake()
+	return e.addCall(f)
+}
+
+// enqueueNews is like enqueue, for news that concerns all groups of the node (wakequeue.go).
+func (e *replica) enqueueNews(f func()) {
+	e.addCall(f)
+	e.hub.wakes.add(e)
+}
+
+func (e *replica) addCall(f func()) bool {
 	e.mail.mu.Lock()
-	ended := e.mail.calls == nil
-	if !ended {
-		e.mail.calls = append(e.mail.calls, f)
+	defer e.mail.mu.Unlock()
+	if e.mail.calls == nil {
+		return false
 	}
-	e.mail.mu.Unlock()
-	e.wake()
-	return !ended
+	e.mail.calls = append(e.mail.calls, f)
+	return true
 }
 
 // onDurable is called by the journal's writer. Messages that wait may bring new entries. The writer should
@@ -107,7 +117,7 @@ func (e *replica) onConnect(from engine.NodeID) {
 	e.mail.mu.Lock()
 	e.mail.messages = append(e.mail.messages, arrival{from: from, connected: true})
 	e.mail.mu.Unlock()
-	e.wake()
+	e.hub.wakes.add(e)
 }
 
 // run is the replica's own goroutine. It has the token when it begins, and keeps it when it ends.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -93,6 +94,8 @@ func (r *reader) onFirstFrame(items []wire.Item) {
 	}
 }
 
+func isMessage(x wire.Item) bool { return x.Message != nil }
+
 // deliver passes the items of a frame to their groups.
 func (r *reader) deliver(items []wire.Item) {
 	for len(items) > 0 {
@@ -102,10 +105,13 @@ func (r *reader) deliver(items []wire.Item) {
 		}
 		if e := r.h.group(items[0].Group); e != nil {
 			e.receive(r.back.to, items[:n])
-			if r.h.only.Load() == e {
+			switch {
+			case r.h.only.Load() == e:
 				e.iterateOrWake(r)
-			} else {
+			case slices.ContainsFunc(items[:n], isMessage):
 				e.wake() // this reader serves other groups too, which must continue if e's loop hangs
+			default:
+				r.h.wakes.add(e) // a node that connects or stops sends a hello for each of its groups
 			}
 		}
 		items = items[n:]

@@ -15,9 +15,9 @@ import (
 // replica is alive. Nodes that share resting groups send each other a frame every beatTicks.
 //
 // A frame shows that a replica is alive only if the replica has neither stopped nor restarted since
-// the group agreed to rest. So a replica wakes at a new connection, at the end of a connection, and
-// at every hello. A replica that stops sends a hello for this reason, and a node does so for a
-// replica whose loop hangs (hang.go).
+// the group agreed to rest. So a replica stops resting with another at a new connection, at the end of
+// a connection, and at every hello. A replica that stops sends a hello for this reason, and a node
+// does so for a replica whose loop hangs (hang.go).
 
 // beatGroup is the group ID in a beat, the frame that nodes send for resting groups. No node has
 // a group with this ID, so the receiver skips the message.
@@ -43,6 +43,9 @@ func (l *link) silence() uint64 {
 	counted := l.h.clock.ticks.Load() - l.heard.tick.Load()
 	return min(counted, uint64((time.Since(l.h.begun)-time.Duration(l.heard.after.Load()))/tick))
 }
+
+// isSilent reports whether the peer has sent nothing for more than two intervals of beats.
+func (l *link) isSilent() bool { return l.silence() > 2*beatTicks }
 
 // contact returns the time at which the last frame came from the peer.
 // It counts back from now, because the time of day may have been set since the hub's start.
@@ -106,7 +109,25 @@ func (e *replica) updateRest() {
 		e.rests = !e.rests
 		e.hub.setAwake(e, !e.rests)
 	}
+	if e.rests {
+		e.hub.wakes.freeSlot(e)
+	}
 }
+
+// missesBeats reports whether the replica rests with a node that is silent. It is safe for
+// concurrent use.
+func (e *replica) missesBeats() bool {
+	for _, l := range *e.restsWith.Load() {
+		if l.isSilent() {
+			return true
+		}
+	}
+	return false
+}
+
+// reliesOnBeats reports whether the replica rests together with another. It is safe for concurrent
+// use.
+func (e *replica) reliesOnBeats() bool { return len(*e.restsWith.Load()) > 0 }
 
 func (e *replica) setRestsWith(with map[engine.NodeID]*link) {
 	for _, l := range with {
@@ -117,25 +138,15 @@ func (e *replica) setRestsWith(with map[engine.NodeID]*link) {
 	}
 }
 
-// endRest wakes this replica if it rests and relies on the given node's beats. It is called when
-// a connection to that node has begun or ended, and when a hello has come from it, because the
-// replica there may have been restarted.
-func (e *replica) endRest(with engine.NodeID) {
-	if e.core.RestsWith(replicaID(with)) {
-		e.core.Wake()
-	}
-}
-
-// endRestOf wakes the replica on another node, if it rests and relies on this node's beats.
+// endRestOf makes the replica on another node stop resting with this one.
 func (e *replica) endRestOf(node engine.NodeID) {
 	h := e.newHello(replicaID(node))
 	h.Reply = true
 	e.hub.link(node).hello(h)
 }
 
-// sayGoodbye wakes the other replicas if they rest, because this replica stops. It does so even if
-// this replica does not rest: the others may begin to rest before this replica knows that all have
-// agreed.
+// sayGoodbye tells the other replicas that this replica stops. It does so even if this replica does
+// not rest: the others may begin to rest before this replica knows that all have agreed.
 func (e *replica) sayGoodbye() {
 	for _, k := range e.peers {
 		if k.accepted {
@@ -159,6 +170,11 @@ func (e *replica) addContacts(s *engine.Status) {
 		return
 	}
 	s.LeaderContact = time.Now()
+	for _, l := range with {
+		if at := l.contact(); l.isSilent() && at.Before(s.LeaderContact) {
+			s.LeaderContact = at // the replica may have lost its quorum, and still be waiting in the wakeQueue
+		}
+	}
 	s.Peers = slices.Clone(s.Peers)
 	for i := range s.Peers {
 		if l := with[s.Peers[i].Node]; l != nil {

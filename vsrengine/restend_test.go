@@ -105,3 +105,49 @@ func TestLeaderStopsAsRestBegins(t *testing.T) {
 		}
 	})
 }
+
+// TestLeaderKeepsRestingWithoutABackup: the loss of one backup does not wake the leader. The loss of the
+// other does, because the leader then has no quorum.
+func TestLeaderKeepsRestingWithoutABackup(t *testing.T) {
+	for name, fail := range map[string]func(n *node){
+		"unplugged": func(n *node) { n.Cut() },
+		"stopped":   func(n *node) { n.Stop() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *cluster) {
+				lead := c.startAndRest()
+				backups := c.Others(lead)
+				fail(backups[0])
+				for i := range 500 {
+					if time.Sleep(tick); !lead.E.isResting() {
+						t.Fatalf("the leader is awake after %d ticks", i)
+					}
+				}
+				fail(backups[1])
+				time.Sleep(500 * time.Millisecond)
+				if s := lead.E.Status(); s.Role == engine.RoleLeader {
+					t.Errorf("the replica leads without a quorum: %+v", s)
+				}
+			})
+		})
+	}
+}
+
+// TestNewMemberStartsDuringRest: a new replica waits until the leader addresses it. The leader does
+// so soon, although the group rests.
+func TestNewMemberStartsDuringRest(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		lead := c.startAndRest()
+		fresh := c.add(nil)
+		if err := lead.E.Change(t.Context(), engine.Change{Op: engine.AddLearner, Node: fresh.ID}, 0); err != nil {
+			t.Fatal(err)
+		}
+		c.allRest(c.Others(fresh)...)
+		time.Sleep(3 * time.Second)
+		fresh.Start()
+		time.Sleep(2500 * time.Millisecond)
+		if s := fresh.E.Status(); s.Leader != lead.ID {
+			t.Errorf("%+v", s)
+		}
+	})
+}

@@ -13,13 +13,16 @@ type instantCluster struct {
 	inbox    [][]vsr.Message
 }
 
-func newInstantCluster(tb testing.TB, memory bool) *instantCluster {
+func newInstantCluster(tb testing.TB, memory bool, tunings ...func(*vsr.Config)) *instantCluster {
 	tb.Helper()
 	members := vsr.NewMembership(vsr.Member{ID: 1, Role: vsr.Voter}, vsr.Member{ID: 2, Role: vsr.Voter}, vsr.Member{ID: 3, Role: vsr.Voter})
 	l := &instantCluster{inbox: make([][]vsr.Message, 3)}
 	for id := vsr.ID(1); id <= 3; id++ {
 		cfg := vsr.DefaultConfig()
 		cfg.ID, cfg.Memory = id, memory
+		for _, tune := range tunings {
+			tune(&cfg)
+		}
 		r, err := vsr.New(cfg, vsr.State{Record: &vsr.Record{Members: members, Virgin: true}, Incarnation: vsr.Nonce{Hi: uint64(id)}})
 		if err != nil {
 			tb.Fatal(err)

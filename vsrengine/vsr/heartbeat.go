@@ -189,7 +189,7 @@ func (r *Replica) Doubt(id ID) {
 	}
 	r.Wake()
 	b := &r.backup
-	silentSince := max(b.heardAt, r.rest.ended) // silence during a rest does not count: a resting primary sends no heartbeats
+	silentSince := max(b.heardAt, r.rest.ended) // silence during a rest does not count: the primary sent no heartbeats then
 	b.suspectAfter = min(b.suspectAfter, silentSince-b.heardAt+max(uint64(r.cfg.SuspectTicksMin)/2, 2*uint64(r.cfg.HeartbeatTicks)+1))
 }
 

@@ -12,7 +12,6 @@ type primary struct {
 	heartbeatAt   uint64
 	answers       uint64 // how many answers to heartbeats have arrived
 	offered       uint64 // sequence number of the first heartbeat that offered to pause heartbeats (a rest, see rest.go); 0 if there is no offer
-	offeredAt     uint64 // the tick of that heartbeat
 	offerAt       uint64 // no rest is offered before this tick
 	lostQuorum    bool   // no contact with a quorum: sends no heartbeat and refuses proposals and reads (D19)
 	stalledSince  uint64 // the last tick at which the log was complete or a missing entry arrived

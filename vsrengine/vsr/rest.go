@@ -8,16 +8,19 @@ package vsr
 // An idle primary offers the rest in a heartbeat, which then has the Checksum of the log's
 // head. A backup that is idle too, and has the same head, repeats the Checksum in its answer
 // and rests from then on. The primary repeats the offer in its next heartbeats, until all members
-// have agreed, except those that have been silent for long. Then the primary rests, too. If a
-// member does not agree in time, the primary withdraws the offer, and makes no other one for a
-// while.
+// have agreed, except those that have been silent for long. Then the primary rests, too.
 //
-// An input ends a replica's rest (wakeFor has an exception), and so do missing beats. A replica
-// whose rest ends usually tells the others: the primary by its next heartbeat, a backup by a
-// CommitOK without a Checksum. If this CommitOK is lost, the primary continues to rest. Then the
-// backup suspects the primary, and its StartViewChange ends the primary's rest. A rest also ends
-// after a limited time: at most RestTicks on the primary, and twice as long on a backup. So a
-// replica that rests by mistake soon stops.
+// A member that is not part of the primary's rest is absent. A member also becomes absent if its
+// node falls silent during the rest. The primary keeps resting while the others are a quorum, so
+// a node's failure does not wake the groups that only lose a backup. From time to time the primary
+// sends a heartbeat to the absent members, because a new replica waits until it is addressed.
+//
+// An input ends a replica's rest (wakeFor and StopRestingWith have exceptions), and so do missing
+// beats of the primary or of a quorum. A replica whose rest ends usually tells the others: the
+// primary by its next heartbeat, a backup by a CommitOK without a Checksum. If this CommitOK is lost,
+// the primary continues to rest. Then the backup suspects the primary, and its StartViewChange ends
+// the primary's rest. A rest also ends after a limited time: at most RestTicks on the primary, and
+// twice as long on a backup. So a replica that rests by mistake soon stops.
 //
 // Only timers depend on the rest. Commits, reads and votes need the same messages as always.
 
@@ -25,23 +28,26 @@ package vsr
 type rest struct {
 	on    bool
 	until uint64
+	due   uint64 // when Rested must be called: at "until", or earlier for the next heartbeat to absent members
 	seq   uint64 // number of the heartbeat that offered the rest; on the primary, of the first one
 	ended uint64 // when Wake ended this rest, or 0
 }
 
-// Rest returns for how many ticks the replica will rest, or 0 if it does not rest. While the
-// replica rests, its owner does not call Tick. Instead, the owner calls
+// Rest returns for how many ticks the resting replica has nothing to do, or 0 if it does not rest.
+// While the replica rests, its owner does not call Tick. Instead, the owner calls
 //
 //   - Rested before every other input,
-//   - Rested when the rest is over,
+//   - Rested when these ticks have passed,
 //   - Rested when a node that the replica relies on (RestsWith) has been silent for
-//     SuspectTicksMin,
-//   - Wake when a connection to such a node is lost or renewed.
+//     SuspectTicksMin.
+//
+// Whether the replica rests or not, the owner calls StopRestingWith when a member may have stopped
+// or restarted.
 func (r *Replica) Rest() int {
 	if !r.rest.on {
 		return 0
 	}
-	return int(max(r.rest.until, r.now+1) - r.now)
+	return int(max(r.rest.due, r.now+1) - r.now)
 }
 
 // RestsWith reports whether this replica rests and relies on the beats of a member's node.
@@ -56,6 +62,21 @@ func (r *Replica) RestsWith(id ID) bool {
 	return p != nil && p.agreedTo >= r.rest.seq
 }
 
+// StopRestingWith tells the replica that the beats of a member's node no longer show that the
+// member is alive, for example because a connection to that node was lost or renewed. The member
+// must agree to a rest again.
+func (r *Replica) StopRestingWith(id ID) {
+	p := r.peer(id)
+	switch {
+	case p == nil:
+	case r.isPrimary():
+		p.agreedTo = 0
+		r.keepRestingOrWake()
+	case id == r.primary():
+		r.Wake()
+	}
+}
+
 // Rested tells a resting replica how many ticks have gone by since the last call, or since the
 // rest began. The function "silent" returns how many ticks ago the last message came from a
 // member's node.
@@ -64,28 +85,73 @@ func (r *Replica) Rested(ticks uint64, silent func(ID) uint64) {
 		return
 	}
 	r.now += ticks
-	over := r.now >= r.rest.until
 	if r.isPrimary() {
-		r.prim.stalledSince = r.now
-		for i := range r.peers {
-			if p := &r.peers[i]; p.agreedTo >= r.rest.seq {
-				quiet := min(silent(p.ID), r.now)
-				p.heardAt, p.answeredAt = max(p.heardAt, r.now-quiet), max(p.answeredAt, r.now-quiet)
-				over = over || r.now >= p.answeredAt+uint64(r.cfg.SuspectTicksMin)
-			}
-		}
+		r.primaryRested(silent)
 	} else {
 		b := &r.backup
 		b.heardAt = max(b.heardAt, r.now-min(silent(r.primary()), r.now))
-		over = over || r.now >= b.heardAt+b.suspectAfter*3/4
-	}
-	if over {
-		r.Wake()
-		if r.started() {
-			r.sendHeartbeat()
+		if r.now >= min(r.rest.until, b.heardAt+b.suspectAfter*3/4) {
+			r.Wake()
 		}
 	}
 	r.check()
+}
+
+func (r *Replica) primaryRested(silent func(ID) uint64) {
+	r.prim.stalledSince = r.now
+	for i := range r.peers {
+		p := &r.peers[i]
+		if p.agreedTo < r.rest.seq {
+			continue
+		}
+		last := r.now - min(silent(p.ID), r.now)
+		p.heardAt, p.answeredAt = max(p.heardAt, last), max(p.answeredAt, last)
+		if r.now >= p.answeredAt+uint64(r.cfg.SuspectTicksMin) {
+			p.agreedTo = 0
+		}
+	}
+	if r.now >= r.rest.due && r.now < r.rest.until {
+		r.rest.due = r.rest.until
+		r.callAbsent()
+	}
+	if r.keepRestingOrWake(); !r.rest.on {
+		r.sendHeartbeat()
+	}
+}
+
+// callAbsent sends a heartbeat to the absent members. It offers the rest to those that have the whole
+// log. So a member that was only silent for a while joins the rest without waking the group.
+func (r *Replica) callAbsent() {
+	r.prim.heartbeatSeq++
+	for i := range r.peers {
+		p, m := &r.peers[i], r.heartbeat()
+		if p.agreedTo >= r.rest.seq {
+			continue
+		}
+		if p.acked >= r.log.head {
+			m.Checksum, _ = r.sum(r.log.head)
+		}
+		r.send(p.ID, m)
+	}
+}
+
+// keepRestingOrWake ends the primary's rest if its time is over, or if too few voters are part of it.
+// Otherwise it plans the next heartbeat to the absent members.
+func (r *Replica) keepRestingOrWake() {
+	if !r.rest.on {
+		return
+	}
+	voters := 1
+	for i := range r.peers {
+		if p := &r.peers[i]; p.agreedTo < r.rest.seq {
+			r.rest.due = min(r.rest.due, r.now+2*uint64(r.cfg.SuspectTicksMax))
+		} else if p.Role == Voter {
+			voters++
+		}
+	}
+	if r.now >= r.rest.until || voters < quorum(len(r.voters)) {
+		r.Wake()
+	}
 }
 
 // Wake ends the replica's rest, if it rests.
@@ -104,8 +170,7 @@ func (r *Replica) Wake() {
 // wakeFor ends the rest because of a message. Exception: an answer that agrees to a repeated
 // offer does not end the primary's rest. The primary repeats its offer until all have agreed, so
 // such an answer may arrive after the rest has begun. A backup that gets a new heartbeat ends its
-// rest without telling the primary, because the heartbeat shows that the primary does not rest
-// either.
+// rest without telling the primary, because its answer to the heartbeat says whether it rests again.
 func (r *Replica) wakeFor(m *Message) {
 	if m.View == r.view && m.Seq > r.rest.seq {
 		if r.isPrimary() && m.Kind == CommitOK && m.Checksum != 0 {
@@ -149,12 +214,12 @@ func (r *Replica) offerRest(m *Message) {
 		}
 	}
 	sum, ok := r.sum(r.log.head)
-	switch {
-	case !ok || p.offered != 0 && r.now >= p.offeredAt+uint64(r.cfg.ViewChangeTicks):
-		p.offered, p.offerAt = 0, r.now+10*uint64(r.cfg.ViewChangeTicks) // a member does not agree: it may run an earlier release
+	if !ok {
+		p.offered = 0
 		return
-	case p.offered == 0:
-		p.offered, p.offeredAt = m.Seq, r.now
+	}
+	if p.offered == 0 {
+		p.offered = m.Seq
 	}
 	m.Checksum = sum
 }
@@ -175,25 +240,26 @@ func (r *Replica) acceptRest(m, answer *Message) {
 		return
 	}
 	answer.Checksum = sum
-	r.rest = rest{on: true, until: r.now + 2*uint64(r.cfg.RestTicks), seq: m.Seq}
+	r.beginRest(m.Seq, 2*r.cfg.RestTicks)
 }
 
-// restIfAgreed begins the primary's rest once all members have agreed to it.
+func (r *Replica) beginRest(seq uint64, ticks int) {
+	until := r.now + uint64(ticks)
+	r.rest = rest{on: true, until: until, due: until, seq: seq}
+}
+
+// restIfAgreed begins the primary's rest once all members have agreed to it, except those that are gone.
 func (r *Replica) restIfAgreed() {
 	seq := r.prim.offered
 	if seq == 0 || r.rest.on || !r.mayRest() {
 		return
 	}
-	length := uint64(r.cfg.RestTicks)
 	for i := range r.peers {
-		switch p := &r.peers[i]; {
-		case p.agreedTo >= seq:
-		case r.isGone(p):
-			length = min(length, 2*uint64(r.cfg.SuspectTicksMax)) // a short rest: this peer may come back, and gets heartbeats only after the rest
-		default:
+		if p := &r.peers[i]; p.agreedTo < seq && !r.isGone(p) {
 			return
 		}
 	}
-	r.rest = rest{on: true, until: r.now + length, seq: seq}
 	r.prim.offerAt = 0
+	r.beginRest(seq, r.cfg.RestTicks)
+	r.keepRestingOrWake()
 }

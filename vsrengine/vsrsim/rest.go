@@ -24,10 +24,8 @@ func (w *world) tickAtRest(n *node) bool {
 		}
 		if old := n.contact.life[p.index]; old != p.life {
 			n.contact.life[p.index] = p.life
-			if n.r.RestsWith(p.id) {
-				n.r.Wake()
-				w.perform(n)
-			}
+			n.r.StopRestingWith(p.id)
+			w.perform(n)
 		}
 		if p.up && !p.paused && now%uint64(w.o.Beat) == 0 && p.r.RestsWith(n.id) && (w.healing || !w.dNet.chance(w.o.Loss)) {
 			n.contact.heardAt[p.index] = max(n.contact.heardAt[p.index], w.now+w.delay())
