@@ -199,23 +199,27 @@ type replicaTable struct {
 // with returns a copy of the table. If the parameter "in" is true, the copy contains r,
 // otherwise it does not.
 func (t *replicaTable) with(r *hosted, in bool) *replicaTable {
-	c := &replicaTable{byID: map[engine.UUID]*hosted{}, byName: map[string]*hosted{}}
+	all := make([]*hosted, 0, len(t.byID)+1)
 	for id, x := range t.byID {
 		if id != r.id {
-			c.byID[id] = x
+			all = append(all, x)
 		}
 	}
 	if in {
-		c.byID[r.id] = r
+		all = append(all, r)
 	}
-	for _, x := range c.byID {
-		c.byName[x.info().Name] = x
-	}
-	return c
+	return newReplicaTable(all)
 }
 
-// OpenNode starts a node. The replicas in its directory start at once, even if the system
-// group is down.
+func newReplicaTable(all []*hosted) *replicaTable {
+	t := &replicaTable{byID: make(map[engine.UUID]*hosted, len(all)), byName: make(map[string]*hosted, len(all))}
+	for _, r := range all {
+		t.byID[r.id], t.byName[r.info().Name] = r, r
+	}
+	return t
+}
+
+// OpenNode starts a node. The replicas in its directory start even if the system group is down.
 func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	if err := c.withDefaults(); err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
@@ -245,11 +249,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 		n.lock.release()
 		return nil, fmt.Errorf("open node %q: %w", c.Name, err)
 	}
-	for _, r := range records {
-		if !r.Removed {
-			n.start(r)
-		}
-	}
+	n.startStored(records)
 	for _, loop := range []func(context.Context){n.followCatalogue, n.followMembers, n.reconcile, n.pollPeers, n.followLevel, n.replaceGoneNodes, n.balanceLeaders} {
 		n.loops.Add(1)
 		go func() { defer n.loops.Done(); loop(n.ctx) }()
@@ -338,7 +338,7 @@ func (n *Node) replica(id engine.UUID) *hosted { return n.table.Load().byID[id] 
 func (n *Node) start(record groupRecord) *hosted {
 	r := n.newReplica(record)
 	n.table.Store(n.table.Load().with(r, true))
-	go r.run(n.ctx)
+	go r.run(n.ctx, func() {})
 	n.changed.Raise()
 	return r
 }

@@ -26,12 +26,14 @@ const (
 	reopenResetAfter = time.Minute      // if a replica has run this long before it fails, the pauses begin with the shortest again
 )
 
-// run keeps the replica open until the method "halt" is called.
-func (r *hosted) run(ctx context.Context) {
+// run keeps the replica open until the method "halt" is called. It calls "tried" after each attempt
+// to open the replica.
+func (r *hosted) run(ctx context.Context, tried func()) {
 	defer close(r.done)
 	for {
 		what := "replica cannot start"
 		g, err := r.open(ctx)
+		tried()
 		if err == nil {
 			what = "replica has stopped"
 			r.n.changed.Raise()

@@ -45,6 +45,8 @@ func (o *offline) Close() error {
 // restart it still has everything that it had stored.
 type failingEngine struct {
 	*fakeengine.Engine
+	startTakes time.Duration
+
 	state struct {
 		sync.Mutex
 		starts []time.Time
@@ -84,6 +86,7 @@ const loneID = engine.NodeID("00000000-0000-4000-8000-000000000001")
 
 func (f *failingEngine) driver() engine.Driver {
 	return engine.Driver{New: func(ctx context.Context, c engine.Config) (engine.Engine, error) {
+		time.Sleep(f.startTakes)
 		s := &f.state
 		s.Lock()
 		defer s.Unlock()
