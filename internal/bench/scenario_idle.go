@@ -20,7 +20,7 @@ import (
 
 // IdleGroups starts n groups on three nodes in this process. BENCH_GROUPS overrides n. IdleGroups
 // prints how long the nodes take to create the groups, and the cost of the idle groups: CPU time, heap
-// and stacks, goroutines, disk space, and how long one node takes to start its replicas again.
+// and stacks, goroutines, disk space, and the times of the method "restart".
 func IdleGroups(b *testing.B, e Engine, n int, options map[string]string) {
 	n = envInt(b, "BENCH_GROUPS", n)
 	for range b.N {
@@ -37,10 +37,10 @@ func IdleGroups(b *testing.B, e Engine, n int, options map[string]string) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		again := g.restart(e)
+		r := g.restart(e)
 		perReplica := float64(mine.bytes-before.bytes) / float64(n*replicas)
-		printResult("%d idle groups on each of three nodes in one process, %s: created in %s; %.1f %% of one processor, so %.2f %% a node; %.0f bytes of heap and stacks a group on a node, %.1f goroutines; %.2f MiB on disk; one node starts them again in %s",
-			n, e, started.Round(10*time.Millisecond), cpu*100, cpu*100/replicas, perReplica, float64(mine.goroutines-before.goroutines)/float64(n*replicas), float64(disk)/float64(n*replicas)/mib, again.Round(10*time.Millisecond))
+		printResult("%d idle groups on each of three nodes in one process, %s: created in %s; %.1f %% of one processor, so %.2f %% a node; %.0f bytes of heap and stacks a group on a node, %.1f goroutines; %.2f MiB on disk; a node stops, and its %d leaders are replaced in %s; it starts its replicas again in %s",
+			n, e, started.Round(10*time.Millisecond), cpu*100, cpu*100/replicas, perReplica, float64(mine.goroutines-before.goroutines)/float64(n*replicas), float64(disk)/float64(n*replicas)/mib, r.leaders, r.replaced.Round(10*time.Millisecond), r.started.Round(10*time.Millisecond))
 		b.ReportMetric(cpu*100/replicas, "%cpu/node")
 		b.ReportMetric(perReplica, "B/group")
 	}
@@ -100,8 +100,15 @@ func (g *idleGroups) open(e Engine, c engine.Config) {
 	g.engines, g.configs = append(g.engines, engine), append(g.configs, c)
 }
 
-// restart stops the replicas of the first node. It returns how long they take to start again.
-func (g *idleGroups) restart(e Engine) time.Duration {
+// restarted is what the method "restart" has measured.
+type restarted struct {
+	leaders  int           // groups that the node has led
+	replaced time.Duration // until all other replicas know a new leader
+	started  time.Duration // until the node has opened its replicas, and each knows its leader
+}
+
+// restart stops the replicas of the first node, and starts them again.
+func (g *idleGroups) restart(e Engine) (r restarted) {
 	engines, configs := g.engines, g.configs
 	g.engines, g.configs = nil, nil
 	stopped := &idleGroups{b: g.b}
@@ -109,13 +116,19 @@ func (g *idleGroups) restart(e Engine) time.Duration {
 	for i, was := range engines {
 		if configs[i].Self == nodeID(0) {
 			stopped.engines, again = append(stopped.engines, was), append(again, configs[i])
+			if was.Status().Role == engine.RoleLeader {
+				r.leaders++
+			}
 		} else {
 			g.engines, g.configs = append(g.engines, was), append(g.configs, configs[i])
 		}
 	}
-	stopped.close()
-	g.settle() // waits until the other nodes have elected new leaders
-	return timed(func() {
+	r.replaced = timed(func() {
+		stopped.close()
+		g.awaitLeaders(nodeID(0))
+	})
+	g.settle()
+	r.started = timed(func() {
 		var wg sync.WaitGroup
 		room := make(chan struct{}, openAtOnce)
 		for _, c := range again {
@@ -126,7 +139,9 @@ func (g *idleGroups) restart(e Engine) time.Duration {
 			})
 		}
 		wg.Wait()
+		g.awaitLeaders("")
 	})
+	return r
 }
 
 func (g *idleGroups) close() {
@@ -143,14 +158,22 @@ func (g *idleGroups) close() {
 
 // settle waits until every group has a leader, and then a little longer.
 func (g *idleGroups) settle() {
+	g.awaitLeaders("")
+	time.Sleep(2 * time.Second)
+}
+
+// awaitLeaders waits until every replica knows a leader that is not on the given node.
+func (g *idleGroups) awaitLeaders(not engine.NodeID) {
 	for _, e := range g.engines {
-		for limit := time.Now().Add(waitMax); e.Status().Leader == ""; time.Sleep(10 * time.Millisecond) {
+		for limit := time.Now().Add(waitMax); ; time.Sleep(10 * time.Millisecond) {
+			if leader := e.Status().Leader; leader != "" && leader != not {
+				break
+			}
 			if time.Now().After(limit) {
 				g.b.Fatal("a group has no leader")
 			}
 		}
 	}
-	time.Sleep(2 * time.Second)
 }
 
 // cpu returns how many processors this process uses on average, measured over the given
