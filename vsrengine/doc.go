@@ -13,7 +13,7 @@
 //     node. One lane is for control messages, and the other is for bulk data.
 //   - soon.go: batches that can wait for the next frame
 //   - hello.go: which peers are trusted
-//   - clock.go, rest.go: ticks, and idle groups that need none
+//   - clock.go, rest.go, wakequeue.go: ticks, and idle groups that need none
 //   - snapshot.go, membership.go, recover.go
 //
 // # Words
