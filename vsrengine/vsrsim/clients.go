@@ -29,6 +29,19 @@ type pendingRead struct {
 // tries another node.
 const retryTurns = 8
 
+// slowClient is the time between two actions above which a client gets help in finding the primary.
+// Otherwise it could search for the whole time within which the group must make progress (live.go).
+const slowClient = 10 * microticks
+
+// findPrimary directs a client to a node that serves, if there is one.
+func (w *world) findPrimary(c *client) {
+	for i, n := range w.nodes {
+		if w.reachable(n) && n.where.Serving {
+			c.target = i
+		}
+	}
+}
+
 // clientTurn lets a client act: it sends a new command, a read, or a command that got
 // no answer.
 func (w *world) clientTurn(i int) {
@@ -41,6 +54,9 @@ func (w *world) clientTurn(i int) {
 	if c.idle > retryTurns || !w.reachable(w.nodes[c.target]) {
 		c.idle = 0
 		c.target = w.dWork.pick(len(w.nodes))
+	}
+	if w.healing && w.o.Think > slowClient {
+		w.findPrimary(c)
 	}
 	n := w.nodes[c.target]
 	if !w.reachable(n) {
