@@ -382,7 +382,11 @@ func recoverLoss(t *testing.T, engine string) {
 	cl := agents(t, engine)
 	addr := cl.Nodes[0].ClientAddr()
 	must(t, "kv", "put", "a", "1", "--group", "orders", "--addr", addr)
-	settled(t, cl) // wait until all three nodes have the write, because only the first node will survive
+	eventually.True(t, "the first node, which alone will survive, has the write", func() bool {
+		out, _ := diarchy(t, "kv", "get", "a", "--group", "orders", "--addr", addr, "--consistency", "stale")
+		return out == "1\n"
+	})
+	settled(t, cl)
 	for _, n := range cl.Nodes {
 		n.Process().Kill()
 	}
