@@ -52,6 +52,7 @@ func TestDamagedGroupFileIsRestoredFromItsCopy(t *testing.T) {
 			n := r.form(1)[0]
 			info, other := r.create(n, "notes", 1), r.create(n, "other", 1)
 			r.propose(n, "notes", "a")
+			r.propose(n, "other", "w") // waits until this replica has its files, too
 			r.stop("n1")
 			file := filepath.Join(n.dir, "groups", info.ID.String(), "group.json")
 			for _, path := range []string{file, filepath.Join(n.dir, "node.json")} {
@@ -83,6 +84,7 @@ func TestUnusableGroupFileAffectsOnlyItsGroup(t *testing.T) {
 			n := r.form(1)[0]
 			info, other := r.create(n, "notes", 1), r.create(n, "other", 1)
 			r.propose(n, "notes", "a")
+			r.propose(n, "other", "w") // waits until this replica has its files, too
 			r.stop("n1")
 			file := filepath.Join(n.dir, "groups", info.ID.String(), "group.json")
 			whole, err := os.ReadFile(file)
