@@ -4369,7 +4369,9 @@ type RestoreSnapshotRequest struct {
 	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
 	// In the first message: refuse (conflict) if the group has executed a command. Nodes of
 	// earlier releases ignore this field.
-	OnlyEmpty     bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
+	OnlyEmpty bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
+	// In the first message: restore even if another version of the machine wrote the backup.
+	AnyVersion    bool `protobuf:"varint,5,opt,name=any_version,json=anyVersion,proto3" json:"any_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4428,6 +4430,13 @@ func (x *RestoreSnapshotRequest) GetComplete() bool {
 func (x *RestoreSnapshotRequest) GetOnlyEmpty() bool {
 	if x != nil {
 		return x.OnlyEmpty
+	}
+	return false
+}
+
+func (x *RestoreSnapshotRequest) GetAnyVersion() bool {
+	if x != nil {
+		return x.AnyVersion
 	}
 	return false
 }
@@ -6366,13 +6375,15 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\"`\n" +
 	"\x14SaveSnapshotResponse\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\fR\x05chunk\x122\n" +
-	"\x06report\x18\x02 \x01(\v2\x1a.diarchy.v1.SnapshotReportR\x06report\"\x7f\n" +
+	"\x06report\x18\x02 \x01(\v2\x1a.diarchy.v1.SnapshotReportR\x06report\"\xa0\x01\n" +
 	"\x16RestoreSnapshotRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05chunk\x18\x02 \x01(\fR\x05chunk\x12\x1a\n" +
 	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x12\x1d\n" +
 	"\n" +
-	"only_empty\x18\x04 \x01(\bR\tonlyEmpty\"\x85\x02\n" +
+	"only_empty\x18\x04 \x01(\bR\tonlyEmpty\x12\x1f\n" +
+	"\vany_version\x18\x05 \x01(\bR\n" +
+	"anyVersion\"\x85\x02\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
