@@ -25,6 +25,8 @@ import (
 //	                        peers in it while the system group is down
 //	groups/UUID/group.json  groupRecord
 //	groups/UUID/replica/    GroupConfig.Dir of the replica
+//	groups/UUID/contradicted.json
+//	                        only if the replica must stay closed: see node_contradicted.go
 //
 // Each file is replaced atomically: written under another name, synced, renamed, and the
 // directory synced. node.json and group.json are indispensable, so each has a copy beside

@@ -230,9 +230,12 @@ func (n *Node) retire(ctx context.Context, r *hosted, record groupRecord) {
 	why := r.failure()
 	n.stopReplica(ctx, r)
 	var err error
-	if why != nil && n.cfg.DataDir != "" {
+	switch {
+	case n.cfg.DataDir != "" && engine.IsContradicted(why):
+		err = n.setAside(record.Group, "contradicted", why) // unlike unfit data, this may be the only copy of a command
+	case n.cfg.DataDir != "" && why != nil:
 		err = n.setAside(record.Group, "unfit", why)
-	} else {
+	default:
 		record.Removed = true
 		err = r.writeRecord(record)
 	}

@@ -20,7 +20,7 @@ import (
 // Other failures are treated the same way, with two exceptions that stay closed until the
 // node restarts: a replica that has lost votes or entries it had confirmed
 // (engine.Status.Forgot), and a replica whose start panicked, because parts of it may
-// still run.
+// still run. A contradicted replica stays closed even then: see node_contradicted.go.
 const (
 	reopenMax        = 30 * time.Second // the longest pause
 	reopenResetAfter = time.Minute      // if a replica has run this long before it fails, the pauses begin with the shortest again
@@ -40,12 +40,17 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 			opened := time.Now()
 			if err = r.awaitFailure(g); err == nil {
 				r.close(g)
+				r.storeContradiction(g.EngineStatus().Err) // the engine may have stopped in the last moment
 				return
 			}
 			if time.Since(opened) >= reopenResetAfter {
 				r.forgetFailures()
 			}
 			r.closeFailed(g, err)
+		}
+		if engine.IsContradicted(err) {
+			r.stayClosed(err)
+			return
 		}
 		if !r.awaitRetry(what, err) {
 			return
@@ -60,15 +65,20 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 	for {
 		changed := g.EngineChanged()
 		s := g.EngineStatus()
+		var again <-chan time.Time
+		if !r.storeContradiction(s.Err) {
+			again = time.After(reopenMax)
+		}
 		switch {
 		case r.canReopen(&s):
 			return s.Err
 		case s.Err != nil && !told:
 			told = true
-			r.n.log.Error("replica has stopped, and is not opened again", "group", r.info().Name, "err", s.Err)
+			r.n.log.Error("replica has stopped, and is not opened again", "group", r.info().Name, "err", failureText(r.info().Name, s.Err))
 		}
 		select {
 		case <-changed:
+		case <-again:
 		case <-r.stop:
 			return nil
 		}
@@ -78,7 +88,7 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 // canReopen reports whether the engine has failed and the replica can be opened again. A
 // replica without a disk cannot be reopened: it would have lost everything.
 func (r *hosted) canReopen(s *engine.Status) bool {
-	return s.Role == engine.RoleStopped && s.Err != nil && !s.Forgot && r.n.cfg.DataDir != ""
+	return s.Role == engine.RoleStopped && s.Err != nil && !s.Forgot && !engine.IsContradicted(s.Err) && r.n.cfg.DataDir != ""
 }
 
 // closeFailed closes a group whose engine has failed, and keeps its last report for other
@@ -141,6 +151,20 @@ func (r *hosted) awaitRetry(what string, why error) bool {
 	}
 }
 
+// stayClosed waits until a contradicted replica is halted.
+func (r *hosted) stayClosed(why error) {
+	name := r.info().Name
+	r.n.log.Error("replica is not opened", "group", name, "err", failureText(name, why))
+	for !r.storeContradiction(why) {
+		select {
+		case <-time.After(reopenMax):
+		case <-r.stop:
+			return
+		}
+	}
+	<-r.stop
+}
+
 func (r *hosted) forgetFailures() {
 	r.mu.Lock()
 	r.tries = 0
@@ -197,12 +221,15 @@ func (r *hosted) report() replicaReport {
 func (r *hosted) reportOf(g *replica.Group) replicaReport {
 	r.mu.Lock()
 	rep := replicaReport{Incarnation: r.record.Group.Incarnation}
-	tries := r.tries
+	tries, group := r.tries, r.record.Group.Name
 	r.mu.Unlock()
 	es := g.EngineStatus()
 	rep.Status, rep.Membership, rep.Peers = g.Status(), es.Membership, es.Peers
 	rep.Status.Latency = g.Latency()
 	rep.Status.Name = r.n.cfg.Name
+	if es.Err != nil {
+		rep.Status.Err = failureText(group, es.Err)
+	}
 	if r.canReopen(&es) {
 		rep.Status.Retry = &service.Retry{Tries: tries}
 	}
@@ -226,8 +253,8 @@ func (r *hosted) reportDown() replicaReport {
 	if r.err == nil {
 		return rep
 	}
-	s.Machine.State, s.Err = "stopped", r.err.Error()
-	if !r.noRetry {
+	s.Machine.State, s.Err = "stopped", failureText(r.record.Group.Name, r.err)
+	if !r.noRetry && !engine.IsContradicted(r.err) {
 		s.Retry = &service.Retry{Tries: r.tries, In: max(0, time.Until(r.nextTry)), InVain: engine.IsBeyondRepair(r.err)}
 	}
 	return rep

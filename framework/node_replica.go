@@ -43,6 +43,8 @@ type hosted struct {
 	closeCtx   context.Context // limits how long closing may take
 	metrics    *scopedMetrics  // the group's metrics; accessed only by the method "run"
 
+	contradictionStored bool // contradictedFile is durable; accessed only by the method "run"
+
 	unlisted sync.Once // for the message that the catalogue lacks the group, which is logged once
 }
 
@@ -105,6 +107,9 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 		if record, err = r.rereadRecord(); err != nil {
 			return nil, err
 		}
+	}
+	if err := r.checkContradiction(record.Group.Incarnation); err != nil {
+		return nil, err
 	}
 	dir, err := r.prepare(record)
 	if err != nil {

@@ -149,6 +149,23 @@ func IsBeyondRepair(err error) bool {
 	return errors.As(err, &e)
 }
 
+// Contradicted marks an error as Status.Err or as the error of Driver.New: the group has told
+// this replica to replace an entry that the replica has executed, or has stored as committed.
+// The group has then lost that entry, for example because disks were put back to older images.
+// The engine must stop before it changes the entry. The node does not open the replica again,
+// not even after a restart, until an operator recovers or replaces it.
+func Contradicted(err error) error { return &contradicted{err} }
+
+type contradicted struct{ error }
+
+func (e *contradicted) Unwrap() error { return e.error }
+
+// IsContradicted reports whether an error was marked by Contradicted.
+func IsContradicted(err error) bool {
+	var e *contradicted
+	return errors.As(err, &e)
+}
+
 // HappenedOf returns whether a request that failed with err took effect. For an error
 // that is not an *Error the answer is Maybe.
 func HappenedOf(err error) Happened {

@@ -85,6 +85,20 @@ func (l *Lifecycle) Cause() error {
 	return l.cause
 }
 
+// Failure returns the value for engine.Status.Err: nil if Cause is nil, and otherwise ErrStopped with
+// the cause's text. It keeps the mark of engine.Contradicted.
+func (l *Lifecycle) Failure() error {
+	cause := l.Cause()
+	if cause == nil {
+		return nil
+	}
+	err := engine.ErrStopped.Because("%v", cause)
+	if engine.IsContradicted(cause) {
+		return engine.Contradicted(err)
+	}
+	return err
+}
+
 // Stop begins to stop the replica, and returns at once. cause is the failure that makes the stop
 // necessary, or nil if nothing failed. Only the first call has an effect.
 func (l *Lifecycle) Stop(cause error) {

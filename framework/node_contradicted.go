@@ -1,0 +1,70 @@
+package framework
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/durable"
+)
+
+// A replica is contradicted if its group has lost an entry that the replica knows to be committed
+// (engine.Contradicted). The replica may then have the only copy of an acknowledged command. After
+// a restart its engine may no longer know that the entry was committed, and would give it up. So the
+// node writes a file, and does not open the replica while that file is there.
+//
+// Only an operator ends this. 'group recover' begins a new incarnation, for which the file does not
+// count. 'group replace' sets the replica's directory aside, with the file in it.
+const contradictedFile = "contradicted.json"
+
+// contradiction is the content of contradictedFile.
+type contradiction struct {
+	Incarnation uint32 `json:"incarnation"`
+	Cause       string `json:"cause"`
+}
+
+func (r *hosted) contradictedPath() string {
+	return filepath.Join(groupPath(r.n.cfg.DataDir, r.id), contradictedFile)
+}
+
+// storeContradiction writes contradictedFile if the replica's failure is a contradiction, unless the
+// file is written already. It returns false if the write has failed.
+func (r *hosted) storeContradiction(failure error) bool {
+	if !engine.IsContradicted(failure) || r.contradictionStored || r.n.cfg.DataDir == "" {
+		return true
+	}
+	g := r.info()
+	if err := durable.WriteJSON(r.contradictedPath(), contradiction{g.Incarnation, failure.Error()}); err != nil {
+		r.n.log.Error("it could not be stored that a replica must stay closed: copy its directory before this node restarts", "group", g.Name, "err", err)
+		return false
+	}
+	r.contradictionStored = true
+	return true
+}
+
+// checkContradiction returns an error if contradictedFile forbids opening the replica.
+func (r *hosted) checkContradiction(incarnation uint32) error {
+	if r.n.cfg.DataDir == "" {
+		return nil
+	}
+	var c contradiction
+	switch err := durable.ReadJSON(r.contradictedPath(), &c); {
+	case errors.Is(err, fs.ErrNotExist), err == nil && c.Incarnation != incarnation:
+		return nil
+	case err != nil:
+		return fmt.Errorf("it may hold commands that its group has lost: %w", err)
+	}
+	r.contradictionStored = true
+	return engine.Contradicted(errors.New(c.Cause))
+}
+
+// failureText describes why a replica has stopped. For a contradicted replica it adds what is at stake.
+func failureText(group string, failure error) string {
+	if !engine.IsContradicted(failure) {
+		return failure.Error()
+	}
+	return fmt.Sprintf("%v; the group has lost acknowledged commands, and this replica keeps them; 'diarchy group recover %s' on its node continues with them, "+
+		"but without the group's later commands (see \"A disk that was rolled back\" in docs/troubleshooting.md)", failure, group)
+}
