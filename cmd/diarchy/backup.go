@@ -164,6 +164,9 @@ func backupListCommand(stdio) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := backup.Describe(p.location); err != nil {
+				return err
+			}
 			s, err := backup.OpenStore(p.location, p.s3)
 			if err != nil {
 				return err
@@ -180,6 +183,11 @@ func backupListCommand(stdio) *cobra.Command {
 					complete = "no"
 				}
 				rows = append(rows, []string{files[i].Name, f.Taken.Format(time.RFC3339), f.Cluster, bytesText(f.Size), complete})
+			}
+			if dir, ok := s.(backup.Dir); ok {
+				for _, other := range dir.Others() {
+					fmt.Fprintln(cmd.ErrOrStderr(), "not listed:", other)
+				}
 			}
 			return table(cmd, append([]backup.File{}, files...), []string{"FILE", "TAKEN", "CLUSTER", "SIZE", "COMPLETE"}, rows)
 		},
@@ -247,7 +255,7 @@ func backupInspectCommand(stdio) *cobra.Command {
 			return err
 		}
 		defer f.Close()
-		sum, err := backup.Read(f, keys, nil)
+		sum, cluster, err := backup.Inspect(f, keys)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -261,9 +269,9 @@ func backupInspectCommand(stdio) *cobra.Command {
 			rows = append(rows, []string{r.Name, g.Engine, g.Machine, fmt.Sprint(r.Number), bytesText(r.Bytes), orDash(problem)})
 		}
 		if !jsonOutput(cmd) {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s: taken %s by release %s\n\n", name, sum.Taken.Format(time.RFC3339), sum.Release)
+			fmt.Fprintf(cmd.OutOrStdout(), "%s: taken %s by release %s\ncluster %s\n\n", name, sum.Taken.Format(time.RFC3339), sum.Release, orDash(cluster))
 		}
-		value := map[string]any{"file": name, "taken": sum.Taken, "release": sum.Release, "groups": sum.Saved, "settings": sum.Contents.Groups}
+		value := map[string]any{"file": name, "cluster": cluster, "taken": sum.Taken, "release": sum.Release, "groups": sum.Saved, "settings": sum.Contents.Groups}
 		return table(cmd, value, []string{"GROUP", "ENGINE", "MACHINE", "LAST COMMAND", "SIZE", "PROBLEM"}, rows)
 	}
 	return cmd

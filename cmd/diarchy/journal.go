@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/backup"
 	"github.com/spf13/cobra"
 )
 
@@ -84,6 +85,9 @@ func findJournals(path string) ([]foundJournal, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, fmt.Errorf("look for a journal: %w", err)
+	}
+	if err := backup.Describe(path); err != nil {
+		return nil, err
 	}
 	if _, err := os.Stat(filepath.Join(path, "node.json")); err == nil {
 		return journalsIn(path)

@@ -104,16 +104,28 @@ func (t *target) saveTo(ctx context.Context, w io.Writer, group string, stale bo
 	return report, err
 }
 
-// openBackup opens a backup file, or standard input if the path is "-".
+// openBackup opens the backup of a group: a file, or standard input if the path is "-". It refuses
+// Diarchy's other archives before any node is asked.
 func openBackup(cmd *cobra.Command, path string) (io.ReadCloser, error) {
-	if path == "-" {
-		return io.NopCloser(cmd.InOrStdin()), nil
+	f := io.NopCloser(cmd.InOrStdin())
+	if path != "-" {
+		if isStore(path) {
+			return nil, fmt.Errorf("%s is not a local file: the commands of 'diarchy backup' read the backups of clusters in directories and in S3", path)
+		}
+		var err error
+		if f, err = os.Open(path); err != nil {
+			return nil, fmt.Errorf("read the backup: %w", err)
+		}
 	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("read the backup: %w", err)
+	r := bufio.NewReader(f)
+	head, _ := r.Peek(r.Size()) // the next read reports the error again
+	if what, ours := replica.DescribeFile(head); what != "" && !ours {
+		return nil, errors.Join(fmt.Errorf("%s is %s", path, what), f.Close())
 	}
-	return f, nil
+	return struct {
+		io.Reader
+		io.Closer
+	}{r, f}, nil
 }
 
 func snapshotRestoreCommand() *cobra.Command {
@@ -178,7 +190,7 @@ func snapshotInspectCommand() *cobra.Command {
 				return err
 			}
 			defer f.Close()
-			b, err := replica.InspectBackup(bufio.NewReader(f))
+			b, err := replica.InspectBackup(f)
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"archive/tar"
+	"bufio"
 	"bytes"
 	"crypto/sha256"
 	"encoding/json"
@@ -12,6 +13,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -27,6 +29,9 @@ var (
 // groups with 64 KiB of options each.
 const jsonBytesMax = 256 << 20
 
+// headBytes is how much of a file replica.DescribeFile needs.
+const headBytes = 4 << 10
+
 // Read reads and checks a whole backup, encrypted or not. It passes the archive of each group to
 // f. The function f need not read the whole archive. If f returns an error, Read fails at once.
 // If f is nil, Read only checks the backup.
@@ -36,11 +41,27 @@ func Read(r io.Reader, keys []age.Identity, f func(g service.GroupInfo, archive 
 	if err != nil {
 		return nil, src.explain(err)
 	}
-	b := &reader{source: src, plain: plain, tar: tar.NewReader(plain), sums: &strings.Builder{}}
+	b := &reader{source: src, plain: bufio.NewReaderSize(plain, headBytes), sums: &strings.Builder{}}
+	b.tar = tar.NewReader(b.plain)
 	if err := b.read(f); err != nil {
 		return nil, err
 	}
 	return &b.Summary, nil
+}
+
+// Inspect checks a whole backup like Read. It also returns the id of the backup's cluster, or "" if
+// this release cannot read the archive of the system group.
+func Inspect(r io.Reader, keys []age.Identity) (sum *Summary, cluster string, err error) {
+	sum, err = Read(r, keys, func(g service.GroupInfo, archive io.Reader) error {
+		if !g.System {
+			return nil
+		}
+		if id, at := identify(archive); at > 0 {
+			cluster = id.String()
+		}
+		return nil
+	})
+	return sum, cluster, err
 }
 
 // source reads a backup, and remembers the error that ended the reading. The method "explain"
@@ -76,15 +97,20 @@ func (s *source) explain(err error) error {
 type reader struct {
 	*source
 	Summary
-	plain io.Reader
+	plain *bufio.Reader
 	tar   *tar.Reader
 	sums  *strings.Builder
 }
 
 func (b *reader) read(f func(service.GroupInfo, io.Reader) error) error {
+	head, _ := b.plain.Peek(headBytes) // the next read reports the error again
+	what, _ := replica.DescribeFile(head)
 	h, err := b.tar.Next()
-	if errors.Is(err, tar.ErrHeader) || err == nil && h.Name != contentsFile {
-		return errors.New("this is not a backup of a cluster: 'diarchy group snapshot inspect' reads those of one group")
+	switch ours := err == nil && h.Name == contentsFile; {
+	case !ours && what != "":
+		return errors.New("this file is " + what)
+	case !ours && (err == nil || errors.Is(err, tar.ErrHeader)):
+		return errors.New("this is not a backup of Diarchy, or its start is damaged")
 	}
 	if err != nil {
 		return b.explain(err)

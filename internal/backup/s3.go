@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"os"
 	"path"
-	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -131,7 +130,7 @@ func (s *s3Store) List(ctx context.Context) ([]File, error) {
 			out = append(out, f)
 		}
 	}
-	sortFiles(out)
+	arrange(out)
 	return out, s.explain("list the backups", ctx.Err())
 }
 
@@ -176,46 +175,3 @@ func (s *s3Store) Location(name string) string { return s3Scheme + path.Join(s.b
 
 // TempDir implements Store.
 func (s *s3Store) TempDir() string { return s.tempDir }
-
-// OpenStore returns the store at a location: a directory or s3://BUCKET/PREFIX.
-func OpenStore(location string, o S3Options) (Store, error) {
-	if IsS3(location) {
-		return OpenS3(location, o)
-	}
-	return Dir(location), nil
-}
-
-// OpenFile opens a backup at a location. For a directory, or a prefix in S3, it opens the newest
-// complete backup there, and refuses a place with backups of several clusters. It also returns
-// the backup's location.
-func OpenFile(ctx context.Context, location string, o S3Options) (io.ReadSeekCloser, string, error) {
-	name := ""
-	if IsS3(location) {
-		if _, ok := parseName(path.Base(location)); ok {
-			location, name = strings.TrimSuffix(location, path.Base(location)), path.Base(location)
-		}
-	} else if info, err := os.Stat(location); err != nil || !info.IsDir() {
-		f, err := os.Open(location)
-		return f, location, err
-	}
-	s, err := OpenStore(location, o)
-	if err != nil {
-		return nil, "", err
-	}
-	if name == "" {
-		files, err := s.List(ctx)
-		if err != nil {
-			return nil, "", err
-		}
-		f, ok := Newest(files)
-		if !ok {
-			return nil, "", fmt.Errorf("%s has no complete backup", location)
-		}
-		if slices.ContainsFunc(files, func(other File) bool { return other.Complete && other.Cluster != f.Cluster }) {
-			return nil, "", fmt.Errorf("%s has backups of several clusters: choose one of the files that 'diarchy backup list' shows", location)
-		}
-		name = f.Name
-	}
-	f, err := s.Open(ctx, name)
-	return f, s.Location(name), err
-}

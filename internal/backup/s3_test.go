@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"log"
 	"net/http"
@@ -66,7 +67,12 @@ func TestS3(t *testing.T) {
 	if err != nil || len(files) != 3 || files[0] != f || !files[1].Complete || files[2].Complete {
 		t.Fatalf("listed %v, %v; saved %v", files, err, f)
 	}
-	for location, want := range map[string]int{s.Location(f.Name): 17 << 20, "s3://backups/prod/": len("later"), "s3://backups/prod": len("later")} {
+	var named bytes.Buffer
+	mustSave(t, c, &named, SaveOptions{})
+	if err := errors.Join(os.WriteFile(tmp, named.Bytes(), 0o600), s.Put(t.Context(), tmp, "by-hand")); err != nil {
+		t.Fatal(err)
+	}
+	for location, want := range map[string]int{s.Location(f.Name): 17 << 20, s.Location("by-hand"): len("later"), "s3://backups/prod/": len("later"), "s3://backups/prod": len("later")} {
 		r, at, err := OpenFile(t.Context(), location, o)
 		if err != nil {
 			t.Fatal(err)

@@ -127,7 +127,7 @@ func (s *Schedule) firstDue(ctx context.Context) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	files, err := listOf(ctx, s.store, clusterOf(groups), time.Now())
+	files, err := listOf(ctx, s.store, tagOfGroups(groups), time.Now())
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,22 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/durable"
 )
-
-// File is a backup in a store. Complete is true if it has all groups of the cluster.
-// Cluster identifies the cluster, because several clusters can use the same store.
-type File struct {
-	Name     string    `json:"name"`
-	Taken    time.Time `json:"taken"`
-	Cluster  string    `json:"cluster"`
-	Size     int64     `json:"size"`
-	Complete bool      `json:"complete"`
-}
 
 // Store is a place for backups. It ignores files that are not named like a backup.
 type Store interface {
@@ -42,47 +30,6 @@ type Store interface {
 	TempDir() string
 }
 
-// The names of backups sort by time: diarchy-20261220T030000Z-1a2b3c4d.backup. The last part
-// is File.Cluster.
-const (
-	namePrefix    = "diarchy-"
-	timeForm      = "20060102T150405Z"
-	completeExt   = ".backup"
-	incompleteExt = ".incomplete"
-	partialExt    = ".partial" // files of a running Save, and leftovers of a killed one
-)
-
-func (f File) named() File {
-	ext := incompleteExt
-	if f.Complete {
-		ext = completeExt
-	}
-	f.Name = namePrefix + f.Taken.UTC().Format(timeForm) + "-" + f.Cluster + ext
-	return f
-}
-
-// parseName returns false if a name is not in SaveTo's format.
-func parseName(name string) (File, bool) {
-	ext := filepath.Ext(name)
-	when, cluster, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(name, namePrefix), ext), "-")
-	taken, err := time.Parse(timeForm, when)
-	f := File{Taken: taken, Cluster: cluster, Complete: ext == completeExt}.named()
-	return f, err == nil && len(cluster) == clusterChars && f.Name == name
-}
-
-// clusterChars is the length of File.Cluster.
-const clusterChars = 8
-
-// clusterOf derives File.Cluster from the id of the system group, which no other cluster has.
-func clusterOf(groups []service.GroupInfo) string {
-	for _, g := range groups {
-		if g.System {
-			return g.ID.String()[:clusterChars]
-		}
-	}
-	return "00000000"
-}
-
 // SaveTo saves a cluster into a store. If some groups could not be saved, the file is kept
 // as incomplete: see Summary.Missing.
 func SaveTo(ctx context.Context, c Cluster, s Store, o SaveOptions) (File, *Summary, error) {
@@ -94,7 +41,8 @@ func SaveTo(ctx context.Context, c Cluster, s Store, o SaveOptions) (File, *Summ
 	}
 	defer os.Remove(tmp.Name())
 	defer tmp.Close()
-	sum, err := Save(ctx, c, &roomWriter{Writer: tmp, dir: s.TempDir()}, o)
+	names := &namer{Cluster: c}
+	sum, err := Save(ctx, names, &roomWriter{Writer: tmp, dir: s.TempDir()}, o)
 	if err != nil {
 		return File{}, nil, err
 	}
@@ -102,9 +50,7 @@ func SaveTo(ctx context.Context, c Cluster, s Store, o SaveOptions) (File, *Summ
 	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
 		return File{}, nil, fmt.Errorf("write the backup: %w", err)
 	}
-	f := File{
-		Taken: sum.Taken.Truncate(time.Second), Cluster: clusterOf(sum.Contents.Groups), Size: info.Size(), Complete: sum.Missing() == nil,
-	}.named()
+	f := names.file(sum, info.Size())
 	if err := s.Put(ctx, tmp.Name(), f.Name); err != nil {
 		return File{}, nil, fmt.Errorf("store the backup: %w", err)
 	}
@@ -172,7 +118,8 @@ func (k Keep) expired(files []File, now time.Time) []File {
 // the next backup until that date, and Prune would keep them instead of newer backups.
 func listOf(ctx context.Context, s Store, cluster string, now time.Time) ([]File, error) {
 	files, err := s.List(ctx)
-	return slices.DeleteFunc(files, func(f File) bool { return f.Cluster != cluster || f.Taken.After(now.Add(clockErrorMax)) }), err
+	tag := tagOf(cluster)
+	return slices.DeleteFunc(files, func(f File) bool { return tagOf(f.Cluster) != tag || f.Taken.After(now.Add(clockErrorMax)) }), err
 }
 
 const clockErrorMax = time.Hour
@@ -217,12 +164,42 @@ func (d Dir) List(context.Context) ([]File, error) {
 		f.Size = info.Size()
 		out = append(out, f)
 	}
-	sortFiles(out)
+	arrange(out)
 	return out, nil
 }
 
-func sortFiles(f []File) {
-	slices.SortFunc(f, func(a, b File) int { return cmp.Or(a.Taken.Compare(b.Taken), cmp.Compare(a.Name, b.Name)) })
+// Others describes the archives in the directory that List leaves out, such as backups whose names
+// the user has chosen.
+func (d Dir) Others() []string {
+	entries, _ := os.ReadDir(string(d)) // List reports the error
+	var out []string
+	for _, e := range entries {
+		if _, listed := parseName(e.Name()); listed || filepath.Ext(e.Name()) == partialExt {
+			continue
+		}
+		if err := Describe(d.Location(e.Name())); err != nil {
+			out = append(out, err.Error())
+		}
+	}
+	return out
+}
+
+// Describe is for commands that cannot use a file. If the file is one of Diarchy's archives, it
+// returns an error that says which, and which commands take it. Otherwise it returns nil.
+func Describe(path string) error {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // opening a pipe would block
+		return nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	head, _ := io.ReadAll(io.LimitReader(f, headBytes))
+	if what, _ := replica.DescribeFile(head); what != "" {
+		return fmt.Errorf("%s is %s", path, what)
+	}
+	return nil
 }
 
 // Put implements Store.

@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -80,6 +79,11 @@ func decodeFormat(b []byte) (c Config, err error) {
 	}, nil
 }
 
+// idText spells the id of a cluster or group as the node's log and status do.
+func idText(id [16]byte) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+}
+
 // compare returns an error if the configuration found on disk differs from this one.
 // The error names the first difference.
 func (c *Config) compare(found *Config) error {
@@ -88,9 +92,9 @@ func (c *Config) compare(found *Config) error {
 	}
 	switch {
 	case found.Cluster != c.Cluster:
-		return differ("cluster", hex.EncodeToString(found.Cluster[:]), hex.EncodeToString(c.Cluster[:]), ErrOtherCluster)
+		return differ("cluster", idText(found.Cluster), idText(c.Cluster), ErrOtherCluster)
 	case found.Group != c.Group:
-		return differ("group", hex.EncodeToString(found.Group[:]), hex.EncodeToString(c.Group[:]), ErrOtherGroup)
+		return differ("group", idText(found.Group), idText(c.Group), ErrOtherGroup)
 	case found.Node != c.Node:
 		return differ("node", found.Node, c.Node, ErrOtherNode)
 	case found.Replica != c.Replica:

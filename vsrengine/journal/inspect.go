@@ -2,7 +2,6 @@ package journal
 
 import (
 	"bufio"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -93,7 +92,7 @@ func (v *inspection) format() {
 	}
 	found.FS, found.Dir = v.c.FS, v.c.Dir
 	v.c, v.known = found, true
-	v.printf("  cluster %s group %s", hex.EncodeToString(found.Cluster[:]), hex.EncodeToString(found.Group[:]))
+	v.printf("  cluster %s group %s", idText(found.Cluster), idText(found.Group))
 	v.printf("  node %q replica %d memory %t pipeline_max %d batch_bytes_max %d", found.Node, uint64(found.Replica), found.Memory, found.PipelineMax, found.BatchBytesMax)
 }
 
@@ -111,7 +110,7 @@ func (v *inspection) identifyFromSegment(bases []uint64) {
 		for _, b := range [][]byte{b, b[headerCopy:]} {
 			if _, whose, ok := decodeSegmentHeader(b); ok {
 				v.c.Cluster, v.c.Group, v.c.Replica = whose.Cluster, whose.Group, whose.Replica
-				v.printf("according to a segment: cluster %s group %s replica %d", hex.EncodeToString(v.c.Cluster[:]), hex.EncodeToString(v.c.Group[:]), uint64(v.c.Replica))
+				v.printf("according to a segment: cluster %s group %s replica %d", idText(v.c.Cluster), idText(v.c.Group), uint64(v.c.Replica))
 				return
 			}
 		}
