@@ -215,7 +215,7 @@ func (k *checker) secret(path, file, what string) {
 	case err != nil:
 		k.refuse(path, "= %q: %s; expected %s", file, reason(err), what)
 	case len(tokens) == 0:
-		k.refuse(path, "= %q is empty; expected %s", file, what)
+		k.refuse(path, "= %q is empty, or has only comments; expected %s", file, what)
 	}
 }
 

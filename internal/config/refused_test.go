@@ -77,7 +77,7 @@ func TestInvalidConfigurations(t *testing.T) {
 		{"a certificate that is not there", head + "tls {\n ca_file = \"none.pem\"\n cert_file = \"n1.pem\"\n key_file = \"n1-key.pem\"\n}", `node.hcl:5: tls.ca_file = "none.pem": no such file or directory; expected a certificate authority`},
 		{"a certificate that is a directory", head + "tls {\n ca_file = \".\"\n cert_file = \"n1.pem\"\n key_file = \"n1-key.pem\"\n}", `tls.ca_file = "." is a directory`},
 		{"a key that is not there", "name = \"n\"\ndata_dir = \"d\"\ngossip {\n bootstrap_expect = 1\n encrypt_file = \"none\"\n}", `node.hcl:5: gossip.encrypt_file = "none": no such file`},
-		{"an empty token", head + `client { token_file = "empty" }`, `node.hcl:4: client.token_file = "empty" is empty; expected the administrator's token`},
+		{"an empty token", head + `client { token_file = "empty" }`, `node.hcl:4: client.token_file = "empty" is empty, or has only comments; expected the administrator's token`},
 		{"a read-only token alone", head + `client { readonly_token_file = "rtoken" }`, `client.token_file is not: without it everyone is an administrator`},
 		{"an unknown timing", "name = \"n\"\ndata_dir = \"d\"\ngossip {\n bootstrap_expect = 1\n timing = \"slow\"\n}", `node.hcl:5: gossip.timing = "slow": expected lan, wan, local`},
 		{"an unknown level", head + `log { level = "loud" }`, `node.hcl:4: log.level = "loud": expected debug, info, warn, error`},

@@ -54,9 +54,9 @@ func Read(path string, bytesMax int64) (string, error) {
 }
 
 // ReadSecrets reads a file of tokens, one in each line. It ignores blank lines, and comment
-// lines that begin with '#'. It returns nothing for an empty file.
+// lines that begin with '#'. It returns nothing for a file without other lines.
 //
-// In a file with a single line, any text is a valid token. In longer files, each line must
+// In a file with a single line, any other text is a token. In longer files, each line must
 // look like a token. Otherwise a heading above the token would be a second valid token that
 // is easy to guess.
 func ReadSecrets(path string) ([]string, error) {
@@ -65,7 +65,7 @@ func ReadSecrets(path string) ([]string, error) {
 	if err != nil || text == "" {
 		return nil, err
 	}
-	if !strings.Contains(text, "\n") {
+	if !strings.Contains(text, "\n") && text[0] != '#' {
 		return []string{text}, nil
 	}
 	var tokens []string

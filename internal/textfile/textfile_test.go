@@ -71,6 +71,8 @@ func TestSecrets(t *testing.T) {
 		one + "\n" + two + "\n":               {one, two},
 		"# new\r\n" + one + "\r\n\r\n " + two: {one, two},
 		"# none yet\n#\n":                     nil,
+		"# put the token here\n":              nil,
+		"\ufeff\r\n #" + one:                  nil,
 	} {
 		path := write(t, content)
 		if got, err := textfile.ReadSecrets(path); !slices.Equal(got, want) || err != nil {
