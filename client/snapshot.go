@@ -90,17 +90,28 @@ func (g *Group) saveFrom(ctx context.Context, n *node, w io.Writer, stale bool) 
 // answer is lost, look at Status: the group has a new history if the restore took
 // effect.
 func (g *Group) RestoreSnapshot(ctx context.Context, r io.Reader) (*pb.SnapshotReport, error) {
-	return g.restoreSnapshot(ctx, r, false)
+	return g.Restore(ctx, r, RestoreOptions{})
 }
 
 // RestoreEmpty works like RestoreSnapshot, but only if the group has never executed a
 // command. Otherwise the error's code is CodeConflict, and nothing is changed. Nodes of
 // earlier releases do not check this.
 func (g *Group) RestoreEmpty(ctx context.Context, r io.Reader) (*pb.SnapshotReport, error) {
-	return g.restoreSnapshot(ctx, r, true)
+	return g.Restore(ctx, r, RestoreOptions{OnlyEmpty: true})
 }
 
-func (g *Group) restoreSnapshot(ctx context.Context, r io.Reader, onlyEmpty bool) (*pb.SnapshotReport, error) {
+// RestoreOptions are the settings of Group.Restore.
+type RestoreOptions struct {
+	// OnlyEmpty refuses the restore like RestoreEmpty.
+	OnlyEmpty bool
+	// AnyVersion restores a backup whichever version of the machine wrote it. Without it, a backup
+	// of a newer version than the group's is refused with CodeUnsupported, and so is one whose
+	// version cannot be compared with the group's.
+	AnyVersion bool
+}
+
+// Restore works like RestoreSnapshot, with options.
+func (g *Group) Restore(ctx context.Context, r io.Reader, o RestoreOptions) (*pb.SnapshotReport, error) {
 	n, err := g.c.nodeAt(g.c.nextNode.Load())
 	if err != nil {
 		return nil, err
@@ -115,7 +126,7 @@ func (g *Group) restoreSnapshot(ctx context.Context, r io.Reader, onlyEmpty bool
 		return nil, fromConnect(err)
 	}
 	buf := make([]byte, chunkBytes)
-	m := &pb.RestoreSnapshotRequest{Group: g.name, OnlyEmpty: onlyEmpty}
+	m := &pb.RestoreSnapshotRequest{Group: g.name, OnlyEmpty: o.OnlyEmpty, AnyVersion: o.AnyVersion}
 	for !m.Complete {
 		k, err := io.ReadFull(r, buf)
 		m.Chunk = buf[:k]

@@ -78,18 +78,18 @@ func (n *Node) BackupHere(ctx context.Context, group string, w io.Writer) (servi
 
 // RestoreBackup implements Service.
 func (n *Node) RestoreBackup(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error) {
-	return n.restoreBackup(ctx, group, r, false)
+	return n.Restore(ctx, group, r, service.RestoreOptions{})
 }
 
 // RestoreEmpty implements service.EmptyRestorer.
 func (n *Node) RestoreEmpty(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error) {
-	return n.restoreBackup(ctx, group, r, true)
+	return n.Restore(ctx, group, r, service.RestoreOptions{OnlyEmpty: true})
 }
 
-// restoreBackup sends an archive to the group's leader. An archive can be read only once,
-// so the leader must confirm that it leads before the first byte is read. A follower cannot
-// confirm this: the leader that it names may still be starting.
-func (n *Node) restoreBackup(ctx context.Context, group string, r io.Reader, onlyEmpty bool) (service.SnapshotReport, error) {
+// Restore implements service.Restorer. It sends an archive to the group's leader. An archive can
+// be read only once, so the leader must confirm that it leads before the first byte is read. A
+// follower cannot confirm this: the leader that it names may still be starting.
+func (n *Node) Restore(ctx context.Context, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
 	t, err := n.resolve(ctx, group)
 	if err != nil {
 		return service.SnapshotReport{}, err
@@ -102,13 +102,13 @@ func (n *Node) restoreBackup(ctx context.Context, group string, r io.Reader, onl
 	type restorer func() (service.SnapshotReport, error)
 	restore, err := route(ctx, n, t, false,
 		func(g *replica.Group) (restorer, error) {
-			return func() (service.SnapshotReport, error) { return n.restoreHere(ctx, id, g, r, onlyEmpty) }, g.MustLead()
+			return func() (service.SnapshotReport, error) { return n.restoreHere(ctx, id, g, r, o) }, g.MustLead()
 		},
 		func(p *peer.Peer) (restorer, error) {
 			if said := n.askAll(ctx, id, []engine.NodeID{p.Node})[p.Node]; said.Status.Role != engine.RoleLeader.String() {
 				return nil, engine.ErrNotLeader.Because("group %q has no leader now; retry", group)
 			}
-			return func() (service.SnapshotReport, error) { return p.SendBackup(ctx, id, r, onlyEmpty) }, nil
+			return func() (service.SnapshotReport, error) { return p.SendRestore(ctx, id, r, o) }, nil
 		})
 	if err != nil {
 		return service.SnapshotReport{}, err
@@ -120,7 +120,7 @@ func (n *Node) restoreBackup(ctx context.Context, group string, r io.Reader, onl
 // restoreHere restores a backup on the leader. The backup is checked and stored (staged)
 // on this node, then on every member that can be reached. Only then does the group
 // commit the restore.
-func (n *Node) restoreHere(ctx context.Context, id engine.UUID, g *replica.Group, r io.Reader, onlyEmpty bool) (service.SnapshotReport, error) {
+func (n *Node) restoreHere(ctx context.Context, id engine.UUID, g *replica.Group, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
 	if id == n.systemID() { // only nodes of earlier releases forward this request
 		return n.restoreCatalogue(ctx, r)
 	}
@@ -128,7 +128,11 @@ func (n *Node) restoreHere(ctx context.Context, id engine.UUID, g *replica.Group
 	if s.Role != engine.RoleLeader {
 		return service.SnapshotReport{}, replica.NotLeader(s)
 	}
-	hash, rep, err := g.StageRestore(ctx, r)
+	stage := g.StageRestore
+	if o.AnyVersion {
+		stage = g.StageAnyVersion
+	}
+	hash, rep, err := stage(ctx, r)
 	if err != nil {
 		return rep, err
 	}
@@ -136,7 +140,7 @@ func (n *Node) restoreHere(ctx context.Context, id engine.UUID, g *replica.Group
 		return rep, err
 	}
 	commit := g.CommitRestore
-	if onlyEmpty {
+	if o.OnlyEmpty {
 		commit = g.CommitRestoreEmpty
 	}
 	if err := commit(ctx, hash); err != nil {

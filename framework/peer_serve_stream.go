@@ -157,7 +157,7 @@ func (s peerService) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, pee
 		return peer.WireStatus(err)
 	}
 	r := &peer.ChunkReader{Next: stream.Recv, Rest: first.Data}
-	rep, err := s.n.restoreHere(stream.Context(), engine.UUID(first.Group), g, r, first.OnlyEmpty)
+	rep, err := s.n.restoreHere(stream.Context(), engine.UUID(first.Group), g, r, service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion})
 	if err != nil {
 		return peer.WireStatus(err)
 	}

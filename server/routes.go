@@ -55,7 +55,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/groups/{group}/checksum", need{reader, groupData}, "", s.getChecksum},
 		{"GET", "/v1/groups/{group}/tail", need{reader, groupData}, "from", s.getTail},
 		{"GET", "/v1/groups/{group}/snapshot", need{reader, groupData}, "consistency", s.getSnapshot},
-		{"PUT", "/v1/groups/{group}/snapshot", need{admin, groupData}, "", s.putSnapshot},
+		{"PUT", "/v1/groups/{group}/snapshot", need{admin, groupData}, "any_version", s.putSnapshot},
 		{"PUT", "/v1/groups/{group}/sessions/{session}", need{writer, groupStatus}, "ordered timeout", s.putSession},
 		{"DELETE", "/v1/groups/{group}/sessions/{session}", need{writer, groupStatus}, "timeout", s.deleteSession},
 		{"POST", "/v1/groups/{group}/propose", need{writer, keyData}, "timeout no_forward", s.postPropose},

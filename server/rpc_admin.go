@@ -166,19 +166,11 @@ func (p *rpc) SaveSnapshot(ctx context.Context, m *pb.SaveSnapshotRequest, out *
 
 func (p *rpc) RestoreSnapshot(ctx context.Context, in *connect.ClientStream[pb.RestoreSnapshotRequest]) (*pb.SnapshotReport, error) {
 	r := &chunkReader{in: in}
-	group, onlyEmpty, err := r.restoreHead()
+	group, o, err := r.restoreHead()
 	if err != nil {
 		return nil, toConnect(engine.ErrInvalid.Because("the backup did not arrive: %s; nothing was restored", err))
 	}
-	restore := p.svc.RestoreBackup
-	if onlyEmpty {
-		s, err := serviceAs[service.EmptyRestorer](p, "restore only groups without data")
-		if err != nil {
-			return nil, err
-		}
-		restore = s.RestoreEmpty
-	}
-	rep, err := restore(ctx, group, r)
+	rep, err := restore(ctx, p.svc, group, r, o)
 	if err != nil {
 		return nil, toConnect(err)
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -79,12 +80,31 @@ func (l *backupWriter) Write(p []byte) (int, error) {
 }
 
 func (s *Server) putSnapshot(w http.ResponseWriter, r *request) error {
-	rep, err := s.svc.RestoreBackup(r.Context(), r.group, r.Body)
+	anyVersion, err := r.flag("any_version")
+	if err != nil {
+		return err
+	}
+	rep, err := restore(r.Context(), s.svc, r.group, r.Body, service.RestoreOptions{AnyVersion: anyVersion})
 	if err != nil {
 		return err
 	}
 	writeJSON(w, http.StatusOK, rep)
 	return nil
+}
+
+// restore restores a backup. It calls the oldest method that can do so: a service that wraps a node
+// may have replaced that method. A service that is no Restorer does not check versions.
+func restore(ctx context.Context, svc service.Service, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
+	if s, ok := svc.(service.Restorer); ok && o.AnyVersion {
+		return s.Restore(ctx, group, r, o)
+	}
+	if !o.OnlyEmpty {
+		return svc.RestoreBackup(ctx, group, r)
+	}
+	if s, ok := svc.(service.EmptyRestorer); ok {
+		return s.RestoreEmpty(ctx, group, r)
+	}
+	return service.SnapshotReport{}, engine.ErrUnsupported.Because("this node cannot restore only groups without data")
 }
 
 // chunkWriter sends a backup in messages of chunkBytes each.
@@ -144,14 +164,14 @@ func (c *chunkReader) Read(p []byte) (int, error) {
 }
 
 // restoreHead reads the first message, which names the group.
-func (c *chunkReader) restoreHead() (group string, onlyEmpty bool, err error) {
+func (c *chunkReader) restoreHead() (group string, o service.RestoreOptions, err error) {
 	if !c.in.Receive() {
 		if err := c.in.Err(); err != nil {
-			return "", false, err
+			return "", o, err
 		}
-		return "", false, errors.New("no message")
+		return "", o, errors.New("no message")
 	}
 	m := c.in.Msg()
 	c.held, c.whole = m.Chunk, m.Complete
-	return m.Group, m.OnlyEmpty, nil
+	return m.Group, service.RestoreOptions{OnlyEmpty: m.OnlyEmpty, AnyVersion: m.AnyVersion}, nil
 }

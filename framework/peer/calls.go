@@ -61,7 +61,14 @@ func (p *Peer) FetchBackup(ctx context.Context, q *peerpb.BackupRequest, w *Arch
 
 // SendBackup sends an archive to the leader. If onlyEmpty is true, the leader refuses the
 // restore of a group that has data.
+//
+// Deprecated: use SendRestore.
 func (p *Peer) SendBackup(ctx context.Context, group engine.UUID, r io.Reader, onlyEmpty bool) (rep service.SnapshotReport, err error) {
+	return p.SendRestore(ctx, group, r, service.RestoreOptions{OnlyEmpty: onlyEmpty})
+}
+
+// SendRestore sends an archive to the leader, which restores it.
+func (p *Peer) SendRestore(ctx context.Context, group engine.UUID, r io.Reader, o service.RestoreOptions) (rep service.SnapshotReport, err error) {
 	ctx, sent := WatchSent(ctx)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -69,7 +76,7 @@ func (p *Peer) SendBackup(ctx context.Context, group engine.UUID, r io.Reader, o
 	if err != nil {
 		return rep, CallError(p.Node, err, true, sent.Load())
 	}
-	if err := stream.Send(&peerpb.Chunk{Group: group[:], OnlyEmpty: onlyEmpty}); err == nil {
+	if err := stream.Send(&peerpb.Chunk{Group: group[:], OnlyEmpty: o.OnlyEmpty, AnyVersion: o.AnyVersion}); err == nil {
 		_, err = io.CopyBuffer(OnlyWriter{ChunkWriter(stream.Send)}, onlyReader{r}, make([]byte, ChunkBytes))
 		if err != nil && !IsEnd(err) {
 			return rep, engine.ErrInvalid.Because("read the backup: %s; nothing was changed", err)

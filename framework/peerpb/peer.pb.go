@@ -1873,7 +1873,9 @@ type Chunk struct {
 	// JSON of framework.SnapshotReport.
 	Report []byte `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
 	// In the first chunk of Restore: refuse if the group has executed a command.
-	OnlyEmpty     bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
+	OnlyEmpty bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
+	// In the first chunk of Restore: take a backup of any version of the machine.
+	AnyVersion    bool `protobuf:"varint,5,opt,name=any_version,json=anyVersion,proto3" json:"any_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1932,6 +1934,13 @@ func (x *Chunk) GetReport() []byte {
 func (x *Chunk) GetOnlyEmpty() bool {
 	if x != nil {
 		return x.OnlyEmpty
+	}
+	return false
+}
+
+func (x *Chunk) GetAnyVersion() bool {
+	if x != nil {
+		return x.AnyVersion
 	}
 	return false
 }
@@ -2109,13 +2118,15 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\";\n" +
 	"\rBackupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
-	"\x05state\x18\x02 \x01(\bR\x05state\"h\n" +
+	"\x05state\x18\x02 \x01(\bR\x05state\"\x89\x01\n" +
 	"\x05Chunk\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
 	"\x06report\x18\x03 \x01(\fR\x06report\x12\x1d\n" +
 	"\n" +
-	"only_empty\x18\x04 \x01(\bR\tonlyEmpty\"%\n" +
+	"only_empty\x18\x04 \x01(\bR\tonlyEmpty\x12\x1f\n" +
+	"\vany_version\x18\x05 \x01(\bR\n" +
+	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\fR\x06report2\xfd\n" +
 	"\n" +

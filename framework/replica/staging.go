@@ -175,20 +175,30 @@ func (s *staging) close() {
 }
 
 // StageRestore reads and checks an archive, stores its payload under its hash and
-// describes it. The group does not change.
+// describes it. The group does not change. It returns ErrUnsupported if the group's machine might
+// misread the version that wrote the archive (see service.RestoreOptions).
 func (g *Group) StageRestore(ctx context.Context, r io.Reader) (hash [32]byte, rep service.SnapshotReport, err error) {
+	return g.stage(ctx, r, false)
+}
+
+// StageAnyVersion works like StageRestore, but takes an archive of any version of the machine.
+func (g *Group) StageAnyVersion(ctx context.Context, r io.Reader) (hash [32]byte, rep service.SnapshotReport, err error) {
+	return g.stage(ctx, r, true)
+}
+
+func (g *Group) stage(ctx context.Context, r io.Reader, anyVersion bool) (hash [32]byte, rep service.SnapshotReport, err error) {
 	var meta backupMeta
 	hash, err = g.staged.put(func(w io.Writer) (h [32]byte, err error) {
 		meta, h, err = readArchive(r, ctxWriter{ctx, w})
 		return h, err
-	}, func(r io.Reader) error { return g.a.tryPayload(ctx, r) })
+	}, func(r io.Reader) error { return g.a.tryPayload(ctx, r, anyVersion) })
 	return hash, meta.SnapshotReport, stagingError(err)
 }
 
 // StagePayload stores a payload fetched from another node, after checking it against
-// hash.
+// hash. The leader has already accepted the payload's version.
 func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) error {
-	_, err := g.staged.put(checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r) })
+	_, err := g.staged.put(checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, true) })
 	return stagingError(err)
 }
 
@@ -220,7 +230,7 @@ const trialWait = 10 * time.Second
 
 // tryPayload restores a payload into a temporary machine. So a backup that cannot be
 // restored is refused before the group agrees on it.
-func (s *shared) tryPayload(ctx context.Context, r io.Reader) error {
+func (s *shared) tryPayload(ctx context.Context, r io.Reader, anyVersion bool) error {
 	wait, cancel := context.WithTimeout(ctx, trialWait)
 	defer cancel()
 	select { // the machine's name is known only after its start
@@ -238,6 +248,9 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader) error {
 	defer p.Close()
 	if opened.Name != p.info.machineName {
 		return engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q", p.info.machineName, opened.Name)
+	}
+	if err := checkVersion(opened.Version, &p.info); err != nil && !anyVersion {
+		return err
 	}
 	dir, err := s.machineDirs.create(trialDirPrefix)
 	if err != nil {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -60,6 +61,7 @@ type sumShared struct {
 	digest     bool
 	double     bool // this version adds every number twice
 	process    *fsm.Process
+	version    string // "" means "1"
 }
 
 // blockedCall blocks one call to the machine.
@@ -138,7 +140,7 @@ func (m *sumMachine) Open(ctx context.Context) (fsm.Opened, error) {
 	}
 	m.shared.mu.Lock()
 	defer m.shared.mu.Unlock()
-	return fsm.Opened{Name: "sum", Version: "1", Host: m.shared.host, Lost: m.shared.lost, Process: m.shared.process,
+	return fsm.Opened{Name: "sum", Version: cmp.Or(m.shared.version, "1"), Host: m.shared.host, Lost: m.shared.lost, Process: m.shared.process,
 		Capabilities: fsm.Capabilities{Ticks: m.shared.ticks, Durable: m.shared.durable, Digest: m.shared.digest}}, nil
 }
 

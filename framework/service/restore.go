@@ -13,3 +13,19 @@ type EmptyRestorer interface {
 	// feature level 1, a command that arrives at the same moment as the restore can be lost.
 	RestoreEmpty(ctx context.Context, group string, r io.Reader) (SnapshotReport, error)
 }
+
+// RestoreOptions are the settings of Restorer.Restore.
+type RestoreOptions struct {
+	// OnlyEmpty refuses the restore like RestoreEmpty.
+	OnlyEmpty bool
+	// AnyVersion restores a backup whichever version of the machine wrote it. Without it, a backup
+	// of a newer version than the group's is refused with ErrUnsupported, and so is one whose
+	// version cannot be compared with the group's.
+	AnyVersion bool
+}
+
+// Restorer is for services that can restore a backup with options. *Node implements it.
+type Restorer interface {
+	// Restore works like RestoreBackup if the options are zero.
+	Restore(ctx context.Context, group string, r io.Reader, o RestoreOptions) (SnapshotReport, error)
+}
