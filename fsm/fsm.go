@@ -146,7 +146,7 @@ const HostBytesMax = 4096
 // An Entry is one command.
 type Entry struct {
 	// Index numbers the group's commands 1, 2, 3, … and is equal on all replicas. It
-	// may jump forward after a backup is restored.
+	// jumps forward after a backup is restored or the group is recovered, and stays below 2^53.
 	Index uint64
 	// Time is when the leader received the command, in Unix nanoseconds. It is equal on
 	// all replicas and never decreases. Machines use this time and Batch.Time, never a clock.

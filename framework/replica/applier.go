@@ -87,6 +87,7 @@ type shared struct {
 	machineDirs   dirStore
 	compared      atomic.Pointer[service.DigestReport]
 	quarantined   atomic.Bool
+	renumbering   atomic.Bool // the group was recovered, and its numbers may not have jumped yet (see numbers.go)
 	queried       atomic.Bool // a client has read from this replica since the last call of gather
 	metrics       *groupMetrics
 	level         atomic.Int32             // replicatedState.level
@@ -103,6 +104,9 @@ type replicatedState struct {
 	active   activeMachine
 	sessions *sessionTable
 	digests  digests
+	// incarnation is the newest incarnation for which no jump of the numbers is due. It is 0 below
+	// level.NumbersJump.
+	incarnation uint32
 	// skipped are the numbers of the newest commands that the group decided to skip,
 	// sorted. The slice is never modified: a snapshot may hold it.
 	skipped []uint64
@@ -134,6 +138,7 @@ func newShared(c *GroupConfig, origin uint64, st *staging, changed func()) *shar
 	s.level.Store(int32(max(1, c.CreatedLevel)))
 	s.progress.init(historyOf(c.Identity, firstHistory(c.Identity)))
 	s.skipped.Store(new([]uint64))
+	s.renumbering.Store(c.Identity.Incarnation != 0)
 	return s
 }
 

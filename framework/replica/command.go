@@ -47,8 +47,9 @@ const (
 	controlCompare        control = 10 // body: see comparison
 	controlQuarantine     control = 11 // body: a node's id: its replica is quarantined, by an operator's request
 	controlReadmit        control = 12 // body: a node's id: its replica was rebuilt
-	controlRaiseLevel     control = 13 // body: uvarint feature level; proposed only if the cluster is at level.InSnapshots or higher
+	controlRaiseLevel     control = 13 // body: uvarint feature level, from level.NumbersJump on also uvarint incarnation; proposed only if the cluster is at level.InSnapshots or higher
 	controlRestoreEmpty   control = 14 // like controlRestore, but refused if the group has executed a command; proposed only at level.RestoreEmpty or higher
+	controlRecovered      control = 15 // body: uvarint incarnation; see numbers.go; proposed only at level.NumbersJump or higher
 )
 
 // header precedes the command in every entry.

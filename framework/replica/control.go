@@ -70,7 +70,7 @@ func (a *applier) executeControl(h *header, data []byte, at engine.Position) (re
 		if kind == controlRestoreEmpty && a.st.number > 0 {
 			return hasData(a.st.number), nil
 		}
-		return nil, a.restore(hash, history, at)
+		return nil, a.restore(hash, history, h.time, at)
 	case controlUpgrade:
 		return a.upgrade(h, &d, at)
 	case controlUpgradeOutcome:
@@ -87,11 +87,14 @@ func (a *applier) executeControl(h *header, data []byte, at engine.Position) (re
 		a.applyQuarantine(at)
 		return nil, nil
 	case controlRaiseLevel:
-		to := d.uvarint()
+		return nil, a.raiseLevel(&d, at)
+	case controlRecovered:
+		incarnation := d.uvarint()
 		if d.bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		return nil, a.raiseLevel(int(min(to, math.MaxInt32)), at)
+		a.recovered(uint32(incarnation), h.time, at)
+		return nil, nil
 	case controlDecision:
 		s := readDecision(&d)
 		if d.bad {
@@ -102,11 +105,37 @@ func (a *applier) executeControl(h *header, data []byte, at engine.Position) (re
 	return nil, unknownEntry(at, errUnknownControl)
 }
 
+// nextLevel returns the controlRaiseLevel that raises the group to the cluster's feature level, or
+// nil if the group has that level.
+func (g *Group) nextLevel() []byte {
+	if g.cfg.ClusterLevel == nil {
+		return nil
+	}
+	to := g.cfg.ClusterLevel()
+	if to <= int(g.a.level.Load()) {
+		return nil
+	}
+	body := binary.AppendUvarint([]byte{byte(controlRaiseLevel)}, uint64(to))
+	if to >= level.NumbersJump {
+		body = binary.AppendUvarint(body, uint64(g.cfg.Identity.Incarnation))
+	}
+	return body
+}
+
 // raiseLevel changes the group's feature level. If this node's release cannot work at the
 // new level, the machine stops at this entry until the node is upgraded.
-func (a *applier) raiseLevel(to int, at engine.Position) error {
+func (a *applier) raiseLevel(d *decoder, at engine.Position) error {
+	to := int(min(d.uvarint(), math.MaxInt32))
 	if err := level.Check("the group", to); err != nil {
 		return unknownEntry(at, err)
+	}
+	if a.st.level < level.NumbersJump && to >= level.NumbersJump {
+		// A group that was recovered at an earlier level has counted on since: no jump is due.
+		incarnation := d.uvarint()
+		if d.bad {
+			return unknownEntry(at, errUnknownControl)
+		}
+		a.setIncarnation(uint32(incarnation))
 	}
 	a.setLevel(max(a.st.level, to))
 	return nil

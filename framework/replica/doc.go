@@ -33,6 +33,6 @@
 //   - A result that is longer than the group allows: it becomes an error, and the
 //     command's effect stays.
 //   - A restored backup. The entry has only the hash of the backup, and a replica that
-//     lacks the backup fetches it. Command numbers continue above those of the old state
-//     and of the backup, sessions end, and a new history begins.
+//     lacks the backup fetches it. Command numbers jump above all that were given out
+//     before (numbers.go), sessions end, and a new history begins.
 package replica

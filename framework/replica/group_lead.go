@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"encoding/binary"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -38,6 +37,7 @@ func (g *Group) lead(ctx context.Context) {
 			g.quiet.Store(true)
 			since = time.Now()
 		} else {
+			g.renumber(ctx)
 			pause := leadEvery
 			switch {
 			case g.decideUpgrade(ctx, s, &upgrade):
@@ -52,14 +52,14 @@ func (g *Group) lead(ctx context.Context) {
 					g.proposeControl(ctx, c.encode())
 				}
 			}
-			if g.cfg.ClusterLevel != nil && g.cfg.ClusterLevel() > int(g.a.level.Load()) && g.a.state.healthy(tickEvery) {
-				g.proposeControl(ctx, binary.AppendUvarint([]byte{byte(controlRaiseLevel)}, uint64(g.cfg.ClusterLevel())))
+			if raise := g.nextLevel(); raise != nil && g.a.state.healthy(tickEvery) {
+				g.proposeControl(ctx, raise)
 			}
 			g.considerHandOver(ctx, s, &next)
 			if s.Last != last {
 				last, since = s.Last, time.Now()
 			}
-			if pause == leadEvery && time.Since(since) > quietAfter && g.a.due.Load() == 0 && g.a.state.healthy(tickEvery) {
+			if pause == leadEvery && time.Since(since) > quietAfter && g.a.due.Load() == 0 && !g.a.renumbering.Load() && g.a.state.healthy(tickEvery) {
 				pause = quietEvery
 			}
 			g.quiet.Store(pause == quietEvery)

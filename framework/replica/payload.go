@@ -23,7 +23,7 @@ import (
 // an engine stores and sends it without reading it.
 //
 //	8 bytes   magic "DIARCHYP"
-//	2 bytes   format version, little-endian: 1, or 2 with the group's feature level
+//	2 bytes   format version, little-endian: 1, 2 with the group's feature level, 3 with its incarnation too
 //	chunks    4 bytes length, 4 bytes CRC-32C of the bytes, then the bytes
 //	end       4 bytes zero, 4 bytes CRC-32C over all chunk checksums
 //
@@ -33,11 +33,12 @@ import (
 //	          the description (payloadInfo)
 //	          the machine's own bytes, to the end
 const (
-	payloadMagic    = "DIARCHYP"
-	payloadFirst    = 1
-	payloadLevelled = 2
-	chunkBytes      = 256 << 10
-	infoBytesMax    = 1 << 30
+	payloadMagic     = "DIARCHYP"
+	payloadFirst     = 1
+	payloadLevelled  = 2
+	payloadRecovered = 3
+	chunkBytes       = 256 << 10
+	infoBytesMax     = 1 << 30
 )
 
 // DamagedError reports stored bytes that differ from those written.
@@ -49,7 +50,8 @@ var crcTable = crc32.MakeTable(crc32.Castagnoli)
 
 // payloadInfo is a group's replicated state, except for the machine's state.
 type payloadInfo struct {
-	level                          int // written only from level 2 on
+	level                          int    // written only from level 2 on
+	incarnation                    uint32 // see replicatedState; written only if it is not 0
 	number                         uint64
 	time                           int64
 	history                        engine.UUID
@@ -72,18 +74,24 @@ func (p *payloadInfo) append(b []byte) []byte {
 	b = appendBytes(b, p.sessions)
 	b = appendNumbers(b, p.skipped)
 	b = appendNumbers(appendNumbers(b, p.skippedAt), p.switchedAt)
-	if p.version() == payloadLevelled {
+	if p.version() >= payloadLevelled {
 		b = binary.AppendUvarint(b, uint64(p.level))
+	}
+	if p.version() >= payloadRecovered {
+		b = binary.AppendUvarint(b, uint64(p.incarnation))
 	}
 	return b
 }
 
 // version is the oldest format that can hold the description.
 func (p *payloadInfo) version() uint16 {
-	if p.level < level.InSnapshots {
+	switch {
+	case p.level < level.InSnapshots:
 		return payloadFirst
+	case p.incarnation == 0:
+		return payloadLevelled
 	}
-	return payloadLevelled
+	return payloadRecovered
 }
 
 func (p *payloadInfo) read(b []byte, version uint16) error {
@@ -95,8 +103,11 @@ func (p *payloadInfo) read(b []byte, version uint16) error {
 	p.digest, p.sessions = bytes.Clone(d.bytes()), bytes.Clone(d.bytes())
 	p.skipped, p.skippedAt, p.switchedAt = d.numbers(), d.numbers(), d.numbers()
 	p.level = 1
-	if version == payloadLevelled {
+	if version >= payloadLevelled {
 		p.level = int(min(d.uvarint(), math.MaxInt32))
+	}
+	if version >= payloadRecovered {
+		p.incarnation = uint32(d.uvarint())
 	}
 	if d.bad || len(d.b) != 0 {
 		return &DamagedError{"the snapshot's description"}
@@ -275,8 +286,8 @@ func openPayload(r io.Reader) (*payloadReader, error) {
 		return nil, &DamagedError{"this is not a snapshot of a group"}
 	}
 	version := binary.LittleEndian.Uint16(head[len(payloadMagic):])
-	if version < payloadFirst || version > payloadLevelled {
-		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, payloadLevelled)
+	if version < payloadFirst || version > payloadRecovered {
+		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, payloadRecovered)
 	}
 	p := &payloadReader{chunks: &chunkReader{r: br}}
 	var err error

@@ -73,6 +73,9 @@ func (g *Group) checkCommand(ctx context.Context, c *service.Command) error {
 	if g.a.quarantined.Load() {
 		return errHandingOver
 	}
+	if g.a.renumbering.Load() {
+		return errRenumbering
+	}
 	if len(c.Data) > g.cfg.Limits.CommandBytes {
 		return engine.ErrTooLarge.Because("command of %d bytes; this group takes up to %d (limits.command_bytes)", len(c.Data), g.cfg.Limits.CommandBytes)
 	}

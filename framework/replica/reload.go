@@ -183,6 +183,7 @@ func (a *applier) adoptState(info *payloadInfo) error {
 	a.st.skippedAt, a.st.switchedAt = info.skippedAt, info.switchedAt
 	a.addSkipped(info.skipped...)
 	a.setHistory(info.history)
+	a.setIncarnation(info.incarnation)
 	rest, err := a.st.sessions.readFrom(info.sessions)
 	if err == nil && len(rest) > 0 {
 		err = errBadSessions

@@ -37,6 +37,13 @@ func hasData(number uint64) error {
 }
 
 func (g *Group) commitRestore(ctx context.Context, kind control, hash [32]byte) error {
+	// A quiet group follows the cluster's level seconds late. The level decides which backups it
+	// takes, and whether its numbers jump.
+	if raise := g.nextLevel(); raise != nil {
+		if _, err := g.control(ctx, raise); err != nil {
+			return engine.ErrNoQuorum.Because("the group has not reached the cluster's feature level (%s); nothing was restored", err)
+		}
+	}
 	if err := g.checkStagedLevel(hash); err != nil {
 		return err
 	}
@@ -68,10 +75,10 @@ func (g *Group) checkStagedLevel(hash [32]byte) error {
 // restore executes a committed restore (see doc.go). If this replica has not staged the
 // payload, it fetches the payload now. After an error, the applier starts a new machine,
 // which reaches the same entry again.
-func (a *applier) restore(hash [32]byte, history engine.UUID, at engine.Position) error {
+func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at engine.Position) error {
 	a.state.begin(time.Now()) // a restore may take long: then a leader hands leadership over
 	defer a.state.end()
-	if err := a.restoreStaged(hash, history, at); err != nil {
+	if err := a.restoreStaged(hash, history, clock, at); err != nil {
 		return fmt.Errorf("restore of payload %x: %w", hash[:4], err)
 	}
 	first := at > a.progress.position()
@@ -87,7 +94,7 @@ func (a *applier) restore(hash [32]byte, history engine.UUID, at engine.Position
 	return nil
 }
 
-func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, at engine.Position) error {
+func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64, at engine.Position) error {
 	f, err := a.openOrFetch(hash)
 	if err != nil {
 		return err
@@ -109,8 +116,11 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, at engine.Po
 		}
 	}
 	a.st = replicatedState{
-		level: a.st.level, number: max(a.st.number, p.info.number), time: max(a.st.time, p.info.time),
+		level: a.st.level, incarnation: a.st.incarnation, number: max(a.st.number, p.info.number), time: max(a.st.time, p.info.time),
 		active: a.st.active, skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt, sessions: newSessionTable(a.limits),
+	}
+	if a.st.level >= level.NumbersJump {
+		a.st.number = numberAfterLoss(a.st.number, clock)
 	}
 	a.st.digests.restart(at, a.st.number)
 	a.addSkipped(p.info.skipped...)

@@ -56,7 +56,7 @@ func TestUpgraded(t *testing.T) {
 		u.staysAt(1)
 		u.all(released, false)
 		u.all(binary, false)
-		u.reaches(2)
+		u.reaches(level.Max)
 		u.refuses(released)
 		if later == "" {
 			c.conclude(u.load)
@@ -64,7 +64,7 @@ func TestUpgraded(t *testing.T) {
 		}
 
 		u.all(later, true)
-		u.staysAt(2)
+		u.staysAt(level.Max)
 		u.all(binary, false)
 		u.all(later, false)
 		u.reaches(level.Max + 1)

@@ -14,7 +14,7 @@ import "fmt"
 // The lowest and the highest level that this release supports.
 const (
 	Min = 1 // the formats of commit 1c9bfe5, from before there were levels
-	Max = 2
+	Max = 3
 )
 
 // The level to which each new format or behaviour belongs. Code that uses such a format or
@@ -45,6 +45,10 @@ const (
 	RestoreEmpty = 2
 	// FullKeepsNames: a node that a full cluster refuses does not take over another node's name.
 	FullKeepsNames = 2
+
+	// NumbersJump: after a restore and after a recovery from a lost quorum, command numbers
+	// continue from the leader's clock, so that none is given out twice.
+	NumbersJump = 3
 )
 
 // Check returns an error if this release does not support the given level. The error begins

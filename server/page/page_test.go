@@ -305,6 +305,10 @@ func TestRateOverAFailover(t *testing.T) {
 	if len(g.numbers) != 1 {
 		t.Errorf("a new history keeps old samples: %v", g.numbers)
 	}
+	g.addNumber(began.Add(31*time.Second), 1_800_000_000_000_000)
+	if len(rates(g.numbers)) != 0 {
+		t.Errorf("the jump after a restore counts as commands: %v", g.numbers)
+	}
 }
 
 // With very many groups, the page shows the groups with problems first, and the number of

@@ -159,6 +159,10 @@ func (k *clusterState) updateNodes(nodes []service.NodeInfo, err error) {
 // After that time the page assumes that the group has a new history.
 const lowerNumberMax = 10 * time.Second
 
+// rateMax is more commands a second than any group executes. If a group's number grows faster, it
+// has jumped after a restore or a recovery.
+const rateMax = 10_000_000
+
 // addNumber adds a sample and removes old samples. It keeps one sample that is older than
 // the chart's time span, so that the line starts at the chart's left edge.
 func (g *groupState) addNumber(now time.Time, number uint64) {
@@ -173,6 +177,9 @@ func (g *groupState) addNumber(now time.Time, number uint64) {
 		}
 	} else {
 		g.grewAt = now
+		if n > 0 && float64(number-g.numbers[n-1].number) > rateMax*now.Sub(g.numbers[n-1].at).Seconds() {
+			g.numbers = nil
+		}
 	}
 	g.numbers = append(g.numbers, numberAt{now, number})
 	old := 0

@@ -1,0 +1,67 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// Clients keep command numbers as revisions and fencing tokens, often without the history.
+// So no number may be given out twice. But after a restore, or a recovery from a lost quorum,
+// nobody knows how far the lost history had counted. The numbers then jump to the leader's
+// clock in microseconds, which is ahead of every group that executes less than a million
+// commands a second on average. The clock is in the entry's header, so all replicas jump alike.
+//
+// A restore has an entry of its own. A recovery has none, because it happens while the node is
+// stopped. So the replicas of a recovered group take no commands until the log has a
+// controlRecovered for the group's present incarnation.
+
+// jumpMax limits the jump if a clock is wrong by a century. The numbers after it stay below 2^53,
+// so JSON parsers that use floating point read them exactly.
+const jumpMax = 1 << 52
+
+// numberAfterLoss returns the number after which a group counts on. It gets the highest number
+// that the group knows of, and the leader's clock in Unix nanoseconds.
+func numberAfterLoss(known uint64, clock int64) uint64 {
+	return max(known, uint64(min(max(clock/int64(time.Microsecond), 0), jumpMax)))
+}
+
+var errRenumbering = engine.ErrNotLeader.Because("the group was recovered, and this replica takes commands only when a leader has executed its log; retry")
+
+// renumber lets the leader of a recovered group take commands. After a failure, the method
+// "lead" calls it again.
+func (g *Group) renumber(ctx context.Context) {
+	if !g.a.renumbering.Load() || !g.a.state.healthy(tickEvery) {
+		return
+	}
+	wait, cancel := context.WithTimeout(ctx, tickEvery)
+	defer cancel()
+	switch {
+	case g.awaitReadIndex(wait) != nil: // only the whole log tells the group's level
+	case g.a.level.Load() < level.NumbersJump:
+		g.a.renumbering.Store(false)
+	case g.a.renumbering.Load():
+		g.proposeControl(ctx, binary.AppendUvarint([]byte{byte(controlRecovered)}, uint64(g.cfg.Identity.Incarnation)))
+	}
+}
+
+// recovered executes a controlRecovered. Only the first entry for an incarnation counts.
+func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position) {
+	if incarnation <= a.st.incarnation {
+		return
+	}
+	a.st.number = numberAfterLoss(a.st.number, clock)
+	a.setIncarnation(incarnation)
+	if at > a.progress.position() {
+		a.log.Info("the group was recovered: its command numbers jump", "number", a.st.number)
+	}
+}
+
+func (a *applier) setIncarnation(incarnation uint32) {
+	if a.st.incarnation = incarnation; incarnation == a.cfg.Identity.Incarnation {
+		a.renumbering.Store(false)
+	}
+}

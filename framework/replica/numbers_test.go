@@ -1,0 +1,145 @@
+package replica
+
+import (
+	"errors"
+	"math"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+func TestNumberAfterLoss(t *testing.T) {
+	for _, c := range []struct {
+		known uint64
+		clock int64
+		want  uint64
+	}{
+		{7, 1_800_000_000_123_456_789, 1_800_000_000_123_456},
+		{1_900_000_000_000_000, 1_800_000_000_123_456_789, 1_900_000_000_000_000},
+		{7, -5_000_000, 7},
+		{7, math.MaxInt64, 1 << 52},
+	} {
+		if got := numberAfterLoss(c.known, c.clock); got != c.want {
+			t.Errorf("%d commands, clock %d: %d, expected %d", c.known, c.clock, got, c.want)
+		}
+	}
+}
+
+// clockedRig is a replica with a clock that stands still, in a cluster whose level can change.
+type clockedRig struct {
+	*rig
+	micros  atomic.Int64
+	cluster atomic.Int32
+}
+
+const someMicros = 1_800_000_000_000_000
+
+func newClockedRig(t *testing.T, created int) *clockedRig {
+	c := &clockedRig{}
+	c.micros.Store(someMicros)
+	c.cluster.Store(int32(created))
+	c.rig = newRig(t, func(r *rig) {
+		r.cfg.CreatedLevel = created
+		r.cfg.ClusterLevel = func() int { return int(c.cluster.Load()) }
+		r.cfg.Now = func() time.Time { return time.UnixMicro(c.micros.Load()) }
+	})
+	return c
+}
+
+// restartIn restarts the replica an hour later, in the given incarnation.
+func (c *clockedRig) restartIn(incarnation uint32) {
+	c.close()
+	c.micros.Add(time.Hour.Microseconds())
+	c.cfg.Identity.Incarnation = incarnation
+	c.open()
+}
+
+// next returns the number of one more command. It retries like a client.
+func (c *clockedRig) next() uint64 {
+	c.t.Helper()
+	var rec service.Receipt
+	c.until("a command is taken", func() bool {
+		var err error
+		if rec, err = c.add(1, service.Session{}); err != nil && !errors.Is(err, engine.ErrNotLeader) {
+			c.t.Fatal(err)
+		}
+		return err == nil
+	})
+	return rec.Token.Number
+}
+
+func (c *clockedRig) expectNext(when string, want uint64) {
+	c.t.Helper()
+	if got := c.next(); got != want {
+		c.t.Fatalf("%s a command has number %d, expected %d", when, got, want)
+	}
+}
+
+func (c *clockedRig) restore(archive []byte) {
+	c.t.Helper()
+	if err := c.g.CommitRestore(c.t.Context(), c.stagedFrom(archive)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func TestNumbersJumpAfterRestore(t *testing.T) {
+	archive := archiveOf(t, 10)
+	c := newClockedRig(t, level.NumbersJump-1)
+	c.restore(archive)
+	c.expectNext("while earlier releases may be members,", 11)
+
+	c.cluster.Store(level.NumbersJump) // the restore must not wait until the leader notices
+	c.restore(archive)
+	c.expectNext("after a restore", someMicros+1)
+	c.restartIn(0)
+	c.expectNext("after a restart", someMicros+2)
+}
+
+func TestNumbersJumpOncePerRecovery(t *testing.T) {
+	c := newClockedRig(t, level.NumbersJump)
+	c.expectNext("at first", 1)
+
+	// The first command comes while the machine starts, before the leader can have acted.
+	_, unblock := c.shared.block("open", false)
+	c.restartIn(1 << 16)
+	if _, err := c.add(1, service.Session{}); !errors.Is(err, engine.ErrNotLeader) {
+		t.Fatalf("a command before the jump: %v", err)
+	}
+	unblock()
+	jumped := uint64(c.micros.Load())
+	c.expectNext("after a recovery", jumped+1)
+	c.restartIn(1 << 16)
+	c.expectNext("after a replay of the log", jumped+2)
+
+	c.restore(archiveOf(t, 10))
+	jumped = uint64(c.micros.Load())
+	if f := c.snapshotFormat(); f != payloadRecovered {
+		t.Fatalf("snapshot format %d", f)
+	}
+	c.restartIn(1 << 16)
+	c.expectNext("after a start from a snapshot", jumped+1)
+	c.restartIn(2 << 16)
+	c.expectNext("after a second recovery", uint64(c.micros.Load())+1)
+}
+
+// Members with an earlier release could not read the entry for the jump. And a later upgrade must
+// not interrupt the group's clients with a jump.
+func TestNoJumpForRecoveryAtEarlierLevel(t *testing.T) {
+	c := newClockedRig(t, level.NumbersJump-1)
+	c.expectNext("at first", 1)
+	c.restartIn(1 << 16)
+	c.expectNext("after a recovery", 2)
+	if f := c.snapshotFormat(); f != payloadLevelled {
+		t.Fatalf("snapshot format %d", f)
+	}
+	c.cluster.Store(level.NumbersJump)
+	c.until("the level rises", func() bool { return c.g.Status().Level == level.NumbersJump })
+	c.restartIn(1 << 16)
+	c.expectNext("after the upgrade", 3)
+	c.restartIn(2 << 16)
+	c.expectNext("after the next recovery", uint64(c.micros.Load())+1)
+}
