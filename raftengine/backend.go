@@ -1,6 +1,7 @@
 package raftengine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -151,6 +152,8 @@ type storage struct {
 	log      *slog.Logger
 	counters metrics.Collector
 	onLost   func() // called for damage found while the log is in use; may be nil
+	// fileBytes is the size of raft-wal's files and of the journal's first files; 0 for the default.
+	fileBytes int
 }
 
 func (s *storage) open() (backend, error) {
@@ -162,8 +165,9 @@ func (s *storage) open() (backend, error) {
 		if err := refuseOlderReleases(dir); err != nil {
 			return nil, fmt.Errorf("write the notice for older releases: %w", err)
 		}
-		path := filepath.Join(dir, journalDir)
-		l, err := openJournalLog(journalConfig(s.conf, path, s.fs, s.log), s.fresh, s.onLost)
+		c := journalConfig(s.conf, filepath.Join(dir, journalDir), s.fs, s.log)
+		c.SegmentFirst = cmp.Or(int64(s.fileBytes), c.SegmentFirst)
+		l, err := openJournalLog(c, s.fresh, s.onLost)
 		if err != nil {
 			return nil, withRemedy(err)
 		}
@@ -209,6 +213,9 @@ func forgetCached(paths ...string) error {
 }
 
 func openBolt(path string) (backend, error) {
+	if err := createBolt(path); err != nil {
+		return nil, fmt.Errorf("create log store %s: %w", path, err)
+	}
 	if err := forgetCached(path); err != nil {
 		return nil, err
 	}
@@ -224,6 +231,26 @@ func openBolt(path string) (backend, error) {
 		return nil, fmt.Errorf("open log store %s: %w", path, err)
 	}
 	return b, nil
+}
+
+// createBolt creates an empty bbolt file if there is none. The file gets its name when it is complete.
+// Otherwise a power cut could leave a part of it, and every later start would call that damage.
+func createBolt(path string) error {
+	if found, err := exists(path); found || err != nil {
+		return err
+	}
+	tmp := path + unfinished
+	if err := os.RemoveAll(tmp); err != nil {
+		return err
+	}
+	db, err := bbolt.Open(tmp, 0o600, nil) // syncs the file
+	if err != nil {
+		return err
+	}
+	if err := db.Close(); err != nil {
+		return err
+	}
+	return os.Rename(tmp, path)
 }
 
 func (s *storage) openWAL(path string) (backend, error) {
@@ -246,10 +273,15 @@ func (s *storage) openWAL(path string) (backend, error) {
 	// locked. The next attempt would then wait for that lock forever. So this function creates
 	// the metadata store itself, to be able to close it if wal.Open fails.
 	db := &metadb.BoltMetaDB{}
-	w, err := wal.Open(path, wal.WithMetaStore(db), wal.WithLogger(hlog.New(s.log, "raft-wal", slog.LevelWarn)), wal.WithMetricsCollector(s.counters))
+	w, err := wal.Open(path, wal.WithMetaStore(db), wal.WithSegmentFiler(newWALFiles(path)), wal.WithSegmentSize(cmp.Or(s.fileBytes, wal.DefaultSegmentSize)),
+		wal.WithLogger(hlog.New(s.log, "raft-wal", slog.LevelWarn)), wal.WithMetricsCollector(s.counters))
 	if err != nil {
 		_ = db.Close()
 		return nil, fmt.Errorf("open log store %s: %w", path, err)
+	}
+	// raft-wal syncs the name of a new file at the first append, but not if another process created the file.
+	if err := durable.SyncDir(path); err != nil {
+		return nil, errors.Join(err, w.Close())
 	}
 	return w, nil
 }

@@ -4,9 +4,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/durable"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 )
 
@@ -54,5 +56,56 @@ func TestLogCanBeOpenedAfterAFailedOpen(t *testing.T) {
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// The name of every file and directory must be durable before the replica relies on it.
+func TestNamesAreSynced(t *testing.T) {
+	for _, kind := range []string{storeJournal, storeWAL, storeBolt} {
+		t.Run(kind, func(t *testing.T) {
+			var mu sync.Mutex
+			synced := map[string]bool{}
+			defer durable.Watch(func(dir string) {
+				mu.Lock()
+				defer mu.Unlock()
+				names, _ := os.ReadDir(dir)
+				for _, n := range names {
+					synced[filepath.Join(dir, n.Name())] = true
+				}
+			})()
+			bubble(t, 1, func(t *testing.T, c *cluster) {
+				c.option(logStoreOption, kind).Start()
+				n := c.Leader()
+				n.Write("a")
+				n.Snapshot("state")
+				snapshot := filepath.Join(snapshotDir, must(n.E.snaps.List())[0].ID)
+				want := []string{storePlaces[kind], snapshotDir, snapshot + unfinished + "/state.bin", snapshot + "/" + sumFile}
+				if kind == storeWAL {
+					want = append(want, walDir+"/00000000000000000001-0000000000000000.wal")
+				}
+				if kind != storeJournal {
+					want = append(want, noteFile)
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				for _, name := range want {
+					if !synced[filepath.Join(n.Config.Dir, name)] {
+						t.Errorf("the name %s was not synced", name)
+					}
+				}
+			})
+		})
+	}
+}
+
+// A power cut may leave a part of a new bbolt file.
+func TestInterruptedCreationOfBolt(t *testing.T) {
+	dir := t.TempDir()
+	part := filepath.Join(dir, boltFile+unfinished)
+	if err := os.WriteFile(part, make([]byte, 8192), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := must(openLog(storeBolt, &engine.Config{Dir: dir})).Close(); err != nil || must(exists(part)) {
+		t.Errorf("the file was not created under its temporary name, or: %v", err)
 	}
 }

@@ -92,6 +92,8 @@ type testHooks struct {
 	backend func(backend) backend
 	fs      func(engine.NodeID) journal.FS
 	tuning  func(*raft.Config)
+	// fileBytes is the size of the log's files, if it is not 0.
+	fileBytes int
 }
 
 // New starts a replica. It does not wait for the group to elect a leader.
@@ -180,6 +182,7 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 		return err
 	}
 	from.onLost = func() { e.damageFound.Store(true); e.wake() }
+	from.fileBytes = s.fileBytes
 	if s.fs != nil {
 		from.fs = s.fs(c.Self)
 	}

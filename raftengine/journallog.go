@@ -174,12 +174,13 @@ func (l *journalLog) replay(s *vsr.Slot, ambiguous bool) (stillOpen bool) {
 		l.clearEntries()
 		l.uncertain, l.highest = false, 0
 	case l.last == 0 || index == l.last+1: // the entries before the first record were trimmed
-	case index >= l.first && index <= l.last:
-		if !known {
-			l.put(index, s)
-			return true
-		}
+	case known && index <= l.last:
+		// The index may be below l.first: trimming removes whole files, so the oldest file may
+		// begin with entries that this record replaced.
 		l.truncate(index)
+	case l.has(index):
+		l.put(index, s)
+		return true
 	default: // the assumption about an earlier damaged record was wrong
 		l.uncertain = true
 		l.clearEntries()

@@ -192,3 +192,28 @@ func TestInnerCommands(t *testing.T) {
 	l.corrupt(all[3], 0)
 	check("while a command is damaged", 1, 2)
 }
+
+// Trimming removes whole files. So the oldest file may begin with entries that were replaced by
+// entries with lower indexes.
+func TestLogBeginsWithReplacedEntries(t *testing.T) {
+	l := newJournalTest(t)
+	defer func() { l.close() }()
+	old := entries(1, 1, 5)
+	for _, e := range old[2:] {
+		e.Data = make([]byte, journalFirstBytes*2/5) // entry 5 does not fit into the first file
+	}
+	l.must(l.StoreLogs(old))
+	l.must(l.DeleteRange(3, 5))
+	l.must(l.StoreLogs(entries(2, 3, 9)))
+	l.must(l.DeleteRange(1, 6))
+	l.must(l.StoreLogs(entries(2, 10, 10)))
+	eventually.Until(t, "the first file is removed", func() bool { return l.j.Stats().Segments == 1 })
+	l.close()
+	l.open()
+	if d, err := l.damage(0); err != nil || d.uncertain || len(d.lost) > 0 {
+		t.Errorf("damage %+v, %v", d, err)
+	}
+	if first, last := must(l.FirstIndex()), must(l.LastIndex()); first != 3 || last != 10 {
+		t.Errorf("the log has %d to %d, want 3 to 10", first, last)
+	}
+}

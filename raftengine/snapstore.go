@@ -49,6 +49,9 @@ func openSnapshots(dir string, log *slog.Logger) (*snapshotStore, error) {
 		s.back = &memorySnapshots{}
 		return s, nil
 	}
+	if err := durable.MkdirAll(filepath.Join(dir, snapshotDir), 0o755); err != nil { // raft would not sync the name
+		return nil, fmt.Errorf("make the directory of snapshots: %w", err)
+	}
 	files, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, hlog.New(log, "snapshots", slog.LevelWarn))
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots in %s: %w", dir, err)
@@ -222,6 +225,12 @@ func (k *snapshotSink) Cancel() error {
 // Close makes the snapshot durable. raft's own Close does not sync the snapshot's directory,
 // and writes no checksum for meta.json.
 func (k *snapshotSink) Close() error {
+	if k.store.dir != "" {
+		// The names of the files must be durable before raft publishes the snapshot and deletes an older one.
+		if err := durable.SyncDir(filepath.Join(k.store.dir, snapshotDir, k.ID()+unfinished)); err != nil {
+			return errors.Join(err, k.Cancel())
+		}
+	}
 	if err := k.SnapshotSink.Close(); err != nil {
 		return err
 	}

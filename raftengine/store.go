@@ -290,9 +290,9 @@ func (s *store) remove(low, high uint64) error {
 // onWipe says whether it does remember them (restart.go).
 func (s *store) removeByRaft(low, high uint64) error {
 	s.mu.Lock()
-	first, last, floor, term := s.first, s.last, s.floor, s.floorTerm
+	last, floor, term := s.last, s.floor, s.floorTerm
 	s.mu.Unlock()
-	wipe := last != 0 && low <= first && high >= last && floor > 0
+	wipe := low < floor // a conflict is never at an index that the snapshot covers
 	stale := wipe && last >= floor
 	if wipe && last == floor-1 {
 		// The log and the snapshot end at the same index. What raft remembers is wrong only

@@ -8,9 +8,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/diarchy/diarchy/internal/durable"
 	"github.com/hashicorp/raft"
 )
 
@@ -33,8 +35,10 @@ import (
 type summedLog struct {
 	backend
 	note noteStore
-	end  entryID
-	buf  [noteBytes]byte
+
+	mu  sync.Mutex // compaction runs at the same time as appends
+	end entryID
+	buf [noteBytes]byte
 }
 
 // noteStore is the part of *os.File that the note needs.
@@ -88,6 +92,9 @@ func (l *summedLog) begin(dir string) error {
 	if err != nil {
 		return fmt.Errorf("open the note of the log's end: %w", err)
 	}
+	if err := durable.SyncDir(dir); err != nil { // for the names of the store and the note
+		return errors.Join(err, f.Close())
+	}
 	l.note = f
 	b := make([]byte, noteBytes)
 	if n, _ := l.note.ReadAt(b, 0); n == noteBytes && binary.LittleEndian.Uint64(b[16:]) == xxhash.Sum64(b[:16]) {
@@ -98,6 +105,7 @@ func (l *summedLog) begin(dir string) error {
 
 // noteEnd writes the term and index of the log's last entry into the note. It syncs the note if
 // the log's end has not moved forward: the entry that the old note names may no longer exist.
+// The caller holds mu.
 func (l *summedLog) noteEnd(end entryID) error {
 	b := l.buf[:0]
 	b = binary.LittleEndian.AppendUint64(b, end.term)
@@ -131,6 +139,7 @@ func sumOf(l *raft.Log) uint64 {
 
 // GetLog implements raft.LogStore. For a damaged entry it returns a *lostError.
 func (l *summedLog) GetLog(index uint64, into *raft.Log) error {
+	*into = raft.Log{} // raft-boltdb would decode into the old slices, which may be those of a cached entry
 	err := catchPanic(func() error { return l.backend.GetLog(index, into) })
 	if err != nil {
 		first, _ := l.FirstIndex()
@@ -163,17 +172,27 @@ func (l *summedLog) StoreLogs(logs []*raft.Log) error {
 		return err
 	}
 	last := logs[len(logs)-1]
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	return l.noteEnd(entryID{last.Term, last.Index})
 }
 
 // DeleteRange implements raft.LogStore.
 func (l *summedLog) DeleteRange(low, high uint64) error {
-	if high >= l.end.index { // clear the note first, so that it never names a deleted entry
-		if err := l.noteEnd(entryID{}); err != nil {
-			return err
-		}
+	if err := l.clearNote(high); err != nil { // first, so that the note never names a deleted entry
+		return err
 	}
 	return catchPanic(func() error { return l.backend.DeleteRange(low, high) })
+}
+
+// clearNote clears the note unless it names an entry after the given index.
+func (l *summedLog) clearNote(high uint64) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.end.index > high {
+		return nil
+	}
+	return l.noteEnd(entryID{})
 }
 
 // Set implements raft.StableStore.
@@ -198,7 +217,9 @@ func (l *summedLog) damage(above uint64) (d damage, err error) {
 	if err = cmp.Or(err, err2); err != nil {
 		return d, err
 	}
+	l.mu.Lock()
 	d.end = l.end
+	l.mu.Unlock()
 	var log raft.Log
 	for i := max(first, above+1); last != 0 && i <= last; i++ {
 		err := l.GetLog(i, &log)

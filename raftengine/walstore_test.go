@@ -1,0 +1,59 @@
+package raftengine
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/metadb"
+)
+
+// The process stops after raft-wal has sealed its newest file, and before it has begun the next one.
+func TestWALStoppedAfterASeal(t *testing.T) {
+	big := &raft.Log{Index: 11, Term: 1, Data: make([]byte, 5000)}
+	for name, c := range map[string]struct {
+		seal func(backend) error
+		last uint64
+	}{
+		"the file is full":   {func(b backend) error { return b.StoreLog(big) }, 11},
+		"its end is deleted": {func(b backend) error { return b.DeleteRange(8, 10) }, 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			check := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			from := storage{kind: storeWAL, conf: &engine.Config{Dir: t.TempDir()}, log: slog.New(slog.DiscardHandler), counters: newWALCounters(), fileBytes: 4096}
+			meta := filepath.Join(from.conf.Dir, walDir, metadb.FileName)
+			b := must(from.open())
+			check(b.StoreLogs(entries(1, 1, 10)))
+			check(b.DeleteRange(1, 3))
+			before := must(os.ReadFile(meta))
+			check(c.seal(b))
+			check(b.Close())
+			check(os.WriteFile(meta, before, 0o600))
+
+			want := append(entries(1, 4, 10), big)[:c.last-3]
+			for range 3 {
+				b = must(from.open())
+				next := entries(2, c.last+1, c.last+1)
+				check(b.StoreLogs(next))
+				want, c.last = append(want, next...), c.last+1
+				if first, last := must(b.FirstIndex()), must(b.LastIndex()); first != 4 || last != c.last {
+					t.Errorf("the log has %d to %d, want 4 to %d", first, last, c.last)
+				}
+				for _, l := range want {
+					if got := new(raft.Log); b.GetLog(l.Index, got) != nil || !sameEntry(got, l) {
+						t.Errorf("entry %d is not as it was stored", l.Index)
+					}
+				}
+				check(b.Close())
+			}
+		})
+	}
+}
