@@ -66,7 +66,7 @@ func TestFollowerLeavesDuringASnapshot(t *testing.T) {
 			f.Stop()
 			close(left)
 			time.Sleep(outage)
-			if kept := l.E.trans.peers.keepFrom(); kept != 0 {
+			if kept := l.E.trans.peers.keepFrom(l.E.trans.logEnd.last()); kept != 0 {
 				t.Errorf("the leader keeps its log from %d on for a follower that is away", kept)
 			}
 			f.Start()

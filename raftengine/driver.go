@@ -13,7 +13,7 @@ import (
 
 // startRaft starts raft on the engine's storage and transport.
 func (e *replica) startRaft() error {
-	conf, trans := e.raftConfig(), e.raftTransport()
+	conf := e.raftConfig()
 	if e.tune != nil {
 		e.tune(conf)
 	}
@@ -35,7 +35,7 @@ func (e *replica) startRaft() error {
 		}()
 		e.store.scanning.Store(true)
 		defer e.store.scanning.Store(false) // if NewRaft fails before transport.onStart
-		out.r, out.err = raft.NewRaft(conf, e.fsm, raftLog{e.store}, raftStable{e.store}, e.snaps, trans)
+		out.r, out.err = raft.NewRaft(conf, e.fsm, raftLog{e.store}, raftStable{e.store}, e.snaps, e.trans)
 	}()
 	out := <-result
 	if out.err != nil {

@@ -19,8 +19,9 @@ import (
 
 // replica is one replica of a group on hashicorp/raft.
 //
-// Three goroutines do most of its work: watchRaft (driver.go) follows raft's state, feed
-// (propose.go) hands proposals to raft, and serveReads (read.go) confirms leadership for reads.
+// Four goroutines do most of its work: watchRaft (driver.go) follows raft's state, feed
+// (propose.go) hands proposals to raft, admit (admit.go) hands it the requests of other replicas,
+// and serveReads (read.go) confirms leadership for reads.
 // Others repair the log (heal.go, lostend.go) or belong to raft.
 type replica struct {
 	*enginekit.Lifecycle
@@ -40,6 +41,8 @@ type replica struct {
 	feeding feeding
 	reads   reads
 	wal     *metrics.AtomicCollector
+
+	committed *commitNote
 
 	raft atomic.Pointer[raft.Raft] // restart.go replaces it
 
@@ -130,6 +133,10 @@ func start(ctx context.Context, c engine.Config, s testHooks) (*replica, error) 
 	go func() { defer e.watcher.Done(); e.watchRaft() }()
 	go func() { defer e.loops.Done(); e.feed() }()
 	go func() { defer e.loops.Done(); e.serveReads() }()
+	e.loops.Go(e.admit)
+	if _, lost := e.lostEnd.get(); lost {
+		e.loops.Go(func() { e.lostEnd.askForTrueEnd(e.Context()) })
+	}
 	e.wake()
 	return e, nil
 }
@@ -143,7 +150,8 @@ func newEngine(c *engine.Config, set settings) *replica {
 		errMaybe:       engine.ErrMaybe.Because("leadership was lost while the proposal was on its way: it may have happened"),
 	}
 	e.Lifecycle = enginekit.NewLifecycle("raft", c.Logger, e.end)
-	e.lostEnd.e, e.lostEnd.appended, e.lostEnd.quit = e, make(chan struct{}, 1), func() {}
+	e.lostEnd.e, e.lostEnd.appended = e, make(chan struct{}, 1)
+	e.committed = newCommitNote(c.Dir, c.Group.Incarnation, c.Logger)
 	e.fsm = &committedFSM{e: e}
 	e.Inbox = enginekit.NewInbox(c, set.entryBytes, func() { signal(e.feedWake) })
 	e.reads.refusal = engine.ErrNotLeader
@@ -218,7 +226,7 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	if c.DiskFaults != nil {
 		e.snaps.back = &diskFaultSnapshots{e.snaps.back, c.DiskFaults}
 	}
-	e.snaps.checkOutdated = e.checkSnapshotOutdated
+	e.snaps.checkNeeded = e.checkSnapshotNeeded
 	if l, ok := e.disk.(*journalLog); ok {
 		e.snaps.makeRoom = func() { l.j.MakeRoom() }
 		e.store.isInnerCommand = l.isInnerCommand
@@ -263,6 +271,7 @@ func (e *replica) healAndStart(ctx context.Context, first []engine.Member) error
 		if err := e.lostEnd.beginEmpty(); err != nil {
 			return err
 		}
+		e.committed.load(e.termAt)
 		damaged := e.snaps.damagedCount()
 		if err = e.startRaft(); err == nil || e.snaps.damagedCount() == damaged {
 			return err
@@ -310,6 +319,7 @@ func (e *replica) end() error {
 			e.log.Error("could not close the log store", "err", err)
 		}
 	}
+	e.committed.close()
 	e.unregister()
 	e.dir.unlock()
 	if e.opened.Load() {

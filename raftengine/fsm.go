@@ -86,6 +86,7 @@ func (h *committedFSM) announce(logs []*raft.Log) {
 		}
 	}
 	through := logs[len(logs)-1].Index
+	h.e.committed.advance(entryID{logs[len(logs)-1].Term, through})
 	h.through.Store(through)
 	h.e.host.Announce(entries, n.through(through))
 	h.settled = h.e.pend.applied(logs, h.e.errOverwritten, h.settled[:0])
@@ -160,6 +161,7 @@ func (h *committedFSM) Restore(rc io.ReadCloser) error {
 		h.e.store.installed(s.meta.Index, s.meta.Term)
 		h.e.installs.Add(1)
 	}
+	h.e.committed.advance(entryID{s.meta.Term, s.meta.Index})
 	h.through.Store(s.meta.Index)
 	h.e.finishProposals(h.e.pend.coveredBySnapshot(s.meta.Index, h.e.errMaybe))
 	h.e.host.Install(h.e.set.numbering.through(s.meta.Index))

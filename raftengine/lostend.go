@@ -26,7 +26,6 @@ import (
 type lostEnd struct {
 	e *replica
 
-	quit     func()        // stops the goroutines that the latest call of raftTransport started
 	appended chan struct{} // signals that the log has grown
 
 	mu  sync.Mutex
@@ -162,66 +161,24 @@ func (d *lostEnd) askForTrueEnd(ctx context.Context) {
 
 var errEndLost = errors.New("raftengine: this replica has lost the end of its log and does not campaign")
 
-// cautiousTransport is the transport of a replica that has lost the end of its log.
-type cautiousTransport struct {
-	*transport
-	d   *lostEnd
-	out chan raft.RPC
-}
-
-// raftTransport returns the transport for a start of raft, and stops the goroutines of the
-// previous start.
-func (e *replica) raftTransport() raft.Transport {
-	e.lostEnd.quit()
-	if _, on := e.lostEnd.get(); !on {
-		return e.trans
-	}
-	c := &cautiousTransport{transport: e.trans, d: &e.lostEnd, out: make(chan raft.RPC)}
-	ctx, quit := context.WithCancel(e.Context())
-	e.lostEnd.quit = quit
-	e.loops.Go(func() { c.filter(ctx) })
-	e.loops.Go(func() { e.lostEnd.askForTrueEnd(ctx) })
-	return c
-}
-
-func (c *cautiousTransport) Consumer() <-chan raft.RPC { return c.out }
-
-// filter passes requests on to raft, except those that this replica must refuse.
-func (c *cautiousTransport) filter(ctx context.Context) {
-	in := c.transport.Consumer()
-	for {
-		select {
-		case rpc := <-in:
-			if refused := c.refuse(&rpc); refused {
-				continue
-			}
-			select {
-			case c.out <- rpc:
-			case <-ctx.Done():
-				rpc.Respond(nil, errStopped)
-				return
-			}
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (c *cautiousTransport) refuse(rpc *raft.RPC) bool {
-	lost, on := c.d.get()
+// refuse answers a request that this replica must refuse while the end of its log is lost. It
+// returns false if raft may have the request.
+func (d *lostEnd) refuse(rpc raft.RPC) bool {
+	lost, on := d.get()
 	if !on {
 		return false
 	}
-	term := c.d.e.store.term.Load()
+	t, term := d.e.trans, d.e.store.term.Load()
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(d.e.id), Addr: t.EncodePeer(d.e.id, t.LocalAddr())}
 	switch req := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
 		if (entryID{req.LastLogTerm, req.LastLogIndex}).before(lost) {
-			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: c.header(), Term: term}, nil)
+			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: header, Term: term}, nil)
 			return true
 		}
 	case *raft.RequestPreVoteRequest:
 		if (entryID{req.LastLogTerm, req.LastLogIndex}).before(lost) {
-			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: c.header(), Term: term}, nil)
+			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: header, Term: term}, nil)
 			return true
 		}
 	case *raft.TimeoutNowRequest:
@@ -229,23 +186,4 @@ func (c *cautiousTransport) refuse(rpc *raft.RPC) bool {
 		return true
 	}
 	return false
-}
-
-func (c *cautiousTransport) header() raft.RPCHeader {
-	id := c.d.e.id
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: c.EncodePeer(id, c.LocalAddr())}
-}
-
-func (c *cautiousTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if _, on := c.d.get(); on {
-		return errEndLost
-	}
-	return c.transport.RequestVote(id, to, req, resp)
-}
-
-func (c *cautiousTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if _, on := c.d.get(); on {
-		return errEndLost
-	}
-	return c.transport.RequestPreVote(id, to, req, resp)
 }

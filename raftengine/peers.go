@@ -37,7 +37,7 @@ type peer struct {
 
 	transferIn uint64 // the last term in which raft may have tried to transfer leadership to the peer (away.go)
 
-	sendingFrom    uint64 // the index of a snapshot that is being sent, or 0
+	catchUp        catchUp
 	installedIndex uint64
 	installedTerm  uint64
 	installedTimes int
@@ -255,25 +255,4 @@ func (p *peers) installed(id raft.ServerID, req *raft.InstallSnapshotRequest) {
 		x.installedIndex, x.installedTerm, x.installedTimes = req.LastLogIndex, req.LastLogTerm, 0
 	}
 	x.installedTimes++
-}
-
-// sending records that a snapshot is being sent. Index 0 means that the transfer has ended.
-func (p *peers) sending(id raft.ServerID, index uint64) {
-	p.mu.Lock()
-	p.get(id).sendingFrom = index
-	p.mu.Unlock()
-}
-
-// keepFrom returns the lowest index of a snapshot that is being sent, or 0. The log must keep
-// the entries after this index, because the snapshot's receiver needs them next.
-func (p *peers) keepFrom() uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var low uint64
-	for _, x := range p.known {
-		if x.sendingFrom != 0 && (low == 0 || x.sendingFrom < low) {
-			low = x.sendingFrom
-		}
-	}
-	return low
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/eventually"
 	"github.com/hashicorp/raft"
 )
 
@@ -207,7 +208,7 @@ func TestLogBeginsWithReplacedEntries(t *testing.T) {
 	l.must(l.StoreLogs(entries(2, 3, 9)))
 	l.must(l.DeleteRange(1, 6))
 	l.must(l.StoreLogs(entries(2, 10, 10)))
-	eventually.Until(t, "the first file is removed", func() bool { return l.j.Stats().Segments == 1 })
+	eventually.True(t, "the first file is removed", func() bool { return l.j.Stats().Segments == 1 })
 	l.close()
 	l.open()
 	if d, err := l.damage(0); err != nil || d.uncertain || len(d.lost) > 0 {

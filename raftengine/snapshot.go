@@ -26,12 +26,12 @@ import (
 //     would send the snapshot again and again.
 //   - setNewLogs returns ErrLogNotFound for deleted entries. raft then sends the store's newest
 //     snapshot, whoever wrote it.
-//   - A follower looks up PrevLogEntry in the log at or above its commit index, where entries
-//     are kept.
+//   - A follower looks up a request's entries in its log. Requests reach raft without the entries
+//     that the newest snapshot covers (admit.go).
 //   - shouldSnapshot and compactLogs serve raft's own snapshots. raft never takes one, because
 //     the configured threshold is too high. removeOldLogs empties the log after an install. The
 //     deleted entries are older than the snapshot or were never committed (see
-//     checkSnapshotOutdated).
+//     checkSnapshotNeeded).
 //   - At start raft reads the store, and then remembers the newest snapshot. If that snapshot
 //     is damaged, raft starts from the older one of the two stored snapshots. This takes
 //     longer, but loses nothing: the log holds all entries after the older snapshot.
@@ -102,9 +102,8 @@ func (b *cancelableWriter) Write(p []byte) (int, error) {
 const deleteStep = 16 << 10
 
 // compactLog deletes the oldest entries of the log, but none after the index of the older of the
-// two stored snapshots. It keeps the newest set.trailing entries. If a snapshot is being sent
-// to a follower, it also keeps the entry at that snapshot's index and all later entries, because
-// the follower needs them next.
+// two stored snapshots. It keeps the newest set.trailing entries, and those that a follower
+// needs after a snapshot (catchup.go).
 func (e *replica) compactLog() error {
 	all, err := e.snaps.List()
 	if err != nil || len(all) < snapshotsKept {
@@ -115,7 +114,7 @@ func (e *replica) compactLog() error {
 		return nil
 	}
 	high := min(all[len(all)-1].Index, all[0].Index-1, last-e.set.trailing)
-	if from := e.trans.peers.keepFrom(); from != 0 {
+	if from := e.trans.peers.keepFrom(last); from != 0 {
 		high = min(high, from-1)
 	}
 	for low := first; low <= high; low += deleteStep {
@@ -124,20 +123,6 @@ func (e *replica) compactLog() error {
 		}
 	}
 	e.confs.forgetBelow(all[len(all)-1].Index)
-	return nil
-}
-
-// checkSnapshotOutdated returns an error if this replica has applied entries after the
-// snapshot's index, or if it has applied all entries up to that index and its log has later ones.
-// raft does not check that. Without this check, a snapshot that was delayed on a dead connection
-// could undo applied entries or delete acknowledged ones. A snapshot that is really needed always
-// passes: the leader sends one only if this log ends, or differs, before the snapshot's index.
-func (e *replica) checkSnapshotOutdated(index uint64) error {
-	through := e.fsm.through.Load()
-	_, last := e.store.bounds()
-	if index < through || index == through && last > index {
-		return fmt.Errorf("raftengine: snapshot at %d is out of date: %d is applied here, the log reaches %d", index, through, last)
-	}
 	return nil
 }
 

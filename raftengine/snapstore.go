@@ -22,16 +22,16 @@ import (
 
 // snapshotStore stores the newest snapshots in raft.FileSnapshotStore's format. It hides
 // damaged snapshots, so that raft and the host fall back to the previous one. It also refuses
-// the leader's snapshot if this replica has already applied later entries.
+// the leader's snapshot if this replica already has its entries.
 //
 // Both raft and the engine write snapshots through this store.
 type snapshotStore struct {
 	back raft.SnapshotStore
 	dir  string // "" for memory
 	log  *slog.Logger
-	// checkOutdated returns an error if raft must not install a snapshot with the given index.
-	checkOutdated func(index uint64) error
-	makeRoom      func() // called if a snapshot fails, perhaps because the disk is full
+	// checkNeeded returns an error if raft must not install a snapshot that ends at the given entry.
+	checkNeeded func(last entryID) error
+	makeRoom    func() // called if a snapshot fails, perhaps because the disk is full
 
 	mu         sync.Mutex
 	damagedIDs map[string]bool
@@ -44,7 +44,7 @@ const (
 )
 
 func openSnapshots(dir string, log *slog.Logger) (*snapshotStore, error) {
-	s := &snapshotStore{dir: dir, log: log, damagedIDs: map[string]bool{}, checkOutdated: func(uint64) error { return nil }, makeRoom: func() {}}
+	s := &snapshotStore{dir: dir, log: log, damagedIDs: map[string]bool{}, checkNeeded: func(entryID) error { return nil }, makeRoom: func() {}}
 	if dir == "" {
 		s.back = &memorySnapshots{}
 		return s, nil
@@ -194,9 +194,9 @@ type snapshotReader struct {
 }
 
 // Create implements raft.SnapshotStore. raft calls it to install the leader's snapshot. raft
-// does not check whether it has already applied later entries, so Create does.
+// does not check whether it already has the snapshot's entries, so Create does.
 func (s *snapshotStore) Create(v raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
-	if err := s.checkOutdated(index); err != nil {
+	if err := s.checkNeeded(entryID{term, index}); err != nil {
 		return nil, err
 	}
 	return s.create(v, index, term, conf, confIndex, t)

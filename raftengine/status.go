@@ -25,9 +25,7 @@ func (e *replica) Status() engine.Status {
 		Membership:    e.confs.membership(),
 		LeaderContact: e.leaderContact(r),
 	}
-	if cause := e.Cause(); cause != nil {
-		s.Err = engine.ErrStopped.Because("%v", cause)
-	}
+	s.Err = e.Failure()
 	s.Warning = cmp.Or(e.warning(s.Membership), e.lostEnd.warning())
 	age, hangs := e.store.watch.stalledFor()
 	if hangs {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -100,6 +101,37 @@ func (s *streamLayer) closeConns() {
 type layerConn struct {
 	net.Conn
 	layer *streamLayer
+	until time.Time // the argument of SetDeadline; used only by the goroutine that sends a request
+}
+
+// SetDeadline implements net.Conn.
+func (c *layerConn) SetDeadline(t time.Time) error {
+	c.until = t
+	return c.Conn.SetDeadline(t)
+}
+
+// progressBytes is how much of a large request must be sent within transportTimeout.
+const progressBytes = 64 << 10
+
+// Write implements net.Conn. raft allows transportTimeout for a request of any size, so over a slow
+// link it would begin the same request again and again. Therefore Write extends the deadline while a
+// large request makes progress.
+func (c *layerConn) Write(b []byte) (int, error) {
+	if len(b) <= progressBytes {
+		return c.Conn.Write(b)
+	}
+	written := 0
+	for part := range slices.Chunk(b, progressBytes) {
+		n, err := c.Conn.Write(part)
+		written += n
+		if next := time.Now().Add(transportTimeout); err == nil && next.After(c.until) {
+			err = c.SetDeadline(next)
+		}
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // gatedConn delays incoming data while awaitStorage blocks.

@@ -27,11 +27,14 @@ import (
 //   - Heartbeats of all groups share a connection (hub.go). A follower that is up to date gets
 //     nothing else (rest.go).
 //   - After a failed request, replication waits until the follower answers heartbeats again (away.go).
+//   - A replica that has lost the end of its log asks for no votes (lostend.go).
 //
 // transport does not implement raft.WithClose, so raft does not close it. A restarted raft uses
 // the same transport, and the engine closes it at the end.
 type transport struct {
 	net          *raft.NetworkTransport
+	admitted     chan raft.RPC // the requests that admit.go passes to raft
+	lostEnd      *lostEnd
 	layer        *streamLayer
 	gate         *gate
 	peers        *peers
@@ -90,6 +93,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	}
 	log := e.log
 	t := &transport{
+		admitted: make(chan raft.RPC), lostEnd: &e.lostEnd,
 		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(), group: c.Group,
 		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		gatherFor: e.set.heartbeat / gatherShare, patience: e.set.heartbeat / patienceShare,
@@ -128,7 +132,7 @@ func (t *transport) close() {
 	})
 }
 
-func (t *transport) Consumer() <-chan raft.RPC { return t.net.Consumer() }
+func (t *transport) Consumer() <-chan raft.RPC { return t.admitted }
 
 func (t *transport) LocalAddr() raft.ServerAddress { return t.net.LocalAddr() }
 
@@ -294,6 +298,9 @@ func (p *pipeline) holdCommit(req *raft.AppendEntriesRequest, now time.Time) {
 }
 
 func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if _, lost := t.lostEnd.get(); lost {
+		return errEndLost
+	}
 	if err := t.gate.pass(); err != nil {
 		return err
 	}
@@ -306,6 +313,9 @@ func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *ra
 // RequestPreVote fails while this replica's storage hangs, instead of waiting. raft keeps holding
 // elections while a background write hangs (writebehind.go), so waiting requests would pile up.
 func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if _, lost := t.lostEnd.get(); lost {
+		return errEndLost
+	}
 	if t.gate.held() {
 		return errStorageHangs
 	}
@@ -343,7 +353,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req
 	if err == nil && resp.Success {
 		t.peers.installed(id, req)
 	}
-	t.peers.sending(id, 0)
+	t.peers.sent(id, err == nil && resp.Success, t.logEnd.last())
 	if err != nil {
 		if file, ok := data.(io.Closer); ok {
 			_ = file.Close() // its disk space must be freed when newer snapshots replace it; raft ignores the error of its own Close

@@ -387,38 +387,6 @@ func TestConfine(t *testing.T) {
 	}
 }
 
-// A delayed InstallSnapshot from a dead connection must not undo entries that were applied
-// since.
-func TestOutdatedSnapshotIsNotInstalled(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.Start()
-		l := c.Leader()
-		l.Write(numbered("x", 20)...)
-		at := l.Snapshot("old state")
-		last := l.Write(numbered("y", 20)...)
-		f := c.Others(l)[0]
-		f.Host.UntilThrough(last)
-		meta, payload, err := l.E.snaps.Open(must(l.E.snaps.List())[0].ID)
-		if err != nil || meta.Index != uint64(at) {
-			t.Fatal(meta, err)
-		}
-		defer payload.Close()
-		req := &raft.InstallSnapshotRequest{
-			RPCHeader:       raft.RPCHeader{ProtocolVersion: 3, ID: []byte(l.ID), Addr: []byte(l.ID)},
-			SnapshotVersion: 1, Term: uint64(l.E.Status().Term), LastLogIndex: meta.Index, LastLogTerm: meta.Term,
-			Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex, Size: meta.Size,
-		}
-		err = l.E.trans.net.InstallSnapshot(raft.ServerID(f.ID), raft.ServerAddress(f.ID), req, &raft.InstallSnapshotResponse{}, payload)
-		if err == nil {
-			t.Error("an outdated snapshot was installed")
-		}
-		if s := f.E.Status(); s.Last != last || s.Commit != last || s.Snapshot != 0 {
-			t.Errorf("status afterwards: %+v", s)
-		}
-		f.Host.UntilThrough(l.Write("z"))
-	})
-}
-
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)

@@ -1,0 +1,168 @@
+package raftengine
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/hashicorp/raft"
+)
+
+// Every request but a heartbeat passes the method "admit" on its way to raft, for three reasons.
+//
+// raft's follower looks in its log for the entry that precedes a request, and for entries that it
+// gets again. It rejects the request if a snapshot has replaced them, and a leader cannot get past
+// that: it goes further back, and at last sends a snapshot that the follower does not need. One
+// lost answer is enough to begin this. So the follower skips what its snapshot covers, and confirms
+// a snapshot whose entries it already has.
+//
+// raft's follower replaces any entry if a leader tells it to, even a committed one. No leader does
+// that, unless a majority has lost what it had acknowledged. Then this replica may have the only
+// copy, so it stops (commitnote.go).
+//
+// A replica that has lost the end of its log refuses some votes (lostend.go).
+
+// admit runs until the replica stops.
+func (e *replica) admit() {
+	for {
+		select {
+		case rpc := <-e.trans.net.Consumer():
+			e.admitOne(rpc)
+		case <-e.Stopping():
+			return
+		}
+	}
+}
+
+func (e *replica) admitOne(rpc raft.RPC) {
+	switch req := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		if e.stopIfContradicted(rpc, req.Term, func(committed uint64) entryID { return nearestEntry(req, committed) }) {
+			return
+		}
+		// A snapshot that raft failed to install covers nothing.
+		if covered := e.snaps.newestIndex(); covered <= e.fsm.through.Load() {
+			skipCovered(req, covered)
+		}
+	case *raft.InstallSnapshotRequest:
+		last := entryID{req.LastLogTerm, req.LastLogIndex}
+		if !e.stopIfContradicted(rpc, req.Term, func(uint64) entryID { return last }) {
+			e.admitSnapshot(rpc, last)
+		}
+		return
+	default:
+		if e.lostEnd.refuse(rpc) {
+			return
+		}
+	}
+	e.passToRaft(rpc)
+}
+
+func (e *replica) passToRaft(rpc raft.RPC) {
+	select {
+	case e.trans.admitted <- rpc:
+	case <-e.Stopping():
+		rpc.Respond(nil, errStopped)
+	}
+}
+
+// skipCovered removes from a request what a snapshot up to the given index covers. These entries are
+// committed, so the leader has the same. raft checks no previous entry if PrevLogEntry is 0.
+func skipCovered(req *raft.AppendEntriesRequest, covered uint64) {
+	if req.PrevLogEntry > covered {
+		return
+	}
+	count := uint64(len(req.Entries))
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+count)
+	req.Entries = req.Entries[min(covered-req.PrevLogEntry, count):]
+	req.PrevLogEntry, req.PrevLogTerm = 0, 0
+}
+
+// admitSnapshot waits for raft's answer, so that later requests meet the installed snapshot.
+func (e *replica) admitSnapshot(rpc raft.RPC, last entryID) {
+	answer := make(chan raft.RPCResponse, 1)
+	e.passToRaft(raft.RPC{Command: rpc.Command, Reader: rpc.Reader, RespChan: answer})
+	select {
+	case a := <-answer:
+		// raft reports a refusal by snapshotStore.Create only as text.
+		if resp, ok := a.Response.(*raft.InstallSnapshotResponse); ok && a.Error != nil && errors.Is(e.checkSnapshotNeeded(last), errSnapshotNotNeeded) {
+			resp.Success, a.Error = true, nil
+		}
+		rpc.RespChan <- a
+	case <-e.Stopping():
+		rpc.Respond(nil, errStopped)
+	}
+}
+
+var errSnapshotNotNeeded = errors.New("raftengine: this replica already has the entries of the leader's snapshot, and keeps its log")
+
+// checkSnapshotNeeded returns errSnapshotNotNeeded if this replica has a snapshot's last entry.
+// raft would install the snapshot anyway, and so undo applied entries or delete acknowledged ones.
+func (e *replica) checkSnapshotNeeded(last entryID) error {
+	if last.index <= e.fsm.through.Load() {
+		return errSnapshotNotNeeded
+	}
+	var l raft.Log
+	switch err := e.store.get(last.index, &l); {
+	case err == nil && l.Term == last.term:
+		return errSnapshotNotNeeded
+	case errors.Is(err, raft.ErrLogNotFound):
+		return nil
+	default:
+		return err
+	}
+}
+
+// stopIfContradicted stops the replica and answers the request if the request shows that the leader
+// of the given term lacks a committed entry. The function "theirs" returns the entry of the leader's
+// log that is nearest to the last committed index.
+func (e *replica) stopIfContradicted(rpc raft.RPC, term uint64, theirs func(committed uint64) entryID) bool {
+	committed := e.committed.last()
+	if term < e.store.term.Load() {
+		return false // a former leader need not have the entry, and raft ignores it
+	}
+	other := theirs(committed.index)
+	if !contradicts(other, committed, e.termAt) {
+		return false
+	}
+	n := e.set.numbering
+	e.Stop(engine.Contradicted(fmt.Errorf("the leader of term %d has an entry of term %d at position %d, which contradicts this replica's log; that log is committed up to position %d, of term %d",
+		term, other.term, n.through(other.index), n.through(committed.index), committed.term)))
+	rpc.Respond(nil, errStopped)
+	return true
+}
+
+// nearestEntry returns the entry nearest to an index, among a request's entries and the one before them.
+func nearestEntry(req *raft.AppendEntriesRequest, index uint64) entryID {
+	if index <= req.PrevLogEntry || len(req.Entries) == 0 {
+		return entryID{req.PrevLogTerm, req.PrevLogEntry}
+	}
+	l := req.Entries[min(index-req.PrevLogEntry, uint64(len(req.Entries)))-1]
+	return entryID{l.Term, l.Index}
+}
+
+// contradicts reports whether a log with the entry "theirs" is certain to lack the committed entry.
+// termAt returns the terms of earlier entries, or 0 if it does not know them. Within a log, the terms
+// never decrease.
+func contradicts(theirs, committed entryID, termAt func(index uint64) uint64) bool {
+	switch {
+	case theirs.index == committed.index:
+		return theirs.term != committed.term
+	case theirs.index > committed.index:
+		return theirs.term < committed.term
+	}
+	ours := termAt(theirs.index)
+	return theirs.term > committed.term || ours != 0 && ours != theirs.term
+}
+
+// termAt returns the term of an entry in the log or at the end of the newest snapshot, or 0.
+func (e *replica) termAt(index uint64) uint64 {
+	if s := e.snaps.newestEntry(); s.index == index {
+		return s.term
+	}
+	var l raft.Log
+	if e.store.read(index, &l) != nil {
+		return 0
+	}
+	return l.Term
+}
