@@ -36,6 +36,7 @@ func TestAlertsFire(t *testing.T) {
 	// and a backup as too old after 5 seconds. One failed backup is enough for an alert.
 	rules := strings.NewReplacer("> 10000", "> 10", "> 26 * 3600", "> 5", "[6h])) > 2", "[6h])) > 0").Replace(soon(t))
 	f := &faults{server: prometheus(t, configFor(cl), rules), cl: cl}
+	f.awaitAlert("NoBackup") // no group has data yet
 	c := f.connect()
 	for _, g := range []string{"on-raft", "on-vsr"} {
 		f.repeat(func(ctx context.Context) { _, _ = c.Group(g).KV().Put(ctx, "key", []byte("value"), 0) })

@@ -130,6 +130,17 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBackupTooOld", alertstate="firing", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_backup_failures_total{job="diarchy",instance="n1"}', values: '0+0x1700'}
+      - {series: 'diarchy_backup_failures_total{job="diarchy-saved",instance="n1"}', values: '0+0x1700'}
+      - {series: 'diarchy_backup_failures_total{job="diarchy-saved",instance="n2"}', values: '0+0x1700'}
+      - {series: 'diarchy_backup_last_success_timestamp_seconds{job="diarchy-saved",instance="n2"}', values: '_x1440 86400+0x260'} # the first night
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25h}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 28h
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyNoBackup", alertstate="firing", job="diarchy", severity="critical"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_backup_failures_total{job="diarchy",instance="n1"}', values: '0 0 1 2 3 4 4+0x30'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once

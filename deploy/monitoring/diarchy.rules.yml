@@ -114,6 +114,14 @@ groups:
           summary: 'The newest backup is too old'
           description: 'The newest complete backup is {{ $value | humanizeDuration }} old. Set the limit to your backups'' interval and a little more.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-backup-is-missing
+      - alert: DiarchyNoBackup
+        expr: 'count by (job) (diarchy_backup_failures_total) unless count by (job) (diarchy_backup_last_success_timestamp_seconds)'
+        for: 26h
+        labels: {severity: critical}
+        annotations:
+          summary: 'The cluster has no backup'
+          description: 'For 26 hours no node has known of a complete backup. The nodes have no schedule, no backup has succeeded, or no group has data.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-backup-is-missing
       - alert: DiarchyBackupFails
         expr: 'sum by (job) (increase(diarchy_backup_failures_total[6h])) > 2'
         for: 5m
