@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,7 +10,7 @@ import (
 	"time"
 )
 
-// A container may contain nothing but the program: no /tmp, no /proc, no list of users.
+// A container may contain nothing but the program: no /tmp, no /proc, no time zones, no list of users.
 func TestAgentWithNothingButTheProgram(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
@@ -41,10 +42,15 @@ func TestAgentWithNothingButTheProgram(t *testing.T) {
 	if err := os.Chmod(shm, 0o777); err != nil {
 		t.Fatal(err)
 	}
-	p = inside("agent", "--dev")
+	backups := filepath.Join(root, "backups")
+	if err := errors.Join(os.Mkdir(backups, 0o755), os.Chmod(backups, 0o777)); err != nil {
+		t.Fatal(err)
+	}
+	p = inside("agent", "--dev", "--backup-to", "/backups", "--backup-schedule", "CRON_TZ=Europe/Berlin @every 1s")
 	addr := p.await(t, `client +http://(\S+)`)[1]
 	must(t, "ready", "--wait", "--addr", addr)
 	must(t, "kv", "put", "a", "1", "--addr", addr)
+	p.await(t, "backup saved")
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	if code := p.wait(t, 20*time.Second); code != 0 {
 		t.Errorf("SIGTERM: exit code %d", code)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/url"
 	"os"
 	"path"
@@ -30,6 +31,8 @@ type S3Options struct {
 	CredentialsFile string
 	// TempDir is the directory that holds each backup until it is uploaded; default os.TempDir.
 	TempDir string
+	// dial replaces the network in tests.
+	dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // s3Scheme begins the address of a store: s3://BUCKET/PREFIX.
@@ -67,8 +70,16 @@ func OpenS3(location string, o S3Options) (Store, error) {
 	if o.PathStyle {
 		lookup = minio.BucketLookupPath
 	}
+	transport, err := minio.DefaultTransport(u.Scheme == "https")
+	if err != nil {
+		return nil, err
+	}
+	transport.ResponseHeaderTimeout = 0 // the library would try again without a word; see stall.go
+	if o.dial != nil {
+		transport.DialContext, transport.Proxy = o.dial, nil
+	}
 	client, err := minio.New(u.Host, &minio.Options{
-		Creds: keys, Secure: u.Scheme == "https", BucketLookup: lookup,
+		Creds: keys, Secure: u.Scheme == "https", BucketLookup: lookup, Transport: watchedTransport{transport},
 		Region: cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 	})
 	if err != nil {
@@ -108,61 +119,80 @@ func s3Credentials(o S3Options) (*credentials.Credentials, error) {
 	return keys, nil
 }
 
-// explain names the bucket, which the errors of some servers leave out.
+// step describes an action for errors. It names the bucket, which the errors of some servers leave out.
+func (s *s3Store) step(what string) string {
+	return fmt.Sprintf("%s in %s at %s", what, s.Location(""), s.client.EndpointURL().Host)
+}
+
 func (s *s3Store) explain(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s in %s at %s: %w", what, s.Location(""), s.client.EndpointURL().Host, err)
+	return fmt.Errorf("%s: %w", s.step(what), err)
 }
 
 // List implements Store.
 func (s *s3Store) List(ctx context.Context) ([]File, error) {
-	ctx, cancel := context.WithCancel(ctx) // ends the listing after an error
-	defer cancel()
-	var out []File
-	for o := range s.client.ListObjects(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix}) {
-		if o.Err != nil {
-			return nil, s.explain("list the backups", o.Err)
+	return watch(ctx, s.step("list the backups"), func(ctx context.Context) ([]File, error) {
+		var out []File
+		for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix}) {
+			if o.Err != nil {
+				return nil, s.explain("list the backups", o.Err)
+			}
+			if f, ok := parseName(strings.TrimPrefix(o.Key, s.prefix)); ok {
+				f.Size = o.Size
+				out = append(out, f)
+			}
 		}
-		if f, ok := parseName(strings.TrimPrefix(o.Key, s.prefix)); ok {
-			f.Size = o.Size
-			out = append(out, f)
-		}
-	}
-	arrange(out)
-	return out, s.explain("list the backups", ctx.Err())
+		arrange(out)
+		return out, s.explain("list the backups", ctx.Err())
+	})
 }
 
 // Put implements Store.
 func (s *s3Store) Put(ctx context.Context, file, name string) error {
-	info, err := os.Stat(file)
-	if err != nil {
-		return err
-	}
-	up, err := s.client.FPutObject(ctx, s.bucket, s.prefix+name, file, minio.PutObjectOptions{ContentType: "application/octet-stream"})
-	if err == nil && up.Size != info.Size() {
-		err = fmt.Errorf("%d of %d bytes arrived", up.Size, info.Size())
-	}
-	if err != nil {
+	expect(ctx, s.step("upload"), stallMax)
+	if err := s.upload(ctx, file, name); err != nil {
 		return s.explain("upload", err)
 	}
 	return os.Remove(file)
 }
 
+func (s *s3Store) upload(ctx context.Context, file, name string) error {
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	// A bucket with Object Lock refuses each object and each part without a checksum. MD5 is the one
+	// that all servers know. With it the library sends one part at a time, which the watchdog needs.
+	up, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, io.NewSectionReader(watchedFile{ctx, f}, 0, info.Size()), info.Size(),
+		minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: true})
+	if err == nil && up.Size != info.Size() {
+		err = fmt.Errorf("%d of %d bytes arrived", up.Size, info.Size())
+	}
+	return err
+}
+
 // Open implements Store.
 func (s *s3Store) Open(ctx context.Context, name string) (io.ReadSeekCloser, error) {
-	open := func() (*minio.Object, error) {
-		return s.client.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
-	}
-	o, err := open()
-	if err == nil {
-		_, err = o.Stat() // GetObject itself sends no request
-	}
-	if err != nil {
+	r := &s3Reader{open: func() (*minio.Object, context.CancelFunc, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		o, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
+		if err != nil {
+			cancel()
+		}
+		return o, cancel, err
+	}}
+	if err := r.reopen(); err != nil {
+		_ = r.Close()
 		return nil, s.explain("read "+name, err)
 	}
-	return &s3Reader{Object: o, open: open}, nil
+	return r, nil
 }
 
 // Remove implements Store.

@@ -22,17 +22,29 @@ import (
 // s3Server starts a small S3 server and returns options for it.
 func s3Server(t *testing.T) S3Options {
 	t.Helper()
+	srv := httptest.NewServer(s3Handler(t))
+	t.Cleanup(srv.Close)
+	return s3Options(t, srv.URL)
+}
+
+// s3Handler is an S3 server with the bucket "backups".
+func s3Handler(t *testing.T) http.Handler {
+	t.Helper()
 	backend := s3mem.New()
 	if err := backend.CreateBucket("backups"); err != nil {
 		t.Fatal(err)
 	}
-	srv := httptest.NewServer(gofakes3.New(backend).Server())
-	t.Cleanup(srv.Close)
+	return gofakes3.New(backend, gofakes3.WithTimeSkewLimit(0)).Server()
+}
+
+// s3Options leaves nothing to the environment.
+func s3Options(t *testing.T, endpoint string) S3Options {
+	t.Helper()
 	keys := filepath.Join(t.TempDir(), "credentials")
 	if err := os.WriteFile(keys, []byte("[default]\naws_access_key_id = one\naws_secret_access_key = two-secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return S3Options{Endpoint: srv.URL, Region: "here", PathStyle: true, CredentialsFile: keys, TempDir: t.TempDir()}
+	return S3Options{Endpoint: endpoint, Region: "here", PathStyle: true, CredentialsFile: keys, TempDir: t.TempDir()}
 }
 
 // TestS3 keeps backups in an S3 server, and restores from the newest one.

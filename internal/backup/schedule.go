@@ -6,31 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/robfig/cron/v3"
 
 	"github.com/diarchy/diarchy/framework/service"
 )
-
-// ParseSchedule reads a time in the syntax of cron, such as "0 3 * * *" or "@daily". The time is
-// in UTC unless the text begins with CRON_TZ=ZONE.
-func ParseSchedule(text string) (cron.Schedule, error) {
-	const expected = `expected minute, hour, day, month and weekday as in cron, such as "0 3 * * *", or "@daily"`
-	if strings.Contains(text, "TZ=") && len(strings.Fields(text)) < 2 { // the parser would panic
-		return nil, errors.New(expected)
-	}
-	s, err := cron.ParseStandard(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s (%w)", expected, err)
-	}
-	if s.Next(time.Now().UTC()).IsZero() {
-		return nil, errors.New("this time never comes")
-	}
-	return s, nil
-}
 
 // Schedule saves a cluster regularly. Every node has a Schedule, but only the node for
 // which Leads returns true takes backups. The next backup is due at the first scheduled
@@ -51,7 +34,8 @@ type Schedule struct {
 	Metrics *Metrics
 	Logger  *slog.Logger
 
-	store Store // nil until Open has succeeded
+	store   Store        // nil until Open has succeeded
+	running atomic.Int32 // calls of the function "watched" whose work has not returned
 }
 
 // lookEvery is the pause between two calls of Schedule.Leads.
@@ -63,6 +47,19 @@ const (
 	retryMin = time.Minute
 	retryMax = time.Hour
 )
+
+// hungMax limits the attempts that were given up but hang in a system call. Each of them holds a
+// thread and some open files. At one attempt an hour, the limit is reached after four days.
+const hungMax = 100
+
+// watched works like watch, and counts the work that does not return.
+func watched[T any](ctx context.Context, s *Schedule, step string, work func(context.Context) (T, error)) (T, error) {
+	s.running.Add(1)
+	return watch(ctx, step, func(ctx context.Context) (T, error) {
+		defer s.running.Add(-1)
+		return work(ctx)
+	})
+}
 
 var errNotLeading = errors.New("this node no longer leads the group system: the next leader takes the backup")
 
@@ -99,15 +96,18 @@ func (s *Schedule) Run(ctx context.Context) {
 // step takes a backup. If the argument "due" is zero, step takes none, and only finds out when the
 // next one is due. It returns the time at which the next backup is due.
 func (s *Schedule) step(ctx context.Context, due time.Time) (time.Time, error) {
+	if s.running.Load() >= hungMax {
+		return time.Time{}, fmt.Errorf("%d earlier attempts still hang in calls to a disk: repair the disk, or restart the node", hungMax)
+	}
 	if s.store == nil {
-		store, err := s.Open()
+		store, err := watched(ctx, s, "open the place for backups", func(context.Context) (Store, error) { return s.Open() })
 		if err != nil {
 			return time.Time{}, err
 		}
 		s.store = store
 	}
 	if due.IsZero() {
-		return s.firstDue(ctx)
+		return watched(ctx, s, "list the groups", s.firstDue)
 	}
 	return s.runOnce(ctx)
 }
@@ -133,7 +133,7 @@ func (s *Schedule) firstDue(ctx context.Context) (time.Time, error) {
 	}
 	f, ok := Newest(files)
 	if !ok {
-		return s.Times.Next(time.Now().UTC()), nil
+		return firstTime(s.Times, time.Now().UTC()), nil
 	}
 	s.Metrics.found(f)
 	return s.Times.Next(f.Taken), nil
@@ -150,6 +150,7 @@ func (s *Schedule) isEmpty(ctx context.Context) bool {
 		if g.System {
 			continue
 		}
+		expect(ctx, "get the status of group "+g.Name, stallMax)
 		status, err := s.Cluster.GroupStatus(ctx, g.Name)
 		if err != nil || !slices.ContainsFunc(status.Replicas, func(r service.ReplicaStatus) bool {
 			// Number is also 0 on a leader that has just started, and has not executed its log
@@ -166,10 +167,10 @@ func (s *Schedule) isEmpty(ctx context.Context) bool {
 // at which the next backup is due.
 func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var watch sync.WaitGroup
-	defer watch.Wait()
+	var looking sync.WaitGroup
+	defer looking.Wait()
 	defer cancel(nil)
-	watch.Go(func() {
+	looking.Go(func() {
 		for sleep(ctx, lookEvery); ctx.Err() == nil; sleep(ctx, lookEvery) {
 			if !s.Leads() {
 				cancel(errNotLeading)
@@ -177,27 +178,41 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 		}
 	})
 	began := time.Now()
-	if s.isEmpty(ctx) {
+	got, err := watched(ctx, s, "list the groups", func(ctx context.Context) (saved, error) {
+		if s.isEmpty(ctx) {
+			return saved{}, nil
+		}
+		f, sum, err := SaveTo(ctx, s.Cluster, s.store, s.Save)
+		return saved{f, sum}, err
+	})
+	if err != nil {
+		return time.Time{}, err
+	}
+	if got.sum == nil {
 		s.Logger.Info("no backup is taken, because no group has data yet")
 		return s.Times.Next(began.UTC()), nil
 	}
-	f, sum, err := SaveTo(ctx, s.Cluster, s.store, s.Save)
-	if err != nil {
-		if ctx.Err() != nil {
-			err = context.Cause(ctx)
-		}
-		return time.Time{}, err
+	f, took, missing := got.file, time.Since(began), got.sum.Missing()
+	if missing == nil {
+		s.Metrics.saved(f, took)
 	}
-	took := time.Since(began)
-	gone, err := Prune(ctx, s.store, f.Cluster, s.Keep, time.Now())
-	if err != nil {
-		s.Logger.Warn("old backups were not deleted", "err", err)
-	}
-	if missing := sum.Missing(); missing != nil {
+	deleted := s.prune(ctx, f.Cluster)
+	if missing != nil {
 		return time.Time{}, fmt.Errorf("%s is incomplete: %w", s.store.Location(f.Name), missing)
 	}
-	s.Metrics.saved(f, took)
-	s.Logger.Info("backup saved", "file", s.store.Location(f.Name), "groups", len(sum.Contents.Groups), "bytes", f.Size,
-		"took", took.Round(time.Millisecond), "deleted", len(gone))
+	s.Logger.Info("backup saved", "file", s.store.Location(f.Name), "groups", len(got.sum.Contents.Groups), "bytes", f.Size,
+		"took", took.Round(time.Millisecond), "deleted", deleted)
 	return s.Times.Next(f.Taken), nil
+}
+
+// prune returns how many backups it has deleted. Its failure does not fail the backup.
+func (s *Schedule) prune(ctx context.Context, cluster string) int {
+	gone, err := watched(ctx, s, "delete old backups", func(ctx context.Context) ([]File, error) {
+		return Prune(ctx, s.store, cluster, s.Keep, time.Now())
+	})
+	if err != nil && ctx.Err() == nil {
+		s.Metrics.pruneFailed()
+		s.Logger.Warn("old backups were not deleted", "err", err)
+	}
+	return len(gone)
 }

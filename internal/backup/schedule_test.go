@@ -161,21 +161,6 @@ func TestSilentLeader(t *testing.T) {
 	})
 }
 
-func TestParseSchedule(t *testing.T) {
-	for _, bad := range []string{"", "daily", "0 3 * *", "61 3 * * *", "CRON_TZ=UTC", "TZ=", "0 0 31 2 *", "@reboot"} {
-		if _, err := ParseSchedule(bad); err == nil {
-			t.Errorf("%q was accepted", bad)
-		}
-	}
-	s, err := ParseSchedule("CRON_TZ=Asia/Tokyo 0 3 * * *")
-	if err != nil {
-		t.Skip(err) // this computer has no time zone database
-	}
-	if next := s.Next(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)); next.UTC().Hour() != 18 {
-		t.Errorf("3 o'clock in Tokyo is %s", next.UTC())
-	}
-}
-
 // TestKeepIncomplete: for several days, every backup lacks one group. The last incomplete backup of
 // each day is kept, because it has the other groups. Keep.Last limits how many of these backups are
 // kept.

@@ -31,8 +31,22 @@ type Store interface {
 }
 
 // SaveTo saves a cluster into a store. If some groups could not be saved, the file is kept
-// as incomplete: see Summary.Missing.
+// as incomplete: see Summary.Missing. SaveTo fails if a step stalls (see watch).
 func SaveTo(ctx context.Context, c Cluster, s Store, o SaveOptions) (File, *Summary, error) {
+	writing := "write the backup in " + s.TempDir()
+	got, err := watch(ctx, writing, func(ctx context.Context) (saved, error) {
+		f, sum, err := saveTo(ctx, watchedCluster{c, writing}, s, o)
+		return saved{f, sum}, err
+	})
+	return got.file, got.sum, err
+}
+
+type saved struct {
+	file File
+	sum  *Summary
+}
+
+func saveTo(ctx context.Context, c Cluster, s Store, o SaveOptions) (File, *Summary, error) {
 	removeLeftovers(s.TempDir())
 	o.TempDir = s.TempDir()
 	tmp, err := os.CreateTemp(s.TempDir(), "diarchy-*"+partialExt)
@@ -41,15 +55,23 @@ func SaveTo(ctx context.Context, c Cluster, s Store, o SaveOptions) (File, *Summ
 	}
 	defer os.Remove(tmp.Name())
 	defer tmp.Close()
-	names := &namer{Cluster: c}
-	sum, err := Save(ctx, names, &roomWriter{Writer: tmp, dir: s.TempDir()}, o)
+	names, room := &namer{Cluster: c}, &roomWriter{Writer: tmp, dir: s.TempDir()}
+	sum, err := Save(ctx, names, writerFunc(func(b []byte) (int, error) {
+		expect(ctx, "", stallMax)
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
+		return room.Write(b)
+	}), o)
 	if err != nil {
 		return File{}, nil, err
 	}
 	info, err := tmp.Stat()
-	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
+	expect(ctx, "", quietMax)
+	if err = errors.Join(err, tmp.Sync(), tmp.Close(), ctx.Err()); err != nil {
 		return File{}, nil, fmt.Errorf("write the backup: %w", err)
 	}
+	expect(ctx, "", stallMax)
 	f := names.file(sum, info.Size())
 	if err := s.Put(ctx, tmp.Name(), f.Name); err != nil {
 		return File{}, nil, fmt.Errorf("store the backup: %w", err)
@@ -117,27 +139,38 @@ func (k Keep) expired(files []File, now time.Time) []File {
 // clockErrorMax in the future, because they come from a node with a wrong clock. They would delay
 // the next backup until that date, and Prune would keep them instead of newer backups.
 func listOf(ctx context.Context, s Store, cluster string, now time.Time) ([]File, error) {
-	files, err := s.List(ctx)
+	files, err := watch(ctx, "list the backups in "+s.Location(""), s.List)
 	tag := tagOf(cluster)
 	return slices.DeleteFunc(files, func(f File) bool { return tagOf(f.Cluster) != tag || f.Taken.After(now.Add(clockErrorMax)) }), err
 }
 
 const clockErrorMax = time.Hour
 
-// Prune deletes the backups of one cluster that need not be kept, and returns them.
+// Prune deletes the backups of one cluster that need not be kept, and returns them. A backup that
+// the store refuses to delete, perhaps because it is locked, does not keep Prune from the others.
 func Prune(ctx context.Context, s Store, cluster string, k Keep, now time.Time) ([]File, error) {
-	files, err := listOf(ctx, s, cluster, now)
-	if err != nil {
-		return nil, err
-	}
-	var gone []File
-	for _, f := range k.expired(files, now) {
-		if err := s.Remove(ctx, f.Name); err != nil {
-			return gone, fmt.Errorf("delete the old backup %s: %w", f.Name, err)
+	return watch(ctx, "delete old backups", func(ctx context.Context) (gone []File, err error) {
+		files, err := listOf(ctx, s, cluster, now)
+		if err != nil {
+			return nil, err
 		}
-		gone = append(gone, f)
-	}
-	return gone, nil
+		expired := k.expired(files, now)
+		for _, f := range expired {
+			if ctx.Err() != nil {
+				return gone, ctx.Err()
+			}
+			expect(ctx, "delete "+s.Location(f.Name), stallMax)
+			if failure := s.Remove(ctx, f.Name); failure != nil {
+				err = failure
+			} else {
+				gone = append(gone, f)
+			}
+		}
+		if err != nil {
+			err = fmt.Errorf("%d of %d old backups are left, such as: %w", len(expired)-len(gone), len(expired), err)
+		}
+		return gone, err
+	})
 }
 
 // Dir is a store in a directory.
