@@ -60,6 +60,8 @@ type ReadOptions struct {
 	// After makes the read wait until the replica has reached this state. With the Token of
 	// its last write, a client can read its own writes at any consistency level.
 	After Token
+
+	follows bool // see try.follows
 }
 
 // Answer is the result of a read.
@@ -174,7 +176,7 @@ func (g *Group) Query(ctx context.Context, query []byte, o ReadOptions) (Answer,
 		return Answer{}, &Error{Code: pb.CodeInvalid, Message: "unknown consistency"}
 	}
 	t := g.c.newTry(g, o.Consistency != Stale, true)
-	t.readOnly = true
+	t.readOnly, t.follows, t.hasty = true, o.follows, o.follows
 	ans, e := g.callStream(ctx, t, request{read: true, data: query, level: o.Consistency, after: o.After})
 	if e != nil {
 		return Answer{}, e

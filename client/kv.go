@@ -153,25 +153,24 @@ type Event struct {
 }
 
 // Watch yields one key's state now and after each change, until ctx ends. Quick successive
-// changes may be combined into one event. The last state is always yielded.
+// changes may be combined into one event. The last state is always yielded. After a restore, the
+// restored state is an event. Watch ends with an error like [Group.WaitIndex].
 func (k KV) Watch(ctx context.Context, key string) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		first := true
-		var seen uint64
-		o := ReadOptions{}
+		var seen *Event
 		for {
-			item, found, t, err := k.Get(ctx, key, o)
+			item, found, t, err := k.Get(ctx, key, ReadOptions{follows: true})
 			if err != nil {
 				yield(Event{}, err)
 				return
 			}
-			if first || item.Revision != seen {
-				first, seen = false, item.Revision
-				if !yield(Event{Item: item, Found: found, Token: t}, nil) {
+			if seen == nil || item.Revision != seen.Item.Revision || t.History != seen.Token.History {
+				seen = &Event{Item: item, Found: found, Token: t}
+				if !yield(*seen, nil) {
 					return
 				}
 			}
-			if _, err := k.g.WaitIndex(ctx, t.Number); err != nil {
+			if _, err := k.g.WaitAfter(ctx, t); err != nil && !errors.Is(err, ErrOtherHistory) {
 				yield(Event{}, err)
 				return
 			}

@@ -22,6 +22,12 @@ type try struct {
 	// firstNodeOnly: the call is about the node at Config.Addresses[0]; no other node
 	// can answer.
 	firstNodeOnly bool
+	// follows: the call is part of a tail, watch or wait. These seldom have a deadline, so the
+	// call ends by itself when no node with a leader is found for leaderlessMax.
+	follows bool
+	// hasty: a read gets only hastyFor on a node. Once that has not sufficed, the client tries
+	// another node, with the usual time.
+	hasty bool
 
 	nodeIndex uint32
 	tries     int
@@ -30,7 +36,17 @@ type try struct {
 	maybe     bool // an earlier attempt may have taken effect
 	forward   bool // let another node forward: the client cannot reach the leader
 	last      *Error
+	// leaderless is when a node first said that it has no leader, in the present series of failures.
+	// failed is the time of the last failure.
+	leaderless, failed time.Time
 }
+
+// leaderlessMax: see try.follows. A node has itself waited some seconds before it says that it has
+// no leader.
+const leaderlessMax = 5 * time.Second
+
+// hastyFor: see try.hasty. A node that has just been cut off would hold a read much longer.
+const hastyFor = 3 * time.Second
 
 // hopsMax limits how many redirects to a leader are followed without a pause.
 const hopsMax = 3
@@ -87,6 +103,9 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 		t.last = e
 	}
 	rule := pb.RowOf(e.Code).Retry
+	if t.hasty && e.Code == pb.CodeDeadline {
+		t.hasty, rule = false, pb.Elsewhere
+	}
 	ambiguous := e.Happened == Maybe
 	if !e.permanent {
 		t.misfits = 0
@@ -97,6 +116,8 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 		return t.giveUp(ctx)
 	case rule == pb.Return, ambiguous && !t.retrySafe:
 		return t.finalError(e)
+	case t.follows && t.noteLeaderless(e, time.Now()) > leaderlessMax:
+		return t.finalError(&Error{Code: pb.CodeNoQuorum, Message: "no node that answers has a leader: " + e.Error()})
 	case e.permanent:
 		if t.misfits++; t.firstNodeOnly || t.misfits >= c.nodeCount() {
 			return t.finalError(e)
@@ -117,6 +138,23 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 		return t.giveUp(ctx)
 	}
 	return nil
+}
+
+// noteLeaderless records a failure. If the node has said that it has no leader, the result is how
+// long nodes have said so. An attempt that has lasted for leaderlessMax has followed a healthy node,
+// so the time begins anew after it.
+func (t *try) noteLeaderless(e *Error, now time.Time) time.Duration {
+	if now.Sub(t.failed) > leaderlessMax {
+		t.leaderless = time.Time{}
+	}
+	t.failed = now
+	if e.Code != pb.CodeNoQuorum && (e.Code != pb.CodeNotLeader || e.Leader != "") {
+		return 0
+	}
+	if t.leaderless.IsZero() {
+		t.leaderless = now
+	}
+	return now.Sub(t.leaderless)
 }
 
 // uninformative reports whether an error says only that no node answered. An earlier error
@@ -238,14 +276,17 @@ func sleep(ctx, life context.Context, d time.Duration) bool {
 // stream to each node. callStream fills in r's group, deadline, retrySafe and noForward.
 func (g *Group) callStream(ctx context.Context, t *try, r request) (answer, *Error) {
 	r.group = g.name
-	r.deadline, _ = ctx.Deadline()
+	deadline, _ := ctx.Deadline()
 	r.retrySafe = t.retrySafe
 	for {
 		n, noForward, e := t.pick(g.c)
 		if e != nil {
 			return answer{}, t.finalError(e)
 		}
-		r.noForward = noForward
+		r.noForward, r.deadline = noForward, deadline
+		if t.hasty && (deadline.IsZero() || time.Until(deadline) > hastyFor) {
+			r.deadline = time.Now().Add(hastyFor)
+		}
 		var ans answer
 		s, e := n.stream(ctx, !g.c.hasOthers())
 		if e == nil {

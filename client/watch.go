@@ -44,7 +44,7 @@ func (k KV) WatchPrefix(ctx context.Context, prefix string, o WatchOptions) iter
 			yield(kv.Change{}, &Error{Code: pb.CodeInvalid, Message: err.Error()})
 			return
 		}
-		err := kvwatch.Run(ctx, watch, &watchSource{g: k.g, last: Token{Number: after.Number}}, func(changes []kv.Change) error {
+		err := kvwatch.Run(ctx, watch, &watchSource{g: k.g, last: Token{Number: kvwatch.StartsAfter(after)}}, func(changes []kv.Change) error {
 			for _, c := range changes {
 				if !yield(c, nil) {
 					return errWatchStopped
@@ -83,7 +83,7 @@ type watchSource struct {
 
 // Ask implements kvwatch.Source.
 func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [16]byte, error) {
-	o := ReadOptions{Consistency: Stale, After: w.last}
+	o := ReadOptions{Consistency: Stale, After: w.last, follows: true}
 	if fresh {
 		o.Consistency = Linearizable
 	}
@@ -99,8 +99,11 @@ func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [1
 
 // Wait implements kvwatch.Source.
 func (w *watchSource) Wait(ctx context.Context) error {
-	number, err := w.g.WaitIndex(ctx, w.last.Number)
+	now, err := w.g.WaitAfter(ctx, w.last)
+	if errors.Is(err, ErrOtherHistory) {
+		return kv.ErrOtherHistory
+	}
 	// The next Ask may reach a replica that is behind, and must wait for it to catch up.
-	w.last.Number = max(w.last.Number, number)
+	w.last.Number = max(w.last.Number, now.Number)
 	return err
 }

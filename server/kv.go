@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"net/http"
 	"strconv"
 	"sync"
@@ -217,7 +218,8 @@ func (s *Server) keyQuery(r *request, q []byte) (service.Answer, error) {
 }
 
 // waitForIndex implements blocking queries. If the request has ?index=N, it returns when the
-// node has applied a command with a number above N, or when the time in ?wait is over.
+// node has applied a command with a number above N, when the history has ended, or when the time
+// in ?wait is over.
 func (s *Server) waitForIndex(r *request) error {
 	index, ok, err := r.number("index")
 	if err != nil {
@@ -236,9 +238,36 @@ func (s *Server) waitForIndex(r *request) error {
 	if wait == 0 {
 		wait = 30 * time.Second
 	}
+	seen, err := tokenFrom(r.Header)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := s.waitContext(r.Context(), wait)
 	defer cancel()
-	_, err = s.svc.WaitIndex(ctx, r.group, index)
+	after := service.Token{History: seen.History, Number: index}
+	if seen.History == (engine.UUID{}) && index > 0 {
+		// Without a history, the only sign of a new group is that it does not reach the index.
+		limited, cancel := context.WithTimeout(ctx, reachIndexWithin)
+		defer cancel()
+		now, err := s.follow.WaitAfter(limited, r.group, service.Token{Number: index - 1})
+		if err != nil || now.Number != index {
+			return unlessOtherHistory(err)
+		}
+		after.History = now.History
+	}
+	_, err = s.follow.WaitAfter(ctx, r.group, after)
+	return unlessOtherHistory(err)
+}
+
+// reachIndexWithin is how long a blocking query waits for the command that its client has seen.
+const reachIndexWithin = 3 * time.Second
+
+// unlessOtherHistory drops ErrOtherHistory, because a new history is a change like any other for a
+// blocking query. If the request names the old history, the read itself refuses it.
+func unlessOtherHistory(err error) error {
+	if errors.Is(err, engine.ErrOtherHistory) {
+		return nil
+	}
 	return err
 }
 

@@ -170,27 +170,46 @@ func (p *rpc) CloseSession(ctx context.Context, m *pb.CloseSessionRequest) (*pb.
 }
 
 func (p *rpc) Tail(ctx context.Context, m *pb.TailRequest, out *connect.ServerStream[pb.TailResponse]) error {
-	return toConnect(p.s.tail(ctx, m.Group, m.From, func(entries []service.TailEntry) error {
+	from, err := positionFromPB(m.History, m.From)
+	if err != nil {
+		return toConnect(err)
+	}
+	return toConnect(p.s.tail(ctx, m.Group, from, func(entries []service.TailEntry) error {
 		batch := &pb.TailResponse{Entries: make([]*pb.TailEntry, len(entries))}
 		for i, e := range entries {
 			batch.Entries[i] = &pb.TailEntry{Number: e.Number, Time: unixNano(e.Time), Data: e.Data}
+		}
+		if len(entries) > 0 {
+			batch.History = entries[0].History[:]
 		}
 		return out.Send(batch)
 	}))
 }
 
 func (p *rpc) WaitIndex(ctx context.Context, m *pb.WaitIndexRequest) (*pb.WaitIndexResponse, error) {
+	after, err := positionFromPB(m.History, m.After)
+	if err != nil {
+		return nil, toConnect(err)
+	}
 	wait := 30 * time.Second
 	if m.TimeoutMs != 0 {
 		wait = time.Duration(m.TimeoutMs) * time.Millisecond
 	}
 	ctx, cancel := p.s.waitContext(ctx, wait)
 	defer cancel()
-	n, err := p.svc.WaitIndex(ctx, m.Group, m.After)
+	now, err := p.s.follow.WaitAfter(ctx, m.Group, after)
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	return &pb.WaitIndexResponse{Number: n}, nil
+	return &pb.WaitIndexResponse{Number: now.Number, History: now.History[:]}, nil
+}
+
+// positionFromPB is like tokenFromPB, but the history may be missing.
+func positionFromPB(history []byte, number uint64) (service.Token, error) {
+	if len(history) == 0 {
+		return service.Token{Number: number}, nil
+	}
+	return tokenFromPB(&pb.Token{History: history, Number: number})
 }
 
 // Stream serves the method Stream to all clients except the Go client. direct.go serves the

@@ -29,6 +29,7 @@ type Server struct {
 	cfg          Config
 	svc          service.Service
 	reads        service.AsyncReader // svc, or a wrapper of it
+	follow       service.Follower    // likewise
 	metrics      *metrics
 	callers      callers
 	guard        *guard
@@ -60,7 +61,7 @@ func New(c Config) (*Server, error) {
 		return nil, fmt.Errorf("server metrics: %w", err)
 	}
 	s := &Server{
-		cfg: c, svc: c.Service, reads: asyncReader(c.Service), metrics: m,
+		cfg: c, svc: c.Service, reads: asyncReader(c.Service), follow: follower(c.Service), metrics: m,
 		guard:  newGuard(&c),
 		rpcErr: connect.NewErrorWriter(), stop: make(chan struct{}),
 	}

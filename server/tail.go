@@ -42,12 +42,12 @@ const (
 // tail subscribes to a group and calls send with batches of entries. During a long silence
 // it sometimes calls send with an empty batch. It ends when send fails, the subscription
 // ends, or the server stops.
-func (s *Server) tail(ctx context.Context, group string, from uint64, send func([]service.TailEntry) error) error {
+func (s *Server) tail(ctx context.Context, group string, from service.Token, send func([]service.TailEntry) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	p := &tailBuffer{wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		err := s.svc.Tail(ctx, group, from, func(e service.TailEntry) error { return p.put(ctx, e) })
+		err := s.follow.TailFrom(ctx, group, from, func(e service.TailEntry) error { return p.put(ctx, e) })
 		p.end(err)
 	})
 	defer wg.Wait()
@@ -124,9 +124,10 @@ func notify(c chan struct{}) {
 
 // tailLine is one line of getTail's response; the field "data" is in base64.
 type tailLine struct {
-	Number uint64    `json:"number"`
-	Time   time.Time `json:"time"`
-	Data   []byte    `json:"data"`
+	Number  uint64      `json:"number"`
+	Time    time.Time   `json:"time"`
+	Data    []byte      `json:"data"`
+	History engine.UUID `json:"history,omitzero"`
 }
 
 // getTail streams one JSON object per line.
@@ -142,10 +143,14 @@ func (s *Server) getTail(w http.ResponseWriter, r *request) error {
 		}
 		from = last + 1
 	}
+	seen, err := tokenFrom(r.Header)
+	if err != nil {
+		return err
+	}
 	out := newLines(w, r)
-	err = s.tail(r.Context(), r.group, from, func(entries []service.TailEntry) error {
+	err = s.tail(r.Context(), r.group, service.Token{History: seen.History, Number: from}, func(entries []service.TailEntry) error {
 		for _, e := range entries {
-			out.write(strconv.FormatUint(e.Number, 10), tailLine{Number: e.Number, Time: e.Time.UTC(), Data: e.Data})
+			out.write(strconv.FormatUint(e.Number, 10), tailLine{Number: e.Number, Time: e.Time.UTC(), Data: e.Data, History: e.History})
 		}
 		if len(entries) == 0 {
 			out.write("", nil)

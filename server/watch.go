@@ -57,7 +57,7 @@ func (s *Server) watchKeys(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	out := newLines(w, r)
-	source := &watchSource{s: s, group: r.group, last: service.Token{Number: after.Number}}
+	source := &watchSource{s: s, group: r.group, last: service.Token{Number: kvwatch.StartsAfter(after)}}
 	err = kvwatch.Run(r.Context(), watch, source, func(changes []kv.Change) error {
 		for _, c := range changes {
 			out.writeChange(c, keysOnly)
@@ -133,7 +133,12 @@ func (w *watchSource) Wait(ctx context.Context) error {
 	until, _ := ctx.Deadline()
 	ctx, cancel := w.s.waitContext(ctx, time.Until(until))
 	defer cancel()
-	number, err := w.s.svc.WaitIndex(ctx, w.group, w.last.Number)
-	w.last.Number = max(w.last.Number, number) // so that the next Ask gets no older state, even if another replica answers it
+	now, err := w.s.follow.WaitAfter(ctx, w.group, w.last)
+	if errors.Is(err, engine.ErrOtherHistory) {
+		return kv.ErrOtherHistory
+	}
+	if err == nil {
+		w.last.Number = max(w.last.Number, now.Number) // so that the next Ask gets no older state, even if another replica answers it
+	}
 	return err
 }

@@ -1294,7 +1294,10 @@ type TailRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Number of the first command wanted; 0 starts at the next new one.
-	From          uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	From uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	// The history that the number belongs to, 16 bytes; empty for the present one. If it has
+	// ended, the error is other_history. Nodes of earlier releases ignore this field.
+	History       []byte `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1341,6 +1344,13 @@ func (x *TailRequest) GetFrom() uint64 {
 		return x.From
 	}
 	return 0
+}
+
+func (x *TailRequest) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
 }
 
 type TailEntry struct {
@@ -1405,8 +1415,10 @@ func (x *TailEntry) GetData() []byte {
 }
 
 type TailResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Entries       []*TailEntry           `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Entries []*TailEntry           `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	// The history of the entries. Empty without entries, and from nodes of earlier releases.
+	History       []byte `protobuf:"bytes,2,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1448,12 +1460,21 @@ func (x *TailResponse) GetEntries() []*TailEntry {
 	return nil
 }
 
+func (x *TailResponse) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
 type WaitIndexRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	After uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
 	// The longest wait; 0 means the server's default.
-	TimeoutMs     uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	TimeoutMs uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// See TailRequest.
+	History       []byte `protobuf:"bytes,4,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1509,9 +1530,18 @@ func (x *WaitIndexRequest) GetTimeoutMs() uint32 {
 	return 0
 }
 
+func (x *WaitIndexRequest) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
 type WaitIndexResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// The history that the number belongs to. Empty from nodes of earlier releases.
+	History       []byte `protobuf:"bytes,2,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1551,6 +1581,13 @@ func (x *WaitIndexResponse) GetNumber() uint64 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *WaitIndexResponse) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
 }
 
 // Limits are the limits that all replicas must apply alike; 0 means the default.
@@ -6158,23 +6195,27 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x13CloseSessionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\"\x16\n" +
-	"\x14CloseSessionResponse\"7\n" +
+	"\x14CloseSessionResponse\"Q\n" +
 	"\vTailRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
-	"\x04from\x18\x02 \x01(\x04R\x04from\"K\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x18\n" +
+	"\ahistory\x18\x03 \x01(\fR\ahistory\"K\n" +
 	"\tTailEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"?\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"Y\n" +
 	"\fTailResponse\x12/\n" +
-	"\aentries\x18\x01 \x03(\v2\x15.diarchy.v1.TailEntryR\aentries\"]\n" +
+	"\aentries\x18\x01 \x03(\v2\x15.diarchy.v1.TailEntryR\aentries\x12\x18\n" +
+	"\ahistory\x18\x02 \x01(\fR\ahistory\"w\n" +
 	"\x10WaitIndexRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\"+\n" +
+	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\x12\x18\n" +
+	"\ahistory\x18\x04 \x01(\fR\ahistory\"E\n" +
 	"\x11WaitIndexResponse\x12\x16\n" +
-	"\x06number\x18\x01 \x01(\x04R\x06number\"\xee\x01\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
+	"\ahistory\x18\x02 \x01(\fR\ahistory\"\xee\x01\n" +
 	"\x06Limits\x12#\n" +
 	"\rcommand_bytes\x18\x01 \x01(\x03R\fcommandBytes\x12!\n" +
 	"\fresult_bytes\x18\x02 \x01(\x03R\vresultBytes\x12\x1a\n" +

@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/spf13/cobra"
 )
 
@@ -295,13 +296,23 @@ func printPeers(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(string
 
 func groupTailCommand() *cobra.Command {
 	var from uint64
+	var history string
 	cmd := &cobra.Command{
 		Use: "tail GROUP", Short: "Print committed commands as they arrive",
-		Long:    "Print the group's committed commands in order: number, time, and the command's bytes\nas a quoted string. Without --from it starts with the next command.",
+		Long: "Print the group's committed commands in order: number, time, and the command's bytes\nas a quoted string. Without --from it starts with the next command. If a node fails, the\n" +
+			"tail continues on another one. With -o json each command has its history. To continue later,\n" +
+			"give it with --history: the tail then fails if the group was restored or created again.",
 		Example: "  diarchy group tail orders --from 1\n  diarchy group tail orders -o json", Args: exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			start := client.Token{Number: from}
+			if history != "" {
+				var err error
+				if start.History, err = engine.ParseUUID(history); err != nil {
+					return usagef("--history: %s", err)
+				}
+			}
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				for e, err := range t.Group(args[0]).Tail(ctx, from) {
+				for e, err := range t.Group(args[0]).TailFrom(ctx, start) {
 					if err != nil {
 						return unlessInterrupted(ctx, err)
 					}
@@ -312,6 +323,7 @@ func groupTailCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().Uint64Var(&from, "from", 0, "number of the first command to print; 0 for the next one")
+	cmd.Flags().StringVar(&history, "history", "", "id of the history that --from belongs to; default: the present one")
 	return cmd
 }
 
@@ -325,7 +337,7 @@ func unlessInterrupted(ctx context.Context, err error) error {
 
 func printEntry(cmd *cobra.Command, e client.Entry) {
 	if jsonOutput(cmd) {
-		printJSON(cmd.OutOrStdout(), map[string]any{"number": e.Number, "time": e.Time, "data": e.Data})
+		printJSON(cmd.OutOrStdout(), map[string]any{"number": e.Number, "time": e.Time, "data": e.Data, "history": engine.UUID(e.History)})
 		return
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "%d\t%s\t%q\n", e.Number, e.Time.Format(time.RFC3339Nano), e.Data)

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -104,7 +105,7 @@ func kvWatchCommand() *cobra.Command {
 				var last kv.Position
 				for c, err := range t.Group(group).KV().WatchPrefix(ctx, prefix, o) {
 					if err != nil {
-						if last != (kv.Position{}) {
+						if last != (kv.Position{}) && mayContinue(err) {
 							fmt.Fprintf(cmd.ErrOrStderr(), "to continue: --from %s\n", last)
 						}
 						return unlessInterrupted(ctx, err)
@@ -121,6 +122,11 @@ func kvWatchCommand() *cobra.Command {
 	cmd.Flags().StringVar(&o.From, "from", "", "continue after this position; 'now' skips the existing keys")
 	cmd.Flags().BoolVar(&o.KeysOnly, "keys", false, "print keys without their values")
 	return cmd
+}
+
+// mayContinue reports whether a watch's last position is still of use after an error.
+func mayContinue(err error) bool {
+	return !errors.Is(err, client.ErrCompacted) && !errors.Is(err, client.ErrOtherHistory) && !errors.Is(err, client.ErrNoSuchGroup)
 }
 
 func printChange(cmd *cobra.Command, c kv.Change, keysOnly bool) error {

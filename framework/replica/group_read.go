@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"errors"
-	"math"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -143,22 +142,6 @@ func (g *Group) awaitApplied(ctx context.Context, wait func() error) error {
 		return down
 	}
 	return engine.ErrDeadline.Because("this replica has not applied that far in time: %v", err)
-}
-
-// WaitIndex waits until this replica has applied a command with a number above "after", or until
-// ctx ends. In both cases it returns the number reached, without an error. If the replica is closed,
-// the error is ErrStopped.
-func (g *Group) WaitIndex(ctx context.Context, after uint64) (uint64, error) {
-	if after < math.MaxUint64 {
-		_ = g.a.progress.waitNumber(ctx, after+1) // a timeout is no error: the number reached so far is the answer
-	} else {
-		<-ctx.Done()
-	}
-	if g.closing.Load() {
-		return 0, engine.ErrStopped
-	}
-	_, number, _, _ := g.a.progress.get()
-	return number, nil
 }
 
 // leaderAge is how long ago this replica last heard from the leader, -1 if never.

@@ -22,6 +22,7 @@ type leaderships struct {
 	// previous leader, and lastContact is when that leader was last heard from.
 	leader      engine.NodeID
 	lastContact time.Time
+	lostAt      time.Time // since when the status names no leader; zero while it names one
 	// handOverReason is why this replica started to hand over leadership in
 	// handOverTerm.
 	handOverReason string
@@ -33,6 +34,11 @@ type leaderships struct {
 func (l *leaderships) observe(s *engine.Status, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if s.Leader != "" {
+		l.lostAt = time.Time{}
+	} else if l.lostAt.IsZero() {
+		l.lostAt = now
+	}
 	if s.Leader == "" || s.Leader == l.leader && len(l.list) > 0 && s.Term == l.list[len(l.list)-1].Term {
 		if s.Leader == "" && !s.LeaderContact.IsZero() {
 			l.lastContact = s.LeaderContact
@@ -60,6 +66,13 @@ func (l *leaderships) noteHandOver(term engine.Term, why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.handOverReason, l.handOverTerm = why, term
+}
+
+// noneSince returns since when this replica knows no leader; zero if it knows one.
+func (l *leaderships) noneSince() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lostAt
 }
 
 func (l *leaderships) newest() []service.Leadership {

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // appliedProgress is the newest position and command number that this replica has
@@ -16,6 +17,9 @@ type appliedProgress struct {
 	number   uint64
 	time     int64
 	history  engine.UUID
+	begunAt  uint64        // the first number that this replica has published in the history
+	known    bool          // the replica has loaded its state, so number and history are its own
+	moved    chan struct{} // closed when number or history change; nil while no subscriber waits
 	byAt     waitList
 	byNumber waitList
 	ended    bool
@@ -34,6 +38,14 @@ func (p *appliedProgress) get() (at engine.Position, number uint64, time int64, 
 func (p *appliedProgress) set(at engine.Position, number uint64, time int64, history engine.UUID) {
 	p.mu.Lock()
 	if at >= p.at {
+		if history != p.history {
+			p.begunAt = number
+		}
+		if p.moved != nil && (!p.known || number != p.number || history != p.history) {
+			close(p.moved)
+			p.moved = nil
+		}
+		p.known = true
 		p.at, p.number, p.time, p.history = at, number, time, history
 		p.byAt.release(uint64(at))
 		p.byNumber.release(number)
@@ -41,11 +53,37 @@ func (p *appliedProgress) set(at engine.Position, number uint64, time int64, his
 	p.mu.Unlock()
 }
 
+// watch returns the present state. If the function does not accept it, or the replica has no state
+// yet, watch also returns a channel that is closed at the next change.
+func (p *appliedProgress) watch(accepts func(service.Token) bool) (now service.Token, moved <-chan struct{}) {
+	p.mu.Lock()
+	now = service.Token{History: p.history, Number: p.number}
+	if p.known && accepts(now) {
+		p.mu.Unlock()
+		return now, nil
+	}
+	if p.moved == nil {
+		p.moved = make(chan struct{})
+	}
+	moved = p.moved
+	p.mu.Unlock()
+	p.awaited()
+	return now, moved
+}
+
+// historyStart returns the present history, and the number after which this replica has executed
+// its commands.
+func (p *appliedProgress) historyStart() (history engine.UUID, after uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.history, p.begunAt
+}
+
 // isAwaited reports whether a goroutine waits for progress.
 func (p *appliedProgress) isAwaited() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.byAt.waiting)+len(p.byNumber.waiting) > 0
+	return len(p.byAt.waiting)+len(p.byNumber.waiting) > 0 || p.moved != nil
 }
 
 func (p *appliedProgress) position() engine.Position {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -30,7 +31,6 @@ type tail struct {
 	blocks []tailBlock
 	spare  []fsm.Entry // memory for the next block
 	next   uint64
-	more   chan struct{} // closed when something was added; nil while nobody waits
 }
 
 type tailBlock struct {
@@ -83,7 +83,6 @@ func (t *tail) push(es []fsm.Entry) {
 			t.addBlock()
 		}
 	}
-	t.notify()
 }
 
 // fill adds the first entries that fit into the block, and returns the others. An empty block takes at least one.
@@ -111,13 +110,7 @@ func (t *tail) dropOldest() {
 }
 
 // skip adds an entry for a command that was not executed. Subscribers do not get it.
-func (t *tail) skip(number uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if number == t.next {
-		t.push([]fsm.Entry{{Index: number, Time: skippedTime}})
-	}
-}
+func (t *tail) skip(number uint64) { t.add([]fsm.Entry{{Index: number, Time: skippedTime}}) }
 
 // clear drops all entries. It is called when a restore begins another history, whose numbers mean
 // other commands.
@@ -126,44 +119,24 @@ func (t *tail) clear() {
 	defer t.mu.Unlock()
 	t.drop()
 	t.next = 0
-	t.notify()
 }
 
 func (t *tail) drop() { t.blocks, t.bytes = nil, 0 }
 
-// isAwaited reports whether a subscriber waits for the next command.
-func (t *tail) isAwaited() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.more != nil
-}
-
-func (t *tail) notify() {
-	if t.more != nil {
-		close(t.more)
-		t.more = nil
-	}
-}
-
 // from fills the buffer with entries, beginning with the command of the given number. If
-// that command has not been applied yet, the channel "more" is closed when the next entry
-// is added. If the command is no longer kept, the result "oldest" is the first number that
-// is still kept.
-func (t *tail) from(want uint64, buf []service.TailEntry) (n int, more <-chan struct{}, oldest uint64) {
+// the command is no longer kept, the result "oldest" is the first number that is still kept.
+func (t *tail) from(want uint64, buf []service.TailEntry) (n int, oldest uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.next == 0 || want >= t.next {
-		if t.more == nil {
-			t.more = make(chan struct{})
-		}
-		return 0, t.more, 0
+	if want >= t.next {
+		return 0, 0
 	}
 	oldest = t.next
 	if len(t.blocks) > 0 {
 		oldest = t.blocks[0].entries[0].Index
 	}
 	if want < oldest {
-		return 0, nil, oldest
+		return 0, oldest
 	}
 	after := sort.Search(len(t.blocks), func(i int) bool { return t.blocks[i].entries[0].Index > want })
 	kept := t.blocks[after-1].entries
@@ -176,62 +149,55 @@ func (t *tail) from(want uint64, buf []service.TailEntry) (n int, more <-chan st
 		}
 		n++
 	}
-	return n, nil, 0
+	return n, 0
 }
 
 const tailBurst = 256
 
-// Tail passes the applied commands to a function, beginning with the given number (see
-// service.Service). It ends with ErrOtherHistory when a restore begins another history.
+// Tail is TailFrom for a caller that knows no history.
 func (g *Group) Tail(ctx context.Context, from uint64, each func(service.TailEntry) error) error {
-	select { // the applied number is not known before a machine was started
-	case <-g.a.loaded:
-	case <-g.a.ctx.Done():
-		return engine.ErrStopped
-	case <-ctx.Done():
-		return ctx.Err()
+	return g.TailFrom(ctx, service.Token{Number: from}, each)
+}
+
+// TailFrom passes the applied commands to a function, beginning with the given one (see
+// service.Follower).
+func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(service.TailEntry) error) error {
+	now, err := g.enter(ctx, from)
+	if err != nil {
+		return err
 	}
-	_, applied, _, history := g.a.progress.get()
-	next := from
-	if next == 0 {
-		next = applied + 1
-	}
+	history, next := now.History, cmp.Or(from.Number, now.Number+1)
+	hasNext := func(t service.Token) bool { return t.History != history || t.Number >= next }
 	buf := make([]service.TailEntry, tailBurst)
-	for started := false; ; {
-		n, more, oldest := g.a.tail.from(next, buf)
+	for started := false; ; started = true {
+		n, oldest := g.a.tail.from(next, buf)
 		// Compare the histories only after the entries have been read. A restore publishes its
 		// history before any later command is executed. So if buf has entries from after a
 		// restore, the comparison notices the restore.
-		if _, _, _, h := g.a.progress.get(); h != history {
-			return engine.ErrOtherHistory
-		}
-		if oldest == 0 && n == 0 && !started && next <= applied {
-			oldest = applied + 1 // the requested command was applied before this replica started, so only a snapshot has it
+		switch h, begunAt := g.a.progress.historyStart(); {
+		case h != history:
+			return service.HistoryEnded(g.cfg.Identity.Name)
+		case n == 0 && oldest == 0 && next <= now.Number: // only a snapshot has the command
+			oldest = now.Number + 1
+		case next <= begunAt: // the tail may still have commands of an earlier history
+			oldest = max(oldest, begunAt+1)
 		}
 		if oldest > 0 {
 			return tailGone(next, oldest, started)
 		}
-		started = true
 		for i := range n {
 			if buf[i].Time.IsZero() {
 				continue
 			}
+			buf[i].History = history
 			if err := each(buf[i]); err != nil {
 				return err
 			}
 		}
 		clear(buf[:n])
 		next += uint64(n)
-		if n > 0 {
-			continue
-		}
-		g.a.ring.endGathering() // the next command may already be committed
-		select {
-		case <-more:
-		case <-g.a.ctx.Done():
-			return engine.ErrStopped
-		case <-ctx.Done():
-			return ctx.Err()
+		if now, err = g.awaitState(ctx, hasNext); err != nil {
+			return err
 		}
 	}
 }

@@ -238,10 +238,10 @@ func TestTailKeepsItsNewestCommands(t *testing.T) {
 				sizes = append(sizes, 0)
 			}
 			buf := make([]service.TailEntry, 7)
-			_, _, oldest := tail.from(1, buf)
+			_, oldest := tail.from(1, buf)
 			kept := 0
 			for next := max(oldest, 1); next < uint64(len(sizes)); {
-				n, _, _ := tail.from(next, buf)
+				n, _ := tail.from(next, buf)
 				if n == 0 {
 					t.Fatalf("command %d is missing; the oldest is %d", next, oldest)
 				}

@@ -31,11 +31,15 @@ type Service interface {
 	// the function returns an error. If the log no longer has the command with that number,
 	// the error is CodeCompacted, and its Index is the oldest number that the log has. For
 	// a subscriber that is too slow, the error is CodeBusy, and its Index is the first
-	// number that the subscriber did not receive.
+	// number that the subscriber did not receive. Tail also ends with the errors of
+	// WaitIndex.
 	Tail(ctx context.Context, group string, from uint64, each func(TailEntry) error) error
 	// WaitIndex waits until this node has applied a command with a higher number than the
 	// given one, or until ctx ends. In both cases it returns the number reached, without
-	// an error.
+	// an error. The errors say that no such command will come: the history has ended
+	// (CodeOtherHistory), the group was destroyed (CodeNoSuchGroup), or this node has had
+	// no leader (CodeNoQuorum) or no machine (CodeMachineDown) for some seconds. To continue
+	// after an earlier call, use Follower.
 	WaitIndex(ctx context.Context, group string, after uint64) (uint64, error)
 
 	Groups(ctx context.Context) ([]GroupInfo, error)
@@ -209,6 +213,8 @@ type TailEntry struct {
 	Number uint64
 	Time   time.Time
 	Data   []byte
+	// History is the history that Number belongs to.
+	History engine.UUID
 }
 
 // UpgradeReport is the result of changing a group's machine.

@@ -164,7 +164,7 @@ func (w *Watch) CaughtUp() bool { return w.caughtUp }
 // the items that exist now.
 var (
 	ErrCompacted    = errors.New("the changes after this position are no longer kept")
-	ErrOtherHistory = errors.New("a backup was restored since this position, or the group was recovered")
+	ErrOtherHistory = errors.New("the group was restored, recovered or created again since this position")
 )
 
 // Answer returns the changes in the answer to the last query. The parameter "history" is the id

@@ -29,6 +29,17 @@ type Source interface {
 	Wait(ctx context.Context) error
 }
 
+// StartsAfter returns the number of the command that a Source's first answer must include, for a
+// watch that continues at a position. It is 0 if the position names its history. Then the first
+// answer includes the command because it is fresh, or it is from another history, which may never
+// reach that number.
+func StartsAfter(p kv.Position) uint64 {
+	if p == (kv.Position{Number: p.Number}) {
+		return p.Number
+	}
+	return 0
+}
+
 // ProgressEvery is how often Run reports progress, even if nothing has changed.
 const ProgressEvery = 15 * time.Second
 

@@ -1,0 +1,177 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+var _ service.Follower = (*Node)(nil)
+
+// Tail implements Service.
+func (n *Node) Tail(ctx context.Context, group string, from uint64, each func(service.TailEntry) error) error {
+	return n.TailFrom(ctx, group, service.Token{Number: from}, each)
+}
+
+// TailFrom implements service.Follower.
+func (n *Node) TailFrom(ctx context.Context, group string, from service.Token, each func(service.TailEntry) error) error {
+	t, err := n.resolve(ctx, group)
+	if err != nil {
+		return err
+	}
+	var stopped error // the error of the caller's function, passed on unchanged
+	pass := func(e service.TailEntry) error {
+		from.Number, stopped = e.Number+1, each(e)
+		return stopped
+	}
+	if t.local != nil {
+		err = t.local.TailFrom(ctx, from, pass)
+	} else {
+		err = n.followRemote(ctx, t, from.History, func(ctx context.Context, p *peer.Peer, now service.Token) error {
+			if from.Number == 0 {
+				from.Number = now.Number + 1
+			}
+			err := p.TailGroup(ctx, t.info.ID, from.Number, func(e service.TailEntry) error {
+				e.History = now.History
+				return pass(e)
+			})
+			if stopped != nil {
+				return nil
+			}
+			return err
+		})
+	}
+	switch {
+	case stopped != nil:
+		return stopped
+	case ctx.Err() != nil:
+		return ctx.Err()
+	}
+	return n.followError(t, err)
+}
+
+// WaitIndex implements Service.
+func (n *Node) WaitIndex(ctx context.Context, group string, after uint64) (uint64, error) {
+	now, err := n.WaitAfter(ctx, group, service.Token{Number: after})
+	return now.Number, err
+}
+
+// WaitAfter implements service.Follower.
+func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token) (service.Token, error) {
+	t, err := n.resolve(ctx, group)
+	if err != nil {
+		return service.Token{}, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.ctx, cancel)()
+	if t.local != nil {
+		now, err := t.local.WaitAfter(ctx, after)
+		return now, n.followError(t, err)
+	}
+	var reached service.Token
+	err = n.followRemote(ctx, t, after.History, func(ctx context.Context, p *peer.Peer, now service.Token) error {
+		if reached = now; now.Follows(after) {
+			return nil
+		}
+		if _, err := p.WaitIndex(ctx, &peerpb.WaitRequest{Group: t.info.ID[:], After: after.Number}); err != nil {
+			return peer.CallError(p.Node, err, false, false)
+		}
+		// The answer names no history, so ask for the replica's state again.
+		then, err := n.replicaState(ctx, p.Node, t.info.ID)
+		if err != nil {
+			return err
+		}
+		if reached = (service.Token{History: then.History, Number: then.Number}); reached.History != now.History && !reached.Follows(after) {
+			return service.HistoryEnded(group)
+		}
+		return nil
+	})
+	if reached != (service.Token{}) && errors.Is(err, engine.ErrDeadline) { // a timeout is no error
+		err = nil
+	}
+	return reached, n.followError(t, err)
+}
+
+// followRemote follows a group that has no replica on this node. It calls the function with a node
+// whose replica is in the given history, and with that replica's state. If the replica fails, it
+// calls the function again with another one, in the same history. Each replica is used once.
+func (n *Node) followRemote(ctx context.Context, t target, history engine.UUID, follow func(context.Context, *peer.Peer, service.Token) error) error {
+	left := *t.info
+	for {
+		p, now, err := n.pickReplica(ctx, &left, history)
+		if errors.Is(err, engine.ErrNoQuorum) {
+			limited, cancel := context.WithTimeout(ctx, n.cfg.CallTimeout/2)
+			n.fetchView(limited) // the group may have been destroyed: see followError
+			cancel()
+		}
+		if err != nil {
+			return err
+		}
+		waiting, end := peer.WaitUnless(ctx, func() bool { return n.gone(p.Node) })
+		err = follow(waiting, p, now)
+		if err != nil && errors.Is(context.Cause(waiting), peer.ErrStale) {
+			err = peer.Unreachable(p.Node, "gossip counts it as gone")
+		}
+		end()
+		history = now.History
+		left.Placed = slices.DeleteFunc(slices.Clone(left.Placed), func(id engine.NodeID) bool { return id == p.Node })
+		failed := mayRetryElsewhere(err) || errors.Is(err, engine.ErrNoQuorum) || errors.Is(err, engine.ErrMachineDown)
+		if !failed || ctx.Err() != nil || len(left.Placed) == 0 && !mayRetryElsewhere(err) {
+			return err
+		}
+	}
+}
+
+// pickReplica finds a replica in the given history, or in any history if that is zero. It takes up
+// to CallTimeout even if ctx ends, because a wait that has timed out must return a state too.
+func (n *Node) pickReplica(ctx context.Context, info *service.GroupInfo, history engine.UUID) (*peer.Peer, service.Token, error) {
+	type found struct {
+		p   *peer.Peer
+		now service.Token
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.cfg.CallTimeout)
+	defer cancel()
+	f, err := anyReplica(ctx, n, target{info: info}, func(ctx context.Context, p *peer.Peer) (found, error) {
+		s, err := n.replicaState(ctx, p.Node, info.ID)
+		switch {
+		case err != nil || history == (engine.UUID{}) || history == s.History:
+		case s.Leader == p.Node:
+			err = service.HistoryEnded(info.Name)
+		default: // the replica may be behind, so only the leader's word counts
+			err = engine.ErrNotLeader
+		}
+		return found{p, service.Token{History: s.History, Number: s.Number}}, err
+	})
+	if mayRetryElsewhere(err) || errors.Is(err, engine.ErrDeadline) {
+		err = engine.ErrNoQuorum.Because("this node reaches no replica of group %q that can be followed (%v)", info.Name, err)
+	}
+	return f.p, f.now, err
+}
+
+// replicaState returns the status of another node's replica, or ErrStopped if it has no state.
+func (n *Node) replicaState(ctx context.Context, id engine.NodeID, group engine.UUID) (service.ReplicaStatus, error) {
+	reports, err := n.askStatus(ctx, id, []engine.UUID{group})
+	s := reports[group].Status
+	if err == nil && (s.History == (engine.UUID{}) || s.Role == engine.RoleStopped.String() || s.Machine.State == "starting") {
+		err = engine.ErrStopped.Because("no replica runs on node %s", id)
+	}
+	return s, err
+}
+
+// followError is the error for a caller that has followed a group. A replica that stops because its
+// group was destroyed must not say ErrStopped: clients would continue on another node, and perhaps
+// in a new group of the same name.
+func (n *Node) followError(t target, err error) error {
+	v, id := n.views.get(), t.info.ID
+	// A tombstone lasts only until all replicas of the group are removed.
+	if err != nil && v.byID[id] == nil && (v.state.Tombstone(id) != nil || n.replica(id) == nil) {
+		return engine.ErrNoSuchGroup.Because("group %q was destroyed", t.info.Name)
+	}
+	return n.clientError(err)
+}

@@ -1,0 +1,124 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// Tails, watches and blocking queries all wait for this replica's next command in the method
+// "awaitState". It also ends the wait if the command will not come: because the history has ended, or
+// because this replica no longer hears of the group's commands.
+
+const (
+	// strandedAfter is how long a replica may lack a leader or a machine before its subscribers
+	// are told. An election or the restart of a machine is normally over sooner.
+	strandedAfter = 3 * time.Second
+	// historyGrace is how long a replica waits for a history that another replica may have begun
+	// first.
+	historyGrace = time.Second
+)
+
+// WaitIndex is WaitAfter for a caller that knows no history. It returns only the number.
+func (g *Group) WaitIndex(ctx context.Context, after uint64) (uint64, error) {
+	now, err := g.WaitAfter(ctx, service.Token{Number: after})
+	return now.Number, err
+}
+
+// WaitAfter waits until this replica has applied a command after the given state, or until ctx ends
+// (see service.Follower).
+func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Token, error) {
+	now, err := g.enter(ctx, after)
+	switch {
+	case isEndOf(ctx, err) && after.History != (engine.UUID{}):
+		return after, nil
+	case isEndOf(ctx, err):
+		return service.Token{}, engine.ErrMachineDown.Because("this replica's machine is starting")
+	case err != nil:
+		return service.Token{}, err
+	}
+	history := now.History
+	now, err = g.awaitState(ctx, func(t service.Token) bool { return t.History != history || t.Number > after.Number })
+	switch {
+	case g.closing.Load():
+		return service.Token{}, engine.ErrStopped
+	case err != nil && !isEndOf(ctx, err):
+		return service.Token{}, err
+	case now.History != history && !now.Follows(after):
+		return service.Token{}, service.HistoryEnded(g.cfg.Identity.Name)
+	}
+	return now, nil
+}
+
+func isEndOf(ctx context.Context, err error) bool { return err != nil && errors.Is(err, ctx.Err()) }
+
+// enter returns this replica's state, if it is of the history of the state that a subscriber has
+// seen. A zero history fits every state.
+func (g *Group) enter(ctx context.Context, seen service.Token) (service.Token, error) {
+	fits := func(t service.Token) bool { return seen.History == (engine.UUID{}) || t.History == seen.History }
+	now, err := g.awaitState(ctx, func(service.Token) bool { return true })
+	for err == nil && !fits(now) {
+		// Numbers never fall within a group. So only a replica that has not passed the
+		// subscriber's number can still come to the subscriber's history.
+		if now.Number > seen.Number {
+			return now, service.HistoryEnded(g.cfg.Identity.Name)
+		}
+		s := g.engine.Status()
+		limited, cancel := context.WithTimeout(ctx, historyGrace)
+		now, err = g.awaitState(limited, func(t service.Token) bool { return fits(t) || t.Number > seen.Number })
+		if isEndOf(limited, err) {
+			err = ctx.Err()
+			if caughtUp := s.Leader != "" && g.a.progress.position() >= s.Commit; caughtUp && g.sameHistory(seen.History) != nil {
+				err = cmp.Or(err, service.HistoryEnded(g.cfg.Identity.Name))
+			}
+		}
+		cancel()
+	}
+	return now, err
+}
+
+// awaitState waits until the function accepts this replica's state. It returns the newest
+// state, also with an error. It only listens, so it does not wake a group that rests.
+func (g *Group) awaitState(ctx context.Context, accepts func(service.Token) bool) (service.Token, error) {
+	for {
+		now, moved := g.a.progress.watch(accepts)
+		if moved == nil {
+			return now, nil
+		}
+		changed := g.Changed()
+		var due <-chan time.Time
+		if since, why := g.stranded(); why != nil {
+			rest := strandedAfter - time.Since(since)
+			if rest <= 0 {
+				return now, why
+			}
+			due = time.After(rest)
+		}
+		select {
+		case <-moved:
+		case <-changed:
+		case <-due:
+		case <-g.a.ctx.Done():
+			return now, engine.ErrStopped
+		case <-ctx.Done():
+			return now, ctx.Err()
+		}
+	}
+}
+
+// stranded returns why this replica gets no new commands, and since when. The error is nil if it
+// gets them.
+func (g *Group) stranded() (since time.Time, why error) {
+	if since := g.leaders.noneSince(); !since.IsZero() {
+		return since, engine.ErrNoQuorum.Because("this replica of group %q has had no leader for %s: its node is cut off from the others, or the group has lost its quorum",
+			g.cfg.Identity.Name, time.Since(since).Round(time.Second))
+	}
+	if g.a.state.phase() == phaseDown {
+		return g.a.state.status(g.cfg.MachineStallAfter).Since, g.a.state.checkServing()
+	}
+	return time.Time{}, nil
+}
