@@ -285,9 +285,11 @@ func backupVerifyCommand(stdio) *cobra.Command {
 			"groups are named backup-verify-… and have one replica.",
 		Example: "  diarchy backup verify cluster.backup\n  diarchy backup verify -c /etc/diarchy/node.hcl --identity key.txt", Args: between(nil, []string{"FILE"}),
 	}
+	var o backup.RestoreOptions
+	anyVersionFlag(cmd, &o.AnyVersion)
 	keysOf := identityFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return restoreWith(cmd, args, keysOf, backup.RestoreOptions{}, backup.Verify)
+		return restoreWith(cmd, args, keysOf, o, backup.Verify)
 	}
 	return cmd
 }
@@ -306,11 +308,16 @@ func backupRestoreCommand(stdio) *cobra.Command {
 	}
 	cmd.Flags().StringArrayVar(&o.Only, "group", nil, "restore only this group; may be repeated")
 	cmd.Flags().StringArrayVar(&o.Replace, "confirm", nil, "replace the data of this group; may be repeated")
+	anyVersionFlag(cmd, &o.AnyVersion)
 	keysOf := identityFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return restoreWith(cmd, args, keysOf, o, backup.Restore)
 	}
 	return cmd
+}
+
+func anyVersionFlag(cmd *cobra.Command, to *bool) {
+	cmd.Flags().BoolVar(to, "any-version", false, "load the data even if a newer version of the group's machine wrote it")
 }
 
 type restoreFunc func(context.Context, backup.Cluster, io.ReadSeeker, backup.RestoreOptions) ([]backup.Outcome, error)

@@ -84,15 +84,15 @@ func (c clusterClient) Backup(ctx context.Context, group string, w io.Writer) (s
 	return service.SnapshotReport{Number: r.GetNumber(), Bytes: r.GetBytes()}, nodeError(err)
 }
 
-func (c clusterClient) RestoreBackup(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error) {
-	return restored(c.Group(group).RestoreSnapshot(ctx, r))
+func (c clusterClient) Upgrade(ctx context.Context, group, machine string) (service.UpgradeReport, error) {
+	ctx, cancel := c.short(ctx)
+	defer cancel()
+	_, err := c.Group(group).Upgrade(ctx, machine)
+	return service.UpgradeReport{Machine: machine}, nodeError(err)
 }
 
-func (c clusterClient) RestoreEmpty(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error) {
-	return restored(c.Group(group).RestoreEmpty(ctx, r))
-}
-
-func restored(rep *pb.SnapshotReport, err error) (service.SnapshotReport, error) {
+func (c clusterClient) Restore(ctx context.Context, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
+	rep, err := c.Group(group).Restore(ctx, r, client.RestoreOptions(o))
 	out := service.SnapshotReport{Number: rep.GetNumber(), Bytes: rep.GetBytes()}
 	if c := rep.GetCatalogue(); c != nil {
 		out.Catalogue = &service.CatalogueReport{Created: c.GetCreated(), Existed: c.GetExisted(), Access: c.GetAccess()}

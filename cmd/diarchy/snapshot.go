@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/durable"
@@ -130,6 +131,7 @@ func openBackup(cmd *cobra.Command, path string) (io.ReadCloser, error) {
 
 func snapshotRestoreCommand() *cobra.Command {
 	var confirm string
+	var o client.RestoreOptions
 	cmd := &cobra.Command{
 		Use: "restore GROUP FILE --confirm GROUP", Short: "Replace a group's state by a backup",
 		Long: "Replace the state of a live group by a backup, on all replicas at once. The group's\n" +
@@ -149,18 +151,19 @@ func snapshotRestoreCommand() *cobra.Command {
 			}
 			defer f.Close()
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				r, err := t.Group(args[0]).RestoreSnapshot(ctx, &counted{r: f, report: progress(cmd, "sent")})
+				r, err := t.Group(args[0]).Restore(ctx, &counted{r: f, report: progress(cmd, "sent")}, o)
 				if err != nil {
 					return err
 				}
 				if c := r.GetCatalogue(); c != nil {
 					return done(cmd, r, "%s", catalogueText(c))
 				}
-				return done(cmd, r, "group %s is restored to command %d of the backup, machine %s", args[0], r.GetNumber(), orDash(r.GetMachineName()))
+				return done(cmd, r, "group %s is restored, machine %s; its commands continue after number %d", args[0], orDash(r.GetMachineName()), r.GetNumber())
 			})
 		},
 	}
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the group's name, to confirm")
+	anyVersionFlag(cmd, &o.AnyVersion)
 	return cmd
 }
 

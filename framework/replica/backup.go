@@ -179,9 +179,13 @@ type BackupInfo struct {
 
 // readArchive checks the payload while copying it to w, and returns its hash.
 func readArchive(r io.Reader, w io.Writer) (meta backupMeta, hash [32]byte, err error) {
-	t := tar.NewReader(r)
+	head := &prefix{most: 4 << 10}
+	t := tar.NewReader(io.TeeReader(r, head))
 	metaJSON, err := archiveFile(t, metaFile, metaBytesMax)
 	if err != nil {
+		if what, ours := DescribeFile(head.Bytes()); what != "" && !ours {
+			err = engine.ErrInvalid.Because("this file is %s", what)
+		}
 		return meta, hash, err
 	}
 	if err := json.Unmarshal(metaJSON, &meta); err != nil {

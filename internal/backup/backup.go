@@ -49,8 +49,8 @@ type Cluster interface {
 	CreateGroup(ctx context.Context, spec service.GroupSpec) (service.GroupInfo, error)
 	DestroyGroup(ctx context.Context, group, confirm string) error
 	Backup(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error)
-	RestoreBackup(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error)
-	service.EmptyRestorer
+	Upgrade(ctx context.Context, group, machine string) (service.UpgradeReport, error)
+	service.Restorer
 }
 
 // Contents is the first file of a backup.

@@ -18,7 +18,7 @@ type cluster struct {
 	groups map[string]*group
 	// onBackup, if set, is called before each backup of a group.
 	onBackup func(group string)
-	// onRestore, if set, is called at the start of RestoreEmpty.
+	// onRestore, if set, is called at the start of a restore with OnlyEmpty.
 	onRestore func(group string)
 	// hung is the name of a group whose leader never answers.
 	hung string
@@ -132,7 +132,7 @@ func (c *cluster) Backup(ctx context.Context, name string, w io.Writer) (service
 	return service.SnapshotReport{Number: g.number}, err
 }
 
-func (c *cluster) RestoreBackup(_ context.Context, name string, r io.Reader) (service.SnapshotReport, error) {
+func (c *cluster) load(name string, r io.Reader) (service.SnapshotReport, error) {
 	b, err := io.ReadAll(r)
 	if err != nil {
 		return service.SnapshotReport{}, err
@@ -151,17 +151,33 @@ func (c *cluster) RestoreBackup(_ context.Context, name string, r io.Reader) (se
 	return service.SnapshotReport{Number: g.number}, nil
 }
 
-func (c *cluster) RestoreEmpty(ctx context.Context, name string, r io.Reader) (service.SnapshotReport, error) {
-	if c.onRestore != nil {
+func (c *cluster) Restore(_ context.Context, name string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
+	if c.onRestore != nil && o.OnlyEmpty {
 		c.onRestore(name)
 	}
 	c.mu.Lock()
-	number := c.groups[name].number
+	g := *c.groups[name]
 	c.mu.Unlock()
-	if number > 0 {
+	switch {
+	case g.Machine == oldMachine && !o.AnyVersion:
+		return service.SnapshotReport{}, engine.ErrUnsupported.Because("restore with --any-version")
+	case g.number > 0 && o.OnlyEmpty:
 		return service.SnapshotReport{}, engine.ErrConflict
 	}
-	return c.RestoreBackup(ctx, name, r)
+	return c.load(name, r)
+}
+
+// oldMachine is older than the version that wrote any backup.
+const oldMachine = "plugin:old"
+
+func (c *cluster) Upgrade(_ context.Context, name, machine string) (service.UpgradeReport, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if machine != "builtin:kv" {
+		return service.UpgradeReport{}, engine.ErrInvalid.Because("machine %q is not here", machine)
+	}
+	c.groups[name].Machine = machine
+	return service.UpgradeReport{Machine: machine}, nil
 }
 
 func mustSave(t *testing.T, c Cluster, w io.Writer, o SaveOptions) *Summary {

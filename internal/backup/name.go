@@ -14,13 +14,14 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // The names of backups sort by time, and end with the cluster's id:
 //
 //	diarchy-20261220T030000Z-5d0c7a31-92be-4f60-8c15-e3a4b7d96f02.backup
 //
-// Below the feature level idInNames they end with the cluster's tag instead, because earlier
+// Below level.BackupIDs they end with the cluster's tag instead, because earlier
 // releases know no other names:
 //
 //	diarchy-20261220T030000Z-1a2b3c4d.backup
@@ -34,7 +35,6 @@ const (
 	incompleteExt = ".incomplete"
 	partialExt    = ".partial" // files of a running Save, and leftovers of a killed one
 	tagChars      = 8
-	idInNames     = 3
 )
 
 // File is a backup in a store. Complete is true if it has all groups of the cluster.
@@ -128,7 +128,7 @@ func (n *namer) Backup(ctx context.Context, group string, w io.Writer) (service.
 
 func (n *namer) file(s *Summary, size int64) File {
 	f := File{Taken: s.Taken.Truncate(time.Second), Cluster: tagOfGroups(s.Contents.Groups), Size: size, Complete: s.Missing() == nil}
-	if id, at := identify(&n.system); at >= idInNames {
+	if id, at := identify(&n.system); at >= level.BackupIDs {
 		f.Cluster = id.String()
 	}
 	return f.named()

@@ -25,6 +25,9 @@ type RestoreOptions struct {
 	Only []string
 	// Replace lists groups that are restored even if they have data. That data is lost.
 	Replace []string
+	// AnyVersion loads each group's data into the machine that the group runs, whichever version
+	// wrote the data.
+	AnyVersion bool
 	// LeaderWait limits how long to wait for the leader of a new group; default 1 minute.
 	LeaderWait time.Duration
 	// Done, if set, is called after each group.
@@ -152,7 +155,7 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	if g.System {
 		return r.restoreSystem(ctx, archive)
 	}
-	err := r.ensure(ctx, g.GroupSpec)
+	machine, err := r.ensure(ctx, g.GroupSpec)
 	if err != nil {
 		return failed(g.Name, err)
 	}
@@ -160,28 +163,52 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	if err != nil {
 		return failed(g.Name, err)
 	}
-	if slices.Contains(r.Replace, g.Name) {
-		_, err = r.load(ctx, r.RestoreBackup, g.Name, archive)
-	} else if number > 0 {
+	replace := slices.Contains(r.Replace, g.Name)
+	if number > 0 && !replace {
 		return Outcome{Name: g.Name, Result: Kept, Why: fmt.Sprintf("it has data, up to command %d; to replace it, add --confirm %s", number, g.Name)}
-	} else if _, err = r.load(ctx, r.RestoreEmpty, g.Name, archive); errors.Is(err, engine.ErrConflict) {
-		return Outcome{Name: g.Name, Result: Kept, Why: "it got data during this restore; to replace it, add --confirm " + g.Name}
 	}
-	if err != nil {
+	out := Outcome{Name: g.Name, Result: Restored}
+	_, err = r.load(ctx, g.Name, archive, !replace)
+	// The configuration of a new cluster may have created the group with the machine that it had
+	// before its upgrades. A group with data keeps its machine, because the restore may still fail.
+	if errors.Is(err, engine.ErrUnsupported) && number == 0 && machine != g.Machine {
+		if why := r.upgrade(ctx, g.Name, g.Machine); why != nil {
+			return failed(g.Name, fmt.Errorf("%w. The backup's machine is %s, and the group cannot change to it: %w", err, g.Machine, why))
+		}
+		out.Why = fmt.Sprintf("it runs %s now, which wrote its data", g.Machine)
+		_, err = r.load(ctx, g.Name, archive, !replace)
+	}
+	switch {
+	case errors.Is(err, engine.ErrConflict):
+		return Outcome{Name: g.Name, Result: Kept, Why: "it got data during this restore; to replace it, add --confirm " + g.Name}
+	case err != nil:
 		return failed(g.Name, err)
 	}
-	return Outcome{Name: g.Name, Result: Restored}
+	return out
+}
+
+func (r *restorer) upgrade(ctx context.Context, group, machine string) error {
+	return r.retry(ctx, func() error {
+		_, err := r.Upgrade(ctx, group, machine)
+		return err
+	})
 }
 
 func failed(group string, err error) Outcome {
 	return Outcome{Name: group, Result: Failed, Why: err.Error()}
 }
 
-func (r *restorer) ensure(ctx context.Context, spec service.GroupSpec) error {
-	return r.retry(ctx, func() error {
+// ensure creates a group unless it exists, and returns the group's machine.
+func (r *restorer) ensure(ctx context.Context, spec service.GroupSpec) (machine string, err error) {
+	machine = spec.Machine
+	err = r.retry(ctx, func() error {
 		groups, err := r.Groups(ctx)
-		if err != nil || slices.ContainsFunc(groups, func(g service.GroupInfo) bool { return g.Name == spec.Name }) {
+		if err != nil {
 			return err
+		}
+		if i := slices.IndexFunc(groups, func(g service.GroupInfo) bool { return g.Name == spec.Name }); i >= 0 {
+			machine = groups[i].Machine
+			return nil
 		}
 		spec.Nodes = nil // these nodes may not exist in this cluster
 		if _, err = r.CreateGroup(ctx, spec); err != nil && strings.HasPrefix(spec.Machine, "plugin:") {
@@ -189,6 +216,7 @@ func (r *restorer) ensure(ctx context.Context, spec service.GroupSpec) error {
 		}
 		return err
 	})
+	return machine, err
 }
 
 // lastCommand waits for the group's leader, and returns the number of its last command.
@@ -222,7 +250,7 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (number uint64
 // cluster. It changes nothing else. If restoreSystem fails, the method "restore" still creates each
 // missing group.
 func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome {
-	rep, err := r.load(ctx, r.RestoreBackup, service.SystemGroup, archive)
+	rep, err := r.load(ctx, service.SystemGroup, archive, false)
 	if err != nil {
 		return failed(service.SystemGroup, fmt.Errorf("the access rules are not restored yet: %w", err))
 	}
@@ -247,19 +275,17 @@ func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome 
 	return Outcome{Name: service.SystemGroup, Result: Restored, Why: strings.Join(done, "; ")}
 }
 
-// load replaces a group's state by means of the given method of Cluster.
-func (r *restorer) load(ctx context.Context, restore restoreMethod, group string, archive *os.File) (rep service.SnapshotReport, err error) {
+// load replaces a group's state.
+func (r *restorer) load(ctx context.Context, group string, archive *os.File, onlyEmpty bool) (rep service.SnapshotReport, err error) {
 	err = r.retry(ctx, func() error {
 		if _, err := archive.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		rep, err = restore(ctx, group, archive)
+		rep, err = r.Restore(ctx, group, archive, service.RestoreOptions{OnlyEmpty: onlyEmpty, AnyVersion: r.AnyVersion})
 		return err
 	})
 	return rep, err
 }
-
-type restoreMethod func(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error)
 
 // retry calls f until it succeeds, fails for good, or LeaderWait has passed.
 func (r *restorer) retry(ctx context.Context, f func() error) error {

@@ -168,3 +168,37 @@ func errorsOf(out []Outcome) error {
 	}
 	return errors.Join(errs...)
 }
+
+// TestRestoreIntoOlderVersion: the new cluster has the group already, with the machine that it had
+// before an upgrade.
+func TestRestoreIntoOlderVersion(t *testing.T) {
+	const saved = "state of orders"
+	for name, c := range map[string]struct {
+		wrote, data            string
+		options                RestoreOptions
+		result, machine, state string
+	}{
+		"an empty group changes its machine": {"builtin:kv", "", RestoreOptions{}, Restored, "builtin:kv", saved},
+		"the nodes lack that machine":        {"plugin:new", "", RestoreOptions{}, Failed, oldMachine, ""},
+		"a group with data is left alone":    {"builtin:kv", "newer", RestoreOptions{Replace: []string{"orders"}}, Failed, oldMachine, "newer"},
+		"the operator insists":               {"builtin:kv", "", RestoreOptions{AnyVersion: true}, Restored, oldMachine, saved},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				lost, fresh := newCluster("orders"), newCluster()
+				lost.groups["orders"].Machine = c.wrote
+				g := fresh.add("orders", c.data)
+				g.Machine, c.options.TempDir = oldMachine, t.TempDir()
+				var buf bytes.Buffer
+				mustSave(t, lost, &buf, SaveOptions{})
+				out, err := Restore(t.Context(), fresh, bytes.NewReader(buf.Bytes()), c.options)
+				if err != nil || results(out) != "system restored, orders "+c.result || g.Machine != c.machine || g.state != c.state {
+					t.Fatalf("got %v, %v; the group runs %s with %q", out, err, g.Machine, g.state)
+				}
+				if c.result == Failed && !strings.Contains(out[1].Why, "--any-version") {
+					t.Errorf("the reason does not name the flag: %s", out[1].Why)
+				}
+			})
+		})
+	}
+}

@@ -63,13 +63,13 @@ func (r *restorer) try(ctx context.Context, g service.GroupInfo, archive *os.Fil
 			err = errors.Join(err, fmt.Errorf("the temporary group %s is left: %w; remove it with 'diarchy group destroy'", scratch.Name, left))
 		}
 	}()
-	if err := r.ensure(ctx, scratch); err != nil {
+	if _, err := r.ensure(ctx, scratch); err != nil {
 		return "", err
 	}
 	if _, err := r.lastCommand(ctx, scratch.Name); err != nil {
 		return "", err
 	}
-	if _, err := r.load(ctx, r.RestoreBackup, scratch.Name, archive); err != nil {
+	if _, err := r.load(ctx, scratch.Name, archive, false); err != nil {
 		return "", err
 	}
 	out, in := io.Pipe()

@@ -49,6 +49,8 @@ const (
 	// NumbersJump: after a restore and after a recovery from a lost quorum, command numbers
 	// continue from the leader's clock, so that none is given out twice.
 	NumbersJump = 3
+	// BackupIDs: the names of backups have the cluster's id.
+	BackupIDs = 3
 )
 
 // Check returns an error if this release does not support the given level. The error begins
