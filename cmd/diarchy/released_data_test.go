@@ -45,8 +45,12 @@ func TestReleasedDataOpens(t *testing.T) {
 				holdsReleased(t, addr, group, "new 35")
 				knowsReleasedSession(t, addr, group)
 			}
+			must(t, "upgrade", "finish", "--addr", addr)
 			must(t, "group", "snapshot", "restore", "raft-wal", dir+"/backup", "--confirm", "raft-wal", "--addr", addr)
 			holdsReleased(t, addr, "raft-wal", "changed 32")
+			if next := send(t, addr, "PUT", "raft-wal", "key-10", "newer", nil).Get("Diarchy-Index"); len(next) != 16 {
+				t.Errorf("after the restore a command has number %s, not the microseconds since 1970", next)
+			}
 		})
 	}
 }

@@ -22,10 +22,10 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 )
 
-// releasedCommit is the earliest commit from which users upgrade.
-const releasedCommit = "1c9bfe5"
+// releasedCommits are the commits from which users upgrade, by feature level.
+var releasedCommits = []string{1: "1c9bfe5", 2: "c8593561"}
 
-// TestUpgraded starts a cluster with the released program. It upgrades the nodes one after
+// TestUpgraded starts a cluster with each released program. It upgrades the nodes one after
 // the other, downgrades them, and upgrades them again. Then it does the same with a
 // simulated later release, which adds something to each format. Clients write and read all
 // the time. The raft group uses the plugin of the released commit, and the VSR group uses
@@ -34,11 +34,20 @@ func TestUpgraded(t *testing.T) {
 	if !*long {
 		t.Skip("builds two other releases, so it runs only with -long")
 	}
-	dir := shortDir(t)
-	released, later := buildReleased(t, dir), ""
+	later := ""
 	if !testing.Short() {
-		later = buildLater(t, dir)
+		later = buildLater(t, shortDir(t))
 	}
+	for from := level.Min; from < len(releasedCommits); from++ {
+		t.Run(releasedCommits[from], func(t *testing.T) { upgradeFrom(t, from, later) })
+	}
+}
+
+// upgradeFrom upgrades from the release with the given feature level, and then to the program
+// "later" unless that is "".
+func upgradeFrom(t *testing.T, from int, later string) {
+	dir := shortDir(t)
+	released := buildReleased(t, releasedCommits[from], dir)
 	pluginsWorkWith(t, released, "../../examples/python-counter/counter.py")
 	pluginsWorkWith(t, binary, filepath.Join(dir, "source/examples/python-counter/counter.py"))
 	onEngines(t, func(t *testing.T, engine string) {
@@ -53,7 +62,7 @@ func TestUpgraded(t *testing.T) {
 		u.restart(c.nodes[0], binary, true)
 		u.replace(c.nodes[1], binary)
 		u.restart(c.nodes[2], binary, true)
-		u.staysAt(1)
+		u.staysAt(from)
 		u.all(released, false)
 		u.all(binary, false)
 		u.reaches(level.Max)
@@ -265,17 +274,17 @@ func shortDir(t *testing.T) string {
 	return dir
 }
 
-// buildReleased builds the diarchy program of the released commit.
-func buildReleased(t *testing.T, dir string) string {
+// buildReleased builds the diarchy program of a released commit.
+func buildReleased(t *testing.T, commit, dir string) string {
 	t.Helper()
-	if err := exec.Command("git", "cat-file", "-e", releasedCommit+"^{tree}").Run(); err != nil {
-		t.Skipf("needs git and the history up to commit %s (%v)", releasedCommit, err)
+	if err := exec.Command("git", "cat-file", "-e", commit+"^{tree}").Run(); err != nil {
+		t.Skipf("needs git and the history up to commit %s (%v)", commit, err)
 	}
 	source, program := filepath.Join(dir, "source"), filepath.Join(dir, "released")
 	build := exec.Command("sh", "-ec", `mkdir "$2"; git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"; cd "$2"; go build -o "$3" ./cmd/diarchy`,
-		"sh", releasedCommit, source, program)
+		"sh", commit, source, program)
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build commit %s: %v\n%s", releasedCommit, err, out)
+		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
 	}
 	return program
 }

@@ -1,0 +1,46 @@
+package server_test
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/server"
+)
+
+// olderMachine is a node whose machines are older than every backup.
+type olderMachine struct{ service.Service }
+
+func (m olderMachine) RestoreBackup(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error) {
+	return m.Restore(ctx, group, r, service.RestoreOptions{})
+}
+
+func (olderMachine) Restore(_ context.Context, _ string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
+	_, err := io.Copy(io.Discard, r)
+	if !o.AnyVersion {
+		err = engine.ErrUnsupported
+	}
+	return service.SnapshotReport{}, err
+}
+
+func TestRestoreOfAnyVersion(t *testing.T) {
+	p := serve(t, func(c *server.Config) { c.Service = olderMachine{c.Service} })
+	p.want(p.do("PUT", "/v1/groups/orders/snapshot", "backup"), 501, pb.CodeUnsupported)
+	p.want(p.do("PUT", "/v1/groups/orders/snapshot?any_version=true", "backup"), 200, "")
+
+	c, err := client.New(client.Config{Addresses: []string{p.addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for _, anyVersion := range []bool{false, true} {
+		if _, err := c.Group("orders").Restore(t.Context(), strings.NewReader("backup"), client.RestoreOptions{AnyVersion: anyVersion}); (err == nil) != anyVersion {
+			t.Errorf("AnyVersion %v: %v", anyVersion, err)
+		}
+	}
+}
