@@ -81,11 +81,11 @@ fix: ## format
 	gofmt -w $(OWN)
 
 BENCH := $(GO) test -run '^$$' -benchtime 1x -timeout 180m -bench
-# madvdontneed=0: a target keeps its pages while it waits for its turn; see docs/performance.md.
+# madvdontneed=0: a target keeps its pages while it waits for its turn; see internal/bench.
 bench-limit: ## the engines, other libraries, and a program that replicates without a protocol
 	cd tools/bench-limit && GODEBUG=madvdontneed=0 $(BENCH) '^BenchmarkTable' .
 
-bench: bench-limit ## the tables of docs/performance.md; BENCH_ROUNDS and BENCH_ROUND lengthen it
+bench: bench-limit ## and the tables of raft, groups and plugins; BENCH_ROUNDS and BENCH_ROUND lengthen it
 	$(BENCH) '^BenchmarkTable' ./raftengine
 	$(BENCH) '^BenchmarkTable' ./framework/replica
 	$(BENCH) '^BenchmarkTable' ./plugins
@@ -135,12 +135,12 @@ vuln: ## known vulnerabilities; VULNDB=file:///dir uses a copy of the database
 	$(TOOL) govulncheck $(if $(VULNDB),-db $(VULNDB)) ./...
 
 # A module of its own, because its tools need more modules than everything else together.
-RELEASE = cd tools/release && GOFLAGS= CGO_ENABLED=0 $(GO)
-release: ## what users download, into dist/: archives, packages, images, checksums, bills of materials
-	$(RELEASE) run . -source $(CURDIR) -out $(CURDIR)/dist
+IN_RELEASE = cd tools/release && GOFLAGS= CGO_ENABLED=0 $(GO)
+release: ## archives, packages, images, checksums and bills of materials, into dist/; ONLY=linux/amd64 for one system
+	$(IN_RELEASE) run . -source $(CURDIR) -out $(CURDIR)/dist $(if $(ONLY),-only $(ONLY))
 
 release-test: ## follow docs/installing.md with what make release built; as root, with debootstrap, docker.io and docker-compose
-	$(RELEASE) test -count=1 ./... -dist $(CURDIR)/dist
+	$(IN_RELEASE) test -count=1 ./... -dist $(CURDIR)/dist
 	tools/release/test-debian.sh dist
 	tools/release/test-containers.sh dist
 

@@ -5,10 +5,8 @@ import (
 	"archive/zip"
 	"compress/gzip"
 	"errors"
-	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
@@ -87,20 +85,4 @@ func writeZip(w io.Writer, dir string, files []file, at time.Time) error {
 		}
 	}
 	return a.Close()
-}
-
-// writeBOM writes the bill of materials: each module in the program, with its licence.
-func (t *target) writeBOM() error {
-	cmd := exec.Command("go", "tool", "-modfile="+filepath.Join(t.source, "tools/release/go.mod"), "cyclonedx-gomod", "bin",
-		"-json", "-std", "-licenses", "-noserial", "-notimestamp", "-version", t.version, "-output", t.name(".cdx.json"), t.program)
-	cmd.Dir = t.source
-	// The bill of materials contains a checksum of cyclonedx-gomod, the tool that writes
-	// it. With -trimpath, the tool and its checksum are the same on every computer.
-	// GOPROXY=off keeps the tool from searching the network for Diarchy's own module,
-	// which it would not find. The build has already downloaded all other modules.
-	cmd.Env = append(os.Environ(), "GOFLAGS=-trimpath", "GOPROXY=off")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("bill of materials: %w\n%s", err, out)
-	}
-	return nil
 }

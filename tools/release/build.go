@@ -18,6 +18,7 @@ import (
 // release is the state of one run of this command.
 type release struct {
 	source, out, work string
+	bomTool           string    // path of the program that writes bills of materials
 	version           string    // as 'diarchy version' prints it: "0.1.0" or "0.1.0-dev+1c9bfe5a"
 	time              time.Time // time of the commit; all files in the release get this time
 }
@@ -118,15 +119,17 @@ func clear(out string) error {
 	return os.MkdirAll(out, 0o755)
 }
 
+// plainBuild is the environment that turns this computer's settings of the go command off.
+var plainBuild = []string{"CGO_ENABLED=0", "GOFLAGS=", "GOEXPERIMENT=", "GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off"}
+
 // build compiles the program. The result does not depend on this computer's settings.
 func (t *target) build() error {
 	t.program = filepath.Join(t.work, t.os+"-"+t.arch, "diarchy")
 	if t.os == "windows" {
 		t.program += ".exe"
 	}
-	_, err := t.output([]string{
-		"GOOS=" + t.os, "GOARCH=" + t.arch, "CGO_ENABLED=0", "GOFLAGS=", "GOEXPERIMENT=", "GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off",
-	}, "go", "build", "-trimpath", "-buildvcs=true", "-ldflags=-s -w", "-o", t.program, "./cmd/diarchy")
+	_, err := t.output(append([]string{"GOOS=" + t.os, "GOARCH=" + t.arch}, plainBuild...),
+		"go", "build", "-trimpath", "-buildvcs=true", "-ldflags=-s -w", "-o", t.program, "./cmd/diarchy")
 	return err
 }
 

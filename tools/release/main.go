@@ -1,4 +1,4 @@
-// Command release builds what users download: archives for each system, Debian packages
+// Command release builds the files of a release: archives for each system, Debian packages
 // and container images, with their checksums and bills of materials.
 //
 // The result depends only on the commit and the version of Go, so anybody can repeat it
@@ -43,6 +43,9 @@ func run(source, out string, only []string) error {
 		return err
 	}
 	defer os.RemoveAll(r.work)
+	if err := r.buildBOMTool(); err != nil {
+		return fmt.Errorf("tool for bills of materials: %w", err)
+	}
 	for _, p := range only {
 		if !slices.Contains(platforms, p) {
 			return fmt.Errorf("unknown platform %q: expected some of %s", p, strings.Join(platforms, ", "))

@@ -24,7 +24,8 @@ func TestClearKeepsOtherFiles(t *testing.T) {
 	}
 }
 
-// A build of the same commit in another directory gives the same files.
+// A build of the same commit in another directory gives the same files, also on a computer that
+// has no modules yet.
 func TestReproducible(t *testing.T) {
 	before, err := os.ReadFile(filepath.Join(*dist, sumsName))
 	if err != nil {
@@ -34,6 +35,15 @@ func TestReproducible(t *testing.T) {
 	if out, err := exec.Command("git", "clone", "--quiet", "../..", elsewhere).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	modules := t.TempDir()
+	t.Setenv("GOMODCACHE", modules)
+	t.Cleanup(func() { // the go command makes its files read-only
+		clean := exec.Command("go", "clean", "-modcache")
+		clean.Env = append(os.Environ(), "GOMODCACHE="+modules)
+		if out, err := clean.CombinedOutput(); err != nil {
+			t.Errorf("%v: %s", err, out)
+		}
+	})
 	// A release for Linux has every kind of file except a zip archive. One for Windows has a zip
 	// archive.
 	if err := run(elsewhere, filepath.Join(elsewhere, "dist"), []string{"linux/amd64", "windows/amd64"}); err != nil {
