@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -61,39 +63,41 @@ func (s *service) fill(ctx context.Context) error {
 	return g.Wait()
 }
 
-// measure runs a closed loop: each client waits for its answer before it sends its next
-// request. It adds the results to a round.
-func (s *service) measure(ctx context.Context, load string, clients int, length time.Duration, into *round) error {
+// pace says when operations begin. One of its fields is set.
+type pace struct {
+	clients int // each waits for its answer before it sends its next request
+	rate    int // so many a second, at random times
+}
+
+func (p pace) String() string {
+	if p.rate > 0 {
+		return fmt.Sprintf("%d a second", p.rate)
+	}
+	return fmt.Sprintf("%d clients", p.clients)
+}
+
+// measure runs one turn, and adds the results to a round.
+func (s *service) measure(ctx context.Context, load string, p pace, length time.Duration, into *round) error {
 	ctx, cancel := context.WithTimeout(ctx, length+30*time.Second)
 	defer cancel()
-	hists := make([]*hdrhistogram.Histogram, clients)
+	operate := func(ctx context.Context) error {
+		k := key(s.nextKey.Add(1))
+		if load == "put" {
+			return s.put(ctx, k, value)
+		}
+		return s.get(ctx, k)
+	}
+	drive := p.closedLoop
+	if p.rate > 0 {
+		drive = p.openLoop
+	}
 	servers, err := cpuOf(s.pids)
 	own, err2 := cputime.Used()
 	if err := errors.Join(err, err2); err != nil {
 		return err
 	}
-	g, ctx := errgroup.WithContext(ctx)
 	begin := time.Now()
-	for c := range clients {
-		hists[c] = newLatencies()
-		g.Go(func() (err error) {
-			for now := time.Now(); now.Sub(begin) < length; {
-				if k := key(s.nextKey.Add(1)); load == "put" {
-					err = s.put(ctx, k, value)
-				} else {
-					err = s.get(ctx, k)
-				}
-				if err != nil {
-					return err
-				}
-				then := time.Now()
-				_ = hists[c].RecordValue(then.Sub(now).Microseconds())
-				now = then
-			}
-			return nil
-		})
-	}
-	failed := g.Wait()
+	hists, failed := drive(ctx, begin.Add(length), operate)
 	elapsed := time.Since(begin)
 	serversAfter, err := cpuOf(s.pids)
 	ownAfter, err2 := cputime.Used()
@@ -110,6 +114,48 @@ func (s *service) measure(ctx context.Context, load string, clients int, length 
 	into.servers += serversAfter - servers
 	into.client += ownAfter - own
 	return nil
+}
+
+// closedLoop returns the latencies of each client.
+func (p pace) closedLoop(ctx context.Context, end time.Time, operate func(context.Context) error) ([]*hdrhistogram.Histogram, error) {
+	hists := make([]*hdrhistogram.Histogram, p.clients)
+	g, ctx := errgroup.WithContext(ctx)
+	for c := range hists {
+		hists[c] = newLatencies()
+		g.Go(func() error {
+			for now := time.Now(); now.Before(end); {
+				if err := operate(ctx); err != nil {
+					return err
+				}
+				then := time.Now()
+				_ = hists[c].RecordValue(then.Sub(now).Microseconds())
+				now = then
+			}
+			return nil
+		})
+	}
+	return hists, g.Wait()
+}
+
+// openLoop begins each operation in a goroutine of its own, with exponentially distributed pauses.
+func (p pace) openLoop(ctx context.Context, end time.Time, operate func(context.Context) error) ([]*hdrhistogram.Histogram, error) {
+	var mu sync.Mutex
+	hist := newLatencies()
+	g, ctx := errgroup.WithContext(ctx)
+	for next := time.Now(); next.Before(end) && ctx.Err() == nil; {
+		time.Sleep(time.Until(next))
+		g.Go(func() error {
+			begin := time.Now()
+			err := operate(ctx)
+			took := time.Since(begin)
+			mu.Lock()
+			defer mu.Unlock()
+			_ = hist.RecordValue(took.Microseconds())
+			return err
+		})
+		next = next.Add(time.Duration(rand.ExpFloat64() * float64(time.Second) / float64(p.rate)))
+	}
+	return []*hdrhistogram.Histogram{hist}, g.Wait()
 }
 
 // cpuOf returns the CPU time that the processes and their children have used.
@@ -143,8 +189,8 @@ func cpuOf(pids []int) (sum time.Duration, err error) {
 // report prints each service's median results over all rounds. It also divides the service's
 // throughput in each round by the throughput of the first service in the same round, and prints
 // the median and the range of these ratios.
-func report(services []*service, rounds [][]round, load string, clients int) {
-	fmt.Printf("\n%s, %d clients\n%-22s %9s %9s %9s %12s %12s  %s\n", load, clients,
+func report(services []*service, rounds [][]round, load string, p pace) {
+	fmt.Printf("\n%s, %s\n%-22s %9s %9s %9s %12s %12s  %s\n", load, p,
 		"", "op/s", "p50 ms", "p99 ms", "servers µs", "client µs", "op/s compared with "+services[0].name)
 	for k, s := range services {
 		of := func(f func(round) float64) float64 { return median(mapped(rounds[k], f)) }

@@ -2,6 +2,10 @@
 // this machine, with their data on disk, and clients that use the network. Diarchy's state
 // machine runs in plugin processes. 'make bench-service' builds both services and starts
 // the comparison.
+//
+// The load is puts of 256 bytes on 10,000 keys, and linearizable reads of them. Each service has its
+// default settings and its own Go client, which talks to the leader without TLS. With -rtt, the nodes
+// are far from each other, and the client is still beside the leader.
 package main
 
 import (
@@ -32,6 +36,8 @@ type options struct {
 	diarchy, etcd  string
 	engines, loads string
 	clients        string
+	rate           int
+	rtt            time.Duration
 	followers      bool
 	echo           bool
 	rounds         int
@@ -46,6 +52,8 @@ func main() {
 	flag.StringVar(&o.engines, "engines", "vsr,raft", "Diarchy's engines")
 	flag.StringVar(&o.loads, "loads", "put,get", "loads: put (256 bytes each) and get (linearizable reads)")
 	flag.StringVar(&o.clients, "clients", "1,64,512", "numbers of clients")
+	flag.IntVar(&o.rate, "rate", 0, "instead of -clients: so many operations a second begin at random times, however long others take")
+	flag.DurationVar(&o.rtt, "rtt", 0, "add this time to each round trip between nodes")
 	flag.BoolVar(&o.followers, "followers", false, "also measure clients that can reach only followers")
 	flag.BoolVar(&o.echo, "echo", false, "also measure servers that only send back what they receive, directly and after asking two more processes")
 	echoAddr := flag.String("serve-echo", "", "run such a server on the first of these addresses, and nothing else")
@@ -77,7 +85,7 @@ func main() {
 
 func run(ctx context.Context, o options) (err error) {
 	loads := strings.Split(o.loads, ",")
-	clients, err := o.check(loads)
+	paces, err := o.check(loads)
 	if err != nil {
 		return err
 	}
@@ -99,8 +107,8 @@ func run(ctx context.Context, o options) (err error) {
 		}
 	}
 	for _, load := range loads {
-		for _, n := range clients {
-			if err := compare(ctx, o, services, load, n); err != nil {
+		for _, p := range paces {
+			if err := compare(ctx, o, services, load, p); err != nil {
 				return err
 			}
 		}
@@ -108,8 +116,8 @@ func run(ctx context.Context, o options) (err error) {
 	return nil
 }
 
-// check returns the numbers of clients, or an error if a flag is wrong.
-func (o options) check(loads []string) (clients []int, err error) {
+// check returns the paces to measure, or an error if a flag is wrong.
+func (o options) check(loads []string) (paces []pace, err error) {
 	for _, load := range loads {
 		if load != "put" && load != "get" {
 			return nil, fmt.Errorf("-loads: %q is neither put nor get", load)
@@ -120,18 +128,24 @@ func (o options) check(loads []string) (clients []int, err error) {
 		if err != nil || n < 1 {
 			return nil, fmt.Errorf("-clients: %q is not a positive number", text)
 		}
-		clients = append(clients, n)
+		paces = append(paces, pace{clients: n})
 	}
 	if o.diarchy == "" || o.rounds < 1 || o.length <= 0 {
 		return nil, errors.New("-diarchy must be set, and -rounds and -length must be positive")
 	}
-	return clients, nil
+	if o.rate < 0 || o.rtt < 0 || o.rtt > 0 && o.echo {
+		return nil, errors.New("-rate and -rtt must not be negative, and the servers of -echo have no -rtt")
+	}
+	if o.rate > 0 {
+		return []pace{{rate: o.rate}}, nil
+	}
+	return paces, nil
 }
 
 // start starts the services. On error it returns those that run.
 func start(ctx context.Context, o options, dir string) (out []*service, err error) {
 	if o.etcd != "" {
-		s, err := startEtcd(ctx, o.etcd, dir)
+		s, err := startEtcd(ctx, o, dir)
 		if err != nil {
 			return nil, err
 		}
@@ -159,8 +173,9 @@ func start(ctx context.Context, o options, dir string) (out []*service, err erro
 const turnMax = 250 * time.Millisecond
 
 // compare measures the services in short turns, in alternating order: A B B A.
-func compare(ctx context.Context, o options, services []*service, load string, clients int) error {
-	turns := int((o.length + turnMax - 1) / turnMax)
+func compare(ctx context.Context, o options, services []*service, load string, p pace) error {
+	turn := max(turnMax, 50*o.rtt) // a turn begins with empty queues, which must be a small part of it
+	turns := int((o.length + turn - 1) / turn)
 	rounds := make([][]round, len(services))
 	for k := range rounds {
 		rounds[k] = make([]round, o.rounds)
@@ -170,12 +185,12 @@ func compare(ctx context.Context, o options, services []*service, load string, c
 			if i%2 == 1 {
 				k = len(services) - 1 - k
 			}
-			err := services[k].measure(ctx, load, clients, o.length/time.Duration(turns), &rounds[k][i/turns])
+			err := services[k].measure(ctx, load, p, o.length/time.Duration(turns), &rounds[k][i/turns])
 			if err != nil {
 				return fmt.Errorf("%s: %w", services[k].name, err)
 			}
 		}
 	}
-	report(services, rounds, load, clients)
+	report(services, rounds, load, p)
 	return nil
 }

@@ -21,7 +21,7 @@ const startWithin = 30 * time.Second
 // startEtcd starts etcd with its defaults. The client sends everything to the leader, because
 // that is faster; etcd's own benchmark has an option for it. The client uses one connection:
 // with 8 or 32 connections it was slower.
-func startEtcd(ctx context.Context, binary, dir string) (s *service, err error) {
+func startEtcd(ctx context.Context, o options, dir string) (s *service, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	tree, taken := dev.NewTree(), map[int]bool{}
@@ -31,7 +31,7 @@ func startEtcd(ctx context.Context, binary, dir string) (s *service, err error) 
 		}
 	}()
 	s = &service{name: "etcd"}
-	var peers, endpoints, members []string
+	var peers, advertised, endpoints, members []string
 	for i := range 3 {
 		for _, urls := range []*[]string{&peers, &endpoints} {
 			port, err := dev.Port(0, taken)
@@ -40,7 +40,12 @@ func startEtcd(ctx context.Context, binary, dir string) (s *service, err error) 
 			}
 			*urls = append(*urls, "http://"+dev.Loopback(port))
 		}
-		members = append(members, fmt.Sprintf("e%d=%s", i, peers[i]))
+		far, err := delayed(strings.TrimPrefix(peers[i], "http://"), o.rtt)
+		if err != nil {
+			return nil, err
+		}
+		advertised = append(advertised, "http://"+far)
+		members = append(members, fmt.Sprintf("e%d=%s", i, advertised[i]))
 	}
 	for i := range 3 {
 		name := fmt.Sprintf("e%d", i)
@@ -49,9 +54,9 @@ func startEtcd(ctx context.Context, binary, dir string) (s *service, err error) 
 			return nil, err
 		}
 		defer log.Close()
-		p, err := tree.Start(dev.Spec{Name: name, Path: binary, Log: log, Args: []string{
+		p, err := tree.Start(dev.Spec{Name: name, Path: o.etcd, Log: log, Args: []string{
 			"--name", name, "--data-dir", filepath.Join(dir, name), "--log-level", "warn",
-			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i],
+			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", advertised[i],
 			"--listen-client-urls", endpoints[i], "--advertise-client-urls", endpoints[i],
 			"--initial-cluster", strings.Join(members, ","),
 		}})
@@ -125,6 +130,9 @@ func startDiarchy(ctx context.Context, o options, binary, dir string, i int) (ou
 			cl.Kill()
 		}
 	}()
+	if err := delayPeers(cl, o.rtt); err != nil {
+		return nil, err
+	}
 	if err := cl.Start(ctx); err != nil {
 		return nil, err
 	}
@@ -157,6 +165,22 @@ func startDiarchy(ctx context.Context, o options, binary, dir string, i int) (ou
 	closeFirst := out[0].stop // the function "run" stops out[0] after all others
 	out[0].stop = func() { closeFirst(); cl.Kill() }
 	return out, nil
+}
+
+// delayPeers makes the nodes reach each other with a delay. Gossip has none.
+func delayPeers(cl *dev.Cluster, rtt time.Duration) error {
+	for _, n := range cl.Nodes {
+		far, err := delayed(dev.Loopback(n.Peer), rtt)
+		if err != nil {
+			return err
+		}
+		path := filepath.Join(n.Dir, "far.hcl")
+		if err := os.WriteFile(path, fmt.Appendf(nil, "peer { advertise = %q }\n", far), 0o600); err != nil {
+			return err
+		}
+		n.AddConfig(path)
+	}
+	return nil
 }
 
 var errBlocked = errors.New("not reachable, so that the clients use a follower")
