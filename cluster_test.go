@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -300,22 +299,5 @@ func TestOpenGroupTimeoutSaysWhatIsMissing(t *testing.T) {
 	_, err = diarchy.OpenGroup[string, int](t.Context(), n, diarchy.GroupSpec{Name: "tally"})
 	if !errors.Is(err, engine.ErrStopped) {
 		t.Errorf("OpenGroup on a closed node: %v", err)
-	}
-}
-
-// The Go code in README.md must be a part of the example, which runs as a test.
-func TestReadmeContainsTheExample(t *testing.T) {
-	readme, err := os.ReadFile("README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	example, err := os.ReadFile("example_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, code, _ := strings.Cut(string(readme), "```go\n")
-	code, _, _ = strings.Cut(code, "```")
-	if dedented := strings.ReplaceAll(string(example), "\n\t", "\n"); code == "" || !strings.Contains(dedented, code) {
-		t.Errorf("README.md has code that is not in example_test.go:\n%s", code)
 	}
 }

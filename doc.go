@@ -3,7 +3,7 @@
 // machine executes these commands:
 //
 //	node, err := diarchy.Open(ctx, diarchy.Config{
-//		Name: "a", Dir: "data/a", Gossip: "127.0.0.1:7946", Join: others, Nodes: 3,
+//		Name: name, Dir: dir, Gossip: address, Join: all, Nodes: len(all), TLS: files,
 //		Machines: map[string]fsm.Factory{"ledger": newLedger},
 //	})
 //	defer node.Close()
@@ -11,7 +11,8 @@
 //	balance, err := ledger.Propose(ctx, Transfer{"ann", "bob", 5}) // executed exactly once
 //	err = ledger.Query(ctx, "ann", &balance)                       // linearizable
 //
-// The example below is a complete program, including the state machine.
+// Each node has its own name, directory and address, and stays open while the others need it.
+// The example below is a complete program with one node, including the state machine.
 //
 // # Which package for what
 //

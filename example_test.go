@@ -68,17 +68,16 @@ func (l *Ledger) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) (er
 	return err
 }
 
-// bank opens this program's node and transfers some money. The last argument has the addresses
-// of the other nodes, which run the same program.
-func bank(ctx context.Context, dir, address string, others []string) error {
+// bank opens a cluster of one node and transfers some money.
+func bank(ctx context.Context, dir string) error {
 	node, err := diarchy.Open(ctx, diarchy.Config{
-		Name: "a", Dir: dir, Gossip: address, Join: others, Nodes: 1 + len(others),
+		Name: "a", Dir: dir, Gossip: "127.0.0.1:0",
 		Machines: map[string]fsm.Factory{"ledger": newLedger},
 	})
 	if err != nil {
 		return err
 	}
-	defer node.Close() // hands leadership over
+	defer node.Close()
 	ledger, err := diarchy.OpenGroup[Transfer, int](ctx, node, diarchy.GroupSpec{Name: "ledger", Engine: "vsr"})
 	if err != nil {
 		return err
@@ -95,12 +94,11 @@ func bank(ctx context.Context, dir, address string, others []string) error {
 	return nil
 }
 
-// This is a cluster of one node. With the addresses of other nodes, OpenGroup would wait for those
-// nodes.
+// This is a cluster of one node. README.md has the code for three machines.
 func Example() {
 	dir, err := os.MkdirTemp("", "ledger")
 	if err == nil {
-		err = errors.Join(bank(context.Background(), dir, "127.0.0.1:0", nil), os.RemoveAll(dir))
+		err = errors.Join(bank(context.Background(), dir), os.RemoveAll(dir))
 	}
 	if err != nil {
 		fmt.Println(err)

@@ -107,11 +107,11 @@ const checkoutReadme = `
 ## go.mod
 
 Diarchy comes from the checkout with which this project was created; ` + "`go.mod`" + ` names its directory. To build the project on
-another computer, either run ` + "`go mod vendor`" + ` and copy the project with the new directory ` + "`vendor/`" + `, or switch to a published version:
-` + toPublished
+another computer, either run ` + "`go mod vendor`" + ` and copy the project with the new directory ` + "`vendor/`" + `, or name a checkout there:
+` + toCheckout
 
-const toPublished = `
-1. ` + "`go mod edit -dropreplace " + diarchy + " -require " + diarchy + "@latest`" + `
+const toCheckout = `
+1. ` + "`go mod edit -replace " + diarchy + "=PATH/TO/CHECKOUT`" + `
 2. ` + "`go mod tidy`" + `
 `
 
@@ -153,8 +153,8 @@ const carriedReadme = `
 ## go.mod
 
 ` + "`" + copyDir + "/`" + ` is a copy of the parts of Diarchy that this project needs, because no published version was available when the
-project was created. It builds on any computer. To switch to a published version, remove the directory and run:
-` + toPublished
+project was created. It builds on any computer. To use a checkout of Diarchy instead, remove the directory and run:
+` + toCheckout
 
 // carried returns the origin for a project with its own copy of Diarchy. The argument "module" is
 // Diarchy's source code, which is embedded in this program.

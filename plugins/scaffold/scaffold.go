@@ -113,7 +113,7 @@ func module(o Options, from origin, files map[string][]byte) {
 	version := regexp.MustCompile(`(?m)^go .*$`).Find(from.mod)
 	text := fmt.Sprintf("module example.com/%s\n\n%s\n\nrequire %s %s\n\n", o.Name, version, diarchy, from.version)
 	if from.replace != "" {
-		text += fmt.Sprintf("// README.md explains how to use a published version instead.\nreplace %s => %s\n\n", diarchy, quoted(from.replace))
+		text += fmt.Sprintf("// README.md explains how to take Diarchy from elsewhere.\nreplace %s => %s\n\n", diarchy, quoted(from.replace))
 	}
 	text += "// Diarchy's dependencies, from its own go.mod. 'go mod tidy' removes those that this project does not need.\nrequire (\n"
 	for _, m := range regexp.MustCompile(`(?m)^\t(\S+ v\S+)`).FindAllSubmatch(from.mod, -1) {
