@@ -28,6 +28,9 @@ const (
 // busy cluster. The runtime starts that thread before any code of this program runs, so the
 // program cannot change the thread's slack. But a restarted program begins with the new slack,
 // and all its threads inherit it. Plugins inherit it too.
+//
+// The scheduling policy stays as it is. SCHED_BATCH serves a few more requests on a machine of the
+// node's own, but multiplies the latency when other programs use all processors.
 func relaxTimers() {
 	runtime.LockOSThread() // the slack belongs to the thread that calls exec
 	defer runtime.UnlockOSThread()

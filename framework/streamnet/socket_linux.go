@@ -125,7 +125,7 @@ func isShort(b []byte) bool { return len(b) > 0 && len(b) <= 64<<10 && !race.Ena
 // shortCall calls recvfrom or sendto, which skip the kernel's layer for files. It does not tell the Go
 // scheduler, because the socket never blocks and the call takes only microseconds. So it does not wake the
 // runtime's monitor thread either, which preempts goroutines. The next timer does that, and engines have
-// frequent timers.
+// frequent timers. A client's program may have none, so package client must not make such calls.
 func shortCall(trap, fd uintptr, b []byte, flags uintptr) (int, error) {
 	n, _, errno := syscall.RawSyscall6(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), flags, 0, 0)
 	if errno != 0 {

@@ -1,12 +1,3 @@
-// Package bench has the benchmarks of this repository. It starts engines and groups, and
-// compares them in alternating rounds. It prints medians, ranges and ratios,
-// and draws no conclusions. For users there is package compare, which runs real clusters
-// with faults and checks, and ranks the engines.
-//
-// Read table.go first: it prints the results. Then read turns.go and drive.go (the clients' loop),
-// engines.go, host.go and executor.go (an engine alone), group.go (an engine with the whole
-// framework above it) and follower.go (replicas in their own processes). Each scenario_*.go file has
-// one scenario.
 package bench
 
 import (

@@ -49,7 +49,7 @@ func alignedPart(b []byte, n int, alignment uintptr) []byte {
 // may have a piece for every 4 KiB, and each piece costs time. A buffer in a huge page is one piece.
 //
 // The kernel may have to move other memory to make a huge page. So these buffers are few, and each is kept
-// from its first use until the process ends.
+// from its first use until the process ends. They are outside of the Go heap, so GOMEMLIMIT does not count them.
 var hugeBuffers [4]struct {
 	inUse sync.Mutex
 	aligned

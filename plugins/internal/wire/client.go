@@ -177,6 +177,9 @@ func (c *Client) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) e
 // [Client.Finish] may run in two different goroutines. If one goroutine calls both, the
 // batches in flight must fit into the flow-control windows: otherwise Begin waits for the
 // plugin, and the plugin for Finish.
+//
+// A group sends one batch at a time all the same. With two in flight, its callers split into more
+// and smaller batches, which costs what the overlap saves.
 func (c *Client) Begin(b fsm.Batch) error {
 	if c.apply == nil {
 		return c.lost(errors.New("apply before open"))
