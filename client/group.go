@@ -176,7 +176,7 @@ func (g *Group) Query(ctx context.Context, query []byte, o ReadOptions) (Answer,
 		return Answer{}, &Error{Code: pb.CodeInvalid, Message: "unknown consistency"}
 	}
 	t := g.c.newTry(g, o.Consistency != Stale, true)
-	t.readOnly, t.follows, t.hasty = true, o.follows, o.follows
+	t.readOnly, t.follows = true, o.follows
 	ans, e := g.callStream(ctx, t, request{read: true, data: query, level: o.Consistency, after: o.After})
 	if e != nil {
 		return Answer{}, e

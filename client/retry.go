@@ -25,9 +25,6 @@ type try struct {
 	// follows: the call is part of a tail, watch or wait. These seldom have a deadline, so the
 	// call ends by itself when no node with a leader is found for leaderlessMax.
 	follows bool
-	// hasty: a read gets only hastyFor on a node. Once that has not sufficed, the client tries
-	// another node, with the usual time.
-	hasty bool
 
 	nodeIndex uint32
 	tries     int
@@ -45,8 +42,9 @@ type try struct {
 // no leader.
 const leaderlessMax = 5 * time.Second
 
-// hastyFor: see try.hasty. A node that has just been cut off would hold a read much longer.
-const hastyFor = 3 * time.Second
+// followReadMax is how long a node may work on a read of a watch, before the client tries another
+// one. A node that has just been cut off would hold the read much longer.
+const followReadMax = 3 * time.Second
 
 // hopsMax limits how many redirects to a leader are followed without a pause.
 const hopsMax = 3
@@ -103,8 +101,8 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 		t.last = e
 	}
 	rule := pb.RowOf(e.Code).Retry
-	if t.hasty && e.Code == pb.CodeDeadline {
-		t.hasty, rule = false, pb.Elsewhere
+	if t.follows && e.Code == pb.CodeDeadline { // see followReadMax
+		rule = pb.Elsewhere
 	}
 	ambiguous := e.Happened == Maybe
 	if !e.permanent {
@@ -117,7 +115,7 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 	case rule == pb.Return, ambiguous && !t.retrySafe:
 		return t.finalError(e)
 	case t.follows && t.noteLeaderless(e, time.Now()) > leaderlessMax:
-		return t.finalError(&Error{Code: pb.CodeNoQuorum, Message: "no node that answers has a leader: " + e.Error()})
+		return t.finalError(&Error{Code: pb.CodeNoQuorum, Message: "no node that answers reaches a leader: " + e.Error()})
 	case e.permanent:
 		if t.misfits++; t.firstNodeOnly || t.misfits >= c.nodeCount() {
 			return t.finalError(e)
@@ -140,15 +138,15 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 	return nil
 }
 
-// noteLeaderless records a failure. If the node has said that it has no leader, the result is how
-// long nodes have said so. An attempt that has lasted for leaderlessMax has followed a healthy node,
-// so the time begins anew after it.
+// noteLeaderless records a failure. If the node has no leader, or got no answer from it, the result
+// is how long nodes have failed so. An attempt that has lasted for leaderlessMax has followed a
+// healthy node, so the time begins anew after it.
 func (t *try) noteLeaderless(e *Error, now time.Time) time.Duration {
 	if now.Sub(t.failed) > leaderlessMax {
 		t.leaderless = time.Time{}
 	}
 	t.failed = now
-	if e.Code != pb.CodeNoQuorum && (e.Code != pb.CodeNotLeader || e.Leader != "") {
+	if e.Code != pb.CodeNoQuorum && e.Code != pb.CodeDeadline && (e.Code != pb.CodeNotLeader || e.Leader != "") {
 		return 0
 	}
 	if t.leaderless.IsZero() {
@@ -284,8 +282,8 @@ func (g *Group) callStream(ctx context.Context, t *try, r request) (answer, *Err
 			return answer{}, t.finalError(e)
 		}
 		r.noForward, r.deadline = noForward, deadline
-		if t.hasty && (deadline.IsZero() || time.Until(deadline) > hastyFor) {
-			r.deadline = time.Now().Add(hastyFor)
+		if t.follows && (deadline.IsZero() || time.Until(deadline) > followReadMax) {
+			r.deadline = time.Now().Add(followReadMax)
 		}
 		var ans answer
 		s, e := n.stream(ctx, !g.c.hasOthers())
