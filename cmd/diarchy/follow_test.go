@@ -60,7 +60,7 @@ var followEvents = []followEvent{
 			if kind == rereads {
 				return pick(away, goesOn, goesOn+"|"+destroyed)
 			}
-			return pick(away, ended, destroyed)
+			return pick(away, ended, pick(kind == tails, "no_such_group", destroyed))
 		}},
 	{name: "compaction", groups: []string{"vsr-follows"}, happen: (*followCluster).compact,
 		want: func(kind followKind, _, away bool) string {
