@@ -194,6 +194,9 @@ func unreadableRecord(id engine.UUID) groupRecord {
 // file from its copy. The parameter "hosted" is the value of viewRecord.Hosted: if it is
 // true, a replica without a record has lost its data.
 func (n *Node) openRecords(hosted bool) ([]groupRecord, error) {
+	if err := settleRecoveries(n.cfg.DataDir, n.log); err != nil {
+		return nil, err
+	}
 	records, err := loadGroupRecords(n.cfg.DataDir)
 	if err != nil {
 		return nil, err

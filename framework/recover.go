@@ -1,12 +1,9 @@
 package framework
 
 import (
-	"archive/tar"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -31,23 +28,33 @@ type RecoverConfig struct {
 	Peers []engine.NodeID
 	// AcceptLoss must be true, or nothing is changed.
 	AcceptLoss bool
-	Engines    map[string]engine.Driver
+	// DryRun only writes the report, even with AcceptLoss. It is no error then that the
+	// loss is not accepted.
+	DryRun  bool
+	Engines map[string]engine.Driver
 	// TermText formats a term in the engine's own vocabulary; nil means "term N".
 	TermText func(engine string, t engine.Term) string
 	// Out receives the report for the operator.
 	Out    io.Writer
 	Logger *slog.Logger
-	// Now is the clock for the backup's name; nil means time.Now.
+	// Now is the clock for the name of the directory that keeps the old replica; nil means time.Now.
 	Now func() time.Time
 }
 
 // RecoverGroup replaces the membership of a group that has lost its quorum for ever. Only the
-// surviving members stay. The node must be stopped. Commands that this replica does not have
-// are lost, and uncommitted commands on this replica may become committed. The report
-// says so. RecoverGroup writes a backup first. It then begins a new incarnation of the
-// group, so that excluded members cannot rejoin and clients notice that the history has
-// changed.
+// surviving members stay. The node must be stopped. Commands that no survivor has are lost, and
+// uncommitted commands may become committed. The report says what this replica contributes.
+// The group begins a new incarnation, so that excluded members cannot rejoin and clients notice
+// that the history has changed.
+//
+// RecoverGroup changes no file of the replica: it sets the replica aside, and puts a recovered copy
+// in its place (recover_dir.go). After an error or a crash it may be called again. Until the
+// recovered replica has run, a call with the same peers changes nothing, and a call with other
+// peers replaces the earlier recovery.
 func RecoverGroup(ctx context.Context, c RecoverConfig) error {
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -66,29 +73,26 @@ func RecoverGroup(ctx context.Context, c RecoverConfig) error {
 	}
 	defer lock.release()
 	r, err := openRecovery(c)
+	if err == nil {
+		err = r.run(ctx)
+	}
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
-	if err := r.report(ctx); err != nil {
-		return fmt.Errorf("recover: %w", err)
-	}
-	if !c.AcceptLoss {
-		return engine.ErrDenied.Because("nothing was changed: commands that only other members have stored will be lost; to accept that, repeat with --i-accept-loss")
-	}
-	if err := r.backup(); err != nil {
-		return fmt.Errorf("recover: write the backup: %w; nothing was changed", err)
-	}
-	if err := r.rewrite(ctx); err != nil {
-		return fmt.Errorf("recover: %w", err)
+	if !c.AcceptLoss && !c.DryRun && !r.isRepeated() {
+		return engine.ErrDenied.Because("nothing was changed: commands that no survivor has will be lost; to accept that, repeat with --i-accept-loss")
 	}
 	return nil
 }
+
+func (c *RecoverConfig) mayChange() bool { return c.AcceptLoss && !c.DryRun }
 
 // recovery is the state of one RecoverGroup call.
 type recovery struct {
 	c      RecoverConfig
 	node   nodeRecord
 	record groupRecord
+	source string // the directory that has the record and the replica to recover
 	driver engine.Driver
 	peers  []engine.NodeID
 	name   func(engine.NodeID) string
@@ -99,6 +103,11 @@ func openRecovery(c RecoverConfig) (*recovery, error) {
 	var err error
 	if r.node, err = loadNodeRecord(c.DataDir); err != nil {
 		return nil, err
+	}
+	if c.mayChange() {
+		if err = settleRecoveries(c.DataDir, c.Logger); err != nil {
+			return nil, err
+		}
 	}
 	if err = r.findGroup(); err != nil {
 		return nil, err
@@ -117,6 +126,11 @@ func (r *recovery) findGroup() error {
 	records, err := loadGroupRecords(r.c.DataDir)
 	if err != nil {
 		return err
+	}
+	for _, id := range unfinishedRecoveries(r.c.DataDir) { // only in a dry run
+		if g, err := readGroupRecord(filepath.Join(draftPath(r.c.DataDir, id), groupFile), id); err == nil && isSwitching(r.c.DataDir, id) {
+			records = append(records, g)
+		}
 	}
 	var found []groupRecord
 	var names []string
@@ -139,13 +153,13 @@ func (r *recovery) findGroup() error {
 	}
 	switch len(found) {
 	case 1:
-		r.record = found[0]
+		r.record, r.source = found[0], groupPath(r.c.DataDir, found[0].Group.ID)
 	case 0:
 		return engine.ErrNoSuchGroup.Because("no replica of group %q is in %s; there are: %s", r.c.Group, r.c.DataDir, strings.Join(names, ", "))
 	default:
 		return engine.ErrInvalid.Because("more than one group called %q has been here: give the id of one of: %s", r.c.Group, strings.Join(names, ", "))
 	}
-	if !r.record.Started {
+	if !r.record.Started && len(r.record.Recovered) == 0 {
 		return engine.ErrInvalid.Because("the replica of group %q here has never run: it holds nothing; recover on another node", r.c.Group)
 	}
 	return nil
@@ -182,40 +196,113 @@ func (r *recovery) findPeers() error {
 	return nil
 }
 
-func (r *recovery) replicaDir() string {
-	return filepath.Join(groupPath(r.c.DataDir, r.record.Group.ID), replicaDir)
+// isRepeated reports whether the replica was recovered with these peers and has not run since.
+func (r *recovery) isRepeated() bool {
+	return !r.record.Started && slices.Equal(r.record.Recovered, r.peers)
+}
+
+func (r *recovery) run(ctx context.Context) error {
+	if r.isRepeated() {
+		r.printf("This replica is recovered already, with the same peers. Nothing was changed.")
+		r.printNextSteps(r.record)
+		return nil
+	}
+	if !r.record.Started {
+		r.useOriginal()
+	}
+	id := r.record.Group.ID
+	if isSwitching(r.c.DataDir, id) {
+		return engine.ErrConflict.Because("a recovery with other peers was interrupted: repeat that one with --i-accept-loss first")
+	}
+	draft := draftPath(r.c.DataDir, id)
+	defer discardDraft(r.c.DataDir, id, r.c.Logger)
+	record, err := r.prepare(ctx, draft)
+	if err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	if !r.c.mayChange() {
+		return nil
+	}
+	kept := unusedName(groupPath(r.c.DataDir, id) + keptInfix + r.c.Now().UTC().Format("20060102T150405Z"))
+	if err := switchToDraft(r.c.DataDir, record, kept); err != nil {
+		return fmt.Errorf("%w; no data is lost, but the recovery may not have happened: repeat the command", err)
+	}
+	r.printf("")
+	r.printf("kept       %s (everything of this replica as it was)", kept)
+	r.printNextSteps(record)
+	return nil
+}
+
+// useOriginal goes back to the replica as it was before a recovery that has never run. Otherwise
+// this survivor would be one incarnation ahead of those that are recovered for the first time.
+func (r *recovery) useOriginal() {
+	g := r.record.Group
+	for _, dir := range slices.Backward(keptReplicas(r.c.DataDir, g.ID)) {
+		old, err := readWithCopy(filepath.Join(dir, groupFile), func(path string) (groupRecord, error) { return readGroupRecord(path, g.ID) })
+		if err == nil && old.Started && catalogue.NextIncarnation(old.Group.Incarnation, r.record.Recovered) == g.Incarnation {
+			r.printf("This replica was recovered with other peers and has not run since. This recovery replaces that one.")
+			r.record, r.source = old, dir
+			return
+		}
+	}
+}
+
+// prepare recovers a copy of the replica in the directory "draft", and writes the report. It
+// returns the record of the recovered replica.
+func (r *recovery) prepare(ctx context.Context, draft string) (groupRecord, error) {
+	unreadable, err := copyReplica(ctx, r.source, draft)
+	if err != nil {
+		return groupRecord{}, fmt.Errorf("copy the replica, which needs room for its log and snapshots: %w", err)
+	}
+	members := make([]engine.Member, len(r.peers))
+	for i, id := range r.peers {
+		members[i] = engine.Member{ID: id, Suffrage: engine.Voter}
+	}
+	g := r.record.Group
+	report, err := r.driver.Recover(ctx, engine.Config{
+		Cluster: r.node.Cluster, Durability: g.Durability,
+		Group: engine.GroupIdentity{ID: g.ID, Incarnation: g.Incarnation, Name: g.Name},
+		Self:  r.node.ID, Dir: replica.EngineDir(filepath.Join(draft, replicaDir)), Options: g.Options, Logger: r.c.Logger,
+		EntryBytesMax: g.Limits.WithDefaults().EntryBytesMax(),
+	}, members)
+	if err != nil {
+		return groupRecord{}, fmt.Errorf("on a copy of %s: %w", r.source, err)
+	}
+	r.printReport(&report, unreadable)
+	record := r.record
+	record.Group.Incarnation = catalogue.NextIncarnation(g.Incarnation, r.peers)
+	record.Group.Placed, record.Recovered = r.peers, r.peers
+	record.Founders, record.Started, record.Removed = nil, false, false
+	return record, nil
 }
 
 func (r *recovery) printf(format string, args ...any) { fmt.Fprintf(r.c.Out, format+"\n", args...) }
 
-// report describes this replica to the operator. An engine reports on a replica only while
-// it rewrites that replica. So this method lets the engine rewrite a copy.
-func (r *recovery) report(ctx context.Context) error {
-	dir, err := os.MkdirTemp(r.c.DataDir, "recover-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	if err := os.CopyFS(replica.EngineDir(dir), os.DirFS(replica.EngineDir(r.replicaDir()))); err != nil {
-		return fmt.Errorf("copy the replica to inspect it: %w", err)
-	}
-	report, err := r.engineRecover(ctx, dir)
-	if err != nil {
-		return fmt.Errorf("inspect the replica: %w", err)
-	}
+func (r *recovery) printReport(report *engine.RecoverReport, unreadableBytes int64) {
 	g := r.record.Group
 	r.printf("group      %s (%s), engine %s, machine %s, incarnation %d", g.Name, g.ID, g.Engine, g.Machine, g.Incarnation)
 	r.printf("this node  %s", r.name(r.node.ID))
 	r.printf("holds      entries up to position %d of %s, newest snapshot at %d", report.Last, r.c.TermText(g.Engine, report.Term), report.Snapshot)
+	if n := report.UnusableEntries; n > 0 {
+		r.printf("damage     the entry after position %d is damaged or missing; entries cut off, unless another survivor has it: %d", report.Last, n)
+	}
+	if report.EndUnknown {
+		r.printf("damage     where the log ended is unknown: it may have been longer")
+	}
+	if n := report.DamagedSnapshots; n > 0 {
+		r.printf("damage     snapshots that cannot be read: %d", n)
+	}
+	if unreadableBytes > 0 {
+		r.printf("damage     the disk could not read %d bytes", unreadableBytes)
+	}
 	r.printf("members    %s", r.list(report.Old))
 	r.printf("will be    %s", r.list(report.New))
 	r.printf("")
-	r.printf("What may be lost: every command that was committed but is not on this replica. How")
-	r.printf("many there are cannot be told from here. Commands on this replica that had no quorum")
-	r.printf("may become committed: their senders were told that they may have happened.")
-	r.printf("Recover on the surviving replica with the highest term (view) and, if several have it,")
-	r.printf("the highest position.")
-	return nil
+	r.printf("What may be lost: every command that was committed but that none of these members holds.")
+	r.printf("How many there are cannot be told from here. Commands that had no quorum may become")
+	r.printf("committed: their senders were told that they may have happened.")
+	r.printf("The group continues with the most complete log: that of the highest term (view) and, if")
+	r.printf("several have it, the highest position. So name every survivor in --peers.")
 }
 
 func (r *recovery) list(members []engine.Member) string {
@@ -226,97 +313,12 @@ func (r *recovery) list(members []engine.Member) string {
 	return strings.Join(names, ", ")
 }
 
-func (r *recovery) engineRecover(ctx context.Context, dir string) (engine.RecoverReport, error) {
-	members := make([]engine.Member, len(r.peers))
-	for i, id := range r.peers {
-		members[i] = engine.Member{ID: id, Suffrage: engine.Voter}
-	}
-	g := r.record.Group
-	return r.driver.Recover(ctx, engine.Config{
-		Cluster: r.node.Cluster, Durability: g.Durability,
-		Group: engine.GroupIdentity{ID: g.ID, Incarnation: g.Incarnation, Name: g.Name},
-		Self:  r.node.ID, Dir: replica.EngineDir(dir), Options: g.Options, Logger: r.c.Logger,
-		EntryBytesMax: g.Limits.WithDefaults().EntryBytesMax(),
-	}, members)
-}
-
-// backup saves all files of the replica, so that the recovery can be undone by hand.
-func (r *recovery) backup() (err error) {
-	dir := filepath.Join(r.c.DataDir, "backups")
-	if err := durable.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	name := fmt.Sprintf("recover-%s-%s.tar", r.record.Group.Name, r.c.Now().UTC().Format("20060102T150405.000Z"))
-	f, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		err = errors.Join(err, f.Close())
-		if err != nil {
-			_ = os.Remove(f.Name())
-		}
-	}()
-	t := tar.NewWriter(f)
-	root := groupPath(r.c.DataDir, r.record.Group.ID)
-	if err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() {
-			return err
-		}
-		return addFile(t, root, path)
-	}); err != nil {
-		return err
-	}
-	if err := errors.Join(t.Close(), f.Sync(), durable.SyncDir(dir)); err != nil {
-		return err
-	}
-	r.printf("")
-	r.printf("backup     %s (everything of this replica as it was)", f.Name())
-	return nil
-}
-
-func addFile(t *tar.Writer, root, path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	name, err := filepath.Rel(root, path)
-	if err != nil {
-		return err
-	}
-	if err := t.WriteHeader(&tar.Header{Name: filepath.ToSlash(name), Mode: 0o600, Size: info.Size(), ModTime: info.ModTime()}); err != nil {
-		return err
-	}
-	_, err = io.CopyN(t, f, info.Size())
-	return err
-}
-
-// rewrite makes the engine store the new membership, then begins the new incarnation. If
-// rewrite is interrupted between the two steps, the operator can repeat the whole
-// recovery.
-func (r *recovery) rewrite(ctx context.Context) error {
-	if _, err := r.engineRecover(ctx, r.replicaDir()); err != nil {
-		return fmt.Errorf("the engine: %w; restore the replica from the backup before another try", err)
-	}
-	// The machine's own data may include commands that the group has lost.
-	if err := replica.RemoveMachineData(r.replicaDir()); err != nil {
-		return err
-	}
-	record := r.record
-	record.Group.Incarnation = catalogue.NextIncarnation(record.Group.Incarnation, r.peers)
-	record.Group.Placed, record.Recovered, record.Removed = r.peers, r.peers, false
-	if err := writeGroupRecord(r.c.DataDir, record); err != nil {
-		return err
-	}
+func (r *recovery) printNextSteps(record groupRecord) {
 	r.printf("recovered  group %s is in incarnation %d", record.Group.Name, record.Group.Incarnation)
 	r.printf("")
 	if len(r.peers) > 1 {
-		r.printf("Run the same command with the same peers on each of the others before any of them starts:")
+		r.printf("Run the same command with the same peers on each of the others. Each must report this")
+		r.printf("incarnation. The group serves once all of them run:")
 		for _, id := range r.peers {
 			if id != r.node.ID {
 				r.printf("  %s", r.name(id))
@@ -324,5 +326,4 @@ func (r *recovery) rewrite(ctx context.Context) error {
 		}
 	}
 	r.printf("Then start the node. Members left behind are refused; add new ones with 'diarchy group add-learner' and 'promote'.")
-	return nil
 }

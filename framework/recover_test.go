@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,8 +26,8 @@ func checkRecoverAfterTheQuorumIsLost(t *testing.T, r *rig) {
 	for _, n := range nodes {
 		r.stop(n.name)
 	}
-	// The recovery must remove the machine's own data, which may include commands that
-	// the group loses.
+	// The recovered replica must not get the machine's own data, which may include commands
+	// that the group loses.
 	homes, err := filepath.Glob(filepath.Join(nodes[0].dir, "groups", info.ID.String(), "replica", "machine-0-*"))
 	if err != nil || len(homes) != 1 {
 		t.Fatalf("the machine's own data is in %q, %v", homes, err)
@@ -46,9 +47,10 @@ func checkRecoverAfterTheQuorumIsLost(t *testing.T, r *rig) {
 		if err := RecoverGroup(context.Background(), c); err != nil {
 			t.Fatal(err)
 		}
-		backups, err := filepath.Glob(filepath.Join(nodes[0].dir, "backups", "recover-"+group+"-*.tar"))
-		if err != nil || len(backups) != 1 || !strings.Contains(out.String(), backups[0]) || !strings.Contains(out.String(), "n3") {
-			t.Fatalf("backups %v, %v, said:\n%s", backups, err, out.String())
+		kept, err := filepath.Glob(filepath.Join(nodes[0].dir, "groups", "*.before-recovery-*"))
+		isNamed := func(dir string) bool { return strings.Contains(out.String(), dir) }
+		if err != nil || !slices.ContainsFunc(kept, isNamed) || !strings.Contains(out.String(), "n3") {
+			t.Fatalf("kept %v, %v, said:\n%s", kept, err, out.String())
 		}
 	}
 	if _, err := os.Lstat(own); !errors.Is(err, fs.ErrNotExist) {

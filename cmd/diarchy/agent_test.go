@@ -395,6 +395,9 @@ func recoverLoss(t *testing.T, engine string) {
 		if out, code := diarchy(t, "group", "recover", group, "--data-dir", left.DataDir, "--peers", "n1"); code != 1 || !strings.Contains(out, "--i-accept-loss") {
 			t.Fatalf("without --i-accept-loss: exit code %d\n%s", code, out)
 		}
+		if out := must(t, "group", "recover", group, "--data-dir", left.DataDir, "--peers", "n1", "--dry-run", "--i-accept-loss"); strings.Contains(out, "is in incarnation") {
+			t.Fatalf("a dry run has recovered the group:\n%s", out)
+		}
 		t.Logf("%s", must(t, "group", "recover", group, "--data-dir", left.DataDir, "--peers", "n1", "--i-accept-loss"))
 	}
 	if err := left.Start(); err != nil {

@@ -369,7 +369,12 @@ type Driver struct {
 	CheckConfig func(c Config) error
 	// Recover rewrites the membership of a stopped replica after its group has lost its
 	// quorum for ever. It reads only Cluster, Group, Self, Dir, Durability, Options,
-	// EntryBytesMax and Logger of c.
+	// EntryBytesMax and Logger of c. It removes whatever would keep the replica from
+	// starting. If several survivors are recovered with the same members, the group must
+	// continue with the most complete of their logs.
+	//
+	// The framework calls Recover on a copy of the replica's directory, also for a dry run.
+	// It keeps the original, and makes the copy durable. So Recover need not survive a crash.
 	Recover  func(ctx context.Context, c Config, members []Member) (RecoverReport, error)
 	Features Features
 	// Timeouts are the options that decide how soon the engine replaces a failed leader,
@@ -377,11 +382,21 @@ type Driver struct {
 	Timeouts map[string]string
 }
 
-// RecoverReport describes a recovered replica.
+// RecoverReport says what a recovered replica contributes to its group.
 type RecoverReport struct {
-	Term           Term
+	// Term and Last rank the survivors' logs: the highest Term wins, then the highest Last.
+	Term Term
+	// Snapshot is the position of the newest readable snapshot, or 0. The log is readable
+	// without a gap from there to Last. Last does not count entries that Recover adds.
 	Last, Snapshot Position
 	Old, New       []Member
+	// UnusableEntries counts the entries after Last of which the replica knows. The first of
+	// them is damaged or missing.
+	UnusableEntries uint64
+	// EndUnknown: the log may have had even more entries.
+	EndUnknown bool
+	// DamagedSnapshots counts the snapshots that cannot be read.
+	DamagedSnapshots int
 }
 
 // SnapshotBytesPerSec is the default speed limit for writing snapshots. It is low enough

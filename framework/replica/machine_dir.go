@@ -140,4 +140,11 @@ func removeMachineDirs(replica, prefix string) error {
 
 // RemoveMachineData removes the machines' own data from a replica's directory. The
 // machines restore the data from snapshot and log.
+//
+// Deprecated: a recovery keeps this data, and uses IsMachineData to leave it out of the new replica.
 func RemoveMachineData(replica string) error { return removeMachineDirs(replica, machineDirPrefix) }
+
+// IsMachineData reports whether a name in a replica's directory is that of a machine's own data.
+func IsMachineData(name string) bool {
+	return strings.HasPrefix(name, machineDirPrefix) || strings.HasPrefix(name, trialDirPrefix)
+}

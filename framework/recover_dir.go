@@ -1,0 +1,224 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/internal/durable"
+)
+
+// How a recovery replaces a replica's directory, so that a crash leaves the old replica or the new.
+//
+//  1. The draft, groups/UUID.recovering, gets a copy of the replica. The engine recovers the copy.
+//     A dry run ends here. Otherwise the draft gets its group.json and is synced.
+//  2. groups/UUID is renamed to groups/UUID.before-recovery-TIME. With this the recovery has happened.
+//  3. The draft is renamed to groups/UUID.
+//
+// So a draft beside groups/UUID is only a copy, and a draft without it is the replica.
+const (
+	draftSuffix = ".recovering"
+	keptInfix   = ".before-recovery-"
+)
+
+func draftPath(dataDir string, id engine.UUID) string { return groupPath(dataDir, id) + draftSuffix }
+
+// groupDirNames returns the sorted names in the directory of the groups. Whoever reads the groups'
+// records reports if that directory cannot be read.
+func groupDirNames(dataDir string) (names []string) {
+	entries, _ := os.ReadDir(filepath.Join(dataDir, groupsDir))
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names
+}
+
+// keptReplicas returns the directories in which recoveries have kept a group's replica, oldest first.
+func keptReplicas(dataDir string, id engine.UUID) (dirs []string) {
+	for _, name := range groupDirNames(dataDir) {
+		if strings.HasPrefix(name, id.String()+keptInfix) {
+			dirs = append(dirs, filepath.Join(dataDir, groupsDir, name))
+		}
+	}
+	return dirs
+}
+
+// unfinishedRecoveries returns the groups that have a draft.
+func unfinishedRecoveries(dataDir string) (ids []engine.UUID) {
+	for _, name := range groupDirNames(dataDir) {
+		name, isDraft := strings.CutSuffix(name, draftSuffix)
+		if id, err := engine.ParseUUID(name); isDraft && err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// isSwitching reports whether a recovery is between steps 2 and 3.
+func isSwitching(dataDir string, id engine.UUID) bool {
+	_, err := os.Lstat(groupPath(dataDir, id))
+	return errors.Is(err, fs.ErrNotExist) && exists(filepath.Join(draftPath(dataDir, id), groupFile))
+}
+
+// settleRecoveries finishes the interrupted recoveries that have happened, and removes the drafts
+// of the others. The caller has locked the data directory.
+func settleRecoveries(dataDir string, log *slog.Logger) error {
+	for _, id := range unfinishedRecoveries(dataDir) {
+		if !isSwitching(dataDir, id) {
+			discardDraft(dataDir, id, log)
+		} else if err := renameDurably(draftPath(dataDir, id), groupPath(dataDir, id)); err != nil {
+			return fmt.Errorf("finish an interrupted recovery: %w", err)
+		}
+	}
+	return nil
+}
+
+// discardDraft removes a draft, unless it has become the replica.
+func discardDraft(dataDir string, id engine.UUID, log *slog.Logger) {
+	if isSwitching(dataDir, id) {
+		return
+	}
+	if err := os.RemoveAll(draftPath(dataDir, id)); err != nil {
+		log.Warn("the copy that a recovery worked on could not be removed", "err", err)
+	}
+}
+
+// switchToDraft completes the draft and puts it in the place of the replica, which it renames to "kept".
+func switchToDraft(dataDir string, record groupRecord, kept string) error {
+	dir, draft := groupPath(dataDir, record.Group.ID), draftPath(dataDir, record.Group.ID)
+	if err := writeWithCopy(filepath.Join(draft, groupFile), record); err != nil {
+		return err
+	}
+	if err := giveToOwnerOf(dir, draft); err != nil {
+		return fmt.Errorf("give the recovered replica to the node's user: %w", err)
+	}
+	if err := durable.SyncTree(draft); err != nil {
+		return err
+	}
+	if err := renameDurably(dir, kept); err != nil {
+		return err
+	}
+	return renameDurably(draft, dir)
+}
+
+// renameDurably renames within one directory.
+func renameDurably(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(to))
+}
+
+// unusedName returns path, with a number at its end if it exists.
+func unusedName(path string) string {
+	name := path
+	for i := 2; exists(name); i++ {
+		name = fmt.Sprintf("%s.%d", path, i)
+	}
+	return name
+}
+
+// copyReplica begins a draft with the replica in a group's directory. It leaves out the machines'
+// own data, which may include commands that the group has lost. It returns how many bytes the
+// disk could not read.
+func copyReplica(ctx context.Context, from, draft string) (unreadable int64, err error) {
+	if err := os.RemoveAll(draft); err != nil {
+		return 0, err
+	}
+	from, to := filepath.Join(from, replicaDir), filepath.Join(draft, replicaDir)
+	if err := errors.Join(mkdirTraversable(draft), mkdirTraversable(to)); err != nil {
+		return 0, err
+	}
+	if _, err := os.Stat(replica.EngineDir(from)); err != nil {
+		return 0, err
+	}
+	c := &copier{buf: make([]byte, 1<<20)}
+	err = c.copyDir(ctx, from, to, replica.IsMachineData)
+	return c.unreadable, err
+}
+
+// copier copies files from a disk that may be failing. It follows symbolic links, because the
+// engine must not reach the original through the copy.
+type copier struct {
+	buf        []byte
+	unreadable int64 // bytes
+}
+
+func (c *copier) copyDir(ctx context.Context, from, to string, skip func(name string) bool) error {
+	entries, err := os.ReadDir(from)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if skip != nil && skip(e.Name()) {
+			continue
+		}
+		from, to := filepath.Join(from, e.Name()), filepath.Join(to, e.Name())
+		info, err := os.Stat(from)
+		switch {
+		case err != nil:
+		case info.IsDir():
+			if err = os.Mkdir(to, 0o700); err == nil {
+				err = c.copyDir(ctx, from, to, nil)
+			}
+		case info.Mode().IsRegular():
+			err = c.copyFile(ctx, from, to, info.Size())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *copier) copyFile(ctx context.Context, from, to string, size int64) error {
+	src, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	dst, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(c.copyBytes(ctx, dst, src, size), dst.Close())
+}
+
+// diskBlockBytes is the unit in which a disk fails to read.
+const diskBlockBytes = 4 << 10
+
+// copyBytes writes zeros for each block that cannot be read. The engine's checksums then find the damage.
+func (c *copier) copyBytes(ctx context.Context, dst io.Writer, src io.ReaderAt, size int64) error {
+	for at := int64(0); at < size; {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		b := c.buf[:min(int64(len(c.buf)), size-at)]
+		n, err := src.ReadAt(b, at)
+		switch {
+		case n == len(b):
+		case !errors.Is(err, syscall.EIO):
+			return err
+		default:
+			b = b[:min(len(b), n+diskBlockBytes-int((at+int64(n))%diskBlockBytes))]
+			if _, err := src.ReadAt(b[n:], at+int64(n)); err != nil { // the bad block may be a later one
+				clear(b[n:])
+				c.unreadable += int64(len(b) - n)
+			}
+		}
+		if _, err := dst.Write(b); err != nil {
+			return err
+		}
+		at += int64(len(b))
+	}
+	return nil
+}
