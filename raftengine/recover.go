@@ -13,19 +13,15 @@ import (
 )
 
 // Recover gives a stopped replica a new membership after a majority of the old members is lost
-// for good. All entries in this replica's log become committed, even the uncommitted ones.
-// Entries that this log lacks are lost.
+// for good. Several survivors may be recovered with the same list of members. The most complete of
+// their logs then becomes committed, with its uncommitted entries. Entries that it lacks are lost.
+//
+// Recover removes damaged snapshots, and cuts the log at its first damaged or missing entry
+// (recovercut.go). The caller keeps a copy of the directory (see engine.Driver).
 //
 // raft's own RecoverCluster runs the state machine and writes a snapshot. Recover appends a
-// configuration entry instead. That is enough, because raft starts with the newest
-// configuration in its log, committed or not.
-//
-// Several survivors may be recovered with the same list of members, even if their logs end
-// differently. raft treats two logs as equal if their last entries have the same index and
-// term. So each survivor needs a term of its own. It takes the next term t for which t %
-// len(members) is the survivor's index in the sorted list of members. The survivors then hold
-// an ordinary election. The one whose last entry has the highest term wins, or the highest index
-// if the terms are equal. The others copy its log.
+// configuration entry instead, the recovery entry. That is enough, because raft starts with the
+// newest configuration in its log, committed or not.
 func Recover(ctx context.Context, c engine.Config, members []engine.Member) (engine.RecoverReport, error) {
 	rep, err := recoverReplica(ctx, c, members)
 	if err != nil {
@@ -57,123 +53,44 @@ func recoverReplica(ctx context.Context, c engine.Config, members []engine.Membe
 	if err != nil {
 		return rep, err
 	}
-	back, err := from.open()
-	if err != nil {
+	v := &survivor{from: from, watch: newStallWatch(set.stallAfter, func() {})}
+	defer v.watch.stop()
+	if err := v.open(); err != nil {
 		return rep, err
 	}
-	w := newStallWatch(set.stallAfter, func() {})
-	defer w.stop()
-	s, err := openStore(back, w, &configHistory{})
-	if err != nil {
-		return rep, errors.Join(err, back.Close())
-	}
-	defer func() { err = errors.Join(err, s.close()) }()
-	snaps, err := openSnapshots(c.Dir, c.Logger)
-	if err != nil {
+	defer func() { err = errors.Join(err, v.close()) }()
+	if err := v.cut(ctx); err != nil {
 		return rep, err
 	}
-	if h, ok := back.(repairer); ok {
-		if err := truncateLost(h, s, snaps, c.Logger); err != nil {
-			return rep, err
-		}
+	if v.end.index == 0 && len(members) == 1 {
+		return rep, errors.New("this replica has no readable snapshot, and the beginning of its log is damaged or gone: " +
+			"there is nothing to recover from; recover on another survivor, or restore a backup")
 	}
-	return appendMembership(ctx, s, snaps, set.numbering, c.Self, members)
+	rep = engine.RecoverReport{
+		Term: engine.Term(rankedTerm(v.end.term)), Last: set.numbering.through(v.end.index), Snapshot: set.numbering.through(v.snapshot.index),
+		Old: v.store.confs.membership().Members, New: sortedMembers(members),
+		UnusableEntries: v.known - min(v.known, v.end.index), EndUnknown: v.endUnknown, DamagedSnapshots: v.damagedSnapshots,
+	}
+	return rep, appendRecoveryEntry(v.store, v.end, rep.New)
 }
 
-// truncateLost removes the first damaged entry and all entries after it. If it is unknown which
-// entries are damaged, truncateLost removes the whole log. A recovery accepts this loss.
-func truncateLost(h repairer, s *store, snaps *snapshotStore, log *slog.Logger) error {
-	d, err := h.damage(snaps.newestIndex())
+// appendRecoveryEntry appends the new membership to a log that ends with the given entry.
+func appendRecoveryEntry(s *store, end entryID, members []engine.Member) error {
+	entryTerm, next, err := recoveryTerms(max(s.term.Load(), end.term), end.term)
 	if err != nil {
 		return err
 	}
-	first, last := s.bounds()
-	from := last + 1
-	switch {
-	case d.uncertain:
-		from = first
-	case len(d.lost) > 0:
-		from = d.lost[0]
-	}
-	if from <= last {
-		log.Warn("deleting damaged entries and all entries after them", "first", from, "last", last)
-		if err := h.cut(from); err != nil {
-			return err
-		}
-	}
-	if err := (raftStable{s}).Set(keyLostEnd, nil); err != nil {
+	if err := (raftStable{s}).SetUint64(keyCurrentTerm, next); err != nil {
 		return err
-	}
-	return s.reload()
-}
-
-func appendMembership(ctx context.Context, s *store, snaps *snapshotStore, n numbering, self engine.NodeID, members []engine.Member) (rep engine.RecoverReport, err error) {
-	last, err := lastEntry(ctx, s, snaps)
-	if err != nil {
-		return rep, err
-	}
-	if last == 0 {
-		return rep, errors.New("this replica holds no log and no snapshot: there is nothing to recover from")
-	}
-	members = sortedMembers(members)
-	rep = engine.RecoverReport{Snapshot: n.through(snaps.newestIndex()), Old: s.confs.membership().Members, New: members}
-	term := recoveryTerm(s.term.Load(), members, self)
-	if err := (raftStable{s}).SetUint64(keyCurrentTerm, term); err != nil {
-		return rep, err
 	}
 	entry := &raft.Log{
-		Index: last + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(configurationOf(members)),
+		Index: end.index + 1, Term: entryTerm, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(configurationOf(members)),
 	}
 	if err := s.append([]*raft.Log{entry}); err != nil {
-		return rep, err
+		return err
 	}
-	rep.Term, rep.Last = engine.Term(term), n.through(last+1)
-	return rep, nil
-}
-
-// lastEntry returns the index of the last entry. On the way it reads the membership, and checks
-// that everything since the snapshot is readable.
-func lastEntry(ctx context.Context, s *store, snaps *snapshotStore) (uint64, error) {
-	all, err := snaps.List()
-	if err != nil {
-		return 0, err
-	}
-	var base uint64
-	for _, m := range all {
-		_, r, err := snaps.Open(m.ID)
-		if err != nil {
-			continue // Open has marked this snapshot as damaged; try the next older one
-		}
-		_ = r.Close()
-		base = m.Index
-		s.confs.reset(m.ConfigurationIndex, m.Configuration)
-		break
-	}
-	if len(all) > 0 && base == 0 {
-		return 0, errors.New("none of this replica's snapshots can be read")
-	}
-	first, last := s.bounds()
-	if last <= base {
-		if last != 0 && last < base { // a crash interrupted the install of a snapshot
-			return base, s.remove(first, last)
-		}
-		return base, nil
-	}
-	if first > base+1 {
-		return 0, fmt.Errorf("the log begins at position %d, the newest readable snapshot is at %d: the entries between them are missing", first, base)
-	}
-	s.scanning.Store(true)
-	defer s.scanning.Store(false)
-	for i := base + 1; i <= last; i++ {
-		if err := ctx.Err(); err != nil {
-			return 0, err
-		}
-		var l raft.Log
-		if err := s.get(i, &l); err != nil {
-			return 0, fmt.Errorf("read entry at position %d: %w", i, err)
-		}
-	}
-	return last, nil
+	// The loss is accepted, and the previous members are asked for nothing any more.
+	return errors.Join(raftStable{s}.Set(keyLostEnd, nil), s.setMembers(keyPreviousMembers, nil))
 }
 
 func sortedMembers(members []engine.Member) []engine.Member {
@@ -182,14 +99,45 @@ func sortedMembers(members []engine.Member) []engine.Member {
 	return members
 }
 
-// recoveryTerm returns the lowest term above the present one that only the given replica (self)
-// may use.
-func recoveryTerm(present uint64, members []engine.Member, self engine.NodeID) uint64 {
-	n := uint64(len(members))
-	place := uint64(slices.IndexFunc(members, func(m engine.Member) bool { return m.ID == self }))
-	term := present + 1
-	for term%n != place {
-		term++
+// The survivors choose their terms without hearing from each other. raft needs three things:
+//
+//   - Two entries with the same index and term follow equal logs.
+//   - An election prefers the log whose last entry has the highest term, and then the highest index.
+//     So the recovery entries must rank the logs as their previous last entries did.
+//   - Each term of the recovered group is above the terms of all recovery entries.
+//
+// So each recovery begins an era, and a term has three parts, here as decimal digits:
+//
+//	EEE RRR CCCCCCCCC
+//
+// A leader's term has the era in E, 0 in R, and a counter in C. The term of a recovery entry keeps
+// the era that ends in E, and has the term of the entry before it in the rest: that era plus 1 in
+// R, and that counter in C.
+const (
+	termsPerRank = 1_000_000_000
+	termsPerEra  = 1000 * termsPerRank
+	eraMax       = termsPerEra/termsPerRank - 2
+)
+
+// isRecoveryTerm reports whether a term is that of a recovery entry.
+func isRecoveryTerm(term uint64) bool { return term%termsPerEra >= termsPerRank }
+
+// rankedTerm returns the leader's term that a recovery entry's term stands for. It returns other
+// terms unchanged.
+func rankedTerm(term uint64) uint64 {
+	if !isRecoveryTerm(term) {
+		return term
 	}
-	return term
+	return (term%termsPerEra/termsPerRank-1)*termsPerEra + term%termsPerRank
+}
+
+// recoveryTerms returns the term of the recovery entry after an entry of the term "last", and
+// the term with which the replica continues.
+func recoveryTerms(present, last uint64) (entry, next uint64, err error) {
+	era := present / termsPerEra
+	if era > eraMax {
+		return 0, 0, fmt.Errorf("term %d: no term is left for a recovery", present)
+	}
+	last = rankedTerm(last)
+	return era*termsPerEra + (last/termsPerEra+1)*termsPerRank + last%termsPerRank, (era + 1) * termsPerEra, nil
 }

@@ -1,8 +1,12 @@
 package raftengine
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -32,7 +36,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if before.Last <= last || before.Snapshot != at || len(before.Old) != 3 || len(before.New) != 1 {
+			if before.Last != last || before.Snapshot != at || len(before.Old) != 3 || len(before.New) != 1 {
 				t.Errorf("report %+v; last was %d, the snapshot at %d", before, last, at)
 			}
 			n.Start()
@@ -57,45 +61,222 @@ func TestRecoverOneOfThree(t *testing.T) {
 	}
 }
 
-// Two survivors of five have logs of the same length with different terms. Both are recovered
-// with the same list of members. They must not consider their logs equal.
-func TestRecoverTwoWithDifferentEnds(t *testing.T) {
+// survivorLog is the state of a survivor of a group of seven.
+type survivorLog struct {
+	term  uint64   // its current term
+	terms []uint64 // of its commands, which follow the first configuration
+}
+
+// give stores the log. Each command names its index and term.
+func (g survivorLog) give(t *testing.T, n *node, store string) (commands []string) {
+	t.Helper()
+	old := configurationOf([]engine.Member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}, {ID: "w"}, {ID: "x"}, {ID: "y"}, {ID: "z"}})
+	logs := []*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(old)}}
+	for i, term := range g.terms {
+		commands = append(commands, fmt.Sprintf("%d@%d;", i+2, term))
+		logs = append(logs, &raft.Log{Index: uint64(i + 2), Term: term, Data: []byte(commands[i])})
+	}
+	b, err := openLog(store, &n.Config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(b.StoreLogs(logs), b.SetUint64(keyCurrentTerm, g.term), b.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return commands
+}
+
+// recoverAll recovers the replicas with each other as members.
+func recoverAll(t *testing.T, ns ...*node) (reports []engine.RecoverReport) {
+	t.Helper()
+	var members []engine.Member
+	for _, n := range ns {
+		members = append(members, engine.Member{ID: n.ID})
+	}
+	for _, n := range ns {
+		rep, err := n.recover(members...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		reports = append(reports, rep)
+	}
+	return reports
+}
+
+// expectCommands writes one more command, and checks what each replica has received since its snapshot.
+func expectCommands(t *testing.T, c *cluster, want ...string) {
+	t.Helper()
+	last := c.Leader().Write("after")
+	for _, n := range c.Nodes {
+		n.Host.UntilThrough(last)
+		if got := n.Host.Data(); !slices.Equal(got, append(slices.Clone(want), "after")) {
+			t.Errorf("%s has %v, want %v and one more", n.ID, got, want)
+		}
+	}
+}
+
+func TestMostCompleteSurvivorWins(t *testing.T) {
+	for name, logs := range map[string]struct{ winner, loser survivorLog }{
+		"longer":                           {survivorLog{2, []uint64{2, 2, 2}}, survivorLog{2, []uint64{2}}},
+		"longer, the other has campaigned": {survivorLog{2, []uint64{2, 2, 2}}, survivorLog{9, []uint64{2, 2}}},
+		"as long, of a later term":         {survivorLog{3, []uint64{1, 3}}, survivorLog{3, []uint64{1, 2}}},
+		"shorter, of a later term":         {survivorLog{3, []uint64{1, 3}}, survivorLog{4, []uint64{1, 2, 2, 2}}},
+	} {
+		for place := range 2 {
+			t.Run(fmt.Sprintf("%s/n%d", name, place+1), func(t *testing.T) {
+				bubble(t, 2, func(t *testing.T, c *cluster) {
+					want := logs.winner.give(t, c.Nodes[place], storeJournal)
+					logs.loser.give(t, c.Nodes[1-place], storeJournal)
+					for range 1 + place { // an operator may recover them twice
+						if rep := recoverAll(t, c.Nodes...)[place]; int(rep.Last) != len(want)+1 || rep.UnusableEntries != 0 {
+							t.Errorf("the report is %+v for %v", rep, want)
+						}
+					}
+					c.Start()
+					expectCommands(t, c, want...)
+				})
+			})
+		}
+	}
+}
+
+// snapshotFiles returns a file of each snapshot, oldest first.
+func snapshotFiles(t *testing.T, n *node, name string) []string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(n.Config.Dir, snapshotDir, "*", name))
+	if err != nil || len(files) != 2 {
+		t.Fatalf("snapshots %q, %v", files, err)
+	}
+	return files
+}
+
+// The report is exact, and the replica starts with what the report says.
+func TestRecoverDamaged(t *testing.T) {
+	type result struct {
+		snapshot, last string // the last command in the snapshot, and in the log
+		unusable       uint64
+		snapshots      int
+	}
+	newestSnapshot := func(t *testing.T, n *node) { flip(t, n, "state-c") }
+	cases := []struct {
+		name   string
+		damage func(*testing.T, *node)
+		want   result
+	}{
+		{"an entry", func(t *testing.T, n *node) { flip(t, n, "entry-e") }, result{"c", "d", 2, 0}},
+		{"the last entry", func(t *testing.T, n *node) { flip(t, n, "entry-f") }, result{"c", "e", 1, 0}},
+		{"the snapshot's entry", func(t *testing.T, n *node) { flip(t, n, "entry-c") }, result{"c", "f", 0, 0}},
+		{"a snapshot and an entry in it", func(t *testing.T, n *node) { newestSnapshot(t, n); flip(t, n, "entry-c") }, result{"a", "b", 4, 1}},
+		{"a snapshot's description", func(t *testing.T, n *node) {
+			if err := os.Truncate(snapshotFiles(t, n, metaFile)[1], 9); err != nil {
+				t.Fatal(err)
+			}
+		}, result{"a", "f", 0, 1}},
+	}
+	commands := []string{"a", "b", "c", "d", "e", "f"}
+	for _, store := range []string{storeJournal, storeWAL, storeBolt} {
+		for _, tc := range cases {
+			t.Run(store+"/"+tc.name, func(t *testing.T) {
+				bubble(t, 1, func(t *testing.T, c *cluster) {
+					c.option(logStoreOption, store).option(trailingLogsOption, "9").Start()
+					n, at := c.Leader(), map[string]engine.Position{}
+					for _, x := range commands {
+						if at[x] = n.Write("entry-" + x); x == "a" || x == "c" {
+							n.Host.UntilThrough(at[x])
+							n.Snapshot("state-" + x)
+						}
+					}
+					waitForLogEnd()
+					n.Stop()
+					tc.damage(t, n)
+					rep, w := recoverAll(t, n)[0], tc.want
+					if rep.Snapshot != at[w.snapshot] || rep.Last != at[w.last] || rep.UnusableEntries != w.unusable || rep.DamagedSnapshots != w.snapshots {
+						t.Errorf("the report is %+v, want %+v with the positions %v", rep, w, at)
+					}
+					var want []string
+					for _, x := range commands[slices.Index(commands, w.snapshot)+1 : slices.Index(commands, w.last)+1] {
+						want = append(want, "entry-"+x)
+					}
+					for range 2 {
+						n.Start()
+						expectCommands(t, c, want...)
+						n.Stop()
+						want = append(want, "after")
+					}
+				})
+			})
+		}
+	}
+}
+
+// The log was shortened for a snapshot that is now damaged. The older snapshot is all that is left.
+func TestRecoverLogBeyondItsSnapshot(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		c.option(logStoreOption, storeBolt).Start()
+		n := c.Leader()
+		n.Host.UntilThrough(n.Write("a"))
+		at := n.Snapshot("state")
+		last := n.Write("b", "c", "d")
+		n.Stop()
+		b, err := openLog(storeBolt, &n.Config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(b.DeleteRange(1, uint64(at)+1), b.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if rep := recoverAll(t, n)[0]; rep.Last != at || rep.UnusableEntries != uint64(last-at) {
+			t.Errorf("the report is %+v; the snapshot is at %d, the last entry at %d", rep, at, last)
+		}
+		n.Start()
+		expectCommands(t, c)
+	})
+}
+
+// A block of the journal is lost, and with it the place where a new leader replaced entries. The
+// entries before that block are still a log.
+func TestRecoverJournalWithUnplacedDamage(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		n := c.Nodes[0]
+		want := survivorLog{3, []uint64{2, 2, 2}}.give(t, n, storeJournal)
+		b, err := openLog(storeJournal, &n.Config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		entry := func(index, term uint64, data string) error {
+			return b.StoreLog(&raft.Log{Index: index, Term: term, Data: []byte(data)})
+		}
+		err = errors.Join(entry(5, 2, "<from"), entry(6, 2, "x"), b.DeleteRange(5, 6), entry(5, 3, "x"), entry(6, 3, "to>"), entry(7, 3, "x"), entry(8, 3, "x"), b.Close())
+		if err != nil {
+			t.Fatal(err)
+		}
+		files, _ := filepath.Glob(filepath.Join(n.Config.Dir, journalDir, "*", "*"))
+		for _, path := range files {
+			data, _ := os.ReadFile(path)
+			if from, to := bytes.Index(data, []byte("<from")), bytes.Index(data, []byte("to>")); from >= 0 {
+				clear(data[from:to])
+				if err := os.WriteFile(path, data, 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		if rep := recoverAll(t, n)[0]; rep.Last != 4 || !rep.EndUnknown {
+			t.Errorf("the report is %+v", rep)
+		}
+		n.Start()
+		expectCommands(t, c, want...)
+	})
+}
+
+// A survivor without anything readable takes part, and gets the log of the other.
+func TestRecoverWithAnEmptySurvivor(t *testing.T) {
 	bubble(t, 2, func(t *testing.T, c *cluster) {
-		old := configurationOf([]engine.Member{{ID: "n1"}, {ID: "n2"}, {ID: "x"}, {ID: "y"}, {ID: "z"}})
-		for i, n := range c.Nodes {
-			b, err := openLog(storeJournal, &n.Config)
-			if err != nil {
-				t.Fatal(err)
-			}
-			logs := []*raft.Log{
-				{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(old)},
-				{Index: 2, Term: 1, Data: []byte("common")},
-				{Index: 3, Term: uint64(2 + i), Data: []byte("of " + n.ID)},
-			}
-			if err := errors.Join(b.StoreLogs(logs), b.SetUint64(keyCurrentTerm, 3), b.Close()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		var terms []engine.Term
-		for _, n := range c.Nodes {
-			rep, err := n.recover(engine.Member{ID: "n2"}, engine.Member{ID: "n1"})
-			if err != nil {
-				t.Fatal(err)
-			}
-			terms = append(terms, rep.Term)
-		}
-		if terms[0] == terms[1] {
-			t.Errorf("both write their membership in term %d", terms[0])
+		want := survivorLog{2, []uint64{2, 2}}.give(t, c.Nodes[1], storeJournal)
+		if rep := recoverAll(t, c.Nodes...)[0]; rep.Last != 0 {
+			t.Errorf("the report is %+v", rep)
 		}
 		c.Start()
-		last := c.Leader().Write("together")
-		for _, n := range c.Nodes {
-			n.Host.UntilThrough(last)
-		}
-		a, b := c.Nodes[0].Host.Data(), c.Nodes[1].Host.Data()
-		if !slices.Equal(a, b) || len(a) != 3 {
-			t.Errorf("they hold %v and %v", a, b)
-		}
+		expectCommands(t, c, want...)
 	})
 }
 
@@ -122,19 +303,24 @@ func TestRecoverRefusals(t *testing.T) {
 	})
 }
 
-func TestRecoveryTermsAreUnique(t *testing.T) {
-	members := sortedMembers([]engine.Member{{ID: "c"}, {ID: "a"}, {ID: "b"}})
-	owner := map[uint64]engine.NodeID{}
-	for present := range uint64(50) {
-		for _, m := range members {
-			term := recoveryTerm(present, members, m.ID)
-			if term <= present || term > present+3 {
-				t.Errorf("the recovery term after %d is %d", present, term)
-			}
-			if o, taken := owner[term]; taken && o != m.ID {
-				t.Errorf("term %d is %s's and %s's", term, o, m.ID)
-			}
-			owner[term] = m.ID
+func TestRecoveryTermsKeepTheOrder(t *testing.T) {
+	lasts := []uint64{0, 1, 2, termsPerRank - 1, termsPerEra + 1, termsPerEra + 7, 2*termsPerEra + 1}
+	present := uint64(2*termsPerEra + 9)
+	below := uint64(2*termsPerEra + termsPerRank - 1) // the highest term that a lost leader may have had
+	for _, last := range lasts {
+		entry, next, err := recoveryTerms(present, last)
+		if err != nil || entry <= below || next != 3*termsPerEra || entry >= next || rankedTerm(entry) != last {
+			t.Fatalf("after an entry of term %d: %d, then %d, %v", last, entry, next, err)
 		}
+		if again, _, _ := recoveryTerms(next, entry); rankedTerm(again) != last {
+			t.Errorf("a second recovery ranks term %d as %d", last, rankedTerm(again))
+		}
+		below = entry
+	}
+	highest := uint64(eraMax*termsPerEra + termsPerRank - 1)
+	if entry, next, err := recoveryTerms(highest, highest); err != nil || entry >= next {
+		t.Errorf("the last recovery: %d, then %d, %v", entry, next, err)
+	} else if _, _, err := recoveryTerms(next, 1); err == nil {
+		t.Error("there is an era after the last one")
 	}
 }
