@@ -20,6 +20,9 @@ import (
 // entry is lost if no survivor has it. Entries that were never committed, but that a
 // survivor has, become part of the group's log.
 //
+// Recover removes damaged snapshots, and cuts the log at a gap that no other survivor can
+// fill. The caller keeps a copy of the directory (see engine.Driver).
+//
 // In memory mode a stopped replica has no log, only snapshots. Two survivors with different
 // snapshots would diverge, so only one survivor can continue, alone, from its newest
 // snapshot.
@@ -47,19 +50,36 @@ func recoverReplica(ctx context.Context, c engine.Config, members []engine.Membe
 	}
 	done, failed := make(chan struct{}), make(chan error, 1)
 	jc := journalConfig(&c, &set)
-	jc.Durable = func(vsr.Ticket) { close(done) } // called once: there is one write
+	var last vsr.Ticket // set before the first write
+	jc.Durable = func(t vsr.Ticket) {
+		if t == last {
+			close(done)
+		}
+	}
 	jc.Failed = func(err error) { failed <- err }
 	j, found, err := journal.Open(jc)
 	if err != nil {
 		return rep, err
 	}
 	defer func() { err = errors.Join(err, j.Close()) }()
-	record, err := recoveryRecord(&set, &found.State, members)
+	st, damaged := &found.State, 0
+	if st.Snapshots, damaged, err = j.RemoveDamagedSnapshots(); err != nil {
+		return rep, err
+	}
+	st.SnapshotDamaged = damaged > 0
+	record, err := recoveryRecord(&set, st, members)
 	if err != nil {
 		return rep, err
 	}
-	rep = report(&found.State, record)
-	j.Append([]vsr.Write{{Kind: vsr.WriteRecord, Ticket: 1, Record: record}})
+	rep = report(&set, st, record)
+	rep.DamagedSnapshots = damaged
+	writes := []vsr.Write{{Kind: vsr.WriteRecord, Ticket: 1, Record: record}}
+	if l := record.Log; l != nil && l.Contiguous == l.Head {
+		// The new log needs no damaged record. A replica that is alone would refuse to start with one.
+		writes = append(writes, vsr.Write{Kind: vsr.WriteHeal, Ticket: 2})
+	}
+	last = writes[len(writes)-1].Ticket
+	j.Append(writes)
 	select {
 	case <-done:
 		return rep, nil
@@ -77,19 +97,15 @@ func recoveryRecord(set *settings, st *vsr.State, members []engine.Member) (*vsr
 	return vsr.Recovered(st, membersOf(members), set.pipeline)
 }
 
-func report(st *vsr.State, record *vsr.Record) engine.RecoverReport {
+func report(set *settings, st *vsr.State, record *vsr.Record) engine.RecoverReport {
 	rep := engine.RecoverReport{Term: termOf(st.Record.View), Old: membershipOf(&st.Record.Members).Members, New: membershipOf(&record.Members).Members}
 	if n := len(st.Snapshots); n > 0 {
 		rep.Snapshot = engine.Position(st.Snapshots[n-1].Next - 1)
 		rep.Last = rep.Snapshot
 	}
-	if record.Log != nil {
-		rep.Term = termOf(record.Log.LogView) // lets an operator compare the survivors
-		for i := range record.Log.Headers {
-			if h := &record.Log.Headers[i]; h.Checksum != 0 {
-				rep.Last = max(rep.Last, engine.Position(h.Next()-1))
-			}
-		}
+	if !set.memory {
+		c := vsr.Contributed(st, set.pipeline)
+		rep.Term, rep.Last, rep.UnusableEntries, rep.EndUnknown = termOf(c.View), engine.Position(c.Last), uint64(c.Beyond), c.EndUnknown
 	}
 	slices.SortFunc(rep.New, func(a, b engine.Member) int { return cmp.Compare(a.ID, b.ID) })
 	return rep

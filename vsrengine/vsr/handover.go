@@ -123,11 +123,13 @@ func (r *Replica) handOverIfStuck() bool {
 	if r.handOverIfFull() {
 		return true
 	}
-	if len(r.voters) < 3 {
-		return false
-	}
 	hung := r.issued > r.durable && r.now >= r.backlogSince+uint64(r.cfg.SyncTicksMax)
 	stalled := r.started() && r.now >= r.prim.stalledSince+uint64(r.cfg.StallTicksMax)
+	if len(r.voters) < 3 {
+		// The group cannot do without this replica. It still helps if the other voter is ahead:
+		// as a backup, this replica may install that voter's snapshot.
+		hung, stalled = false, stalled && r.firstMissing() <= r.log.head && r.mostAppliedVoter() != 0
+	}
 	if !hung && !stalled {
 		return false
 	}

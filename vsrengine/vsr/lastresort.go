@@ -29,6 +29,10 @@ func nextRecoveryEpoch(epoch uint64) (uint64, error) {
 	return next, nil
 }
 
+// ErrUnreadable says that damage has left a group's only survivor without any data.
+var ErrUnreadable = errors.New("vsr: this replica has no readable snapshot, and the beginning of its log is damaged or gone: " +
+	"it has nothing to continue from; recover on another survivor, or restore a backup")
+
 // Recovered returns the record with which a survivor starts as one of these members.
 // Each survivor builds its own record from its own disk, and all must name the same
 // members. Every voter must take part in the view change that begins the epoch. The
@@ -41,12 +45,60 @@ func Recovered(st *State, members []Member, pipelineMax int) (*Record, error) {
 	if err != nil {
 		return nil, err
 	}
+	r := loadSurvivor(st, pipelineMax)
+	if m.Voters() == 1 && r.contiguous() == 0 && (r.log.head > 0 || r.journalDamaged || st.SnapshotDamaged) {
+		return nil, ErrUnreadable
+	}
+	// Other survivors can fill a gap only near the head, because a DoViewChange describes no more.
+	if whole := r.contiguous(); whole < r.log.head && (m.Voters() == 1 || whole+Op(pipelineMax) < r.log.head) {
+		r.logView, r.beginHead = r.contributedView(), whole
+		r.log.cut(whole)
+	}
+	return &Record{View: MakeView(m.Epoch, 0), Log: r.describeLog(), Members: m}, nil
+}
+
+// Contribution is the part of a survivor's log that needs no entry from another replica.
+type Contribution struct {
+	View View     // with Last, it ranks the survivors' logs
+	Last Position // the position of its last command; 0 if there is none
+	// Beyond counts the ops after this part. The first of them is damaged or missing.
+	Beyond Op
+	// EndUnknown says that the log may have had more ops than that.
+	EndUnknown bool
+}
+
+// Contributed returns what a replica contributes to a recovery. Recovered must have accepted st.
+func Contributed(st *State, pipelineMax int) Contribution {
+	r := loadSurvivor(st, pipelineMax)
+	whole := r.contiguous()
+	c := Contribution{View: r.contributedView(), Beyond: r.log.head - whole, EndUnknown: r.headUncertain && r.view == r.logView}
+	if whole > 0 {
+		h, _ := r.claim(whole)
+		c.Last = h.Next() - 1
+	}
+	return c
+}
+
+// loadSurvivor returns a replica that only describes the log on a disk. Its commit is that of the
+// entries that it holds: the committed ops above a gap may be lost. The entries that only linkUp
+// links do not count as committed, because a later view may have replaced them.
+func loadSurvivor(st *State, pipelineMax int) *Replica {
 	r := &Replica{cfg: Config{PipelineMax: pipelineMax}, log: newLog(1), nextPosition: 1, view: st.Record.View}
 	r.adoptMembers(st.Record.Members)
 	r.load(st)
+	r.commit = min(max(r.commit, r.log.head-min(r.log.head, Op(pipelineMax))), r.contiguous())
 	r.linkUp()
-	r.cutAtFirstGap()
-	return &Record{View: MakeView(m.Epoch, 0), Log: r.describeLog(), Members: m}, nil
+	return r
+}
+
+// contributedView returns the LogView of the log below its first gap. If there is a gap, this is
+// the view of the entry before it, so that another survivor's log with a higher LogView wins.
+func (r *Replica) contributedView() View {
+	if whole := r.contiguous(); whole < r.log.head {
+		h, _ := r.claim(whole)
+		return h.View
+	}
+	return r.logView
 }
 
 // linkUp marks the entries that follow the last applied one as linked, which means that they
@@ -87,29 +139,17 @@ func (r *Replica) takeFollower(s *slot, op Op) bool {
 	return false
 }
 
-// cutAtFirstGap lowers r.commit to the op before the first missing entry, because the
-// committed ops above may be lost. If the missing entry is more than PipelineMax ops
-// below the head, the missing entry and all after it are also removed from the log. Then
-// r.logView becomes the view of the log's last entry, so that another survivor's log with
-// a higher LogView wins.
-func (r *Replica) cutAtFirstGap() {
-	whole := r.contiguous()
-	r.commit = min(r.commit, whole)
-	if whole >= r.log.head-min(r.log.head, Op(r.cfg.PipelineMax)) {
-		return
-	}
-	r.log.cut(whole)
-	h, _ := r.claim(whole)
-	r.logView, r.beginHead = h.View, whole
-}
-
 // RecoveredInMemory returns the record with which the only survivor of a memory-mode
 // group starts from its newest snapshot.
 func RecoveredInMemory(st *State, only Member) (*Record, error) {
 	if err := checkRecoverable(st); err != nil {
 		return nil, err
 	}
-	if len(st.Snapshots) == 0 {
+	switch {
+	case len(st.Snapshots) > 0:
+	case st.SnapshotDamaged:
+		return nil, ErrUnreadable
+	default:
 		return nil, ErrNothing
 	}
 	m, err := recoveredMembership(st, []Member{only})
@@ -131,7 +171,8 @@ func checkRecoverable(st *State) error {
 
 // recoveredMembership returns the first configuration of a recovery epoch. Its Lineage is a
 // hash of this configuration alone and not of the earlier ones, because the survivors may
-// disagree about those.
+// disagree about those. Its Op is 0, because the group's log may now end before the last
+// change, and later changes must have a higher op.
 func recoveredMembership(st *State, members []Member) (Membership, error) {
 	old := &st.Record.Members
 	for i := range st.Snapshots {
@@ -144,7 +185,7 @@ func recoveredMembership(st *State, members []Member) (Membership, error) {
 		return Membership{}, err
 	}
 	m := NewMembership(members...)
-	m.Epoch, m.Op, m.Sum = epoch, old.Op, old.Sum
+	m.Epoch = epoch
 	m.Lineage = m.lineage(0)
 	for _, x := range old.Members {
 		m.Previous = append(m.Previous, x.ID)
@@ -171,21 +212,52 @@ func (c *logChoice) chooseForRecovery(r *Replica) bool {
 	if c.n < len(r.voters) {
 		return false
 	}
+	p := Op(r.cfg.PipelineMax)
 	for _, l := range c.logs[:c.n] {
-		c.commit = max(c.commit, l.Snapshot, l.Applied, min(l.Commit, l.Contiguous))
+		c.commit = max(c.commit, l.heldCommit(p))
 	}
 	for _, l := range c.logs[:c.n] {
 		if l.Head >= c.commit && (l.LogView > c.view || l.LogView == c.view && l.Head > c.head) {
 			c.view, c.head = l.LogView, l.Head
 		}
 	}
-	low := c.describe(Op(r.cfg.PipelineMax))
-	for op := max(c.commit+1, low); op <= c.head; op++ {
-		if !c.heldByAny(op, c.headers[op-low].Checksum) {
+	low := c.describe(p)
+	for op := max(c.commit, low); op <= c.head; op++ {
+		h := &c.headers[op-low]
+		if h.Checksum == 0 {
+			*h = c.substitute(op, low, p)
+		}
+		if op > c.commit && !c.heldByAny(op, h.Checksum) {
 			c.head, c.headers = op-1, c.headers[:op-low]
 		}
 	}
 	return true
+}
+
+// heldCommit returns the highest op that the log proves committed and holds without a gap. Op n
+// is prepared only after op n-p was committed (p is PipelineMax).
+func (l *Log) heldCommit(p Op) Op {
+	return max(l.Snapshot, l.Applied, min(max(l.Commit, l.Head-min(l.Head, p)), l.Contiguous))
+}
+
+// substitute is for an op whose header the chosen log has lost. It returns the header that a log
+// of an earlier view has for this op, if that entry is committed or continues the chosen log.
+// Otherwise the result has only the op.
+func (c *logChoice) substitute(op, low, p Op) Header {
+	found, view := Header{Op: op}, View(0)
+	if op > c.commit && op < c.head && c.headers[op+1-low].Checksum != 0 {
+		return found // the next entry names its parent, and no log has that
+	}
+	for _, l := range c.logs[:c.n] {
+		h, _ := l.at(op)
+		if h == nil || op > l.Contiguous || l.LogView < view {
+			continue
+		}
+		if op <= l.heldCommit(p) || op > c.commit && (op == 1 || op > low && h.Parent == c.headers[op-1-low].Checksum) {
+			found, view = *h, l.LogView
+		}
+	}
+	return found
 }
 
 // entryPrecedesRecovery reports whether an entry was prepared before the recovery. Such an

@@ -95,6 +95,13 @@ func verbRecover(c *cluster, d *datadriven.TestData) error {
 		}
 		n.disk.record = rec
 		delete(c.props.records, n.id) // ops that the replica knew to be committed may be lost
+		for _, s := range st.Slots { // the quorum that committed an op may be lost: the new voters stand in for it
+			for _, m := range members {
+				if s.Op <= rec.Log.Commit {
+					c.props.durable(m.ID, s.Checksum)
+				}
+			}
+		}
 		c.props.recordChanges(n.id, rec)
 		c.props.viewDurable(n.id, rec)
 		c.printf(showDisk, "%s is given record %s", n, c.names.record(rec))
