@@ -68,6 +68,9 @@ func TestNamesAreSynced(t *testing.T) {
 			defer durable.Watch(func(dir string) {
 				mu.Lock()
 				defer mu.Unlock()
+				if must(exists(filepath.Join(dir, snapshotDir))) && !synced[filepath.Join(dir, storePlaces[kind])] {
+					t.Error("a power cut could leave the directory of snapshots without the log, which counts as a lost log")
+				}
 				names, _ := os.ReadDir(dir)
 				for _, n := range names {
 					synced[filepath.Join(dir, n.Name())] = true

@@ -357,8 +357,9 @@ func (r *contractRun) compareLogs() {
 		if want == nil {
 			continue
 		}
-		if err := r.e.disk.GetLog(i, &got); err != nil || !sameEntry(&got, want) {
-			r.fatalf("entry %d on the disk: %v; its term is %d", i, err, got.Term)
+		other := first + last - i // reading it must not change the cached entry that "got" points into
+		if err := r.e.disk.GetLog(other, &got); err != nil || !sameEntry(&got, r.entry(other)) {
+			r.fatalf("entry %d on the disk: %v; its term is %d", other, err, got.Term)
 		}
 		if want.Type == raft.LogConfiguration && !r.replaced {
 			newest = i
