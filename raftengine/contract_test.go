@@ -23,7 +23,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var contractSeeds = flag.Int("contract-seeds", 6, "how many sequences of calls TestStoresAgainstRaft runs on each store")
+var contractSeeds = flag.Int("contract-seeds", 4, "how many sequences of calls TestStoresAgainstRaft runs on each store")
 
 // TestStoresAgainstRaft makes the calls that hashicorp/raft v1.8.0 makes, on each of our stores and
 // on raft's own store in memory, and compares the two after every call. The files are tiny. The

@@ -21,8 +21,8 @@ import (
 //
 // Four goroutines do most of its work: watchRaft (driver.go) follows raft's state, feed
 // (propose.go) hands proposals to raft, admit (admit.go) hands it the requests of other replicas,
-// and serveReads (read.go) confirms leadership for reads.
-// Others repair the log (heal.go, lostend.go) or belong to raft.
+// and serveReads (read.go) confirms leadership for reads. Others repair the log (heal.go,
+// lostend.go) or belong to raft.
 type replica struct {
 	*enginekit.Lifecycle
 	*enginekit.Inbox

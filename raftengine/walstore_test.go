@@ -1,6 +1,7 @@
 package raftengine
 
 import (
+	"bytes"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -16,10 +17,12 @@ func TestWALStoppedAfterASeal(t *testing.T) {
 	big := &raft.Log{Index: 11, Term: 1, Data: make([]byte, 5000)}
 	for name, c := range map[string]struct {
 		seal func(backend) error
+		torn bool // a power cut tore the write that holds the seal
 		last uint64
 	}{
-		"the file is full":   {func(b backend) error { return b.StoreLog(big) }, 11},
-		"its end is deleted": {func(b backend) error { return b.DeleteRange(8, 10) }, 10},
+		"the file is full":   {func(b backend) error { return b.StoreLog(big) }, false, 11},
+		"the seal is torn":   {func(b backend) error { return b.StoreLog(big) }, true, 10},
+		"its end is deleted": {func(b backend) error { return b.DeleteRange(8, 10) }, false, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			check := func(err error) {
@@ -37,6 +40,12 @@ func TestWALStoppedAfterASeal(t *testing.T) {
 			check(c.seal(b))
 			check(b.Close())
 			check(os.WriteFile(meta, before, 0o600))
+			if c.torn {
+				name := must(filepath.Glob(filepath.Join(from.conf.Dir, walDir, "*.wal")))[0]
+				whole := must(os.ReadFile(name))
+				clear(whole[len(bytes.TrimRight(whole, "\x00"))-24:]) // the commit and the end of the index
+				check(os.WriteFile(name, whole, 0o600))
+			}
 
 			want := append(entries(1, 4, 10), big)[:c.last-3]
 			for range 3 {
