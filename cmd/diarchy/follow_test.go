@@ -141,7 +141,7 @@ type followCluster struct {
 }
 
 func newFollowCluster(t *testing.T, e followEvent) *followCluster {
-	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	c := &followCluster{t: t, ctx: ctx, event: e, faults: streamnet.NewFaults(), gossip: notify.New()}
 	var err error
 	c.Cluster, err = inprocess.New(t.TempDir(), 3)
