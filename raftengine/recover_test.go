@@ -233,6 +233,27 @@ func TestRecoverLogBeyondItsSnapshot(t *testing.T) {
 	})
 }
 
+// A crash during the install of a snapshot has left a log of another history beside it.
+func TestRecoverLogThatASnapshotReplaced(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		n := c.Nodes[0]
+		survivorLog{3, []uint64{2, 2, 2}}.give(t, n, storeJournal)
+		snaps, err := openSnapshots(n.Config.Dir, n.Config.Logger)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sink, err := snaps.Create(raft.SnapshotVersionMax, 3, 3, configurationOf([]engine.Member{{ID: n.ID}}), 1, &raft.InmemTransport{})
+		if err != nil || sink.Close() != nil {
+			t.Fatal("no snapshot:", err)
+		}
+		if rep := recoverAll(t, n)[0]; rep.Last != 3 || rep.Term != 3 {
+			t.Errorf("the report is %+v", rep)
+		}
+		n.Start()
+		expectCommands(t, c)
+	})
+}
+
 // A block of the journal is lost, and with it the place where a new leader replaced entries. The
 // entries before that block are still a log.
 func TestRecoverJournalWithUnplacedDamage(t *testing.T) {

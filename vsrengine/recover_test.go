@@ -81,6 +81,7 @@ func TestRecoverDamaged(t *testing.T) {
 		"an early entry":                {func(n *node) { n.overwrite(entryText(12), 0) }, 10, 11, 0},
 		"a header":                      {func(n *node) { n.overwrite(entryText(38), withHeader) }, 10, 37, 0},
 		"the last header":               {func(n *node) { n.overwrite(entryText(40), withHeader) }, 10, 39, 0},
+		"the older snapshot":            {func(n *node) { n.overwrite("state-5", 0) }, 10, 40, 1},
 		"both snapshots":                {func(n *node) { n.overwrite("state-5", 0); n.overwrite("state-10", 0) }, 0, 40, 2},
 		"a snapshot and an entry in it": {func(n *node) { n.overwrite("state-10", 0); n.overwrite(entryText(8), 0) }, 5, 7, 1},
 	} {
