@@ -284,7 +284,7 @@ func (r *recovery) printReport(report *engine.RecoverReport, unreadableBytes int
 	r.printf("this node  %s", r.name(r.node.ID))
 	r.printf("holds      entries up to position %d of %s, newest snapshot at %d", report.Last, r.c.TermText(g.Engine, report.Term), report.Snapshot)
 	if n := report.UnusableEntries; n > 0 {
-		r.printf("damage     the entry after position %d is damaged or missing; entries cut off, unless another survivor has it: %d", report.Last, n)
+		r.printf("damage     the entry after position %d is damaged or missing; entries that this replica cannot contribute: %d", report.Last, n)
 	}
 	if report.EndUnknown {
 		r.printf("damage     where the log ended is unknown: it may have been longer")

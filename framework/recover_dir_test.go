@@ -240,7 +240,7 @@ func TestRecoverChangesNothingInADryRunOrAfterAFailure(t *testing.T) {
 		if !errors.Is(err, tc.want) || !maps.Equal(imageOf(t, s.config.DataDir), before) {
 			t.Errorf("%s: the error is %v, or the directory has changed", name, err)
 		}
-		for _, fact := range []string{"up to position 7 ", "has it: 31", "cannot be read: 2", "may have been longer"} {
+		for _, fact := range []string{"up to position 7 ", "contribute: 31", "cannot be read: 2", "may have been longer"} {
 			if tc.want != failure && !strings.Contains(said, fact) {
 				t.Errorf("%s: the report lacks %q:\n%s", name, fact, said)
 			}

@@ -3,6 +3,7 @@ package raftengine
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -80,7 +81,8 @@ func (g survivorLog) give(t *testing.T, n *node, store string) (commands []strin
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(b.StoreLogs(logs), b.SetUint64(keyCurrentTerm, g.term), b.Close()); err != nil {
+	saved := append(binary.BigEndian.AppendUint64(nil, 1), logs[0].Data...)
+	if err := errors.Join(b.StoreLogs(logs), b.SetUint64(keyCurrentTerm, g.term), b.Set(keyMembers, saved), b.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return commands

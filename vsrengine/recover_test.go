@@ -107,6 +107,8 @@ func TestRecoverDamaged(t *testing.T) {
 				if rep.Snapshot != at[tc.snapshot] || rep.Last != at[tc.last] || rep.DamagedSnapshots != tc.snapshots || !beyond {
 					t.Errorf("the report is %+v, want the positions %d and %d", rep, at[tc.snapshot], at[tc.last])
 				}
+				n.Start() // and stop before anything is written
+				c.Leader().Stop()
 				for range 2 {
 					n.Start()
 					n.Host.UntilThrough(c.Leader().Write("after"))
@@ -178,6 +180,10 @@ func TestRecoverBeforeTheLastMembershipChange(t *testing.T) {
 		recoverAll(t, n)
 		n.Start()
 		c.Leader()
+		n.Host.UntilThrough(n.Write("after"))
+		if at := n.Snapshot("new"); n.E.Status().Snapshot != at {
+			t.Errorf("no snapshot at %d: %+v", at, n.E.Status())
+		}
 		addLearner("n3")
 	})
 }
