@@ -53,7 +53,9 @@ func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position)
 	if incarnation <= a.st.incarnation {
 		return
 	}
-	a.st.number = numberAfterLoss(a.st.number, clock)
+	before := a.st.number
+	a.st.number = numberAfterLoss(before, clock)
+	a.tail.jump(before+1, a.st.number+1)
 	a.setIncarnation(incarnation)
 	if at > a.progress.position() {
 		a.log.Info("the group was recovered: its command numbers jump", "number", a.st.number)

@@ -143,3 +143,26 @@ func TestNoJumpForRecoveryAtEarlierLevel(t *testing.T) {
 	c.restartIn(2 << 16)
 	c.expectNext("after the next recovery", uint64(c.micros.Load())+1)
 }
+
+// A subscriber that has all commands of the recovered log misses none. One that asks for a later
+// command of the lost history is told.
+func TestTailOverTheJump(t *testing.T) {
+	c := newClockedRig(t, level.NumbersJump)
+	c.expectNext("at first", 1)
+	c.restartIn(1 << 16)
+	want := c.next()
+	enough := errors.New("enough")
+	first := func(from uint64) (number uint64, err error) {
+		err = c.g.Tail(t.Context(), from, func(e service.TailEntry) error {
+			number = e.Number
+			return enough
+		})
+		return number, err
+	}
+	if got, err := first(2); got != want {
+		t.Errorf("the command after the first has number %d, expected %d: %v", got, want, err)
+	}
+	if got, err := first(3); !errors.Is(err, engine.ErrCompacted) {
+		t.Errorf("a command of the lost history: number %d, %v", got, err)
+	}
+}

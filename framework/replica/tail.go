@@ -31,6 +31,8 @@ type tail struct {
 	blocks []tailBlock
 	spare  []fsm.Entry // memory for the next block
 	next   uint64
+	// The command after the newest recovery would have had the number jumpedFrom, and has jumpedTo.
+	jumpedFrom, jumpedTo uint64
 }
 
 type tailBlock struct {
@@ -121,6 +123,23 @@ func (t *tail) clear() {
 	t.next = 0
 }
 
+// jump records that the next command gets another number (see numbers.go).
+func (t *tail) jump(from, to uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.jumpedFrom, t.jumpedTo = from, to
+}
+
+// pastJump returns the number of the command that a subscriber expects under the given number.
+func (t *tail) pastJump(next uint64) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if next == t.jumpedFrom {
+		return t.jumpedTo
+	}
+	return next
+}
+
 func (t *tail) drop() { t.blocks, t.bytes = nil, 0 }
 
 // from fills the buffer with entries, beginning with the command of the given number. If
@@ -171,6 +190,10 @@ func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(serv
 	buf := make([]service.TailEntry, tailBurst)
 	for started := false; ; started = true {
 		n, oldest := g.a.tail.from(next, buf)
+		if to := g.a.tail.pastJump(next); to != next {
+			next = to
+			n, oldest = g.a.tail.from(next, buf)
+		}
 		// Compare the histories only after the entries have been read. A restore publishes its
 		// history before any later command is executed. So if buf has entries from after a
 		// restore, the comparison notices the restore.
