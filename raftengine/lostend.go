@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,6 +23,9 @@ import (
 // grants no vote at all until it learns a safe end from the leader or from all other voters
 // (see replies.safeEnd).
 //
+// A survivor of a recovery (recover.go) waits in the same way, while its log ends with the recovery
+// entry. Otherwise a majority of the survivors could elect a leader without the most complete log.
+//
 // The end is saved under keyLostEnd before the log is truncated.
 type lostEnd struct {
 	e *replica
@@ -34,6 +38,10 @@ type lostEnd struct {
 
 // unknownEnd stands for the end of a log that is lost as a whole.
 var unknownEnd = entryID{term: ^uint64(0), index: ^uint64(0)}
+
+// survivorsEnd stands for the end of the most complete survivor's log, until it is known. It is not
+// saved, because the log shows that it is needed.
+var survivorsEnd = entryID{term: ^uint64(0), index: ^uint64(0) - 1}
 
 var keyLostEnd = []byte("LostEnd")
 
@@ -72,18 +80,28 @@ func (d *lostEnd) set(end entryID) error {
 	return nil
 }
 
-// beginEmpty is called before a start. It saves unknownEnd if the replica has no log.
+// beginEmpty is called before a start. It saves unknownEnd if the replica has no log, and makes a
+// survivor of a recovery wait for the others.
 func (d *lostEnd) beginEmpty() error {
-	if _, on := d.get(); on || d.e.ownEnd() != (entryID{}) {
-		return nil
+	_, on := d.get()
+	isVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter }
+	switch own := d.e.ownEnd(); {
+	case on:
+	case own == entryID{}:
+		return d.set(unknownEnd)
+	case isRecoveryTerm(own.term) && slices.ContainsFunc(d.e.otherMembers(), isVoter):
+		d.mu.Lock()
+		d.end = survivorsEnd
+		d.mu.Unlock()
+		signal(d.appended)
 	}
-	return d.set(unknownEnd)
+	return nil
 }
 
 // onAppend is called after each append, with the entry that now ends the log. If the old end is
 // unknown, it makes askForTrueEnd ask the other replicas at once.
 func (d *lostEnd) onAppend(end entryID) error {
-	if lost, _ := d.get(); lost == unknownEnd {
+	if lost, _ := d.get(); lost == unknownEnd || lost == survivorsEnd {
 		signal(d.appended)
 	}
 	return d.clearIfReached(end)
@@ -111,7 +129,7 @@ func (e *replica) ownEnd() entryID {
 // lastEntry returns the last entry that this replica may have acknowledged.
 func (e *replica) lastEntry() entryID {
 	end := e.ownEnd()
-	if lost, on := e.lostEnd.get(); on && end.before(lost) {
+	if lost, on := e.lostEnd.get(); on && end.before(lost) && lost != survivorsEnd {
 		return lost
 	}
 	return end
@@ -123,6 +141,8 @@ func (d *lostEnd) warning() string {
 	case !on:
 	case lost == unknownEnd:
 		return "this replica started without a log: it neither votes nor leads until a leader has sent it one"
+	case isRecoveryTerm(lost.term) || lost == survivorsEnd:
+		return "the group is being recovered: waiting until every voter on the new list runs, and the one with the most complete log leads"
 	default:
 		return fmt.Sprintf("this replica has lost the end of its log, up to entry %d: until another replica has sent it again, this one cannot lead and votes only for candidates that have it", lost.index)
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/hashicorp/raft"
@@ -140,6 +141,28 @@ func TestMostCompleteSurvivorWins(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Two survivors lag, and are a majority of the three. They wait for the third, which has more.
+func TestRecoveredGroupWaitsForTheMostCompleteLog(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		want := survivorLog{2, []uint64{2, 2, 2}}.give(t, c.Nodes[2], storeJournal)
+		for _, n := range c.Nodes[:2] {
+			survivorLog{2, []uint64{2}}.give(t, n, storeJournal)
+		}
+		recoverAll(t, c.Nodes...)
+		c.startTogether(c.Nodes[:2]...)
+		time.Sleep(time.Minute) // in virtual time
+		if s := c.Nodes[0].E.Status(); s.Leader != "" || !strings.Contains(s.Warning, "being recovered") {
+			t.Errorf("without the third survivor: %+v", s)
+		}
+		c.Nodes[2].Start()
+		expectCommands(t, c, want...)
+		// From then on a majority is enough.
+		c.Close()
+		c.startTogether(c.Nodes[:2]...)
+		c.Leader(c.Nodes[:2]...).Write("with two")
+	})
 }
 
 // snapshotFiles returns a file of each snapshot, oldest first.
