@@ -229,6 +229,7 @@ func (e *replica) sendAll(messages []vsr.Message) {
 func (e *replica) apply(entries []vsr.Entry) {
 	if k := len(entries); k > 0 {
 		e.appliedThrough = entries[k-1].Next() - 1
+		e.journal.SetExecuted(e.core.Executed())
 	}
 	n := 0
 	if len(e.backlog) == 0 {

@@ -84,6 +84,7 @@ type replica struct {
 	refusal        *engine.Error // why proposals and reads are refused; nil while they are accepted
 	stalled        time.Duration // age of the oldest unfinished write, if above the limit; else 0
 	full           bool
+	disputed       vsr.Op         // vsr.Status.Disputed at the last refreshStatus
 	keptSnapshots  []vsr.Snapshot // the snapshots that this replica can read, oldest first
 	members        engine.Membership
 	lineage        vsr.Checksum // identifies the configuration in members (vsr.Membership.Lineage)

@@ -31,7 +31,7 @@ func (e *replica) updateStatus() {
 	old := e.where
 	e.where = w
 	if w.Phase == vsr.Halted && !e.HasStopped() {
-		e.Stop(forgotError{errors.New(e.core.Status().Trouble)})
+		e.Stop(haltCause(e.core.Status()))
 	}
 	leading := w.Serving && e.stalled == 0
 	switch {
@@ -43,6 +43,14 @@ func (e *replica) updateStatus() {
 		e.mu.Unlock()
 	}
 	e.failPendingIfViewEnded()
+}
+
+// haltCause returns why the core has halted.
+func haltCause(st vsr.Status) error {
+	if st.Contradicted {
+		return engine.Contradicted(errors.New(st.Trouble))
+	}
+	return forgotError{errors.New(st.Trouble)}
 }
 
 // setPositions fills in the log positions. The caller holds mu.
@@ -67,6 +75,10 @@ func (e *replica) refreshStatus() {
 		e.lineage, e.members = m.Lineage, membershipOf(m)
 		e.learnNodes(m)
 	}
+	if st.Disputed != 0 && e.disputed == 0 && !st.Contradicted {
+		e.log.Warn("this replica does not follow a leader whose log lacks a committed entry", "op", st.Disputed)
+	}
+	e.disputed = st.Disputed
 	e.leading = st.Serving && e.stalled == 0 && !e.HasStopped()
 	s := engine.Status{Role: e.roleOf(&st), Term: termOf(st.View), Membership: e.members, Warning: e.warning(&st)}
 	switch {
@@ -78,7 +90,7 @@ func (e *replica) refreshStatus() {
 		s.Leader = e.nodes[st.Primary]
 	}
 	if cause := e.Cause(); cause != nil {
-		s.Err = engine.ErrStopped.Because("%v", cause)
+		s.Err = e.Failure()
 		s.Forgot = errors.As(cause, &forgotError{})
 		s.Warning = ""
 	}

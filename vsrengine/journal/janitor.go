@@ -33,6 +33,9 @@ func (j *Journal) janitor() {
 		case <-fill.timer.C:
 			fill.next(j)
 			continue
+		case <-j.executedDue.C:
+			j.writeExecuted()
+			continue
 		case <-j.quit:
 			return
 		}

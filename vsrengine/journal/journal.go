@@ -83,6 +83,8 @@ type Journal struct {
 	lostFiles      []string       // files of snapshots that cannot be read
 	obsolete       []obsoleteFile // files to remove
 	snapshotsBegun int            // numbers the temporary files
+	executed       vsr.Executed   // not written yet; zero if there is nothing to write
+	executedDue    *time.Timer    // tells the janitor to write it
 	closing        bool
 	failure        error // non-nil: nothing more is written
 	closed         bool
@@ -145,6 +147,7 @@ func (j *Journal) shutdown() error {
 	j.register(false)
 	close(j.quit)
 	j.background.Wait()
+	j.writeExecuted()
 	j.mu.Lock()
 	j.closed = true // from here on no other goroutine touches the files
 	n, failure := len(j.queue)+j.inFlight, j.failure

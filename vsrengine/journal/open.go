@@ -159,6 +159,7 @@ func (o *opening) finish(rec *vsr.Record, encoded []byte) (*Journal, Found, erro
 
 func (o *opening) state(rec *vsr.Record) vsr.State {
 	st := vsr.State{Record: rec, Slots: o.scan.slots, Unplaced: o.scan.unplaced, SnapshotDamaged: len(o.lostFiles) > 0}
+	st.Executed = o.c.readExecuted(o.seed)
 	for _, s := range o.snaps {
 		st.Snapshots = append(st.Snapshots, s.meta)
 	}
@@ -241,7 +242,7 @@ func (o *opening) newJournal() (*Journal, error) {
 		c: *o.c, seed: o.seed, headSeed: o.headSeed, start: time.Now(),
 		writerWake: make(chan struct{}, 1), janitorWake: make(chan struct{}, 1), prepared: make(chan struct{}, 1),
 		quit: make(chan struct{}), writeLock: make(chan struct{}, 1), filling: make(chan struct{}, 1), written: make(chan struct{}), idle: time.NewTimer(math.MaxInt64),
-		logEnd: s.end, marked: s.end, tail: s.tail, batch: batch{seed: o.seed}, record: o.record,
+		executedDue: time.NewTimer(math.MaxInt64), logEnd: s.end, marked: s.end, tail: s.tail, batch: batch{seed: o.seed}, record: o.record,
 		bootCount: o.boot.count, bootState: o.boot, bootTwin: o.bootTwin, index: s.index, oldFiles: o.oldFiles, snaps: o.snaps, lostFiles: o.lostFiles,
 	}
 	if o.c.Memory {

@@ -70,7 +70,7 @@ func (r *Replica) tryBeginView() {
 	if !c.choose(r) {
 		return
 	}
-	if c.unproven != 0 || c.head < max(c.commit, r.applied) {
+	if c.unproven != 0 || r.contradictsChoice(&c) || c.head < c.commit {
 		return // wait for more DoViewChanges
 	}
 	if r.needsSnapshotFirst(c.head, c.mostComplete()) || !r.resolveHead(&c) || r.tryForfeit(&c) {
@@ -407,7 +407,7 @@ func (r *Replica) beginView(c *logChoice) {
 // view's first log.
 func (r *Replica) enterNormal() {
 	r.phase = Normal
-	r.logView = r.view
+	r.logView, r.disputed = r.view, 0
 	r.ack = min(r.commit, r.log.head)
 	r.backup.heardAt = r.now
 	r.backup.suspectAfter = r.suspectTicks()

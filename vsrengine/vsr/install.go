@@ -144,6 +144,8 @@ func onSnapshotOffer(r *Replica, m *Message, _ *peer) {
 		r.drop(NoteUnwanted)
 	case f.snapshot != nil && f.seal != 0:
 		r.drop(NoteUnwanted)
+	case r.contradicts(&s.Header, s.Header.Op):
+		r.drop(NoteConflict)
 	default:
 		r.fetch = fetch{snapshot: s, from: m.From, heardAt: r.now}
 		r.askChunk()

@@ -7,6 +7,8 @@ type slot struct {
 	linked  bool   // the entry is known to belong to the log of the view Replica.logView; other entries may be left over from earlier views
 	present bool   // the body is in memory, in the journal or being written
 	damaged bool   // the journal cannot read the entry
+
+	committed bool // the entry is known to be committed, so no other entry may take the slot (D25)
 }
 
 func (s *slot) usable() bool { return s.present && !s.damaged }

@@ -130,7 +130,7 @@ func (r *Replica) positionAfterHead() Position {
 
 // store puts an entry of this view's log into its slot and starts its write.
 func (r *Replica) store(s *slot, e Entry) {
-	*s = slot{Entry: e, linked: true, present: true}
+	*s = slot{Entry: e, linked: true, present: true, committed: s.committed}
 	if !r.cfg.Memory {
 		s.ticket = r.write(Write{Kind: WriteEntry, Op: e.Op, Entry: e})
 	}
@@ -142,7 +142,7 @@ func onPrepare(r *Replica, m *Message, _ *peer) {
 	}
 	r.heardPrimary()
 	again := m.Entries[0].Op <= r.ack
-	if r.accept(m.Entries[0]) {
+	if r.accept(m.Entries[0], m.Commit) {
 		r.advance()
 	}
 	r.learnCommit(m.Commit)
@@ -181,9 +181,13 @@ func onLaterView(r *Replica, m *Message, _ *peer) {
 	r.drop(NoteEarlierView)
 }
 
-// accept stores an entry of the primary's log. It reports whether this replica has the
-// entry now.
-func (r *Replica) accept(e Entry) bool {
+// accept stores an entry of the primary's log, which is committed up to the given op. It
+// reports whether this replica has the entry now.
+func (r *Replica) accept(e Entry, commit Op) bool {
+	if r.contradicts(&e.Header, commit) {
+		r.drop(NoteConflict)
+		return false
+	}
 	if e.Op <= r.applied {
 		return r.refill(e)
 	}
@@ -259,7 +263,7 @@ func (r *Replica) refill(e Entry) bool {
 func (r *Replica) linkDown(op Op) {
 	for ; op > r.applied+1; op-- {
 		s, below := r.log.at(op), r.log.find(op-1)
-		if below == nil || below.linked {
+		if below == nil || below.linked || below.committed && below.Checksum != s.Parent {
 			return
 		}
 		if below.Checksum != s.Parent {
@@ -444,9 +448,11 @@ func (r *Replica) applyCommitted() {
 		if s == nil || !s.usable() || !s.linked && r.cfg.Defect != DefectDeadExecute {
 			break
 		}
-		sum, ok := r.sum(r.applied)
-		r.assert(!ok || sum == s.Parent || r.cfg.Defect != 0, "the entry to apply does not chain to what was applied")
+		if r.cfg.Defect == 0 && r.contradicts(&s.Header, r.commit) {
+			return
+		}
 		r.applied++
+		s.committed = true
 		r.nextPosition, r.appliedHeader = s.Next(), s.Header
 		r.out.Apply = append(r.out.Apply, s.Entry)
 		if s.Kind == KindLearners {

@@ -106,6 +106,9 @@ type State struct {
 	// SnapshotDamaged says that there is an unreadable snapshot.
 	SnapshotDamaged bool
 
+	// Executed is an earlier result of [Replica.Executed]; zero if none was stored.
+	Executed Executed
+
 	// Incarnation is a fresh random number from crypto/rand. Nonces are derived from
 	// it.
 	Incarnation Nonce

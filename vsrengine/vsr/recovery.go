@@ -219,6 +219,9 @@ func (r *Replica) tickRecoveringHead() {
 
 // trouble describes why the replica makes no progress.
 func (r *Replica) trouble() string {
+	if r.contradicted || r.disputed != 0 && r.phase < Retired {
+		return r.disputeText()
+	}
 	switch r.phase {
 	case RecoveringHead:
 		return "the end of the log is damaged: waiting for a primary of this view or a later one to say where it ends; if a quorum is in this state, recover the group from the best copy"

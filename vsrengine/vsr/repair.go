@@ -92,7 +92,7 @@ func onNewState(r *Replica, m *Message, _ *peer) {
 	r.heardPrimary()
 	before := r.firstMissing()
 	for _, e := range m.Entries {
-		if e.Op > r.log.head+Op(r.cfg.PipelineMax) || !r.accept(e) {
+		if e.Op > r.log.head+Op(r.cfg.PipelineMax) || !r.accept(e, m.Commit) {
 			break
 		}
 	}
@@ -261,9 +261,9 @@ func onEntries(r *Replica, m *Message, _ *peer) {
 		if s.linked && s.usable() {
 			continue
 		}
-		took = r.accept(e) || took
+		took = r.accept(e, r.log.head-min(r.log.head, Op(r.cfg.PipelineMax))) || took
 	}
-	if !took {
+	if !took || r.phase == Halted {
 		r.drop(NoteUnwanted)
 		return
 	}

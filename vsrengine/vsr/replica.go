@@ -58,6 +58,10 @@ type Replica struct {
 	spares         []Entry    // intact entries found at start whose op has another entry in log; one of them may prove to be the right entry
 	snapshots      []Snapshot // oldest first: two, and a third while an old one is being sent
 
+	executed     Executed // the newest entry that was known to be committed before this start
+	disputed     Op       // the log of a view lacks this op's committed entry, so the replica has refused it; 0 if there is none
+	contradicted bool     // the replica has halted because of that
+
 	issued, durable Ticket
 	recordTicket    Ticket // ticket of the last view record
 	recordEpoch     uint64 // epoch of the last view record; noEpoch if it names no group
@@ -211,6 +215,7 @@ func (r *Replica) Status() Status {
 		ID: r.id, Phase: r.phase, Role: r.role, View: r.view, LogView: r.logView, Primary: r.primary(),
 		Serving: r.serving(), Head: r.log.head, Commit: r.commit, Applied: r.applied, First: r.log.first,
 		Damaged: r.journalDamaged, Held: r.held, Members: r.members, Trouble: r.trouble(),
+		Disputed: r.disputed, Contradicted: r.contradicted,
 	}
 	if n := len(r.snapshots); n > 0 {
 		s.Snapshot = r.snapshots[n-1].Header.Op

@@ -56,6 +56,7 @@ type replica struct {
 	id         vsr.ID
 	core       *vsr.Replica // nil while the replica is down
 	disk       disk
+	image      *disk        // saved by the verb "image"
 	machine    []vsr.Header // the state machine's state: all applied headers
 	boots      uint64
 	notes      [vsr.NoteCount]uint64
@@ -145,6 +146,9 @@ func (c *cluster) machineOf(s *image) []vsr.Header {
 
 func (c *cluster) crash(n *replica, torn int) {
 	n.disk.crash(torn, c.cfg.Memory)
+	if n.core != nil && !c.cfg.Memory {
+		n.disk.executed = n.core.Executed()
+	}
 	if n.disk.record != nil {
 		c.props.records[n.id] = *cloneRecord(n.disk.record)
 		c.props.viewDurable(n.id, n.disk.record)

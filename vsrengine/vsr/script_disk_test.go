@@ -16,6 +16,7 @@ type disk struct {
 	unplaced  bool
 	snapshots []image
 	trimmed   vsr.Op // entries below this op are gone
+	executed  vsr.Executed
 
 	pending []vsr.Write
 	staged  []byte // the snapshot being received; a crash loses it
@@ -38,7 +39,7 @@ func (s *slot) intact() bool { return !s.bodyBad && !s.headerBad }
 
 // state returns what a replica finds at start: the durable data.
 func (d *disk) state(incarnation vsr.Nonce) vsr.State {
-	st := vsr.State{Incarnation: incarnation, Unplaced: d.unplaced}
+	st := vsr.State{Incarnation: incarnation, Unplaced: d.unplaced, Executed: d.executed}
 	if d.record != nil {
 		st.Record = cloneRecord(d.record)
 	}

@@ -27,6 +27,7 @@ type properties struct {
 	seed         uint64
 	ns           names
 
+	void   bool // a disk was rolled back, which is outside the fault model: nothing is promised any more
 	broken []string
 }
 
@@ -56,7 +57,9 @@ func newProperties(ns names) *properties {
 }
 
 func (p *properties) fail(property, format string, args ...any) {
-	p.broken = append(p.broken, property+": "+fmt.Sprintf(format, args...))
+	if !p.void {
+		p.broken = append(p.broken, property+": "+fmt.Sprintf(format, args...))
+	}
 }
 
 // sender is the replica that sends a message, with its status before and after the input

@@ -25,6 +25,7 @@ var verbs = map[string]struct {
 	"given": {verbGiven, showAll, "view log_view commit log dead head headers snapshots first"},
 	"start": {verbRestart, showAll, ""}, "restart": {verbRestart, showAll, ""}, "join": {verbJoin, showAll, ""},
 	"crash": {verbCrash, showAll, "torn"}, "wipe": {verbWipe, showAll, ""},
+	"image": {verbImage, showAll, ""}, "rollback": {verbRollback, showAll, ""}, "unsynced": {verbUnsynced, showAll, ""},
 
 	"tick": {verbTick, showAll, ""}, "run": {verbRun, showEvents, "ticks"},
 	"until":     {verbUntil, showEvents, "ticks on primary applied phase view snapshot members read"},

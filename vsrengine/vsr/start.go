@@ -74,6 +74,7 @@ func (r *Replica) startFromDisk(st *State) error {
 	if len(r.voters) == 1 && r.role == Voter && r.journalDamaged && r.hasLostEntries() {
 		return ErrNoCopy
 	}
+	r.recallCommitted(rec, st.Executed)
 	r.resume(rec)
 	return nil
 }

@@ -31,7 +31,7 @@ func (r *Replica) describeBeginning() *Log {
 // these entries, which marks them as part of the log. Then it links the entries below
 // them, along the chain of parents. An entry that contradicts the headers or the chain is
 // dropped. Entries below a missing entry stay unlinked until a repair shows whether they
-// belong to the log. Applied ops never change.
+// belong to the log. Committed entries stay: the caller has checked contradictsLog.
 func (r *Replica) adoptLog(headers []Header, head Op) {
 	r.log.cut(head)
 	for op := max(r.applied+1, r.log.first); op <= r.log.head; op++ {
@@ -40,6 +40,13 @@ func (r *Replica) adoptLog(headers []Header, head Op) {
 	r.log.extend(head)
 	r.changeOp = min(r.changeOp, r.applied)
 	r.firm = min(r.firm, r.applied)
+	for op := min(r.executed.Op, head); op > r.applied; op-- {
+		if s := r.log.at(op); s.committed && !s.linked {
+			s.linked = true
+			r.trackChange(&s.Header)
+			r.linkDown(op)
+		}
+	}
 	if len(headers) == 0 {
 		return
 	}
@@ -75,7 +82,7 @@ func onStartView(r *Replica, m *Message, p *peer) {
 	if !r.wantsView(m) {
 		return
 	}
-	if r.deadView(m.Log) {
+	if l := m.Log; r.contradictsLog(&Log{LogView: m.View, Begin: l.Begin, Head: l.Head, Commit: l.Commit, Headers: l.linked()}) {
 		r.drop(NoteDeadView)
 		return
 	}
@@ -138,17 +145,6 @@ func (r *Replica) wantsView(m *Message) bool {
 		return true
 	}
 	return false
-}
-
-// deadView reports whether a StartView contradicts ops that this replica has applied.
-// Such a StartView belongs to a view that ended long ago.
-func (r *Replica) deadView(l *Log) bool {
-	if l.Head < r.applied {
-		return true
-	}
-	h, claim := l.at(r.applied)
-	sum, ok := r.ownSum(r.applied)
-	return h != nil && claim&Linked != 0 && ok && h.Checksum != sum
 }
 
 // needsSnapshotFirst returns true if the given head is more than aheadMax ops above this

@@ -16,7 +16,7 @@ const (
 	RecoveringHead
 	Recovering
 	Retired // not in the group: removed, or not added yet
-	Halted  // the disk is new (D15), or lacks a vote that this replica gave or an entry that it acknowledged (D18)
+	Halted  // the disk is new (D15), or lacks a vote that this replica gave or an entry that it acknowledged (D18); or the group has lost a committed entry (D25)
 	phaseCount
 )
 
@@ -41,6 +41,9 @@ type Status struct {
 	Held     bool
 	Members  Membership
 	Trouble  string // why the replica makes no progress; "" if it does
+
+	Disputed     Op   // the replica has refused a log that lacks this op's committed entry (D25); 0 if there is none
+	Contradicted bool // it has halted, because the group has lost that entry
 }
 
 // Where is the part of Status that is cheap enough to read after every input.

@@ -47,9 +47,7 @@ func (r *Replica) Confirm(w Witness) {
 		behind = true
 	}
 	if behind {
-		r.failReads()
-		r.phase = Halted
-		r.fetch = fetch{}
+		r.halt()
 	}
 	r.check()
 }

@@ -17,6 +17,7 @@ type disk struct {
 	last      []int32
 	snapshots []storedSnapshot // oldest first
 	staged    []byte           // the snapshot being received
+	executed  vsr.Executed     // written without a sync, in no order with the other writes
 
 	queue      []vsr.Write
 	issued     vsr.Ticket // last ticket in the queue
@@ -268,7 +269,7 @@ func (d *disk) isDamaged() bool {
 // state returns what a replica finds at start. In memory mode that is only the view record,
 // without a log. The result reuses the memory of the argument "slots".
 func (d *disk) state(memory bool, slots []vsr.Slot) vsr.State {
-	st := vsr.State{Record: d.record, Slots: slots[:0]}
+	st := vsr.State{Record: d.record, Slots: slots[:0], Executed: d.executed}
 	if memory {
 		*d = disk{record: d.record, lazyTrim: d.lazyTrim}
 		return st

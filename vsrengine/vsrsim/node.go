@@ -104,6 +104,9 @@ func (w *world) exchangeWitnesses(n *node) {
 // stop ends the process. Everything that is not durable is lost, with one exception: of the writes
 // that are being flushed, the first ones survive. The parameter "keep" is their number.
 func (w *world) stop(n *node, keep int) {
+	if n.r != nil && !w.o.Memory && keep%2 == 0 { // in the other crashes, an older value stays
+		n.disk.executed = n.r.Executed()
+	}
 	n.disk.crash(keep)
 	w.check.record(n.index, n.id, n.disk.record)
 	for _, i := range n.inbox {

@@ -1,0 +1,69 @@
+package journal
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/diarchy/diarchy/vsrengine/vsr"
+)
+
+// The file "executed" names the newest entry that the replica has executed (vsr.Executed). Nothing
+// relies on it, so it is never synced, and an error does not stop the journal. It survives the end
+// of the process at once, and a power cut once the operating system has written it.
+const (
+	executedName  = "executed"
+	executedSize  = 40
+	executedEvery = 50 * time.Millisecond // shortest time between two writes
+)
+
+// SetExecuted makes the journal store a value for State.Executed soon. It does not wait for the disk.
+func (j *Journal) SetExecuted(x vsr.Executed) {
+	if j.c.Memory {
+		return
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.executed.Op == 0 {
+		j.executedDue.Reset(executedEvery)
+	}
+	j.executed = x
+}
+
+// writeExecuted stores the value of SetExecuted, unless it is stored already.
+func (j *Journal) writeExecuted() {
+	j.mu.Lock()
+	x := j.executed
+	j.executed = vsr.Executed{}
+	j.mu.Unlock()
+	if x.Op == 0 || j.hasFailed() {
+		return
+	}
+	b := make([]byte, 0, executedSize)
+	for _, n := range []uint64{x.Epoch, uint64(x.View), uint64(x.Op), uint64(x.Checksum)} {
+		b = le.AppendUint64(b, n)
+	}
+	f, err := j.c.FS.OpenFile(filepath.Join(j.c.Dir, executedName), os.O_RDWR|os.O_CREATE)
+	if err == nil {
+		_, err = f.WriteAt(le.AppendUint64(b, seededSum(j.seed, b)), 0)
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil {
+		j.c.Logger.Debug("journal: cannot store the newest executed entry", "dir", j.c.Dir, "err", err)
+	}
+}
+
+// readExecuted returns the zero value if the file is missing, torn or damaged.
+func (c *Config) readExecuted(seed uint64) vsr.Executed {
+	f, err := c.FS.OpenFile(filepath.Join(c.Dir, executedName), os.O_RDONLY)
+	if err != nil {
+		return vsr.Executed{}
+	}
+	defer f.Close()
+	b := make([]byte, executedSize)
+	if n, _ := f.ReadAt(b, 0); n < len(b) || le.Uint64(b[32:]) != seededSum(seed, b[:32]) {
+		return vsr.Executed{}
+	}
+	return vsr.Executed{Epoch: le.Uint64(b), View: vsr.View(le.Uint64(b[8:])), Op: vsr.Op(le.Uint64(b[16:])), Checksum: vsr.Checksum(le.Uint64(b[24:]))}
+}
