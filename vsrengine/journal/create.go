@@ -85,6 +85,7 @@ func (c *Config) lockNew() (io.Closer, error) {
 	if err := c.checkFormattable(); err != nil {
 		return nil, errors.Join(err, held.Close())
 	}
+	c.avoidCopies()
 	return held, nil
 }
 

@@ -31,6 +31,19 @@ func (f *faultyFS) SyncDir(dir string) error {
 	return f.FS.SyncDir(dir)
 }
 
+func (f *faultyFS) avoidCopies(dir string) {
+	if a, ok := f.FS.(copyAvoider); ok {
+		a.avoidCopies(dir)
+	}
+}
+
+func (f *faultyFS) overwrites(name string) overwriting {
+	if a, ok := f.FS.(copyAvoider); ok {
+		return a.overwrites(name)
+	}
+	return inPlace
+}
+
 type faultyFile struct {
 	File
 	faults Faults

@@ -326,6 +326,7 @@ func numberSegments(x *index, segs []*segment, next uint64) {
 }
 
 func (j *Journal) begin() {
+	j.c.warnOfCopies()
 	j.idle.Stop()
 	if j.cur != nil {
 		j.left.Store(int64(j.cur.end() - j.at))
