@@ -42,6 +42,7 @@ func (e *replica) iterate() {
 	}
 	for i := range messages {
 		e.step(&messages[i])
+		e.stepEarly()
 	}
 	for range min(ticks, ticksMax) {
 		e.tick()
@@ -114,6 +115,7 @@ func (e *replica) step(a *arrival) {
 	if a.message.Kind == vsr.HandOver && a.message.From == e.where.Primary {
 		e.handedOver = a.message.Target
 	}
+	e.keepIfEarly(a)
 	e.core.Step(a.message)
 }
 
@@ -198,7 +200,7 @@ func (e *replica) persist(writes []vsr.Write) {
 	for i := range writes {
 		if w := &writes[i]; w.Kind == vsr.WriteTrim {
 			e.applied.trim(w.Op)
-			e.trimSnapshots(w.Snapshot)
+			e.trimSnapshots(w)
 		}
 	}
 }
@@ -210,6 +212,9 @@ func (e *replica) sendAll(messages []vsr.Message) {
 	}
 	for i := range messages {
 		m := &messages[i]
+		if m.Kind == vsr.GetState && len(e.held) > 0 {
+			continue // the missing entries are probably among those that wait for room
+		}
 		if l := e.linkTo(m.To); l != nil {
 			l.send(e, m)
 		}

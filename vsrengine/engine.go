@@ -98,6 +98,7 @@ type replica struct {
 	spareMessages  []arrival
 	spareCalls     []func()
 	held           []arrival // messages that wait for room on the disk; see reserve.go
+	early          early     // Prepares that wait for the entries before them
 	unstored       int       // total size of the entries that this iteration has passed to the core
 
 	mu     sync.Mutex // guards status

@@ -161,6 +161,8 @@ func (e *replica) checkRemembered(from engine.NodeID, h *wire.Hello) bool {
 		e.Stop(forgotError{fmt.Errorf("this replica's disk is an old copy, or a copy of it has run elsewhere: node %s remembers start %d, and this is only start %d; %s", from, h.SeenBoot, e.boot, adviseReplace)})
 	case h.SeenBoot == e.boot && h.SeenIncarnation != e.incarnation:
 		e.Stop(forgotError{fmt.Errorf("another process runs or ran on a copy of this replica's disk: node %s has heard from it; %s", from, adviseReplace)})
+	case e.core.Where().Phase == vsr.Halted:
+		// An earlier message has halted the core, and updateStatus reports why.
 	default:
 		e.core.Confirm(h.Seen)
 		if e.core.Where().Phase != vsr.Halted {

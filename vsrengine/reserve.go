@@ -46,4 +46,5 @@ func (e *replica) stepHeld() {
 	for i := range held {
 		e.step(&held[i])
 	}
+	e.stepEarly()
 }

@@ -105,11 +105,9 @@ func (c abortableWriter) Write(b []byte) (int, error) {
 	return c.w.Write(b)
 }
 
-// trimSnapshots forgets the snapshots older than the oldest one that the core keeps.
-func (e *replica) trimSnapshots(oldest *vsr.Snapshot) {
-	if oldest != nil {
-		e.keptSnapshots = slices.DeleteFunc(e.keptSnapshots, func(s vsr.Snapshot) bool { return s.Header.Op < oldest.Header.Op })
-	}
+// trimSnapshots forgets the snapshots that the core no longer keeps.
+func (e *replica) trimSnapshots(w *vsr.Write) {
+	e.keptSnapshots = slices.DeleteFunc(e.keptSnapshots, func(s vsr.Snapshot) bool { return w.Trims(s.Header.Op) })
 }
 
 // onSnapshotLost handles a snapshot that cannot be read any more. Until there is a
@@ -245,8 +243,12 @@ func (e *replica) loadFromDisk(m *vsr.Message) bool {
 	return n > 0
 }
 
+// firstChunkBytes is the size of a snapshot's first chunk. The next ones double, so the receiver learns
+// how long to wait for a large chunk before it asks for one twice.
+const firstChunkBytes = 64 << 10
+
 func (e *replica) loadChunk(m *vsr.Message) bool {
-	data, err := e.journal.ReadChunk(m.Snapshot, m.Seq, e.chunkBytes)
+	data, err := e.journal.ReadChunk(m.Snapshot, m.Seq, int(min(max(m.Seq, firstChunkBytes), uint64(e.chunkBytes))))
 	if err != nil {
 		if op := m.Snapshot.Header.Op; errors.Is(err, journal.ErrDamaged) {
 			e.enqueue(func() { e.onSnapshotLost(op) })

@@ -185,11 +185,11 @@ func (j *Journal) setFull(why error) {
 	j.c.Full(why != nil)
 }
 
-// trim removes the segments whose ops are all below w.Op, and the snapshots older than
-// w.Snapshot.
+// trim removes the segments whose ops are all below w.Op, and the snapshots that w
+// names.
 func (j *Journal) trim(w *vsr.Write) {
 	if w.Snapshot != nil {
-		j.trimSnapshots(w.Snapshot.Header.Op)
+		j.trimSnapshots(w)
 	}
 	j.mu.Lock()
 	n := 0

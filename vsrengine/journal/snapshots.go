@@ -187,11 +187,12 @@ func (j *Journal) dropUnreadable(op vsr.Op) {
 	})
 }
 
-// trimSnapshots forgets the snapshots older than op.
-func (j *Journal) trimSnapshots(op vsr.Op) {
+// trimSnapshots forgets the snapshots that a vsr.WriteTrim names.
+func (j *Journal) trimSnapshots(w *vsr.Write) {
+	op := w.Snapshot.Header.Op
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.dropSnapshots(func(s *snapshotFile) bool { return s.op < op })
+	j.dropSnapshots(func(s *snapshotFile) bool { return w.Trims(s.op) })
 	j.dropUnreadable(op - min(op, 1))
 }
 

@@ -29,11 +29,16 @@ type Config struct {
 	StallTicksMax   int // a primary hands over if it lacks an entry of its own log for this long
 
 	RepairBytesMax int // largest answer to a repair request
-	ChunkBytes     int // size of one snapshot chunk
+	ChunkBytes     int // largest snapshot chunk
 	ReadsMax       int // largest number of waiting reads
 	LagOpsMax      int // a new primary gives up its view if its log is behind the best log by more ops than this (D9)
-	PinOpsMax      int // largest number of ops kept for a replica that is receiving a snapshot (D9)
+	PinBytes       int // the log that is kept for a replica that catches up may have twice the snapshot's size, plus this (D26)
 	ApplyMax       int // largest number of entries in one Output.Apply
+
+	// PinOpsMax is not used.
+	//
+	// Deprecated: a number of ops bounds neither disk nor memory. See PinBytes.
+	PinOpsMax int
 
 	// LargeCommit is a number of commands. A primary that commits so many at once tells the backups
 	// immediately. They learn of other commits from the next Prepare or heartbeat. 0: no commit is large.
@@ -50,7 +55,7 @@ func DefaultConfig() Config {
 		PipelineMax: 8, BatchBytesMax: 1 << 20,
 		HeartbeatTicks: 2, SuspectTicksMin: 10, SuspectTicksMax: 50, ResendTicks: 4, ViewChangeTicks: 20,
 		SyncTicksMax: 100, StallTicksMax: 100,
-		RepairBytesMax: 1 << 20, ChunkBytes: 256 << 10, ReadsMax: 1 << 16, LagOpsMax: 1 << 14, PinOpsMax: 1 << 16, ApplyMax: 1 << 12,
+		RepairBytesMax: 1 << 20, ChunkBytes: 1 << 20, ReadsMax: 1 << 16, LagOpsMax: 1 << 14, PinBytes: 32 << 20, ApplyMax: 1 << 12,
 		LargeCommit: 128,
 	}
 }
@@ -64,7 +69,7 @@ func (c *Config) check() error {
 		{"SuspectTicksMin", c.SuspectTicksMin - c.HeartbeatTicks}, {"SuspectTicksMax", c.SuspectTicksMax - c.SuspectTicksMin + 1},
 		{"ResendTicks", c.ResendTicks}, {"ViewChangeTicks", c.ViewChangeTicks}, {"SyncTicksMax", c.SyncTicksMax},
 		{"StallTicksMax", c.StallTicksMax}, {"RepairBytesMax", c.RepairBytesMax}, {"ChunkBytes", c.ChunkBytes},
-		{"ReadsMax", c.ReadsMax}, {"LagOpsMax", c.LagOpsMax}, {"PinOpsMax", c.PinOpsMax}, {"ApplyMax", c.ApplyMax},
+		{"ReadsMax", c.ReadsMax}, {"LagOpsMax", c.LagOpsMax}, {"PinBytes", c.PinBytes + 1}, {"ApplyMax", c.ApplyMax},
 	} {
 		if x.n <= 0 {
 			return fmt.Errorf("vsr: configuration: %s is out of range", x.name)

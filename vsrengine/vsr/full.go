@@ -14,6 +14,9 @@ func (r *Replica) Full(on bool) {
 	if on && r.fetch.seal == 0 {
 		r.fetch = fetch{}
 	}
+	if on {
+		r.trim() // what is kept for peers may be what fills the disk
+	}
 	switch {
 	case r.held || r.booting:
 	case on:

@@ -125,6 +125,9 @@ func onCommit(r *Replica, m *Message, _ *peer) {
 		return
 	}
 	answer := Message{Kind: CommitOK, View: r.view, Seq: m.Seq}
+	if r.isFarBehind(m.Op) {
+		answer.Op = m.Op
+	}
 	r.acceptRest(m, &answer)
 	r.send(m.From, answer)
 	if r.ack > m.Commit {
@@ -132,6 +135,8 @@ func onCommit(r *Replica, m *Message, _ *peer) {
 	}
 	if r.hasMissing() {
 		r.askState()
+	} else {
+		r.answerTicks = r.answerTicks * 7 / 8
 	}
 }
 
@@ -140,7 +145,7 @@ func onCommitOK(r *Replica, m *Message, p *peer) {
 		r.drop(NoteEarlierView)
 		return
 	}
-	p.answeredAt, p.hasAnswered = r.now, true
+	p.answeredAt, p.hasAnswered, p.farBehind = r.now, true, m.Op != 0
 	if m.Seq > p.heartbeatSeq {
 		r.prim.answers++
 		p.heartbeatSeq, p.answer = m.Seq, r.prim.answers
@@ -208,10 +213,13 @@ func (r *Replica) tickLearner() {
 func (r *Replica) resendPrepares() {
 	for i := range r.peers {
 		p := &r.peers[i]
-		if p.acked >= r.log.head || r.now >= p.heardAt+uint64(r.cfg.SuspectTicksMax) || r.now < p.resendAt+uint64(r.cfg.ResendTicks)<<min(p.resends, 3) {
+		if p.acked < r.commit && p.heartbeatSeq <= p.preparedSeq {
+			p.resendAt = r.now // commits do not wait for it, and the Prepare may still be on a slow link: the heartbeat behind it has no answer yet
+		}
+		if p.acked >= r.log.head || !r.wantsPrepares(p) || r.now >= p.heardAt+uint64(r.cfg.SuspectTicksMax) || r.now < p.resendAt+uint64(r.cfg.ResendTicks)<<min(p.resends, 3) {
 			continue
 		}
-		p.resendAt = r.now
+		p.resendAt, p.preparedSeq = r.now, r.prim.heartbeatSeq
 		p.resends++
 		from := max(p.acked, r.commit-min(r.commit, 1)) + 1
 		size := 0

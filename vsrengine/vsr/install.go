@@ -1,5 +1,7 @@
 package vsr
 
+import "slices"
+
 // Snapshots: taking, sending and installing them (D9).
 
 // fetch is the snapshot that this replica is receiving. A newer snapshot does not
@@ -10,7 +12,7 @@ type fetch struct {
 	offset     uint64
 	seal       Ticket // ticket of the WriteSeal; 0 until everything is received
 	askedAt    uint64
-	unanswered uint // requests since the last answer
+	unanswered uint64 // requests since the last answer
 	heardAt    uint64
 }
 
@@ -44,13 +46,6 @@ func (r *Replica) Snapshotted(s Snapshot) {
 	if s.Header.Op <= r.snapshotOp() || s.Header.Op > r.applied {
 		return
 	}
-	n := len(r.snapshots)
-	switch {
-	case n >= 2 && r.isSnapshotInUse(r.snapshots[0].Header.Op): // the older snapshot is being sent: keep it for a while, as a third snapshot
-		r.snapshots = []Snapshot{r.snapshots[0], r.snapshots[n-1]}
-	case n >= 2:
-		r.snapshots = []Snapshot{r.snapshots[n-1]}
-	}
 	r.snapshots = append(r.snapshots, s)
 	r.trim()
 	r.check()
@@ -72,8 +67,8 @@ func (r *Replica) SnapshotLost(op Op) {
 	r.check()
 }
 
-// trim deletes the log below the older of two snapshots. It keeps at least the last
-// 2*PipelineMax ops, and the entries that the receiver of a snapshot still needs.
+// trim deletes all snapshots but the two newest, and the log below the older of those. It keeps at
+// least the last 2*PipelineMax ops, and what is pinned for peers.
 func (r *Replica) trim() {
 	n := len(r.snapshots)
 	if n < 2 {
@@ -82,30 +77,26 @@ func (r *Replica) trim() {
 	newest := r.snapshots[n-1].Header.Op
 	first := r.snapshots[n-2].Header.Op + 1
 	first = min(first, newest-min(newest, 2*Op(r.cfg.PipelineMax))+1)
+	r.reviewPins(first)
 	for i := range r.peers {
-		if p := &r.peers[i]; r.isSendingSnapshot(p) && p.snapshotSent+Op(r.cfg.PinOpsMax) > newest {
-			first = min(first, p.snapshotSent+1)
+		if p := &r.peers[i]; p.pin.on {
+			first = min(first, p.pin.after+1)
 		}
 	}
-	if first > r.log.first {
+	var kept []Snapshot
+	var dropped []Op
+	for i, s := range r.snapshots {
+		if i >= n-2 || slices.ContainsFunc(r.peers, func(p peer) bool { return p.pin.on && p.pin.after == s.Header.Op }) {
+			kept = append(kept, s)
+		} else if len(kept) > 0 {
+			dropped = append(dropped, s.Header.Op)
+		}
+	}
+	r.snapshots = kept
+	if first > r.log.first || len(kept) < n {
 		r.log.trim(first)
-		r.write(Write{Kind: WriteTrim, Op: first, Snapshot: &r.snapshots[0]})
+		r.write(Write{Kind: WriteTrim, Op: r.log.first, Snapshot: &kept[0], Dropped: dropped})
 	}
-}
-
-// isSendingSnapshot reports whether this replica has sent the peer a part of a snapshot
-// lately.
-func (r *Replica) isSendingSnapshot(p *peer) bool {
-	return p.snapshotSent != 0 && r.now < p.snapshotSentAt+uint64(4*r.cfg.ViewChangeTicks)
-}
-
-func (r *Replica) isSnapshotInUse(op Op) bool {
-	for i := range r.peers {
-		if p := &r.peers[i]; r.isSendingSnapshot(p) && p.snapshotSent == op {
-			return true
-		}
-	}
-	return false
 }
 
 func (r *Replica) offerSnapshot(to ID) {
@@ -127,7 +118,8 @@ func onGetSnapshot(r *Replica, m *Message, _ *peer) {
 }
 
 // onSnapshotOffer starts a transfer. If the sender no longer has the snapshot being
-// received, the transfer restarts with the offered snapshot.
+// received, the transfer restarts with the offered snapshot. An offer can have other causes,
+// so it counts as such a sign only if a request for a chunk had to be repeated.
 func onSnapshotOffer(r *Replica, m *Message, _ *peer) {
 	s := m.Snapshot
 	f := &r.fetch
@@ -142,7 +134,7 @@ func onSnapshotOffer(r *Replica, m *Message, _ *peer) {
 		r.drop(NoteFull)
 	case !r.wantsSnapshot(s), f.snapshot != nil && (f.from != m.From || f.snapshot.Header.Op == s.Header.Op):
 		r.drop(NoteUnwanted)
-	case f.snapshot != nil && f.seal != 0:
+	case f.snapshot != nil && (f.seal != 0 || f.offset > 0 && f.unanswered == 0):
 		r.drop(NoteUnwanted)
 	case r.contradicts(&s.Header, s.Header.Op):
 		r.drop(NoteConflict)
@@ -185,8 +177,9 @@ func onGetChunk(r *Replica, m *Message, p *peer) {
 	for i := range r.snapshots {
 		s := &r.snapshots[i]
 		if s.Header.Op == m.Snapshot.Header.Op && s.Sum == m.Snapshot.Sum && m.Seq < s.Size {
-			if p != nil {
-				p.snapshotSent, p.snapshotSentAt = s.Header.Op, r.now
+			r.pinSnapshot(p, s)
+			if p != nil && (m.View != r.view || !p.hasAnswered) {
+				p.farBehind = true // it needs the snapshot before it can enter this view
 			}
 			r.send(m.From, Message{Kind: Chunk, View: r.view, Op: s.Header.Op, Seq: m.Seq, Snapshot: m.Snapshot})
 			return
@@ -201,12 +194,13 @@ func onChunk(r *Replica, m *Message, _ *peer) {
 	if f.snapshot == nil || f.seal != 0 || f.snapshot.Header.Op != m.Snapshot.Header.Op ||
 		f.snapshot.Sum != m.Snapshot.Sum || m.Seq != f.offset || len(m.Data) == 0 || f.offset+uint64(len(m.Data)) > f.snapshot.Size {
 		r.drop(NoteUnwanted)
+		r.answeredTwice()
 		return
 	}
-	f.heardAt, f.unanswered = r.now, 0
-	if r.phase == Recovering {
-		r.recovery.since = r.now // the recovery makes progress, so do not restart it: a new nonce would discard what was received
+	if f.unanswered == 0 {
+		r.answeredInTime(f.askedAt)
 	}
+	f.heardAt, f.unanswered = r.now, 0
 	r.write(Write{Kind: WriteChunk, Op: f.snapshot.Header.Op, Offset: f.offset, Data: m.Data, Snapshot: f.snapshot})
 	f.offset += uint64(len(m.Data))
 	r.askChunk()
@@ -215,14 +209,14 @@ func onChunk(r *Replica, m *Message, _ *peer) {
 // tickFetch repeats the last request. It ends the transfer if the sender stays silent.
 func (r *Replica) tickFetch() {
 	f := &r.fetch
-	if f.snapshot == nil || f.seal != 0 || r.now < f.askedAt+uint64(r.cfg.ResendTicks)<<min(f.unanswered, 4) {
+	if f.snapshot == nil || f.seal != 0 || r.now < f.askedAt+r.answerWait(f.unanswered) {
 		return
 	}
 	timeout := uint64(2 * r.cfg.ViewChangeTicks) // short for the first chunk, because the sender may have lost the snapshot
 	if f.offset > 0 {
 		timeout *= 4
 	}
-	if r.now >= f.heardAt+timeout || !r.wantsSnapshot(f.snapshot) {
+	if r.now >= f.heardAt+timeout+2*r.answerTicks || !r.wantsSnapshot(f.snapshot) {
 		r.fetch = fetch{}
 		r.backup.unanswered = 0
 		return
@@ -273,7 +267,7 @@ func (r *Replica) install(s *Snapshot) {
 	}
 	switch r.phase {
 	case Recovering:
-		r.recovery.since = r.now
+		r.recovery.since, r.backup.unanswered = r.now, 0
 		r.tryFinishRecovery()
 	case ViewChange:
 		r.tryBeginView()

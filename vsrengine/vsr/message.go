@@ -12,7 +12,7 @@ const (
 	Prepare               // primary: append Entries[0]; ops up to Commit are committed
 	PrepareOK             // backup: every op up to Op is durable on the sender, and Op has this Checksum
 	Commit                // primary: ops up to Commit are committed; with a Seq it is a heartbeat, so answer with that Seq
-	CommitOK              // backup: answer to heartbeat Seq
+	CommitOK              // backup: answer to heartbeat Seq; with an Op, the sender is too far behind that op to use Prepares
 	StartViewChange       // backup suspects the primary and wants to move to View; needs no durable write. Seq 1 withdraws the suspicion
 	DoViewChange          // voter to the new primary: my log is Log
 	Notice                // voter to all other members: I have entered View, because a quorum suspects the primary or the membership has changed

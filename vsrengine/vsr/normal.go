@@ -30,6 +30,7 @@ type backup struct {
 	ackedOp         Op     // last op acknowledged in this view
 	ackedFirm       Op     // value of Replica.firm that this backup last reported in this view (see advanceFirm)
 	askedAt         uint64 // tick of the last request for entries
+	askedAfter      Op     // the last GetState asked for the entries after this op
 	unanswered      uint64 // requests for entries since the last answer
 	suspecting      bool
 	announcedTarget View // highest view that this backup has asked for in a StartViewChange; 0 after it has withdrawn its suspicion
@@ -112,8 +113,10 @@ func (r *Replica) prepare(b Batch) Op {
 	entries := r.entry(e)
 	for i := range r.peers {
 		p := &r.peers[i]
-		p.resendAt = r.now
-		r.send(p.ID, Message{Kind: Prepare, View: r.view, Op: h.Op, Commit: r.commit, Entries: entries})
+		p.resendAt, p.preparedSeq = r.now, r.prim.heartbeatSeq
+		if r.wantsPrepares(p) {
+			r.send(p.ID, Message{Kind: Prepare, View: r.view, Op: h.Op, Commit: r.commit, Entries: entries})
+		}
 	}
 	r.advance()
 	return h.Op
@@ -378,6 +381,7 @@ func onPrepareOK(r *Replica, m *Message, p *peer) {
 		return
 	}
 	p.answeredAt, p.hasAnswered, p.applied, p.firm = r.now, true, m.Commit, max(p.firm, Op(m.Seq))
+	r.unpinIfCaughtUp(p)
 	if m.Op > p.acked {
 		p.acked, p.resendAt, p.resends = m.Op, r.now, 0
 		r.countAcks()

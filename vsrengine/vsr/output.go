@@ -1,5 +1,7 @@
 package vsr
 
+import "slices"
+
 // Output is what a replica wants done:
 //
 //   - Send has messages that may be sent at once.
@@ -45,7 +47,7 @@ const (
 	WriteRecord                  // replace the view record atomically
 	WriteChunk                   // write Data at Offset of the snapshot being received
 	WriteSeal                    // the snapshot is completely received: verify it, make it durable under its final name
-	WriteTrim                    // entries below Op, and snapshots older than Snapshot, may be deleted
+	WriteTrim                    // entries below Op, snapshots older than Snapshot, and the snapshots in Dropped may be deleted
 	WriteHeal                    // the journal may delete the damaged records that the replica knew of when it emitted this write, and no others
 )
 
@@ -59,6 +61,12 @@ type Write struct {
 	Data     []byte
 	Record   *Record
 	Snapshot *Snapshot
+	Dropped  []Op
+}
+
+// Trims reports whether a WriteTrim allows deleting the snapshot at an op.
+func (w *Write) Trims(snapshot Op) bool {
+	return w.Snapshot != nil && snapshot < w.Snapshot.Header.Op || slices.Contains(w.Dropped, snapshot)
 }
 
 // Record is the view record: the small state that, besides the log, must survive a restart. It

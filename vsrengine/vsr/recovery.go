@@ -18,7 +18,7 @@ type recovery struct {
 // startRecovery starts the recovery, or restarts it with a new nonce.
 func (r *Replica) startRecovery() {
 	r.phase = Recovering
-	r.fetch = fetch{}
+	r.fetch, r.backup.unanswered = fetch{}, 0
 	r.changeOp, r.commit = 0, r.applied
 	for op := r.log.first; op <= r.log.head; op++ {
 		r.log.at(op).linked = false // entries already received are linked again if the next answer names them
@@ -39,14 +39,13 @@ func (r *Replica) sendRecovery() {
 func (r *Replica) tickRecovering() {
 	rc := &r.recovery
 	switch {
-	case r.now >= rc.since+uint64(2*r.cfg.ViewChangeTicks)+r.jitter(uint64(r.cfg.ViewChangeTicks)):
+	case r.fetch.snapshot != nil:
+		rc.since = r.now // a new nonce would discard what was received; tickFetch ends a transfer without progress
+	case r.now >= rc.since+uint64(2*r.cfg.ViewChangeTicks)+2*r.answerTicks+r.jitter(uint64(r.cfg.ViewChangeTicks)):
 		r.startRecovery()
-	case r.now >= r.lastSentAt+uint64(r.cfg.ResendTicks):
-		if !rc.chosen {
-			r.sendRecovery()
-			return
-		}
-		r.lastSentAt = r.now
+	case !rc.chosen && r.now >= r.lastSentAt+uint64(r.cfg.ResendTicks):
+		r.sendRecovery()
+	case rc.chosen && r.now >= r.backup.askedAt+r.entriesWait():
 		r.askMissing()
 	}
 	r.tickFetch()
@@ -74,6 +73,9 @@ func onRecovery(r *Replica, m *Message, p *peer) {
 		}
 		answer.Log = r.describeBeginning()
 		answer.Commit = r.commit
+		if p.farBehind = true; !r.isPinned(p) {
+			p.pin = pin{on: true, after: r.snapshotOp()}
+		}
 	}
 	members := r.members
 	answer.Members = &members
@@ -187,12 +189,20 @@ func (r *Replica) tryFinishRecovery() {
 	}
 }
 
+// askMissing asks the primary first. If a snapshot is needed, it should come from there, because
+// its sender keeps the log after it.
 func (r *Replica) askMissing() {
 	if r.fetch.snapshot != nil {
 		return
 	}
+	b, to := &r.backup, ID(0)
+	if b.unanswered < 2 {
+		to = r.primary()
+	}
+	b.askedAt = r.now
+	b.unanswered++
 	for op := r.firstMissing(); op <= r.log.head; op++ {
-		if r.askByChecksum(op) {
+		if r.askByChecksum(op, to) {
 			return
 		}
 	}

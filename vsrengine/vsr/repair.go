@@ -22,19 +22,23 @@ func (r *Replica) askState() {
 	if r.phase != Normal || r.isPrimary() || r.cannotStore() || !r.hasMissing() || r.fetch.snapshot != nil {
 		return
 	}
-	if b.unanswered > 0 && r.now < b.askedAt+uint64(r.cfg.ResendTicks) {
+	if b.unanswered > 0 && r.now < b.askedAt+r.entriesWait() {
 		return
 	}
 	b.askedAt = r.now
 	b.unanswered++
 	op := r.firstMissing() - 1
 	if b.unanswered > 2 && b.unanswered%2 == 1 {
-		// The primary may have lost the entry, or may have it in a snapshot only.
-		if !r.askByChecksum(op + 1) {
-			r.send(r.anyPeer(), Message{Kind: GetSnapshot, View: r.view, Op: r.applied})
+		// The primary may have lost the entry. If it has the entry in a snapshot only, it offers that by itself.
+		if r.askByChecksum(op+1, 0) {
+			return
 		}
-		return
+		if to := r.anyPeer(); to != r.primary() {
+			r.send(to, Message{Kind: GetSnapshot, View: r.view, Op: r.applied})
+			return
+		}
 	}
+	b.askedAfter = op
 	r.send(r.primary(), Message{Kind: GetState, View: r.view, Op: op})
 }
 
@@ -50,18 +54,24 @@ func onGetState(r *Replica, m *Message, p *peer) {
 		r.drop(NoteNotMember)
 		return
 	}
-	entries := r.entriesFrom(m.Op + 1)
+	entries := r.entriesFrom(m.Op+1, r.answerBytes(p, m.Op))
 	if len(entries) == 0 && m.Op < r.log.head && r.snapshotOp() > m.Op {
 		r.offerSnapshot(m.From)
 		return
 	}
-	if len(entries) > 0 {
+	if n := len(entries); n > 0 {
+		if !p.pin.on || p.pin.after != m.Op {
+			p.pin = pin{on: true, after: m.Op, snapshot: p.pin.snapshot}
+		}
+		if entries[n-1].Op == r.log.head {
+			p.pin.through = r.log.head
+		}
 		r.send(m.From, Message{Kind: NewState, View: r.view, Op: r.log.head, Commit: r.commit, Entries: entries})
 	}
 }
 
 // entriesFrom returns the entries from the given op on, as many as fit into one answer.
-func (r *Replica) entriesFrom(op Op) []Entry {
+func (r *Replica) entriesFrom(op Op, bytesMax int) []Entry {
 	var out []Entry
 	size := 0
 	for ; op <= r.log.head; op++ {
@@ -69,7 +79,7 @@ func (r *Replica) entriesFrom(op Op) []Entry {
 		if s == nil || !s.linked || !s.usable() {
 			break
 		}
-		if size += int(s.Size); size > r.cfg.RepairBytesMax && len(out) > 0 || len(out) == entriesMax {
+		if size += int(s.Size); size > bytesMax && len(out) > 0 || len(out) == entriesMax {
 			break
 		}
 		out = append(out, s.Entry)
@@ -90,20 +100,40 @@ func onNewState(r *Replica, m *Message, _ *peer) {
 		return
 	}
 	r.heardPrimary()
-	before := r.firstMissing()
+	before, last := r.firstMissing(), Op(0)
+	if b := &r.backup; b.unanswered > 0 && len(m.Entries) > 0 && m.Entries[0].Op == b.askedAfter+1 {
+		before = min(before, b.askedAfter+1) // it is the answer, even if Prepares have brought its entries meanwhile
+	}
 	for _, e := range m.Entries {
 		if e.Op > r.log.head+Op(r.cfg.PipelineMax) || !r.accept(e, m.Commit) {
 			break
 		}
+		last = e.Op
 	}
-	r.backup.primaryHead = max(r.backup.primaryHead, m.Op)
 	if r.firstMissing() > before {
-		r.backup.unanswered = 0
+		r.gotEntries()
+		if r.fetch.seal == 0 {
+			r.fetch = fetch{} // the primary has the entries: a snapshot was asked for only because they were slow to come
+		}
+	} else if !r.cannotStore() {
+		r.answeredTwice()
 	}
 	r.advance()
-	r.learnCommit(m.Commit)
+	// The ops after these entries may be on their way in Prepares. Only a heartbeat, which cannot
+	// overtake those, shows that they are missing.
+	r.learnCommit(min(m.Commit, last))
 	r.acknowledge()
-	r.askState()
+	if r.firstMissing() <= m.Op { // later ops have come in Prepares, which the caller may have kept: see IsEarly
+		r.askState()
+	}
+}
+
+// gotEntries ends the request for missing entries.
+func (r *Replica) gotEntries() {
+	if r.backup.unanswered == 1 {
+		r.answeredInTime(r.backup.askedAt)
+	}
+	r.backup.unanswered = 0
 }
 
 // tickRepair repeats requests for missing entries and repairs damaged ones.
@@ -133,18 +163,18 @@ func (r *Replica) repairPrimary() {
 		return
 	}
 	r.backup.askedAt = r.now
-	for op < r.log.head && !r.askByChecksum(op) {
+	for op < r.log.head && !r.askByChecksum(op, 0) {
 		op++
 	}
 	if op == r.log.head {
-		r.askByChecksum(op)
+		r.askByChecksum(op, 0)
 	}
 }
 
-// askByChecksum asks a random peer for the missing entries from this op on, as far as
+// askByChecksum asks a peer, or a random one for 0, for the missing entries from this op on, as far as
 // their checksums are known. It returns false if the op's own checksum is unknown or
 // the entry is not missing.
-func (r *Replica) askByChecksum(op Op) bool {
+func (r *Replica) askByChecksum(op Op, to ID) bool {
 	s := r.log.find(op)
 	if s != nil && s.linked && s.usable() {
 		return false
@@ -166,7 +196,10 @@ func (r *Replica) askByChecksum(op Op) bool {
 	if end == op && op > r.applied+1 {
 		m.Seq = r.holeSize(op) // the checksum of op also proves the missing entries below it, through the chain of parents: ask for all of them
 	}
-	if to := r.anyPeer(); to != 0 {
+	if to == 0 {
+		to = r.anyPeer()
+	}
+	if to != 0 {
 		r.send(to, m)
 	}
 	return true
@@ -204,7 +237,7 @@ func (r *Replica) anyPeer() ID {
 	return r.peers[first].ID
 }
 
-func onGetEntries(r *Replica, m *Message, _ *peer) {
+func onGetEntries(r *Replica, m *Message, p *peer) {
 	end := m.Op
 	s := r.log.find(end)
 	if s == nil || !s.usable() || s.Checksum != m.Checksum && (m.Checksum != 0 || end > r.applied || !s.linked) {
@@ -216,13 +249,13 @@ func onGetEntries(r *Replica, m *Message, _ *peer) {
 	}
 	n := min(m.Seq, entriesMax)
 	low := end
-	size := int(s.Size)
+	size, bytesMax := int(s.Size), r.answerBytes(p, end)
 	for low > 1 && uint64(end-low)+1 < n {
 		below := r.log.find(low - 1)
 		if below == nil || !below.usable() || below.Checksum != r.log.at(low).Parent {
 			break
 		}
-		if size += int(below.Size); size > r.cfg.RepairBytesMax {
+		if size += int(below.Size); size > bytesMax {
 			break
 		}
 		low--
@@ -265,10 +298,11 @@ func onEntries(r *Replica, m *Message, _ *peer) {
 	}
 	if !took || r.phase == Halted {
 		r.drop(NoteUnwanted)
+		r.answeredTwice()
 		return
 	}
 	r.prim.stalledSince = r.now
-	r.backup.unanswered = 0
+	r.gotEntries()
 	if r.phase == Recovering {
 		r.recovery.since = r.now
 		r.tryFinishRecovery()

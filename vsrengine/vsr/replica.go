@@ -56,7 +56,7 @@ type Replica struct {
 	journalDamaged bool       // the journal has damaged records, so this replica may have acknowledged an entry that it lacks now
 	headUncertain  bool       // the op of a damaged record is unknown, so the log may be longer than it looks
 	spares         []Entry    // intact entries found at start whose op has another entry in log; one of them may prove to be the right entry
-	snapshots      []Snapshot // oldest first: two, and a third while an old one is being sent
+	snapshots      []Snapshot // oldest first: the two newest, and older ones while they are being sent
 
 	executed     Executed // the newest entry that was known to be committed before this start
 	disputed     Op       // the log of a view lacks this op's committed entry, so the replica has refused it; 0 if there is none
@@ -66,6 +66,8 @@ type Replica struct {
 	recordTicket    Ticket // ticket of the last view record
 	recordEpoch     uint64 // epoch of the last view record; noEpoch if it names no group
 	backlogSince    uint64 // while writes are pending: tick at which the disk last completed a write, or had none pending
+
+	answerTicks uint64 // least time to wait for entries or a chunk: see answerWait
 
 	incarnation Nonce
 	nonces      uint64
@@ -90,24 +92,26 @@ type Replica struct {
 // peer is another member, and its last known state.
 type peer struct {
 	Member
-	heardAt        uint64 // tick of its last message of any kind
-	answeredAt     uint64 // tick of its last answer to this view's primary, or of the view's beginning
-	hasAnswered    bool   // it has answered this view's primary
-	acked          Op     // highest op it acknowledged in this view
-	late           bool   // the latest commit in this view came before its acknowledgement
-	applied        Op     // highest op it reported as applied
-	firm           Op     // highest value of Replica.firm that it reported in this view: see advanceFirm
-	heartbeatSeq   uint64 // the last heartbeat it answered in this view
-	answer         uint64 // number of that answer: the answers of all peers are numbered in the order of their arrival
-	agreedTo       uint64 // the last heartbeat in which it accepted, in this view, that heartbeats pause while the group is idle: see rest.go
-	resendAt       uint64
-	resends        uint // resends since it last acknowledged a higher op
-	suspectTarget  View // the view that it wants to move to
-	suspectedAt    uint64
-	log            *Log // the log in its DoViewChange message for this view
-	snapshotSent   Op   // op of the snapshot being sent to it; the log above that op is kept
-	snapshotSentAt uint64
-	witness        Witness
+	heardAt       uint64 // tick of its last message of any kind
+	answeredAt    uint64 // tick of its last answer to this view's primary, or of the view's beginning
+	hasAnswered   bool   // it has answered this view's primary
+	acked         Op     // highest op it acknowledged in this view
+	late          bool   // the latest commit in this view came before its acknowledgement
+	applied       Op     // highest op it reported as applied
+	firm          Op     // highest value of Replica.firm that it reported in this view: see advanceFirm
+	heartbeatSeq  uint64 // the last heartbeat it answered in this view
+	answer        uint64 // number of that answer: the answers of all peers are numbered in the order of their arrival
+	agreedTo      uint64 // the last heartbeat in which it accepted, in this view, that heartbeats pause while the group is idle: see rest.go
+	resendAt      uint64
+	preparedSeq   uint64 // the last heartbeat before the last Prepare that it was sent
+	resends       uint   // resends since it last acknowledged a higher op
+	suspectTarget View   // the view that it wants to move to
+	suspectedAt   uint64
+	log           *Log // the log in its DoViewChange message for this view
+	pin           pin
+	answerSize    answerSize
+	farBehind     bool // it drops Prepares, as far as this replica knows: see wantsPrepares
+	witness       Witness
 }
 
 // Take returns the actions due since the last Take. The result is valid until the next

@@ -162,7 +162,7 @@ func (d *disk) seal(s *vsr.Snapshot) bool {
 func (d *disk) trim(w *vsr.Write) {
 	d.trimmed = max(d.trimmed, w.Op)
 	d.slots = slices.DeleteFunc(d.slots, func(s slot) bool { return s.Op < w.Op })
-	d.snapshots = slices.DeleteFunc(d.snapshots, func(s image) bool { return w.Snapshot != nil && s.Header.Op < w.Snapshot.Header.Op })
+	d.snapshots = slices.DeleteFunc(d.snapshots, func(s image) bool { return w.Trims(s.Header.Op) })
 }
 
 // heal deletes the damaged records.

@@ -164,7 +164,7 @@ func (s *script) makeCluster(d *datadriven.TestData) error {
 		"pipeline": &cfg.PipelineMax, "batch": &cfg.BatchBytesMax, "heartbeat": &cfg.HeartbeatTicks,
 		"suspect": &cfg.SuspectTicksMin, "suspect_max": &cfg.SuspectTicksMax, "resend": &cfg.ResendTicks,
 		"view_change": &cfg.ViewChangeTicks, "sync": &cfg.SyncTicksMax, "stall": &cfg.StallTicksMax,
-		"repair": &cfg.RepairBytesMax, "chunk": &cfg.ChunkBytes, "reads": &cfg.ReadsMax, "lag": &cfg.LagOpsMax, "pin": &cfg.PinOpsMax, "apply": &cfg.ApplyMax,
+		"repair": &cfg.RepairBytesMax, "chunk": &cfg.ChunkBytes, "reads": &cfg.ReadsMax, "lag": &cfg.LagOpsMax, "pin": &cfg.PinBytes, "apply": &cfg.ApplyMax,
 		"large_commit": &cfg.LargeCommit,
 	}
 	for _, a := range d.CmdArgs {

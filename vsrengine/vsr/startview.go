@@ -155,7 +155,7 @@ func (r *Replica) needsSnapshotFirst(head Op, from ID) bool {
 		return false
 	}
 	r.vc.installing = r.phase == ViewChange
-	if r.now < r.backup.snapshotAskedAt+uint64(r.cfg.ResendTicks) {
+	if r.fetch.snapshot != nil || r.now < r.backup.snapshotAskedAt+uint64(r.cfg.ResendTicks) {
 		return true
 	}
 	r.backup.snapshotAskedAt = r.now

@@ -179,11 +179,11 @@ func (r *Replica) leaveView() {
 	r.failReads()
 	for i := range r.peers {
 		p := &r.peers[i]
-		p.heartbeatSeq, p.agreedTo, p.log, p.firm, p.hasAnswered, p.late = 0, 0, nil, 0, false, false
+		p.heartbeatSeq, p.agreedTo, p.log, p.firm, p.hasAnswered, p.late, p.farBehind = 0, 0, nil, 0, false, false, false
 		if r.cfg.Defect != DefectOldAcks {
 			p.acked = 0
 		}
-		p.answeredAt, p.resendAt, p.resends = r.now, r.now, 0
+		p.answeredAt, p.resendAt, p.resends, p.preparedSeq, p.answerSize = r.now, r.now, 0, 0, answerSize{}
 	}
 	r.prim, r.rest = primary{stalledSince: r.now}, rest{}
 	r.vc = viewChange{failedViews: r.vc.failedViews, forfeits: r.vc.forfeits, declined: r.vc.declined}

@@ -218,7 +218,7 @@ func (d *disk) trim(w *vsr.Write) {
 	d.rebuild(func(r *journalRecord, _ int) bool { return r.entry.Op >= op })
 	kept := d.snapshots[:0:0]
 	for _, s := range d.snapshots {
-		if w.Snapshot == nil || s.meta.Header.Op >= w.Snapshot.Header.Op {
+		if !w.Trims(s.meta.Header.Op) {
 			kept = append(kept, s)
 		}
 	}

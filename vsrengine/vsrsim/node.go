@@ -52,7 +52,7 @@ func (w *world) config(n *node) vsr.Config {
 		ID: n.id, Seed: 77, Memory: o.Memory, PipelineMax: o.Pipeline, BatchBytesMax: o.BatchMax * commandBytes,
 		Jitter: w.dNode.word(), HeartbeatTicks: o.Heartbeat, SuspectTicksMin: o.SuspectMin, SuspectTicksMax: o.SuspectMax,
 		ResendTicks: o.Resend, ViewChangeTicks: o.ViewChange, SyncTicksMax: o.SyncTicks, StallTicksMax: o.StallTicks,
-		RepairBytesMax: o.RepairBytes, ChunkBytes: o.ChunkBytes, ReadsMax: o.ReadsMax, RestTicks: o.Rest, LagOpsMax: o.LagOps, PinOpsMax: o.PinOps, ApplyMax: o.ApplyMax,
+		RepairBytesMax: o.RepairBytes, ChunkBytes: o.ChunkBytes, ReadsMax: o.ReadsMax, RestTicks: o.Rest, LagOpsMax: o.LagOps, PinBytes: o.PinOps * 128, ApplyMax: o.ApplyMax,
 		LargeCommit: o.LargeCommit, Defect: o.Defect,
 	}
 }
