@@ -57,6 +57,8 @@ func regionsOf(t *testing.T, fs *memfs.FS) (out []region) {
 				out = append(out, segmentRegions(file, b)...)
 			case strings.HasSuffix(name, ".snap"):
 				out = append(out, snapshotRegions(file, b)...)
+			case name == "executed":
+				out = append(out, region{file, "content", 0, len(b)})
 			default:
 				t.Errorf("unexpected file %s", file)
 			}

@@ -63,6 +63,9 @@ func (c *Config) readExecuted(seed uint64) vsr.Executed {
 	defer f.Close()
 	b := make([]byte, executedSize)
 	if n, _ := f.ReadAt(b, 0); n < len(b) || le.Uint64(b[32:]) != seededSum(seed, b[:32]) {
+		if n > 0 {
+			c.Logger.Warn("journal: the file that names the newest executed entry is torn or damaged; it is ignored", "dir", c.Dir)
+		}
 		return vsr.Executed{}
 	}
 	return vsr.Executed{Epoch: le.Uint64(b), View: vsr.View(le.Uint64(b[8:])), Op: vsr.Op(le.Uint64(b[16:])), Checksum: vsr.Checksum(le.Uint64(b[24:]))}

@@ -138,7 +138,7 @@ func (r *Replica) halt() {
 // disputeText describes a dispute for Status.Trouble.
 func (r *Replica) disputeText() string {
 	if r.contradicted {
-		return fmt.Sprintf("the group's log no longer has op %d, which this replica knows to be committed: were disks put back to older images?", r.disputed)
+		return fmt.Sprintf("the group's log no longer has op %d, which this replica knows to be committed", r.disputed)
 	}
 	return fmt.Sprintf("the leader's log lacks op %d, which this replica knows to be committed: it keeps the entry and does not follow this leader; "+
 		"if that lasts, the group has lost the entry", r.disputed)
