@@ -164,8 +164,9 @@ type Node struct {
 	absent  atomic.Pointer[map[engine.NodeID]bool] // the nodes that gossip counts as failed or as having left
 	table   atomic.Pointer[replicaTable]
 
-	slow     slowCommands
-	viewTurn atomic.Uint32
+	followers followers
+	slow      slowCommands
+	viewTurn  atomic.Uint32
 	// unregister removes the node's metrics.
 	unregister func()
 	leads      atomic.Int32       // how many groups this node led when pollPeers last checked all groups

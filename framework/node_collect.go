@@ -18,7 +18,7 @@ type nodeMetrics struct {
 
 	info, running, problem, hasLeader, changes                series
 	last, commit, first, snapshot                             series
-	memberUp, memberLag, memberContact                        series
+	memberUp, memberLag, memberContact, memberStuck           series
 	clock, diskFree, diskSize, logBytes, snapshotBytes, level series
 }
 
@@ -48,6 +48,7 @@ func newNodeMetrics(n *Node) *nodeMetrics {
 
 		memberUp:      gauge("member_up", "On the leader: 1 while another member's replica runs and answers.", "group", "member"),
 		memberLag:     gauge("member_lag_entries", "On the leader: how many entries another member has not stored yet.", "group", "member"),
+		memberStuck:   gauge("member_stuck", "On the leader: 1 while another member answers, but is behind and does not get closer.", "group", "member"),
 		memberContact: gauge("member_contact_timestamp_seconds", "On the leader: when another member last answered.", "group", "member"),
 
 		clock:    gauge("clock_ahead_seconds", "How far another node's clock is ahead of this node's, as measured by leaders.", "node"),
@@ -61,7 +62,7 @@ func newNodeMetrics(n *Node) *nodeMetrics {
 func (m *nodeMetrics) Describe(out chan<- *prometheus.Desc) {
 	for _, s := range []series{
 		m.info, m.running, m.problem, m.hasLeader, m.changes, m.last, m.commit, m.first, m.snapshot, m.logBytes, m.snapshotBytes,
-		m.memberUp, m.memberLag, m.memberContact, m.clock, m.diskFree, m.diskSize, m.level,
+		m.memberUp, m.memberLag, m.memberContact, m.memberStuck, m.clock, m.diskFree, m.diskSize, m.level,
 	} {
 		out <- s.desc
 	}
@@ -129,6 +130,7 @@ func (m *nodeMetrics) collectReplica(r *hosted, group string, send func(series, 
 		name := view.nodeName(member.ID)
 		report, answers := m.n.polled.get(r.id, member.ID)
 		send(m.memberUp, oneIf(answers && report.Err == ""), group, name)
+		send(m.memberStuck, oneIf(m.n.followers.stuckIn(r.id)[member.ID] != ""), group, name)
 		p := progress[member.ID]
 		stored := p.Match
 		if stored == 0 { // the member has not acknowledged anything in this leader's term yet

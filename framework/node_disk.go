@@ -14,9 +14,8 @@ import (
 	"github.com/diarchy/diarchy/internal/diskspace"
 )
 
-// diskUse measures how much space the node's files need. It measures only when metrics
-// are collected, and in the background, because a disk that hangs must not delay the
-// metrics.
+// diskUse measures how much space the node's files need. It measures only when asked,
+// and in the background, because a disk that hangs must not delay the caller.
 type diskUse struct {
 	mu      sync.Mutex
 	running chan struct{} // closed when the present measurement has ended; nil if there is none
@@ -30,7 +29,7 @@ type diskReport struct {
 	replicas   map[engine.UUID]replicaBytes
 }
 
-type replicaBytes struct{ log, snapshots int64 }
+type replicaBytes struct{ log, snapshots, largestSnapshot int64 }
 
 const (
 	measureEvery = 15 * time.Second
@@ -98,6 +97,7 @@ func sizeOf(dir string) (b replicaBytes) {
 		inside := strings.TrimPrefix(path, dir)
 		if strings.Contains(filepath.ToSlash(filepath.Dir(inside)), "/snap") {
 			b.snapshots += info.Size()
+			b.largestSnapshot = max(b.largestSnapshot, info.Size())
 		} else {
 			b.log += info.Size()
 		}

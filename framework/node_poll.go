@@ -161,7 +161,7 @@ func (n *Node) pollPeers(ctx context.Context) {
 			return
 		}
 		ask := map[engine.NodeID][]engine.UUID{}
-		all, leads := round%quietPolls == 0, int32(0)
+		all, led := round%quietPolls == 0, map[engine.UUID]engine.Status{}
 		for id, r := range n.table.Load().byID {
 			g := r.live.Load()
 			if g == nil || g.Quiet() && !all {
@@ -171,7 +171,7 @@ func (n *Node) pollPeers(ctx context.Context) {
 			if s.Role != engine.RoleLeader {
 				continue
 			}
-			leads++
+			led[id] = s
 			for _, m := range s.Membership.Members {
 				if m.ID != n.cfg.ID {
 					ask[m.ID] = append(ask[m.ID], id)
@@ -179,7 +179,7 @@ func (n *Node) pollPeers(ctx context.Context) {
 			}
 		}
 		if all {
-			n.leads.Store(leads)
+			n.leads.Store(int32(len(led)))
 		}
 		var wg sync.WaitGroup
 		for node, groups := range ask {
@@ -193,6 +193,9 @@ func (n *Node) pollPeers(ctx context.Context) {
 			})
 		}
 		wg.Wait()
+		if all {
+			n.judgeFollowers(led)
+		}
 		v := n.views.get()
 		n.polled.sweep(func(id engine.NodeID) bool { return v.nodes[id] != nil })
 		n.hints.Range(func(id, _ any) bool {

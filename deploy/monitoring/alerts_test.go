@@ -57,6 +57,9 @@ func TestAlertsFire(t *testing.T) {
 	f.do(cl.ShiftClock(last, 0))
 	f.awaitAlert("MachineHalted")
 	f.slowDisks()
+	f.do(cl.SlowDisk(last, time.Hour)) // its replicas answer, but store nothing
+	f.awaitAlert("ReplicaStuck")
+	f.do(cl.HealDisk(last))
 	f.fillDisk(last)
 	f.awaitAlert("BackupFails")
 	f.awaitAlert("BackupTooOld")

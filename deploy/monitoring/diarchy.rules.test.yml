@@ -41,6 +41,15 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaBehind", alertstate="firing", group="orders", job="diarchy", member="n2", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_member_stuck{job="diarchy",group="orders",instance="n1",member="n2"}', values: '1+0x10'}
+      - {series: 'diarchy_member_stuck{job="diarchy",group="orders",instance="n1",member="n3"}', values: '0+0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaStuck", alertstate="firing", group="orders", job="diarchy", member="n2", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_replica_problem{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once

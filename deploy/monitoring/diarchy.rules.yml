@@ -34,6 +34,14 @@ groups:
           summary: 'The replica of group {{ $labels.group }} on {{ $labels.member }} is behind'
           description: 'It has not stored the newest {{ $value }} entries.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-replica-is-down-or-behind
+      - alert: DiarchyReplicaStuck
+        expr: 'max by (job, group, member) (diarchy_member_stuck) == 1'
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The replica of group {{ $labels.group }} on {{ $labels.member }} makes no progress'
+          description: 'It answers, but is behind and does not get closer. ''diarchy group status {{ $labels.group }}'' says more.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-replica-is-down-or-behind
       - alert: DiarchyReplicaProblem
         expr: 'diarchy_replica_problem == 1'
         for: 5m

@@ -1,0 +1,133 @@
+package framework
+
+import (
+	"cmp"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+)
+
+// A standing is where a follower is, as its leader sees it at one moment.
+type standing struct {
+	at time.Time
+	// stored is the follower's newest entry. first and commit describe the leader's log.
+	stored, first, commit engine.Position
+	// snapshotBytes is the size of the leader's snapshot, if the follower needs one.
+	snapshotBytes int64
+}
+
+func (s standing) needsSnapshot() bool { return s.stored+1 < s.first && s.stored < s.commit }
+
+// headway is what a leader remembers about the progress of a follower.
+type headway struct {
+	last standing
+	// since is when the follower was last up to date, or getting closer.
+	since time.Time
+	// transfer is the time that it gets for a snapshot, and snapshots is how many it has loaded.
+	transfer  time.Duration
+	snapshots int
+}
+
+// A follower may make no progress for stuckAfter. A leader cannot see how far a snapshot has come, so
+// it waits as long again as the transfer would take at transferRateMin, in bytes a second. But a
+// follower that has loaded snapshotsMax snapshots and needs another one is stuck however large they are.
+const (
+	stuckAfter      = 30 * time.Second
+	transferRateMin = 1 << 20
+	snapshotsMax    = 2
+)
+
+// next takes a follower's new standing, some seconds after the last one. It returns why the follower
+// is stuck, or "" if it is not. A follower makes progress if it has all that was committed last time,
+// or if it gets closer by way of the log. Loading a snapshot is no progress if the log has moved on.
+func (h headway) next(now standing) (_ headway, stuck string) {
+	was := h.last
+	upToDate := now.stored >= was.commit
+	closer := !was.needsSnapshot() && now.stored > was.stored && now.stored+was.commit > was.stored+now.commit
+	if h.since.IsZero() || !now.needsSnapshot() && (upToDate || closer) {
+		h, was = headway{since: now.at}, now
+	}
+	h.last = now
+	if now.needsSnapshot() {
+		h.transfer = max(h.transfer, time.Duration(now.snapshotBytes/transferRateMin)*time.Second)
+		if was.needsSnapshot() && now.stored > was.stored {
+			h.snapshots++
+		}
+	}
+	switch waited := now.at.Sub(h.since); {
+	case waited < stuckAfter:
+	case h.snapshots >= snapshotsMax:
+		stuck = "it loads snapshot after snapshot, and the leader's log moves on meanwhile"
+	case waited < stuckAfter+h.transfer:
+	case now.needsSnapshot():
+		stuck = "it needs a snapshot, and refuses it or receives it very slowly"
+	case now.stored <= was.stored:
+		stuck = "it stores none of the entries that it lacks"
+	default:
+		stuck = "it is behind, and stores entries no faster than they are written"
+	}
+	return h, stuck
+}
+
+// followers watches the headway of the followers in the groups that this node leads. Only pollPeers
+// uses the fields "known" and "disk".
+type followers struct {
+	known map[polledKey]headway
+	disk  diskUse
+	stuck atomic.Pointer[map[engine.UUID]map[engine.NodeID]string] // never modified
+}
+
+// stuckIn returns the stuck followers of a group, each with the reason.
+func (f *followers) stuckIn(group engine.UUID) map[engine.NodeID]string {
+	if stuck := f.stuck.Load(); stuck != nil {
+		return (*stuck)[group]
+	}
+	return nil
+}
+
+// judgeFollowers finds the followers that are stuck, and logs the changes. It leaves out those that
+// have stopped or do not answer, because that is reported by itself.
+func (n *Node) judgeFollowers(led map[engine.UUID]engine.Status) {
+	f := &n.followers
+	known, stuck := map[polledKey]headway{}, map[engine.UUID]map[engine.NodeID]string{}
+	for id, s := range led {
+		for _, p := range s.Peers {
+			report, answers := n.polled.get(id, p.Node)
+			if !answers || report.Err != "" {
+				continue
+			}
+			// Match is 0 until the follower has confirmed an entry to this leader. Its own Last could
+			// count entries that the leader does not have.
+			now := standing{at: n.cfg.Now(), stored: cmp.Or(p.Match, report.Applied), first: s.First, commit: s.Commit}
+			if now.needsSnapshot() {
+				now.snapshotBytes = f.disk.get(n).replicas[id].largestSnapshot
+			}
+			key := polledKey{id, p.Node}
+			h, why := f.known[key].next(now)
+			if known[key] = h; why != "" {
+				if stuck[id] == nil {
+					stuck[id] = map[engine.NodeID]string{}
+				}
+				stuck[id][p.Node] = why
+			}
+			n.logHeadway(key, f.stuckIn(id)[p.Node], why)
+		}
+	}
+	f.known = known
+	f.stuck.Store(&stuck)
+}
+
+func (n *Node) logHeadway(follower polledKey, was, why string) {
+	r := n.replica(follower.group)
+	if r == nil || (was == "") == (why == "") {
+		return
+	}
+	log := n.log.With("group", r.info().Name, "replica", n.views.get().nodeName(follower.node))
+	if why == "" {
+		log.Info("a replica makes progress again")
+		return
+	}
+	log.Warn("a replica makes no progress", "why", why)
+}
+
