@@ -22,7 +22,9 @@ func ParseSchedule(text string) (cron.Schedule, error) {
 		return nil, err
 	}
 	for i, f := range fields {
-		fields[i] = shortNames.Replace(strings.ToLower(f))
+		if fields[i] = shortNames.Replace(strings.ToLower(f)); fields[i] == "@every" {
+			break // "1M" must not become a minute
+		}
 	}
 	switch {
 	case slices.Contains(fields, "@reboot"):

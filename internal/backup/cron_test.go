@@ -64,7 +64,7 @@ func TestWrongSchedules(t *testing.T) {
 	for want, texts := range map[string][]string{
 		"expected minute": {
 			"", "daily", "0 3 * *", "61 3 * * *", "CRON_TZ=UTC", "TZ=", "TZ=UTC TZ=UTC", "0 3 * * 8", "0 3 * * 8-7", "0 3 * * 5-7/0", "0 3 * * x-7",
-			"0 3 * * fri-mon", "0 3 * * sunk", "0 1~x * * *", "@every 1d",
+			"0 3 * * fri-mon", "0 3 * * sunk", "0 1~x * * *", "@every 1d", "@every 1M",
 		},
 		"never comes":          {"0 0 31 2 *", "0 0 31 4,6 *", ", 3 * * *", "0 , * * *"},
 		"does not reboot":      {"@reboot"},
