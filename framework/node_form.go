@@ -51,7 +51,7 @@ func (n *Node) adopt(ctx context.Context, cluster engine.UUID, system []engine.N
 	case n.record.Cluster == cluster:
 		return nil
 	case n.record.Cluster != (engine.UUID{}):
-		return engine.ErrConflict.Because("this node belongs to cluster %s and cannot become part of %s: give it an empty data_dir for that", n.record.Cluster, cluster)
+		return engine.ErrConflict.Because("this node belongs to cluster %s and cannot become part of %s: give it another, empty data_dir for that, and keep this one", n.record.Cluster, cluster)
 	}
 	r := n.record
 	r.Cluster, r.System, r.Format = cluster, system, max(r.Format, toLevel)
