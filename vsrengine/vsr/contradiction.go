@@ -34,12 +34,9 @@ func (r *Replica) Executed() Executed {
 // counts, because the operator has accepted the loss of any entry (D24).
 func (r *Replica) recallCommitted(rec *Log, stored Executed) {
 	r.markCommitted(r.appliedHeader.Op, r.appliedHeader.Checksum)
-	if r.precedesRecovery(r.logView) {
-		return
-	}
 	op := min(rec.Commit, r.log.head)
 	if r.logView.Epoch() != r.view.Epoch() {
-		op = rec.Applied // the replica may have learnt rec.Commit from the new epoch, without its entries
+		op = rec.Applied // rec.Commit may be from before a recovery, or from a new epoch whose entries are not here yet
 	}
 	if s := r.log.find(op); s != nil && s.linked && op > r.applied {
 		r.executed = Executed{Epoch: r.members.Epoch, View: s.View, Op: op, Checksum: s.Checksum}

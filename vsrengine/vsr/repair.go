@@ -33,7 +33,7 @@ func (r *Replica) askState() {
 		if r.askByChecksum(op+1, 0) {
 			return
 		}
-		if to := r.anyPeer(); to != r.primary() {
+		if to := r.anyBackup(); to != 0 {
 			r.send(to, Message{Kind: GetSnapshot, View: r.view, Op: r.applied})
 			return
 		}
@@ -235,6 +235,18 @@ func (r *Replica) anyPeer() ID {
 		}
 	}
 	return r.peers[first].ID
+}
+
+// anyBackup returns a random peer that is not the primary, or 0 if there is none.
+func (r *Replica) anyBackup() ID {
+	n := uint64(len(r.peers))
+	first := r.jitter(n)
+	for i := range n {
+		if id := r.peers[(first+i)%n].ID; id != r.primary() {
+			return id
+		}
+	}
+	return 0
 }
 
 func onGetEntries(r *Replica, m *Message, p *peer) {

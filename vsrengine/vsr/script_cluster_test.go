@@ -147,7 +147,7 @@ func (c *cluster) machineOf(s *image) []vsr.Header {
 func (c *cluster) crash(n *replica, torn int) {
 	n.disk.crash(torn, c.cfg.Memory)
 	if n.core != nil && !c.cfg.Memory {
-		n.disk.executed = n.core.Executed()
+		n.disk.executed, n.disk.executedBefore = n.core.Executed(), n.disk.executed
 	}
 	if n.disk.record != nil {
 		c.props.records[n.id] = *cloneRecord(n.disk.record)

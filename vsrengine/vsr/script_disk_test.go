@@ -11,12 +11,12 @@ import (
 // disk is a replica's simulated disk: durable data, and pending writes that a crash may
 // lose. Reads see pending writes too, as with a page cache.
 type disk struct {
-	record    *vsr.Record
-	slots     []slot
-	unplaced  bool
-	snapshots []image
-	trimmed   vsr.Op // entries below this op are gone
-	executed  vsr.Executed
+	record                   *vsr.Record
+	slots                    []slot
+	unplaced                 bool
+	snapshots                []image
+	trimmed                  vsr.Op       // entries below this op are gone
+	executed, executedBefore vsr.Executed // at the last crash, and at the one before
 
 	pending []vsr.Write
 	staged  []byte // the snapshot being received; a crash loses it

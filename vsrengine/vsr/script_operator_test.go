@@ -95,7 +95,7 @@ func verbRecover(c *cluster, d *datadriven.TestData) error {
 		}
 		n.disk.record = rec
 		delete(c.props.records, n.id) // ops that the replica knew to be committed may be lost
-		for _, s := range st.Slots { // the quorum that committed an op may be lost: the new voters stand in for it
+		for _, s := range st.Slots {  // the quorum that committed an op may be lost: the new voters stand in for it
 			for _, m := range members {
 				if s.Op <= rec.Log.Commit {
 					c.props.durable(m.ID, s.Checksum)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/datadriven"
-	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
 // verbImage saves the durable content of disks.
@@ -30,11 +29,11 @@ func verbRollback(c *cluster, d *datadriven.TestData) error {
 	return err
 }
 
-// verbUnsynced makes stopped replicas lose what they had written without a sync.
+// verbUnsynced makes stopped replicas lose what they had written without a sync since their last start.
 func verbUnsynced(c *cluster, d *datadriven.TestData) error {
 	ns, err := c.stopped(d)
 	for _, n := range ns {
-		n.disk.executed = vsr.Executed{}
+		n.disk.executed = n.disk.executedBefore
 	}
 	return err
 }
