@@ -22,7 +22,9 @@ import (
 //
 // A replica that has lost the end of its log refuses some votes (lostend.go).
 
-// admit runs until the replica stops.
+// admit runs until the replica stops. Requests that are open then get no answer, and end when the
+// transport closes. After an answer the transport would read the connection's next request, while
+// raft may still read a snapshot from it.
 func (e *replica) admit() {
 	for {
 		select {
@@ -37,7 +39,7 @@ func (e *replica) admit() {
 func (e *replica) admitOne(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		if e.stopIfContradicted(rpc, req.Term, func(committed uint64) entryID { return nearestEntry(req, committed) }) {
+		if e.stopIfContradicted(req.Term, func(committed uint64) entryID { return nearestEntry(req, committed) }) {
 			return
 		}
 		// A snapshot that raft failed to install covers nothing.
@@ -46,7 +48,7 @@ func (e *replica) admitOne(rpc raft.RPC) {
 		}
 	case *raft.InstallSnapshotRequest:
 		last := entryID{req.LastLogTerm, req.LastLogIndex}
-		if !e.stopIfContradicted(rpc, req.Term, func(uint64) entryID { return last }) {
+		if !e.stopIfContradicted(req.Term, func(uint64) entryID { return last }) {
 			e.admitSnapshot(rpc, last)
 		}
 		return
@@ -62,7 +64,6 @@ func (e *replica) passToRaft(rpc raft.RPC) {
 	select {
 	case e.trans.admitted <- rpc:
 	case <-e.Stopping():
-		rpc.Respond(nil, errStopped)
 	}
 }
 
@@ -90,7 +91,6 @@ func (e *replica) admitSnapshot(rpc raft.RPC, last entryID) {
 		}
 		rpc.RespChan <- a
 	case <-e.Stopping():
-		rpc.Respond(nil, errStopped)
 	}
 }
 
@@ -113,10 +113,9 @@ func (e *replica) checkSnapshotNeeded(last entryID) error {
 	}
 }
 
-// stopIfContradicted stops the replica and answers the request if the request shows that the leader
-// of the given term lacks a committed entry. The function "theirs" returns the entry of the leader's
-// log that is nearest to the last committed index.
-func (e *replica) stopIfContradicted(rpc raft.RPC, term uint64, theirs func(committed uint64) entryID) bool {
+// stopIfContradicted stops the replica if the leader of the given term lacks a committed entry. The
+// function "theirs" returns the entry of the leader's log that is nearest to the last committed index.
+func (e *replica) stopIfContradicted(term uint64, theirs func(committed uint64) entryID) bool {
 	committed := e.committed.last()
 	if term < e.store.term.Load() {
 		return false // a former leader need not have the entry, and raft ignores it
@@ -128,7 +127,6 @@ func (e *replica) stopIfContradicted(rpc raft.RPC, term uint64, theirs func(comm
 	n := e.set.numbering
 	e.Stop(engine.Contradicted(fmt.Errorf("the leader of term %d has an entry of term %d at position %d, which contradicts this replica's log; that log is committed up to position %d, of term %d",
 		term, other.term, n.through(other.index), n.through(committed.index), committed.term)))
-	rpc.Respond(nil, errStopped)
 	return true
 }
 

@@ -3,12 +3,14 @@ package raftengine
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -117,6 +119,31 @@ func TestSnapshotThatIsNotNeeded(t *testing.T) {
 			}
 		})
 	}
+}
+
+// After an answer, the transport reads the next request from the snapshot's connection. So a replica
+// that stops must not answer while raft still reads the snapshot.
+func TestStopWhileASnapshotArrives(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.inMemory().Start()
+		l := c.Leader()
+		f, term := c.Others(l)[0], uint64(l.E.Status().Term)
+		req := &raft.InstallSnapshotRequest{
+			RPCHeader:       raft.RPCHeader{ProtocolVersion: 3, ID: []byte(l.ID), Addr: []byte(l.ID)},
+			SnapshotVersion: 1, Term: term, LastLogIndex: 99, LastLogTerm: term,
+			Configuration: raft.EncodeConfiguration(configurationOf(c.First)), ConfigurationIndex: 1, Size: 5,
+		}
+		data, sender := io.Pipe()
+		defer sender.Close()
+		answer := make(chan raft.RPCResponse, 1)
+		go f.E.admitOne(raft.RPC{Command: req, Reader: data, RespChan: answer})
+		must(sender.Write([]byte("st")))
+		f.E.Stop(nil)
+		synctest.Wait()
+		if len(answer) > 0 {
+			t.Errorf("it has answered: %v", (<-answer).Error)
+		}
+	})
 }
 
 // loseACommand lets two replicas commit a command. Then the disk of one is rolled back, and the
