@@ -196,7 +196,8 @@ type Snapshot interface {
 
 // SnapshotInfo describes a snapshot that Restore reads.
 type SnapshotInfo struct {
-	// Index and Time belong to the last command in the snapshot.
+	// Index and Time are the group's command number and time. They are at least those of the last
+	// command in the snapshot, and the next command has a higher Index.
 	Index uint64
 	Time  int64
 	// Name and Version identify the machine that wrote the snapshot.

@@ -74,6 +74,9 @@ func (g *Group) checkCommand(ctx context.Context, c *service.Command) error {
 		return errHandingOver
 	}
 	if g.a.renumbering.Load() {
+		if s := g.engine.Status(); s.Role != engine.RoleLeader {
+			return NotLeader(s)
+		}
 		return errRenumbering
 	}
 	if len(c.Data) > g.cfg.Limits.CommandBytes {

@@ -207,9 +207,15 @@ func (a *applier) restoreMachine(p *payloadReader, at engine.Position) error {
 	if a.opened.Capabilities.Durable {
 		host = a.hostBytes(at)
 	}
+	info := p.info
+	if a.st.level >= level.NumbersJump {
+		// These differ only for a backup. The machine gets what the group's next snapshot will
+		// tell a replica that starts from it.
+		info.number, info.time = a.st.number, a.st.time
+	}
 	a.state.setRestoring(p)
 	defer a.state.setRestoring(nil)
-	return restoreFrom(a.ctx, a.machine, &p.info, p, host)
+	return restoreFrom(a.ctx, a.machine, &info, p, host)
 }
 
 // restoreFrom restores a machine from the state in r, which info describes.

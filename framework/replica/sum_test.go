@@ -50,7 +50,8 @@ type sumShared struct {
 	restoreErr  error
 	restorePart bool // Restore does not read to the end
 	batches     []fsm.Batch
-	violations  []string // calls that the host must not make
+	restored    fsm.SnapshotInfo // of the latest Restore
+	violations  []string         // calls that the host must not make
 	lost        chan struct{}
 	noSnapshots bool // Snapshot is not supported
 	// The number that the function "wrong" returns is added to the result of a command. The
@@ -277,6 +278,7 @@ func (m *sumMachine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Re
 		return errors.Join(err, errors.New("not a sum"))
 	}
 	m.sum, m.seen = binary.LittleEndian.Uint64(b), nil
+	m.shared.restored = info
 	m.store(info.Host)
 	return nil
 }
