@@ -10,7 +10,7 @@ import (
 )
 
 // Clients keep command numbers as revisions and fencing tokens, often without the history.
-// So no number may be given out twice. But after a restore, or a recovery from a lost quorum,
+// So no number should be given out twice. But after a restore, or a recovery from a lost quorum,
 // nobody knows how far the lost history had counted. The numbers then jump to the leader's
 // clock in microseconds, which is ahead of every group that executes less than a million
 // commands a second on average. The clock is in the entry's header, so all replicas jump alike.
@@ -18,6 +18,10 @@ import (
 // A restore has an entry of its own. A recovery has none, because it happens while the node is
 // stopped. So the replicas of a recovered group take no commands until the log has a
 // controlRecovered for the group's present incarnation.
+//
+// The jump cannot cover commands that the survivors hold without knowing whether they are committed.
+// These must keep their numbers, because they may have been acknowledged, and later commands may
+// name these numbers. If a lost leader had replaced them, their numbers are given out twice.
 
 // jumpMax limits the jump if a clock is wrong by a century. The numbers after it stay below 2^53,
 // so JSON parsers that use floating point read them exactly.
