@@ -205,6 +205,8 @@ type replicaReport struct {
 	Incarnation uint32                `json:"incarnation"`
 	Membership  engine.Membership     `json:"membership"`
 	Peers       []engine.PeerProgress `json:"peers,omitempty"`
+	// Stuck has a leader's followers that make no progress, each with the reason.
+	Stuck map[engine.NodeID]string `json:"stuck,omitempty"`
 }
 
 // report never blocks.
@@ -225,7 +227,7 @@ func (r *hosted) reportOf(g *replica.Group) replicaReport {
 	r.mu.Unlock()
 	es := g.EngineStatus()
 	rep.Status, rep.Membership, rep.Peers = g.Status(), es.Membership, es.Peers
-	rep.Status.Latency = g.Latency()
+	rep.Status.Latency, rep.Stuck = g.Latency(), r.n.followers.stuckIn(r.id)
 	rep.Status.Name = r.n.cfg.Name
 	if es.Err != nil {
 		rep.Status.Err = failureText(group, es.Err)

@@ -110,6 +110,9 @@ func (n *Node) replicaStatus(id engine.NodeID, reports map[engine.NodeID]replica
 	if leader.Status.Role != engine.RoleLeader.String() || id == leader.Status.Node {
 		return s
 	}
+	if why := leader.Stuck[id]; why != "" && ok {
+		s.Warning = strings.TrimSuffix("it makes no progress: "+why+"; "+s.Warning, "; ")
+	}
 	for _, p := range leader.Peers {
 		if p.Node != id {
 			continue
