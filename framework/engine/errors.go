@@ -102,7 +102,7 @@ var (
 	ErrWindow            = &Error{Code: CodeWindow, Message: "more commands in flight than the session's window"}
 	ErrOutOfOrder        = &Error{Code: CodeOutOfOrder, Message: "an earlier command of this ordered session is missing"}
 	ErrCompacted         = &Error{Code: CodeCompacted, Message: "compacted"}
-	ErrOtherHistory      = &Error{Code: CodeOtherHistory, Message: "the group's history has changed since this token was given (restore or recovery); read anew"}
+	ErrOtherHistory      = &Error{Code: CodeOtherHistory, Message: "the group's history has changed since this token was given (restore, recovery, or a new group of the same name); read anew"}
 	ErrUnsupported       = &Error{Code: CodeUnsupported, Message: "not supported"}
 	ErrMachineDown       = &Error{Code: CodeMachineDown, Message: "this replica's machine is not running"}
 	ErrHalted            = &Error{Code: CodeHalted, Message: "the group's machine is halted at a command that crashes it"}
