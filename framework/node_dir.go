@@ -27,6 +27,8 @@ import (
 //	groups/UUID/replica/    GroupConfig.Dir of the replica
 //	groups/UUID/contradicted.json
 //	                        only if the replica must stay closed: see node_contradicted.go
+//	groups/UUID.recovering, groups/UUID.before-recovery-TIME
+//	                        a recovery's copy of a replica, and the original: see recover_dir.go
 //
 // Each file is replaced atomically: written under another name, synced, renamed, and the
 // directory synced. node.json and group.json are indispensable, so each has a copy beside

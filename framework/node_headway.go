@@ -130,4 +130,3 @@ func (n *Node) logHeadway(follower polledKey, was, why string) {
 	}
 	log.Warn("a replica makes no progress", "why", why)
 }
-
