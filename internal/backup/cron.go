@@ -43,19 +43,12 @@ func ParseSchedule(text string) (cron.Schedule, error) {
 	if !ok {
 		return s, nil // @every
 	}
-	if len(fields) == 5 && (fields[2][0] == '*' || fields[4][0] == '*') {
-		spec.Dom |= bothDays // cron does this for "*/2" too, the library only for "*"
-	}
 	c := calendar{*spec, zone}
 	if c.Next(time.Now()).Equal(never) {
 		return nil, errors.New("this time never comes")
 	}
 	return c, nil
 }
-
-// bothDays is the library's mark for a date that must match both the day and the weekday. Without
-// it, one of them is enough.
-const bothDays = 1 << 63
 
 // cutZone removes CRON_TZ=ZONE or TZ=ZONE from the start of a schedule.
 func cutZone(fields []string) (*time.Location, []string, error) {

@@ -20,7 +20,8 @@ func TestSchedulesOfCrontab(t *testing.T) {
 		{"0 3 * * sun-sun", "01-01", "01-04T03:00 01-11T03:00"},
 		{"00 03 * February monday", "01-01", "02-02T03:00 02-09T03:00"},
 		{"0 3 2 * mon", "01-01", "01-02T03:00 01-05T03:00"},   // the day or the weekday
-		{"0 3 */2 * mon", "01-01", "01-05T03:00 01-19T03:00"}, // both, because one begins with *
+		{"0 3 */7 * mon", "01-02", "01-05T03:00 01-08T03:00"}, // as in POSIX and earlier releases; some crons want both
+		{"0 3 30 2 */7", "01-01", "02-01T03:00"},
 		{"0 3 31 * *", "01-01", "01-31T03:00 03-31T03:00"},
 		{"10~40 3 * * ~", "01-01", "01-04T03:10 01-11T03:10"},
 		{" @daily\t", "01-01", "01-02T00:00 01-03T00:00"},
