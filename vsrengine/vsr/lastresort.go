@@ -12,7 +12,7 @@ import (
 // Replicas drop messages of lower epochs.
 
 // ErrNothing says that a replica has no data from which a group could be recovered.
-var ErrNothing = errors.New("vsr: this replica was never in a group and has no data to recover")
+var ErrNothing = errors.New("vsr: this replica has no data to recover")
 
 // epochStep is the distance between recovery epochs. It is so large that survivors from
 // neighbouring epochs choose the same recovery epoch.
@@ -150,7 +150,8 @@ func RecoveredInMemory(st *State, only Member) (*Record, error) {
 	case st.SnapshotDamaged:
 		return nil, ErrUnreadable
 	default:
-		return nil, ErrNothing
+		return nil, fmt.Errorf("%w: in memory mode only snapshots are stored, and it has none; "+
+			"if no other replica has one, destroy the group and create it again", ErrNothing)
 	}
 	m, err := recoveredMembership(st, []Member{only})
 	if err != nil {
@@ -164,7 +165,7 @@ func checkRecoverable(st *State) error {
 	case st.Record == nil:
 		return ErrWiped
 	case st.Record.Virgin, st.Record.Members.Voters() == 0:
-		return ErrNothing
+		return fmt.Errorf("%w: it was never in a group", ErrNothing)
 	}
 	return nil
 }

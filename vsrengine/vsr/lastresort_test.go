@@ -2,6 +2,7 @@ package vsr_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/vsrengine/vsr"
@@ -30,6 +31,9 @@ func TestRecoverInMemory(t *testing.T) {
 	older.Header.Op = 2
 	old := vsr.State{Record: &vsr.Record{View: 5, Members: b.members}, Snapshots: []vsr.Snapshot{older, newest}}
 	only := vsr.Member{ID: 3, Role: vsr.Voter, Name: "c"}
+	if _, err := vsr.RecoveredInMemory(&vsr.State{Record: old.Record}, only); !errors.Is(err, vsr.ErrNothing) || !strings.Contains(err.Error(), "only snapshots") {
+		t.Errorf("without a snapshot: %v", err)
+	}
 	rec, err := vsr.RecoveredInMemory(&old, only)
 	if err != nil {
 		t.Fatal(err)
