@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
@@ -31,7 +32,8 @@ func (n *Node) TailFrom(ctx context.Context, group string, from service.Token, e
 	}
 	if t.local != nil {
 		err = t.local.TailFrom(ctx, from, pass)
-	} else {
+	}
+	if t.local == nil || stopped == nil && errors.Is(err, engine.ErrNotLeader) {
 		err = n.followRemote(ctx, t, from.History, func(ctx context.Context, p *peer.Peer, now service.Token) error {
 			if from.Number == 0 {
 				from.Number = now.Number + 1
@@ -71,8 +73,9 @@ func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token)
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
 	if t.local != nil {
-		now, err := t.local.WaitAfter(ctx, after)
-		return now, n.followError(t, err)
+		if now, err := t.local.WaitAfter(ctx, after); !errors.Is(err, engine.ErrNotLeader) {
+			return now, n.followError(t, err)
+		}
 	}
 	var reached service.Token
 	err = n.followRemote(ctx, t, after.History, func(ctx context.Context, p *peer.Peer, now service.Token) error {
@@ -98,9 +101,10 @@ func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token)
 	return reached, n.followError(t, err)
 }
 
-// followRemote follows a group that has no replica on this node. It calls the function with a node
-// whose replica is in the given history, and with that replica's state. If the replica fails, it
-// calls the function again with another one, in the same history. Each replica is used once.
+// followRemote follows a group on other nodes: this node has no replica of it, or one that may be too
+// far behind to know the history. It calls the function with a node whose replica is in the given
+// history, and with that replica's state. If the replica fails, it calls the function again with
+// another one, in the same history. It gives up when all have failed in quick succession.
 func (n *Node) followRemote(ctx context.Context, t target, history engine.UUID, follow func(context.Context, *peer.Peer, service.Token) error) error {
 	left := *t.info
 	for {
@@ -114,12 +118,16 @@ func (n *Node) followRemote(ctx context.Context, t target, history engine.UUID, 
 			return err
 		}
 		waiting, end := peer.WaitUnless(ctx, func() bool { return n.gone(p.Node) })
+		began := time.Now()
 		err = follow(waiting, p, now)
 		if err != nil && errors.Is(context.Cause(waiting), peer.ErrStale) {
 			err = peer.Unreachable(p.Node, "gossip counts it as gone")
 		}
 		end()
 		history = now.History
+		if g := n.views.get().byID[left.ID]; g != nil && time.Since(began) > n.cfg.Tick {
+			left.Placed = g.Placed // those that failed earlier may be back, and the group may have moved
+		}
 		left.Placed = slices.DeleteFunc(slices.Clone(left.Placed), func(id engine.NodeID) bool { return id == p.Node })
 		failed := mayRetryElsewhere(err) || errors.Is(err, engine.ErrNoQuorum) || errors.Is(err, engine.ErrMachineDown)
 		if !failed || ctx.Err() != nil || len(left.Placed) == 0 && !mayRetryElsewhere(err) {

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -14,14 +13,9 @@ import (
 // "awaitState". It also ends the wait if the command will not come: because the history has ended, or
 // because this replica no longer hears of the group's commands.
 
-const (
-	// strandedAfter is how long a replica may lack a leader or a machine before its subscribers
-	// are told. An election or the restart of a machine is normally over sooner.
-	strandedAfter = 3 * time.Second
-	// historyGrace is how long a replica waits for a history that another replica may have begun
-	// first.
-	historyGrace = time.Second
-)
+// strandedAfter is how long a replica may lack a leader or a machine before its subscribers
+// are told. An election or the restart of a machine is normally over sooner.
+const strandedAfter = 3 * time.Second
 
 // WaitIndex is WaitAfter for a caller that knows no history. It returns only the number.
 func (g *Group) WaitIndex(ctx context.Context, after uint64) (uint64, error) {
@@ -57,28 +51,26 @@ func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Tok
 func isEndOf(ctx context.Context, err error) bool { return err != nil && errors.Is(err, ctx.Err()) }
 
 // enter returns this replica's state, if it is of the history of the state that a subscriber has
-// seen. A zero history fits every state.
+// seen. A zero history fits every state. The error is ErrNotLeader if this replica cannot tell
+// whether that history has ended or is still to come.
 func (g *Group) enter(ctx context.Context, seen service.Token) (service.Token, error) {
-	fits := func(t service.Token) bool { return seen.History == (engine.UUID{}) || t.History == seen.History }
 	now, err := g.awaitState(ctx, func(service.Token) bool { return true })
-	for err == nil && !fits(now) {
-		// Numbers never fall within a group. So only a replica that has not passed the
-		// subscriber's number can still come to the subscriber's history.
-		if now.Number > seen.Number {
-			return now, service.HistoryEnded(g.cfg.Identity.Name)
-		}
-		s := g.engine.Status()
-		limited, cancel := context.WithTimeout(ctx, historyGrace)
-		now, err = g.awaitState(limited, func(t service.Token) bool { return fits(t) || t.Number > seen.Number })
-		if isEndOf(limited, err) {
-			err = ctx.Err()
-			if caughtUp := s.Leader != "" && g.a.progress.position() >= s.Commit; caughtUp && g.sameHistory(seen.History) != nil {
-				err = cmp.Or(err, service.HistoryEnded(g.cfg.Identity.Name))
-			}
-		}
-		cancel()
+	if err != nil || seen.History == (engine.UUID{}) || now.History == seen.History {
+		return now, err
 	}
-	return now, err
+	// Numbers never fall within a group. So only a replica that has not passed the subscriber's
+	// number can still come to the subscriber's history. A follower does not know how much it lacks.
+	if now.Number <= seen.Number {
+		limited, cancel := context.WithTimeout(ctx, strandedAfter)
+		defer cancel()
+		if g.awaitReadIndex(limited) != nil {
+			return now, engine.ErrNotLeader.Because("this replica of group %q does not have the history %s, perhaps because it is behind", g.cfg.Identity.Name, seen.History)
+		}
+		if _, now.Number, _, now.History = g.a.progress.get(); now.History == seen.History {
+			return now, nil
+		}
+	}
+	return now, service.HistoryEnded(g.cfg.Identity.Name)
 }
 
 // awaitState waits until the function accepts this replica's state. It returns the newest

@@ -100,8 +100,9 @@ func (r *rig) loseMachineForGood() {
 	time.Sleep(time.Minute)
 }
 
-// A subscriber may know a new history before this replica does. And the replica must not then pass
-// its commands of the old history off as commands of the new one.
+// A subscriber may know a new history before this replica does, for as long as a snapshot takes to
+// arrive. The replica must neither say that the history has ended, nor pass its commands of the old
+// history off as commands of the new one.
 func TestSubscriberComesBeforeTheRestore(t *testing.T) {
 	restored, state := restoredPayload(t, 3)
 	synctest.Test(t, func(t *testing.T) {
@@ -109,14 +110,19 @@ func TestSubscriberComesBeforeTheRestore(t *testing.T) {
 		for range 3 {
 			r.mustAdd(1, service.Session{})
 		}
-		ended := make(chan error)
-		go func() {
-			ended <- r.g.TailFrom(t.Context(), state, func(e service.TailEntry) error { return errors.New("a command of the old history") })
-		}()
-		synctest.Wait()
-		r.engine.Install(1000, restored)
-		if err := <-ended; !errors.Is(err, engine.ErrCompacted) {
-			t.Error(err)
+		want := func(when string, want error) {
+			time.Sleep(time.Second)
+			err := r.g.TailFrom(t.Context(), state, func(service.TailEntry) error { return errors.New("a command of the old history") })
+			if !errors.Is(err, want) {
+				t.Errorf("%s: %v, expected %v", when, err, want)
+			}
 		}
+		want("on the leader", engine.ErrOtherHistory)
+		r.engine.Mu.Lock()
+		r.engine.NotLeader = true
+		r.engine.Mu.Unlock()
+		want("on a follower", engine.ErrNotLeader)
+		r.engine.Install(1000, restored)
+		want("after the snapshot", engine.ErrCompacted)
 	})
 }

@@ -57,12 +57,15 @@ func Run(ctx context.Context, w *kv.Watch, s Source, each func([]kv.Change) erro
 		b, history, err := s.Ask(ctx, w.Query(), fresh)
 		if err != nil && strings.Contains(err.Error(), unknownQuery) {
 			return ErrNoWatch
-		} else if err != nil {
-			return err
 		}
-		changes, err := w.Answer(b, history)
-		if errors.Is(err, kv.ErrCompacted) && !fresh {
-			fresh = true // this replica may have started from a snapshot, and then lacks older changes: ask the leader
+		var changes []kv.Change
+		if err == nil {
+			changes, err = w.Answer(b, history)
+		}
+		if !fresh && (errors.Is(err, kv.ErrCompacted) || errors.Is(err, kv.ErrOtherHistory)) {
+			// This replica may have started from a snapshot and lack older changes, or may not have
+			// reached a restore yet: ask the leader.
+			fresh = true
 			continue
 		} else if err != nil {
 			return err

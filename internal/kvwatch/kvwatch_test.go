@@ -84,3 +84,19 @@ func TestReplicaOfEarlierRelease(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestReplicaLacksTheRestore: a replica that is behind may not know the watch's history yet.
+func TestReplicaLacksTheRestore(t *testing.T) {
+	g := &group{t: t, leader: kv.New(), err: kv.ErrOtherHistory}
+	done := errors.New("done")
+	err := Run(t.Context(), kv.NewWatch("", false), g, func(changes []kv.Change) error {
+		if changes[0].Kind == kv.Written {
+			return done
+		}
+		g.put("new")
+		return nil
+	})
+	if !errors.Is(err, done) {
+		t.Error(err)
+	}
+}
