@@ -57,8 +57,13 @@ func (g *Group) backup(ctx context.Context, w io.Writer, digests bool) (rep serv
 	return g.archive(ctx, w, digests)
 }
 
-// BackupHere works like Backup, but contacts no other replica.
+// BackupHere works like Backup, but contacts no other replica. It refuses if this replica has neither
+// a state nor a leader: its empty backup could be taken for the group's data.
 func (g *Group) BackupHere(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
+	if g.a.progress.position() == 0 && !g.leaders.noneSince().IsZero() {
+		return rep, engine.ErrConflict.Because("this replica of group %q has no leader and has applied nothing since it started, so its backup would be empty: "+
+			"save the replica with the highest APPLIED in 'diarchy group status'", g.cfg.Identity.Name)
+	}
 	return g.archive(ctx, w, false)
 }
 
