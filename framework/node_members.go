@@ -76,7 +76,8 @@ func (n *Node) resolveRecovered(ctx context.Context, group string) (target, erro
 		}
 		n.sleep(ctx, n.cfg.Tick/4)
 		if ctx.Err() != nil {
-			return t, engine.ErrDeadline.Because("group %q was recovered, but the catalogue does not know that yet: retry in a moment", group)
+			return t, engine.ErrDeadline.Because("group %q was recovered, but the catalogue does not know that yet: retry in a moment; "+
+				"if the group system has lost its quorum too, recover it as well", group)
 		}
 	}
 }
