@@ -46,6 +46,10 @@ type logChoice struct {
 	commit   Op
 	headers  []Header // headers of the last ops up to head; a header with a zero Checksum is unknown
 	unproven Op       // an op that is in no received log, but cannot be cut yet: too few voters deny it; 0 if there is none
+
+	// Below this op, a header needs the checksum chain, or a log that knows it to be committed. The
+	// entries above a gap may be from a snapshot of a later view, and those below it superseded.
+	chainedBelow Op
 }
 
 // tryBeginView begins the view if the DoViewChanges received suffice.
@@ -119,10 +123,46 @@ func (c *logChoice) choose(r *Replica) bool {
 		// an earlier view.
 		c.commit = max(c.commit, l.Commit, l.Snapshot, l.Head-min(l.Head, p))
 	}
-	if c.head >= c.commit {
-		c.cutDenied(r, c.describe(p))
+	if c.head < c.commit {
+		return true
+	}
+	c.chainedBelow = c.commit
+	low := c.describe(p)
+	c.commit = 0
+	for _, l := range c.logs[:c.n] {
+		c.commit = max(c.commit, l.Head-min(l.Head, p))
+		if c.agrees(l, low, r.view.Epoch()) {
+			c.commit = max(c.commit, l.Commit, l.Snapshot)
+		}
+	}
+	c.cutDenied(r, low)
+	return true
+}
+
+// agrees reports whether the chosen log has the entries that a log knows to be committed. It may not
+// if the sender has installed a snapshot of a later view than the candidate's (A32). The candidate's
+// view can then commit nothing, and the sender's commit must not make it execute other entries.
+func (c *logChoice) agrees(l *Log, low Op, epoch uint64) bool {
+	commit := l.Commit
+	if l.LogView.Epoch() != epoch {
+		commit = l.Applied // l.Commit may be from the new epoch, whose entries the sender does not have yet
+	}
+	for op := low; op <= min(max(commit, l.Snapshot), c.head); op++ {
+		want := c.checksum(op, low)
+		if h, claim := l.at(op); h != nil && claim&Linked != 0 && want != 0 && h.Checksum != want {
+			return false
+		}
 	}
 	return true
+}
+
+// checksum returns the checksum of an op in the chosen log, or 0 if it is unknown.
+func (c *logChoice) checksum(op, low Op) Checksum {
+	sum := c.headers[op-low].Checksum
+	if sum == 0 && op < c.head {
+		return c.headers[op-low+1].Parent
+	}
+	return sum
 }
 
 // describe finds the headers of the chosen log's last ops. It returns the op of the
@@ -152,7 +192,8 @@ func (c *logChoice) canonical(op Op, want Checksum) Header {
 		if l.LogView != c.view {
 			continue
 		}
-		if h, claim := l.at(op); h != nil && claim&Linked != 0 && (want == 0 || h.Checksum == want) {
+		certain := op >= c.chainedBelow || op <= l.Commit
+		if h, claim := l.at(op); h != nil && claim&Linked != 0 && (want == 0 && certain || h.Checksum == want) {
 			return *h
 		}
 	}
@@ -173,10 +214,7 @@ func (c *logChoice) cutDenied(r *Replica, low Op) {
 		nackNeed = 1
 	}
 	for op := max(c.commit+1, low); op <= c.head; op++ {
-		want := c.headers[op-low].Checksum
-		if want == 0 && op < c.head {
-			want = c.headers[op-low+1].Parent
-		}
+		want := c.checksum(op, low)
 		nacks := 0
 		if x := c.onlyEntry(op, low); want == 0 && x != nil && c.countDenyingOthers(op) >= nackNeed {
 			c.headers[op-low] = *x // either this entry is the right one, or the op may be cut: keeping the entry is safe in both cases
@@ -409,6 +447,7 @@ func (r *Replica) enterNormal() {
 	r.phase = Normal
 	r.logView, r.disputed = r.view, 0
 	r.ack = min(r.commit, r.log.head)
+	r.rememberCommitted(r.ack) // the commit may be from a snapshot of a later view, and a view in between may lack the entry
 	r.backup.heardAt = r.now
 	r.backup.suspectAfter = r.suspectTicks()
 	if !r.cfg.Memory || r.recordEpoch != r.members.Epoch {

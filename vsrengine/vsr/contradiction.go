@@ -20,8 +20,8 @@ type Executed struct {
 	Checksum Checksum
 }
 
-// Executed returns the newest entry that this replica has executed, also before its last start.
-// Its Op is 0 if none is known.
+// Executed returns the newest entry that this replica has executed, also before its last start, or
+// a later one that its view record shows to be committed. Its Op is 0 if none is known.
 func (r *Replica) Executed() Executed {
 	if h := &r.appliedHeader; h.Op > r.executed.Op {
 		return Executed{Epoch: r.members.Epoch, View: h.View, Op: h.Op, Checksum: h.Checksum}
@@ -38,13 +38,18 @@ func (r *Replica) recallCommitted(rec *Log, stored Executed) {
 	if r.logView.Epoch() != r.view.Epoch() {
 		op = rec.Applied // rec.Commit may be from before a recovery, or from a new epoch whose entries are not here yet
 	}
-	if s := r.log.find(op); s != nil && s.linked && op > r.applied {
-		r.executed = Executed{Epoch: r.members.Epoch, View: s.View, Op: op, Checksum: s.Checksum}
-		r.markCommitted(op, s.Checksum)
-	}
+	r.rememberCommitted(op)
 	if stored.Op > r.executed.Op && stored.Epoch/epochStep == r.members.Epoch/epochStep {
 		r.executed = stored
 		r.markCommitted(stored.Op, stored.Checksum)
+	}
+}
+
+// rememberCommitted protects the log's entry at a committed op before it is executed.
+func (r *Replica) rememberCommitted(op Op) {
+	if s := r.log.find(op); s != nil && s.linked && op > max(r.applied, r.executed.Op) {
+		r.executed = Executed{Epoch: r.members.Epoch, View: s.View, Op: op, Checksum: s.Checksum}
+		r.markCommitted(op, s.Checksum)
 	}
 }
 

@@ -58,7 +58,7 @@ type Replica struct {
 	spares         []Entry    // intact entries found at start whose op has another entry in log; one of them may prove to be the right entry
 	snapshots      []Snapshot // oldest first: the two newest, and older ones while they are being sent
 
-	executed     Executed // the newest entry that was known to be committed before this start
+	executed     Executed // the newest entry that was known to be committed before this start, or when a view began
 	disputed     Op       // the log of a view lacks this op's committed entry, so the replica has refused it; 0 if there is none
 	contradicted bool     // the replica has halted because of that
 
