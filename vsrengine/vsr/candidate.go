@@ -108,6 +108,7 @@ func (c *logChoice) choose(r *Replica) bool {
 		latest = max(latest, l.LogView)
 	}
 	if r.precedesRecovery(latest) {
+		c.emptySuperseded(Op(r.cfg.PipelineMax))
 		return c.chooseForRecovery(r)
 	}
 	c.view = latest
@@ -154,6 +155,20 @@ func (c *logChoice) agrees(l *Log, low Op, epoch uint64) bool {
 		}
 	}
 	return true
+}
+
+// emptySuperseded replaces a survivor's log by an empty one, if another survivor's snapshot shows that
+// a later view has replaced its uncommitted entries. That snapshot's holder may have the lower LogView (A32).
+func (c *logChoice) emptySuperseded(p Op) {
+	for i, l := range c.logs[:c.n] {
+		for _, other := range c.logs[:c.n] {
+			last, _ := other.at(other.Snapshot)
+			h, claim := l.at(other.Snapshot)
+			if last != nil && h != nil && claim&Linked != 0 && h.Checksum != last.Checksum && h.Op > l.heldCommit(p) {
+				c.logs[i] = &Log{First: 1}
+			}
+		}
+	}
 }
 
 // checksum returns the checksum of an op in the chosen log, or 0 if it is unknown.
