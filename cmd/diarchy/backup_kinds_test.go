@@ -3,8 +3,11 @@
 package main
 
 import (
+	"archive/tar"
+	"bytes"
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -56,11 +59,13 @@ func TestEveryCommandKnowsEveryArchive(t *testing.T) {
 			t.Errorf("%s: expected the id %s %d times:\n%s", line, id, times, out)
 		}
 	}
-	must(t, "group", "recover", "orders", "--data-dir", n.DataDir, "--peers", n.Name, "--i-accept-loss")
-	aside, _ := filepath.Glob(n.DataDir + "/backups/*.tar")
-	if len(aside) != 1 {
-		t.Fatalf("set aside: %v", aside)
+	var archive bytes.Buffer // like the files in backups/ that 'group recover' of earlier releases wrote
+	groups, _ := filepath.Glob(n.DataDir + "/groups/*")
+	w := tar.NewWriter(&archive)
+	if err := errors.Join(w.AddFS(os.DirFS(groups[0])), w.Close()); err != nil {
+		t.Fatal(err)
 	}
+	aside := write(t, t.TempDir()+"/recover.tar", archive.String())
 	if err := errors.Join(n.Start(), n.WaitReady(ctx)); err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +77,7 @@ func TestEveryCommandKnowsEveryArchive(t *testing.T) {
 		{store + "/cluster", "is a backup of a cluster", ofCluster},
 		{store + "/secret", "is encrypted", ""},
 		{store + "/bundle", "is compressed with gzip", ""},
-		{aside[0], "is a replica's directory that 'diarchy group recover'", ""},
+		{aside, "is a replica's directory that 'diarchy group recover'", ""},
 	} {
 		if strings.HasPrefix(f.path, store) && !strings.Contains(listed, f.path+" "+f.is) {
 			t.Errorf("the list does not say that %s %s:\n%s", f.path, f.is, listed)

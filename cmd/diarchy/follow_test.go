@@ -44,6 +44,7 @@ type followEvent struct {
 	// "follows", "leads" or has "none" of the replicas.
 	groups []string
 	alone  bool // clients know no other node than n3
+	busy   bool // the event takes much CPU time, so it runs after the others
 	happen func(*followCluster)
 	// want is the outcome for a subscriber that was connected during the event, or that was away.
 	want func(kind followKind, retries, away bool) string
@@ -62,7 +63,7 @@ var followEvents = []followEvent{
 			}
 			return pick(away, ended, pick(kind == tails, "no_such_group", destroyed))
 		}},
-	{name: "compaction", groups: []string{"vsr-follows"}, happen: (*followCluster).compact,
+	{name: "compaction", groups: []string{"vsr-follows"}, busy: true, happen: (*followCluster).compact,
 		want: func(kind followKind, _, away bool) string {
 			return pick(away && (kind == watches || kind == tails), "compacted", goesOn)
 		}},
@@ -86,10 +87,15 @@ func pick(first bool, a, b string) string {
 // TestFollowersAreTold has every way to follow a group meet every event. Each subscriber must go on
 // without a gap, or end with the documented error.
 func TestFollowersAreTold(t *testing.T) {
-	t.Parallel()
-	var all sync.WaitGroup // not parallel subtests: they mostly wait, and would each take a slot
+	// Not parallel with other tests: nodes that get no CPU time for seconds are rightly taken for
+	// cut off. The events mostly wait, so they run together.
+	var all sync.WaitGroup
 	for _, e := range followEvents {
-		all.Go(func() { t.Run(e.name, e.test) })
+		if e.busy {
+			defer t.Run(e.name, e.test)
+		} else {
+			all.Go(func() { t.Run(e.name, e.test) })
+		}
 	}
 	all.Wait()
 }
