@@ -210,6 +210,9 @@ func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service
 	if id == (service.SessionID{}) {
 		return engine.ErrInvalid.Because("a session needs an id of 128 random bits")
 	}
+	if err := g.checkRenumbered(); err != nil {
+		return err
+	}
 	body := append([]byte{byte(controlOpenSession)}, id[:]...)
 	_, err := g.control(ctx, append(body, boolByte(o.Ordered)))
 	return err

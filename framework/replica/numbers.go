@@ -35,6 +35,17 @@ func numberAfterLoss(known uint64, clock int64) uint64 {
 
 var errRenumbering = engine.ErrNotLeader.Because("the group was recovered, and this replica takes commands only when a leader has executed its log; retry")
 
+// checkRenumbered returns an error while a recovered group takes no commands and opens no sessions.
+func (g *Group) checkRenumbered() error {
+	if !g.a.renumbering.Load() {
+		return nil
+	}
+	if s := g.engine.Status(); s.Role != engine.RoleLeader {
+		return NotLeader(s)
+	}
+	return errRenumbering
+}
+
 // renumber lets the leader of a recovered group take commands. After a failure, the method
 // "lead" calls it again.
 func (g *Group) renumber(ctx context.Context) {
@@ -60,6 +71,7 @@ func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position)
 	before := a.st.number
 	a.st.number = numberAfterLoss(before, clock)
 	a.tail.jump(before+1, a.st.number+1)
+	a.st.sessions = newSessionTable(a.limits) // an ordered session would wait for ever for its lost commands
 	a.setIncarnation(incarnation)
 	if at > a.progress.position() {
 		a.log.Info("the group was recovered: its command numbers jump", "number", a.st.number)

@@ -73,11 +73,8 @@ func (g *Group) checkCommand(ctx context.Context, c *service.Command) error {
 	if g.a.quarantined.Load() {
 		return errHandingOver
 	}
-	if g.a.renumbering.Load() {
-		if s := g.engine.Status(); s.Role != engine.RoleLeader {
-			return NotLeader(s)
-		}
-		return errRenumbering
+	if err := g.checkRenumbered(); err != nil {
+		return err
 	}
 	if len(c.Data) > g.cfg.Limits.CommandBytes {
 		return engine.ErrTooLarge.Because("command of %d bytes; this group takes up to %d (limits.command_bytes)", len(c.Data), g.cfg.Limits.CommandBytes)
