@@ -243,10 +243,10 @@ func (r *Replica) trouble() string {
 			}
 		}
 		if len(r.voters) == 2 {
-			return "restarted empty in a group of two: if this replica was the primary, save the other replica's state first (group snapshot save --stale), then use group recover"
+			return "restarted empty in a group of two: if this replica was the primary, save the other replica's state (group snapshot save --stale) and restore it into a new group"
 		}
 		if len(r.voters)-lost < meetQuorum(len(r.voters)) {
-			return "too many memory-mode replicas have restarted at once, so their data is lost. If a replica is still running, save its state first (group snapshot save --stale), then use group recover"
+			return "too many memory-mode replicas have restarted at once, so their data is lost. If a replica is still running, save its state (group snapshot save --stale) and restore it into a new group; otherwise use group recover"
 		}
 		return "restarted empty: asking the others for the log"
 	case ViewChange:
