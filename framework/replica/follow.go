@@ -17,6 +17,11 @@ import (
 // are told. An election or the restart of a machine is normally over sooner.
 const strandedAfter = 3 * time.Second
 
+// patience is strandedAfter, or longer if the node's timeouts make elections take longer.
+func (g *Group) patience() time.Duration {
+	return max(strandedAfter, 3*g.cfg.Heartbeat, 3*g.cfg.Election)
+}
+
 // WaitIndex is WaitAfter for a caller that knows no history. It returns only the number.
 func (g *Group) WaitIndex(ctx context.Context, after uint64) (uint64, error) {
 	now, err := g.WaitAfter(ctx, service.Token{Number: after})
@@ -61,7 +66,7 @@ func (g *Group) enter(ctx context.Context, seen service.Token) (service.Token, e
 	// Numbers never fall within a group. So only a replica that has not passed the subscriber's
 	// number can still come to the subscriber's history. A follower does not know how much it lacks.
 	if now.Number <= seen.Number {
-		limited, cancel := context.WithTimeout(ctx, strandedAfter)
+		limited, cancel := context.WithTimeout(ctx, g.patience())
 		defer cancel()
 		if g.awaitReadIndex(limited) != nil {
 			return now, engine.ErrNotLeader.Because("this replica of group %q does not have the history %s, perhaps because it is behind", g.cfg.Identity.Name, seen.History)
@@ -84,7 +89,7 @@ func (g *Group) awaitState(ctx context.Context, accepts func(service.Token) bool
 		changed := g.Changed()
 		var due <-chan time.Time
 		if since, why := g.stranded(); why != nil {
-			rest := strandedAfter - time.Since(since)
+			rest := g.patience() - time.Since(since)
 			if rest <= 0 {
 				return now, why
 			}

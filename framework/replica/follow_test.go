@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -70,13 +71,18 @@ func TestSubscribersAreToldWithoutAnotherCommand(t *testing.T) {
 	}{
 		"a snapshot replaces the next commands":    {func(r *rig) { r.engine.Install(1000, later) }, engine.ErrBusy, nil},
 		"a restore that does not raise the number": {func(r *rig) { r.engine.Install(1000, restored) }, engine.ErrOtherHistory, engine.ErrOtherHistory},
-		"an election": {func(r *rig) { leaderless(r, strandedAfter/2) }, errGoesOn, errGoesOn},
-		"no leader":   {func(r *rig) { leaderless(r, strandedAfter) }, engine.ErrNoQuorum, engine.ErrNoQuorum},
+		"an election":                    {func(r *rig) { leaderless(r, strandedAfter/2) }, errGoesOn, errGoesOn},
+		"an election with long timeouts": {func(r *rig) { leaderless(r, 2*strandedAfter) }, errGoesOn, errGoesOn},
+		"no leader":                      {func(r *rig) { leaderless(r, strandedAfter) }, engine.ErrNoQuorum, engine.ErrNoQuorum},
 		"the machine is lost, and cannot start again": {(*rig).loseMachineForGood, engine.ErrMachineDown, engine.ErrMachineDown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t, func(r *rig) { r.cfg.Dir = "" })
+				r := newRig(t, func(r *rig) {
+					if r.cfg.Dir = ""; strings.HasSuffix(name, "long timeouts") {
+						r.cfg.Election = strandedAfter
+					}
+				})
 				for range 3 {
 					r.mustAdd(1, service.Session{})
 				}
