@@ -58,23 +58,22 @@ type applier struct {
 	runningSince      time.Time // zero while the machine does not run
 }
 
-// shared is the part of the applier that is safe for concurrent use. It is the engine's
-// Host.
+// shared is the part of the applier that is safe for concurrent use.
 type shared struct {
-	cfg      *GroupConfig
-	limits   service.Limits
-	log      *slog.Logger
-	origin   uint64
-	openedAt time.Time     // by the clock GroupConfig.Now
-	engine   engine.Engine // set once, before run starts
-	ring     *ring
-	pending  *pending
-	tail     *tail
-	staged   *staging
-	ctx      context.Context
-	cancel   context.CancelFunc
-	done     chan struct{}
-	loaded   chan struct{} // closed when the first machine has loaded its state
+	cfg       *GroupConfig
+	limits    service.Limits
+	log       *slog.Logger
+	origin    uint64
+	openedAt  time.Time  // by the clock GroupConfig.Now
+	consensus *consensus // set once, before run starts
+	ring      *ring
+	pending   *pending
+	tail      *tail
+	staged    *staging
+	ctx       context.Context
+	cancel    context.CancelFunc
+	done      chan struct{}
+	loaded    chan struct{} // closed when the first machine has loaded its state
 
 	progress      appliedProgress
 	state         machineState
@@ -148,27 +147,6 @@ func newApplier(s *shared) *applier {
 	a := &applier{shared: s, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine()}
 	a.loadHalt()
 	return a
-}
-
-// These methods implement engine.Host.
-func (s *shared) Announce(entries []engine.Entry, through engine.Position) {
-	if s.ring.announce(entries, through) && s.pending.waiting() > 0 {
-		s.ring.endGathering()
-	}
-}
-
-func (s *shared) Install(at engine.Position) { s.ring.announceInstall(at) }
-
-func (s *shared) Resolve(outcomes []engine.Outcome) {
-	s.pending.committed(outcomes)
-	for i := range outcomes {
-		if outcomes[i].Err == nil {
-			continue // the caller is answered when the entry is applied
-		}
-		if w, ok := s.pending.take(outcomes[i].Ref); ok {
-			w.caller.complete(w.index, service.Receipt{}, outcomes[i].Err)
-		}
-	}
 }
 
 // run is the applier's goroutine.
@@ -271,7 +249,7 @@ func (a *applier) catchUp() error {
 		if a.machine == nil {
 			return nil // one of the jobs (see ring.do) has found that the machine is lost
 		}
-		entries, through, err := a.engine.Entries(a.at+1, catchUpBytes)
+		entries, through, err := a.consensus.entries(a.at+1, catchUpBytes)
 		var gone *engine.CompactedError
 		switch {
 		case errors.As(err, &gone):
@@ -294,7 +272,7 @@ func (a *applier) catchUp() error {
 
 // reloadFromSnapshot is called when a snapshot has replaced the next entries in the log.
 func (a *applier) reloadFromSnapshot(gone *engine.CompactedError) error {
-	at, r, err := a.engine.OpenSnapshot()
+	at, r, err := a.consensus.openSnapshot()
 	if err == nil {
 		_ = r.Close()
 	}

@@ -49,7 +49,7 @@ func (g *Group) GiveState(ctx context.Context, w io.Writer) (rep service.Snapsho
 }
 
 func (g *Group) backup(ctx context.Context, w io.Writer, digests bool) (rep service.SnapshotReport, err error) {
-	if g.engine.Status().Role == engine.RoleLeader {
+	if g.consensus.status().Role == engine.RoleLeader {
 		if err := g.awaitReadIndex(ctx); err != nil {
 			return rep, err
 		}
@@ -100,7 +100,7 @@ func (g *Group) archive(ctx context.Context, w io.Writer, digests bool) (rep ser
 func (g *Group) writeArchive(w io.Writer, rep service.SnapshotReport, payload io.Reader, payloadSum []byte) error {
 	meta, err := json.MarshalIndent(backupMeta{
 		Format: backupFormat, Group: g.cfg.Identity.Name, GroupID: g.cfg.Identity.ID, Taken: g.cfg.Now().UTC(),
-		Members: g.engine.Status().Membership.Members, SnapshotReport: rep,
+		Members: g.consensus.status().Membership.Members, SnapshotReport: rep,
 	}, "", "  ")
 	if err != nil {
 		return err

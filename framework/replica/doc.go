@@ -2,8 +2,8 @@
 // commands are proposed to the engine. Once the engine has committed them, the machine
 // executes each command exactly once and in order, even if it crashes in between.
 //
-// The package does not know nodes, the catalogue, or which engine it has. A write goes
-// through these files:
+// The package does not know nodes, the catalogue, or which engine it has. Only consensus.go
+// calls the engine and gets its reports. A write goes through these files:
 //
 //	propose.go    Propose adds a header to the command and passes it to the engine
 //	pending.go    the caller is registered here, and waits

@@ -25,6 +25,9 @@ type gate struct {
 	timer   *time.Timer // opens the gate after gateWait; only the applier uses this field
 }
 
+// proposer is where the gate passes proposals: the group's consensus.
+type proposer interface{ propose(batch []engine.Proposal) }
+
 const (
 	// manyCallers is how many commands a batch must have for the applier to close the gate. With
 	// fewer, the gate saves nothing, unless the machine is a process of its own.
@@ -43,7 +46,7 @@ func (g *gate) close() {
 }
 
 // openLater opens the gate after gateWait, unless the applier opens it before.
-func (g *gate) openLater(e engine.Engine) {
+func (g *gate) openLater(e proposer) {
 	if g.timer == nil {
 		g.timer = time.AfterFunc(gateWait, func() { g.pass(e) })
 		return
@@ -51,7 +54,7 @@ func (g *gate) openLater(e engine.Engine) {
 	g.timer.Reset(gateWait)
 }
 
-func (g *gate) open(e engine.Engine) {
+func (g *gate) open(e proposer) {
 	if g.timer != nil {
 		g.timer.Stop()
 	}
@@ -62,7 +65,7 @@ func (g *gate) open(e engine.Engine) {
 // pass passes the held proposals to the engine. The gate stays closed until there are no more, so
 // that the proposals of one caller keep their order. The lock is not held meanwhile: the engine may
 // refuse a proposal at once, and its caller may then propose again, which needs the lock.
-func (g *gate) pass(e engine.Engine) {
+func (g *gate) pass(e proposer) {
 	g.mu.Lock()
 	busy := g.passing
 	g.passing = true
@@ -72,7 +75,7 @@ func (g *gate) pass(e engine.Engine) {
 	}
 	var batch []engine.Proposal
 	for g.takeOrOpen(&batch) {
-		e.Propose(batch)
+		e.propose(batch)
 		clear(batch)
 	}
 }
@@ -89,12 +92,12 @@ func (g *gate) takeOrOpen(batch *[]engine.Proposal) bool {
 }
 
 // propose passes proposals to the engine, or holds them while the gate is closed.
-func (g *gate) propose(e engine.Engine, batch []engine.Proposal) {
+func (g *gate) propose(e proposer, batch []engine.Proposal) {
 	g.mu.Lock()
 	held := g.holdLocked(batch)
 	g.mu.Unlock()
 	if !held {
-		e.Propose(batch)
+		e.propose(batch)
 	}
 }
 
@@ -127,8 +130,8 @@ func (a *applier) openGate() {
 	b := &a.batch
 	a.gateKept = !a.gateKept && a.opened.Process != nil && len(b.steps) < manyCallers && b.took < gateWait && a.ring.isReady()
 	if a.gateKept {
-		a.pending.gate.openLater(a.engine)
+		a.pending.gate.openLater(a.consensus)
 		return
 	}
-	a.pending.gate.open(a.engine)
+	a.pending.gate.open(a.consensus)
 }

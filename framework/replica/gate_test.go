@@ -14,12 +14,11 @@ import (
 
 // gatedEngine records the batches that it gets. During the first one, it calls a function.
 type gatedEngine struct {
-	engine.Engine
 	got    [][]uint64
 	during func()
 }
 
-func (e *gatedEngine) Propose(batch []engine.Proposal) {
+func (e *gatedEngine) propose(batch []engine.Proposal) {
 	if f := e.during; f != nil {
 		e.during = nil
 		f()

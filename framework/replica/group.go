@@ -103,14 +103,14 @@ type QueueLimits struct {
 // applier. Its methods act on this replica alone and are safe for concurrent use. The
 // framework's Node forwards requests to other replicas.
 type Group struct {
-	cfg      GroupConfig
-	a        *shared // the part of the applier that is safe for concurrent use
-	engine   engine.Engine
-	staged   *staging
-	changes  *notify.Signal
-	quiet    atomic.Bool   // this replica does not lead, or has had no requests for a while
-	leadWake chan struct{} // wakes the method "lead" when a request ends a quiet time
-	leaders  leaderships
+	cfg       GroupConfig
+	a         *shared // the part of the applier that is safe for concurrent use
+	consensus *consensus
+	staged    *staging
+	changes   *notify.Signal
+	quiet     atomic.Bool   // this replica does not lead, or has had no requests for a while
+	leadWake  chan struct{} // wakes the method "lead" when a request ends a quiet time
+	leaders   leaderships
 	// earlyPause counts down batches of reads. While it is above 0, the machine is not queried before
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64
@@ -164,22 +164,16 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	}
 	g := &Group{cfg: c, staged: staged, changes: notify.New(), closed: make(chan struct{}), ended: make(chan struct{}), calls: sync.Pool{New: newCall}, leadWake: make(chan struct{}, 1)}
 	g.a = newShared(&g.cfg, drawOrigin(), staged, g.changes.Raise)
-	g.engine, err = c.Engine.New(ctx, engine.Config{
-		Cluster: c.Cluster, Group: c.Identity, Self: c.Self, Dir: EngineDir(c.Dir), Bootstrap: c.Bootstrap, Streams: c.Streams, Host: g.a,
-		Durability: c.Durability, Gone: c.Gone, Withhold: g.a.quarantined.Load, Level: c.NodeLevel, Options: c.EngineOptions, Heartbeat: c.Heartbeat, Election: c.Election,
-		EntryBytesMax: g.cfg.Limits.EntryBytesMax(), QueueBytesMax: g.cfg.Queues.ProposalBytes,
-		QueueMax: g.cfg.Queues.Proposals, StallAfter: c.StallAfter, DiskFaults: c.DiskFaults, Logger: g.cfg.Logger, Metrics: c.Metrics,
-		LogSynced: func(took time.Duration) { g.a.metrics.syncs.Observe(took.Seconds()) },
-	})
+	g.consensus, err = startConsensus(ctx, g.a)
 	if err != nil {
 		staged.close()
 		return nil, fmt.Errorf("group %s: start engine: %w", c.Identity.Name, err)
 	}
-	g.a.engine, g.copiesData = g.engine, g.engine.Features().CopiesData
+	g.a.consensus, g.copiesData = g.consensus, g.consensus.copiesData()
 	a := newApplier(g.a)
 	if g.unregister, err = g.registerMetrics(); err != nil {
 		staged.close()
-		return nil, errors.Join(fmt.Errorf("group %s: %w", c.Identity.Name, err), g.engine.Close(ctx))
+		return nil, errors.Join(fmt.Errorf("group %s: %w", c.Identity.Name, err), g.consensus.close(ctx))
 	}
 	loopCtx, stop := context.WithCancel(context.Background())
 	g.stop = stop
@@ -227,8 +221,8 @@ func (g *Group) CloseSession(ctx context.Context, id service.SessionID) error {
 // relayChanges reports each change of the engine as a change of the group.
 func (g *Group) relayChanges(ctx context.Context) {
 	for {
-		c := g.engine.Changed()
-		s := g.engine.Status()
+		c := g.consensus.changed()
+		s := g.consensus.status()
 		g.leaders.observe(&s, time.Now())
 		g.changes.Raise()
 		select {
@@ -241,5 +235,5 @@ func (g *Group) relayChanges(ctx context.Context) {
 
 // Entries returns committed entries from the engine's log; see Engine.
 func (g *Group) Entries(from engine.Position, maxBytes int) ([]engine.Entry, engine.Position, error) {
-	return g.engine.Entries(from, maxBytes)
+	return g.consensus.entries(from, maxBytes)
 }

@@ -17,7 +17,7 @@ import (
 //   - If the leader itself is to be removed or demoted, Change transfers leadership and
 //     returns ErrNotLeader: the caller then asks the new leader.
 func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, force bool) error {
-	s := g.engine.Status()
+	s := g.consensus.status()
 	if s.Role != engine.RoleLeader {
 		return NotLeader(s)
 	}
@@ -41,12 +41,12 @@ func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, for
 			return err
 		}
 	case (c.Op == engine.Remove || c.Op == engine.Demote) && c.Node == g.cfg.Self:
-		if err := g.engine.Transfer(ctx, ""); err != nil {
+		if err := g.consensus.transfer(ctx, ""); err != nil {
 			return err
 		}
-		return NotLeader(g.engine.Status())
+		return NotLeader(g.consensus.status())
 	}
-	return g.engine.Change(ctx, c, basedOn)
+	return g.consensus.change(ctx, c, basedOn)
 }
 
 // checkChange returns an error if a step makes no sense for a membership.
@@ -117,9 +117,9 @@ func (g *Group) awaitCaughtUp(ctx context.Context, id engine.NodeID) error {
 	defer ticker.Stop()
 	var since time.Time
 	var begun engine.Position
-	target := g.engine.Status().Last
+	target := g.consensus.status().Last
 	for {
-		s := g.engine.Status()
+		s := g.consensus.status()
 		if s.Role != engine.RoleLeader {
 			return NotLeader(s)
 		}

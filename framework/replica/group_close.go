@@ -41,7 +41,7 @@ func (g *Group) Close(ctx context.Context) error {
 	g.loops.Wait()
 	g.drain(ctx)
 	g.transferBeforeClose(ctx)
-	err := g.engine.Close(ctx)
+	err := g.consensus.close(ctx)
 	g.a.state.set(phaseStopped, nil)
 	g.a.cancel()
 	g.a.ring.notify()
@@ -67,14 +67,14 @@ func (g *Group) drain(ctx context.Context) {
 // transferBeforeClose hands leadership over, if possible to a replica whose machine
 // runs.
 func (g *Group) transferBeforeClose(ctx context.Context) {
-	s := g.engine.Status()
+	s := g.consensus.status()
 	if s.Role != engine.RoleLeader || s.Membership.Voters() < 2 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(closeTransfer, g.cfg.Election))
 	defer cancel()
 	to, _ := g.betterLeader(s, nil)
-	if err := g.engine.Transfer(ctx, to); err != nil {
+	if err := g.consensus.transfer(ctx, to); err != nil {
 		g.cfg.Logger.Warn("leadership was not handed over before closing", "err", err)
 	}
 }
@@ -111,7 +111,7 @@ func (g *Group) CloseWhole() {
 	cancel()
 	for errors.Is(err, context.DeadlineExceeded) { // the engine still runs
 		ctx, cancel := context.WithTimeout(context.Background(), CloseAgain)
-		err = g.engine.Close(ctx)
+		err = g.consensus.close(ctx)
 		cancel()
 	}
 	<-g.ended

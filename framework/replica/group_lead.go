@@ -32,7 +32,7 @@ func (g *Group) lead(ctx context.Context) {
 	for {
 		changed := g.changes.Wait()
 		var again <-chan time.Time
-		if s := g.engine.Status(); s.Role != engine.RoleLeader {
+		if s := g.consensus.status(); s.Role != engine.RoleLeader {
 			g.peerClocks.Store(nil)
 			g.quiet.Store(true)
 			since = time.Now()
@@ -213,15 +213,15 @@ func (g *Group) betterLeader(s engine.Status, accepts func(service.ReplicaStatus
 // the group's status.
 func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) {
 	g.cfg.Logger.Warn("handing leadership over", "to", to, "because", why)
-	g.leaders.noteHandOver(g.engine.Status().Term, why)
+	g.leaders.noteHandOver(g.consensus.status().Term, why)
 	ctx, cancel := context.WithTimeout(ctx, closeDrain)
 	defer cancel()
-	if err := g.engine.Transfer(ctx, to); err != nil {
+	if err := g.consensus.transfer(ctx, to); err != nil {
 		g.cfg.Logger.Warn("leadership was not handed over", "err", err)
 		g.leaders.noteHandOver(0, "")
 		return
 	}
-	if g.a.state.failing(g.cfg.MachineStallAfter) && g.engine.Status().Role != engine.RoleLeader {
+	if g.a.state.failing(g.cfg.MachineStallAfter) && g.consensus.status().Role != engine.RoleLeader {
 		// This machine may never answer the callers, so they get an error now. The new
 		// leader's machine may still execute their commands.
 		g.a.pending.failAll(engine.ErrMaybe.Because("leadership moved to another replica (%s): the command may have happened, or may yet", why))
@@ -230,7 +230,7 @@ func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) {
 
 // Transfer hands leadership over; "" lets the engine choose.
 func (g *Group) Transfer(ctx context.Context, to engine.NodeID) error {
-	s := g.engine.Status()
+	s := g.consensus.status()
 	switch m, ok := s.Membership.Find(to); {
 	case s.Role != engine.RoleLeader:
 		return NotLeader(s)
@@ -243,7 +243,7 @@ func (g *Group) Transfer(ctx context.Context, to engine.NodeID) error {
 		return engine.ErrInvalid.Because("node %s is a learner: promote it first", to)
 	}
 	g.leaders.noteHandOver(s.Term, "an operator asked for it")
-	err := g.engine.Transfer(ctx, to)
+	err := g.consensus.transfer(ctx, to)
 	if err != nil {
 		g.leaders.noteHandOver(s.Term, "")
 	}

@@ -89,7 +89,7 @@ func (g *Group) awaitReadIndex(ctx context.Context) error {
 	if err := g.checkHalted(); err != nil {
 		return err // the machine would never reach the read index
 	}
-	at, err := g.engine.ReadIndex(ctx)
+	at, err := g.consensus.awaitReadIndex(ctx)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (g *Group) awaitHistory(ctx context.Context, h engine.UUID) error {
 	if g.sameHistory(h) == nil {
 		return nil
 	}
-	committed := max(g.engine.Status().Commit, g.a.ring.committed())
+	committed := max(g.consensus.status().Commit, g.a.ring.committed())
 	if err := g.awaitApplied(ctx, func() error { return g.a.progress.waitAt(ctx, committed) }); err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (g *Group) awaitApplied(ctx context.Context, wait func() error) error {
 
 // leaderAge is how long ago this replica last heard from the leader, -1 if never.
 func (g *Group) leaderAge() time.Duration {
-	s := g.engine.Status()
+	s := g.consensus.status()
 	switch {
 	case s.Role == engine.RoleLeader:
 		return 0
@@ -158,7 +158,7 @@ func (g *Group) leaderAge() time.Duration {
 
 // MustLead returns ErrNotLeader, naming the leader, unless this replica leads.
 func (g *Group) MustLead() error {
-	if s := g.engine.Status(); s.Role != engine.RoleLeader {
+	if s := g.consensus.status(); s.Role != engine.RoleLeader {
 		return NotLeader(s)
 	}
 	return nil

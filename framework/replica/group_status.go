@@ -9,10 +9,10 @@ import (
 )
 
 // EngineStatus is the engine's own status.
-func (g *Group) EngineStatus() engine.Status { return g.engine.Status() }
+func (g *Group) EngineStatus() engine.Status { return g.consensus.status() }
 
 // EngineChanged returns a channel that is closed at the engine's next change.
-func (g *Group) EngineChanged() <-chan struct{} { return g.engine.Changed() }
+func (g *Group) EngineChanged() <-chan struct{} { return g.consensus.changed() }
 
 // Quiet reports whether this replica needs no frequent attention: it does not lead, or
 // has had no requests for a while.
@@ -28,7 +28,7 @@ func (g *Group) Changed() <-chan struct{} { return g.changes.Wait() }
 
 // Status is this replica's status.
 func (g *Group) Status() service.ReplicaStatus {
-	es := g.engine.Status()
+	es := g.consensus.status()
 	at, number, now, history := g.a.progress.get()
 	s := service.ReplicaStatus{
 		Node: g.cfg.Self, Reachable: true, Role: es.Role.String(), Term: es.Term, Leader: es.Leader,

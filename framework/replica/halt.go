@@ -246,18 +246,17 @@ func (a *applier) resumeIfDecided() bool {
 // not when it is applied.
 func (a *applier) scanForDecisions() error {
 	p := &a.poison
-	for from := max(p.scannedTo, a.at) + 1; from <= a.ring.committed(); from = p.scannedTo + 1 {
-		entries, through, err := a.engine.Entries(from, catchUpBytes)
-		if err != nil {
-			return fmt.Errorf("search the log from %d for decisions: %w", from, err)
-		}
-		for i := range entries {
-			a.readDecisionEntry(&entries[i])
-		}
-		if through < from {
-			return nil // the log cannot be read that far yet
-		}
-		p.scannedTo = through
+	from := max(p.scannedTo, a.at) + 1
+	if from > a.ring.committed() {
+		return nil
+	}
+	next, err := a.consensus.scan(from, func(e *engine.Entry) bool {
+		a.readDecisionEntry(e)
+		return true
+	})
+	p.scannedTo = next - 1
+	if err != nil {
+		return fmt.Errorf("search the log from %d for decisions: %w", next, err)
 	}
 	return nil
 }

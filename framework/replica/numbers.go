@@ -40,7 +40,7 @@ func (g *Group) checkRenumbered() error {
 	if !g.a.renumbering.Load() {
 		return nil
 	}
-	if s := g.engine.Status(); s.Role != engine.RoleLeader {
+	if s := g.consensus.status(); s.Role != engine.RoleLeader {
 		return NotLeader(s)
 	}
 	return errRenumbering

@@ -121,7 +121,7 @@ func (g *Group) send(kind engine.Kind, c *service.Command) *call {
 		return nil
 	}
 	if !held {
-		g.engine.Propose(w.proposal[:])
+		g.consensus.propose(w.proposal[:])
 	}
 	return w
 }

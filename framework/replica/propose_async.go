@@ -27,7 +27,7 @@ func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done fun
 				}
 			})
 		}
-		g.a.pending.gate.propose(g.engine, batch)
+		g.a.pending.gate.propose(g.consensus, batch)
 	}
 	w.finish(1) // only after w.stop is set, because the last answer calls w.stop
 }

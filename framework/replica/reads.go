@@ -77,25 +77,8 @@ func (b *readBatch) confirm() {
 		b.fail(err)
 		return
 	}
-	var over atomic.Bool // the quorum has answered, or the context has ended
 	early := b.earlyQuestion()
-	unwatch := context.AfterFunc(b.ctx, func() {
-		if !over.Swap(true) {
-			early.drop()
-			b.fail(engine.ErrNoQuorum.Because("no majority of the group confirmed this leader: %v", b.ctx.Err()))
-		}
-	})
-	confirmed := func(at engine.Position, err error) {
-		if !over.Swap(true) {
-			unwatch()
-			b.confirmed(early, at, err)
-		}
-	}
-	if e, ok := g.engine.(engine.AsyncReader); ok {
-		e.ReadIndexAsync(confirmed)
-	} else {
-		go func() { confirmed(g.engine.ReadIndex(b.ctx)) }()
-	}
+	g.consensus.readIndex(b.ctx, func(at engine.Position, err error) { b.confirmed(early, at, err) })
 	if early == nil {
 		return
 	}

@@ -15,7 +15,7 @@ import (
 // first, so that it takes no snapshot of its old state. If Rebuild fails, the quarantine
 // remains until another call succeeds.
 func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context.Context) error) error {
-	s := g.engine.Status()
+	s := g.consensus.status()
 	switch _, member := s.Membership.Find(id); {
 	case s.Role != engine.RoleLeader:
 		return NotLeader(s)
@@ -71,7 +71,7 @@ func (g *Group) takeState(ctx context.Context, fetch func(context.Context, io.Wr
 		return fmt.Errorf("open the state fetched: %w", err)
 	}
 	defer f.Close()
-	if err := g.engine.Snapshot(ctx, at, f); err != nil {
+	if err := g.consensus.storeSnapshot(ctx, at, f); err != nil {
 		return fmt.Errorf("keep the state fetched: %w", err)
 	}
 	renewed := make(chan struct{})

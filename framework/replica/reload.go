@@ -113,7 +113,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	a.st = replicatedState{sessions: newSessionTable(a.limits)}
 	a.setLevel(max(1, a.cfg.CreatedLevel))
 	a.setHistory(firstHistory(a.cfg.Identity))
-	at, r, err := a.engine.OpenSnapshot()
+	at, r, err := a.consensus.openSnapshot()
 	if errors.Is(err, engine.ErrNoSnapshot) {
 		if err = a.open(); err == nil {
 			a.machineStoredTo, err = a.machinePosition()

@@ -19,7 +19,7 @@ func (g *Group) checkHalted() error {
 	if h == nil {
 		return nil
 	}
-	s := g.engine.Status()
+	s := g.consensus.status()
 	if s.Role != engine.RoleLeader {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 	if r.Skip == (r.Upgrade != "") || len(r.Upgrade) > service.MachineBytesMax {
 		return nil, engine.ErrInvalid.Because("say what to do about command %d: either skip it, or name the machine that executes it", r.At)
 	}
-	s := g.engine.Status()
+	s := g.consensus.status()
 	if s.Role != engine.RoleLeader {
 		return nil, NotLeader(s)
 	}
@@ -121,7 +121,7 @@ func (g *Group) tryHalted(ctx context.Context, m fsm.Machine, w *payloadWriter, 
 	if stop == nil || stop.Number != at || w.info.number+1 != at {
 		return nil
 	}
-	entries, _, err := g.engine.Entries(stop.Position, 1)
+	entries, _, err := g.consensus.entries(stop.Position, 1)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", stop.What(), err)
 	}

@@ -89,11 +89,11 @@ func (s *shared) storeSnapshot(ctx context.Context, w *payloadWriter, at engine.
 	defer s.snapshotBytes.Store(-1)
 	s.snapshotBytes.Store(0)
 	w.progress = s.snapshotBytes.Store
-	if err := s.engine.Snapshot(ctx, at, w); err != nil {
+	if err := s.consensus.storeSnapshot(ctx, at, w); err != nil {
 		return service.SnapshotReport{}, err
 	}
 	s.metrics.snapshots.Inc()
-	s.staged.prune(at, s.engine.Status().First)
+	s.staged.prune(at, s.consensus.status().First)
 	rep := s.snapshotReport(&w.info, at)
 	rep.Bytes = s.snapshotBytes.Load()
 	return rep, nil

@@ -281,7 +281,7 @@ func (s *shared) openOrFetch(hash [32]byte) (*os.File, error) {
 	if s.cfg.FetchPayload == nil {
 		return nil, errors.New("it is not staged here, and this replica cannot fetch it")
 	}
-	es := s.engine.Status()
+	es := s.consensus.status()
 	from := []engine.NodeID{es.Leader} // the leader had the payload when it proposed the restore
 	for _, m := range es.Membership.Members {
 		from = append(from, m.ID)

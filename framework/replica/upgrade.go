@@ -79,7 +79,7 @@ func (a *applier) upgrade(h *header, d *decoder, at engine.Position) (refusal, e
 	if up.Machine == a.st.active.name {
 		return nil, nil // this upgrade is already done
 	}
-	ahead := outcomeScanner{engine: a.engine, upgrade: at, next: at + 1}
+	ahead := outcomeScanner{consensus: a.consensus, upgrade: at, next: at + 1}
 	outcome, err := ahead.scan()
 	if err != nil || outcome == outcomeAbort {
 		return engine.ErrNotUpgraded, err
@@ -148,27 +148,21 @@ func (a *applier) awaitUpgradeOutcome(ahead *outcomeScanner, up pendingUpgrade, 
 
 // outcomeScanner searches the log after an upgrade for the upgrade's outcome.
 type outcomeScanner struct {
-	engine  engine.Engine
-	upgrade engine.Position
-	next    engine.Position // the first position not scanned
+	consensus *consensus
+	upgrade   engine.Position
+	next      engine.Position // the first position not scanned
 }
 
-func (s *outcomeScanner) scan() (upgradeOutcome, error) {
-	for {
-		entries, through, err := s.engine.Entries(s.next, catchUpBytes)
-		if err != nil {
-			return outcomePending, fmt.Errorf("search the log for the outcome of the upgrade at %d: %w", s.upgrade, err)
-		}
-		for i := range entries {
-			if outcome := s.read(&entries[i]); outcome != outcomePending {
-				return outcome, nil
-			}
-		}
-		if through < s.next {
-			return outcomePending, nil
-		}
-		s.next = through + 1
+func (s *outcomeScanner) scan() (outcome upgradeOutcome, err error) {
+	outcome = outcomePending
+	s.next, err = s.consensus.scan(s.next, func(e *engine.Entry) bool {
+		outcome = s.read(e)
+		return outcome == outcomePending
+	})
+	if err != nil {
+		return outcomePending, fmt.Errorf("search the log for the outcome of the upgrade at %d: %w", s.upgrade, err)
 	}
+	return outcome, nil
 }
 
 func (s *outcomeScanner) read(e *engine.Entry) upgradeOutcome {
