@@ -5,9 +5,13 @@ TOOL  := $(GO) tool -modfile=tools/go.mod
 OUTSIDE := examples/engine-etcdraft
 OWN    = $(shell git ls-files '*.go' | grep -v '\.pb\.go$$' | grep -v '\.connect\.go$$')
 
-.PHONY: release release-test systems procedures monitoring released bench-limit bench-service conformance check fix test test-race test-long lint lint-tools generated proto bench bench-all fuzz vuln soak hunt chaos damage
+# No target is a file.
+.PHONY: $(shell sed -n 's/^\([a-z][a-z-]*\):.*/\1/p' Makefile)
 
 check: lint generated test ## everything that must be green before a commit
+
+help: ## this list
+	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / {printf "%-14s %s\n", $$1, $$2}' Makefile
 
 lint: ## format, vet, staticcheck
 	@out=$$(gofmt -l $(OWN)); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
@@ -36,38 +40,35 @@ test test-race test-long procedures: export GOTMPDIR := $(if $(MEMORY),,$(GOTMPD
 AS_TESTS = -vet=off -timeout 20m
 RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -exec 'env CGO_ENABLED=0',$(GO) test)
 
-# Other log stores and modes of the engines, random runs beyond the first, faults that 'dev --check'
-# must find, and new keys and certificates for a running cluster. Also tests that mostly compile: the
-# tutorial for plugins, the programs of earlier releases, and the costs of a command.
-LATER = ^Test(Conformance|Damage)$$/^(packed|wal|boltdb|memory)$$|^TestDifferential$$/^[1-9]|^Test(DevCheckFindsWhatIsBroken|FirstPlugin|SecretsChange|ReleasedProgramsCompile|Costs)$$
+# Tests say themselves when they run: see "Tests" in CONTRIBUTING.md.
+MODULE = github.com/diarchy/diarchy
+TEST_FILES = $(wildcard $(patsubst $(MODULE)%,.%/*_test.go,$(shell $(GO) list -find ./...)))
+# The packages with the most test code begin first, so that none is left to run alone at the end.
+PACKAGES = $(shell wc -l $(TEST_FILES) | awk 'sub("/[^/]*$$", "", $$2) {n[$$2] += $$1} END {for (p in n) print n[p], p}' | sort -rn | cut -d ' ' -f 2)
+# $(call having,RE) are the packages with a line of test code that matches RE.
+having = $(or $(filter $(patsubst %/,%,$(dir $(shell grep -lE '$(1)' $(TEST_FILES)))),$(PACKAGES)),$(error no test matches $(1)))
+# $(call named,RE) are the arguments of 'go test' for the tests whose names go on with RE after "Test".
+named = -run '^Test$(1)' $(call having,^func Test$(1))
+marked = $(call named,[A-Za-z0-9_]*_$(1))
 
-# These packages' tests take longest, mostly because they wait. They begin first, so that none is
-# left to run alone at the end.
-LONGEST = ./cmd/diarchy ./raftengine ./vsrengine ./framework ./plugins ./internal/chaos ./compare \
-  ./plugins/verify ./examples/python-counter ./vsrengine/journal ./discovery ./client
-
-test: ## all that takes not too long; what takes longest begins first
+test: ## all that takes not too long
 	$(GO) run -ldflags='-s -w' -exec true ./cmd/diarchy # so that only one of the packages that start it links it
-	$(GO) test $(AS_TESTS) -p 5 -skip '$(LATER)' $(LONGEST) ./...
+	$(GO) test $(AS_TESTS) -p 5 -skip '_long|_alone' $(PACKAGES) ./...
 
-# Under the race detector runs what shares memory. The others' tests start processes, which it
-# does not watch, or have no goroutines.
-PROCESSES = /cmd/diarchy|/deploy/monitoring|/internal/(arch|chaos|config|promises)|/plugins/verify|/plugins/scaffold|/examples|/vsrengine/(vsr|wire)|/compare/report
 test-race: ## tests under the race detector
-	$(RACE) $(AS_TESTS) -p 3 -skip '^TestCosts$$' ./vsrengine ./raftengine $$($(GO) list ./... | grep -vE '$(PROCESSES)')
+	$(RACE) $(AS_TESTS) -p 3 -skip _alone $(filter-out $(foreach p,$(call having,^//test:norace),$(p) $(p)/%),$(PACKAGES))
 
 test-long: ## what make test leaves out
-	$(GO) test $(AS_TESTS) -run '$(LATER)' ./cmd/diarchy ./vsrengine ./raftengine ./internal/chaos ./internal/promises
+	$(GO) test $(AS_TESTS) $(call marked,long)
 	cd $(OUTSIDE) && $(GO) test $(AS_TESTS) ./...
-	$(GO) test $(AS_TESTS) -run '^TestCosts$$' ./internal/bench # alone, because a busy computer changes the counts
-	$(GO) test $(AS_TESTS) -run '^TestUpgraded$$' ./internal/chaos -long -short
-	VSRSIM_SEEDS=200 $(GO) test $(AS_TESTS) -run '^TestLanes$$' ./vsrengine/vsrsim
+	$(GO) test $(AS_TESTS) -p 1 $(call marked,alone)
+	$(GO) test $(AS_TESTS) $(call marked,releases) -long -short
 
 procedures: ## those of docs/operations.md at full length, on real processes under load: five minutes
-	$(GO) test $(AS_TESTS) -run '^Test(Upgraded|MovedToNewMachines|GrownAndShrunk|GoneNodeIsReplaced|SecretsChange)$$' ./internal/chaos -long
+	$(GO) test $(AS_TESTS) $(call marked,procedure) -long
 
 monitoring: ## causes the fault of each kind of alert, until a real Prometheus reports it: a minute
-	$(GO) test $(AS_TESTS) -timeout 20m -run '^Test(AlertsFire|CertificateAlert)$$' ./deploy/monitoring -long
+	$(GO) test $(AS_TESTS) $(call marked,monitoring) -long
 
 generated: ## the committed generated code is what the .proto files give
 	@if command -v protoc >/dev/null; then $(MAKE) --no-print-directory proto && git diff --exit-code -- '*.pb.go' '*.connect.go' '*_pb2.py'; \
@@ -112,12 +113,12 @@ soak: ## SEEDS seeds of each lane of the simulator; goes on where the last soak 
 	bin/diarchy-soak sim --lane all --seeds $(SEEDS) --done bin/soak.done
 
 conformance: ## the Engine contract's suite on every engine, its cases of engines alone over TCP too
-	ENGINETEST_ALL=1 $(GO) test -timeout 60m -run '^TestConformance$$' ./raftengine ./vsrengine
+	ENGINETEST_ALL=1 $(GO) test -timeout 60m $(call named,Conformance)
 	cd $(OUTSIDE) && ENGINETEST_ALL=1 $(GO) test -timeout 60m ./...
 
 released: ## record what RELEASE, the tag or commit that is checked out, promises
 	$(if $(RELEASE),,$(error RELEASE=tag is missing))
-	RECORD_RELEASE=1 $(GO) test -count=1 -run '^TestReleased' ./internal/promises ./internal/config ./server ./cmd/diarchy
+	RECORD_RELEASE=1 $(GO) test -count=1 $(call named,Released)
 	RECORD_RELEASE=1 $(GO) test -count=1 -run '^TestMonitoring$$/^names$$' ./deploy/monitoring
 	internal/promises/testdata/record.sh $(RELEASE)
 
@@ -129,7 +130,7 @@ chaos: ## three agents under kills, stops, cuts and damage, at full length: an h
 	$(GO) test ./internal/chaos -v -timeout 3h $(CHAOS) -long
 
 damage: ## every damage to every file of a replica, on every engine: ten minutes; ENGINETEST_SEED=n draws other bytes
-	ENGINETEST_DAMAGE=all $(GO) test -timeout 60m -run '^TestDamage$$' ./vsrengine ./raftengine
+	ENGINETEST_DAMAGE=all $(GO) test -timeout 60m $(call named,Damage([A-Za-z]*_long)?\b)
 
 vuln: ## known vulnerabilities; VULNDB=file:///dir uses a copy of the database
 	$(TOOL) govulncheck $(if $(VULNDB),-db $(VULNDB)) ./...

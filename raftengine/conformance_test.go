@@ -11,25 +11,13 @@ import (
 	"github.com/diarchy/diarchy/raftengine"
 )
 
-// TestConformance runs enginetest's suite on the journal, also with option packed. On the other
-// stores it runs the cases that depend on the store. The tests run in virtual time over an
+// TestConformance runs enginetest's suite on the journal. The tests run in virtual time over an
 // in-memory network, and with ENGINETEST_ALL=1 also over TCP in real time.
 func TestConformance(t *testing.T) {
-	for _, variant := range []struct {
-		name, option, value, trailing string
-		skip                          func(string) string
-	}{
-		{"journal", "log_store", "journal", "1000", enginerig.Busiest}, {"packed", "packed", "true", "50", enginerig.Busiest},
-		{"wal", "log_store", "wal", "1000", enginerig.OnStores}, {"boltdb", "log_store", "boltdb", "1000", enginerig.OnStores},
-	} {
-		options := map[string]string{variant.option: variant.value, "trailing_logs": variant.trailing}
-		t.Run(variant.name, func(t *testing.T) {
-			if race.Enabled && variant.name != "journal" && os.Getenv("ENGINETEST_ALL") == "" {
-				t.Skip("with the race detector, only the journal is tested, to save time")
-			}
-			enginetest.Run(t, enginetest.Start{Driver: raftengine.Driver(), Options: options, Skip: variant.skip})
-		})
-	}
+	t.Run("journal", func(t *testing.T) {
+		options := map[string]string{"log_store": "journal", "trailing_logs": "1000"}
+		enginetest.Run(t, enginetest.Start{Driver: raftengine.Driver(), Options: options, Skip: enginerig.Busiest})
+	})
 	t.Run("tcp", func(t *testing.T) {
 		if os.Getenv("ENGINETEST_ALL") == "" {
 			t.Skip("elections time out on a busy machine; make conformance runs this test")
@@ -39,4 +27,24 @@ func TestConformance(t *testing.T) {
 			Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond,
 		})
 	})
+}
+
+// TestConformance_long runs the suite with option packed. On the other stores it runs the cases
+// that depend on the store.
+func TestConformance_long(t *testing.T) {
+	if race.Enabled && os.Getenv("ENGINETEST_ALL") == "" {
+		t.Skip("with the race detector, only the journal is tested, to save time")
+	}
+	for _, variant := range []struct {
+		name, option, value, trailing string
+		skip                          func(string) string
+	}{
+		{"packed", "packed", "true", "50", enginerig.Busiest},
+		{"wal", "log_store", "wal", "1000", enginerig.OnStores}, {"boltdb", "log_store", "boltdb", "1000", enginerig.OnStores},
+	} {
+		options := map[string]string{variant.option: variant.value, "trailing_logs": variant.trailing}
+		t.Run(variant.name, func(t *testing.T) {
+			enginetest.Run(t, enginetest.Start{Driver: raftengine.Driver(), Options: options, Skip: variant.skip})
+		})
+	}
 }

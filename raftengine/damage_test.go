@@ -8,9 +8,19 @@ import (
 	"github.com/diarchy/diarchy/raftengine"
 )
 
-// TestDamage damages each file of a replica in turn, for each log store. The older stores
-// cannot pass all cases, so they have excuses.
-func TestDamage(t *testing.T) {
+// TestDamage damages each file of a replica in turn.
+func TestDamage(t *testing.T) { damageStore(t, "journal") }
+
+func damageStore(t *testing.T, store string, excuses ...enginetest.Excuse) {
+	options := map[string]string{"trailing_logs": "5", "log_store": store}
+	enginetest.Damage(t, enginetest.Start{Driver: raftengine.Driver(), Options: options}, excuses...)
+}
+
+// TestDamage_long does the same on the older stores. They cannot pass all cases, so they have excuses.
+func TestDamage_long(t *testing.T) {
+	if race.Enabled {
+		t.Skip("with the race detector, only the journal is tested, to save time")
+	}
 	const (
 		noOwner    = "the file does not name the replica that it belongs to"
 		appendOnly = "the store can only append, so a leader repairs its log only at its next start"
@@ -23,7 +33,6 @@ func TestDamage(t *testing.T) {
 		name    string
 		excuses []enginetest.Excuse
 	}{
-		{"journal", nil},
 		{"wal", []enginetest.Excuse{
 			{Kind: "flip", File: "wal/*", Place: "an older entry", Why: atSnapshot}, {File: "wal/wal-meta.db", Why: meta},
 			{Kind: "foreign", File: "wal/*", Why: noOwner}, {Scenario: "ServingLeader", File: "wal/*", Why: appendOnly},
@@ -35,12 +44,6 @@ func TestDamage(t *testing.T) {
 			{Scenario: "ServingAlone", File: "raft.db", Why: mapped}, {Scenario: "ServingFollower", File: "raft.db", Why: mapped},
 		}},
 	} {
-		t.Run(store.name, func(t *testing.T) {
-			if race.Enabled && store.name != "journal" {
-				t.Skip("with the race detector, only the journal is tested, to save time")
-			}
-			options := map[string]string{"trailing_logs": "5", "log_store": store.name}
-			enginetest.Damage(t, enginetest.Start{Driver: raftengine.Driver(), Options: options}, store.excuses...)
-		})
+		t.Run(store.name, func(t *testing.T) { damageStore(t, store.name, store.excuses...) })
 	}
 }

@@ -10,14 +10,18 @@ import (
 )
 
 // TestDifferential checks that the engine behaves the same on the log stores wal and boltdb.
-func TestDifferential(t *testing.T) {
+func TestDifferential(t *testing.T) { differential(t, 0) }
+
+func TestDifferential_long(t *testing.T) { differential(t, 1, 2) }
+
+func differential(t *testing.T, seeds ...uint64) {
 	start := func(store string) enginetest.Start {
 		return enginetest.Start{Driver: raftengine.Driver(), Options: map[string]string{"log_store": store, "trailing_logs": "10"}}
 	}
 	if race.Enabled {
 		t.Skip("make test runs this test without the race detector, to save time")
 	}
-	for seed := range uint64(3) {
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			enginetest.Differential(t, seed, start("wal"), start("boltdb"))

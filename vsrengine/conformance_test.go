@@ -37,12 +37,10 @@ func onRaft() enginetest.Start {
 	return enginetest.Start{Driver: raftengine.Driver(), Options: map[string]string{"trailing_logs": "1000"}}
 }
 
-// TestConformance runs the test suite for engines (enginetest) on disk and in memory
-// mode, both in virtual time. It runs the suite once more on disk, over TCP and in real
-// time.
+// TestConformance runs the test suite for engines (enginetest) on disk, in virtual
+// time. It runs the suite once more over TCP and in real time.
 func TestConformance(t *testing.T) {
 	t.Run("disk", func(t *testing.T) { enginetest.Run(t, onDisk()) })
-	t.Run("memory", func(t *testing.T) { enginetest.Run(t, inMemory()) })
 	t.Run("tcp", func(t *testing.T) {
 		s := onDisk()
 		s.Real, s.Heartbeat, s.Election, s.Skip = true, 100*time.Millisecond, 500*time.Millisecond, enginerig.OnSockets
@@ -50,12 +48,19 @@ func TestConformance(t *testing.T) {
 	})
 }
 
+// TestConformance_long runs the suite in memory mode.
+func TestConformance_long(t *testing.T) { enginetest.Run(t, inMemory()) }
+
 // TestDifferential checks that clients see no difference between the engines.
-func TestDifferential(t *testing.T) {
+func TestDifferential(t *testing.T) { differential(t, 0) }
+
+func TestDifferential_long(t *testing.T) { differential(t, 1, 2, 3) }
+
+func differential(t *testing.T, seeds ...uint64) {
 	if race.Enabled {
 		t.Skip("make test runs this test without the race detector, to save time")
 	}
-	for seed := range uint64(4) {
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			other := onDisk()

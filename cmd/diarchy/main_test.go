@@ -1,5 +1,7 @@
 package main
 
+//test:norace its tests start processes, which the race detector does not watch
+
 import (
 	"bytes"
 	"errors"

@@ -28,9 +28,9 @@ type reader struct {
 	done int    // number of commands and changes so far
 }
 
-// TestFirstPlugin follows docs/first-plugin.md. The output must be the same as on the
+// TestFirstPlugin_long follows docs/first-plugin.md. The output must be the same as on the
 // page, except for times.
-func TestFirstPlugin(t *testing.T) {
+func TestFirstPlugin_long(t *testing.T) {
 	t.Parallel()
 	tmp := tempHere(t)
 	r := &reader{t: t, dir: tmp, tmp: tmp}

@@ -345,7 +345,7 @@ func checkFigures(t *testing.T, out string) {
 
 // 'diarchy dev --break' injects one fault each time. The check must find it on each
 // engine, and report the right reason.
-func TestDevCheckFindsWhatIsBroken(t *testing.T) {
+func TestDevCheckFindsWhatIsBroken_long(t *testing.T) {
 	t.Parallel()
 	want := map[string]string{
 		"skip-write":    `read: 1 of 1000 reads are wrong: key check/first/\d+ was acknowledged but is missing`,

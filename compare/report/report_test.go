@@ -1,5 +1,7 @@
 package report
 
+//test:norace it has no goroutines
+
 import (
 	"bytes"
 	"io"

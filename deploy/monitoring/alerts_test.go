@@ -21,9 +21,9 @@ import (
 	"github.com/diarchy/diarchy/internal/planted/served"
 )
 
-// TestAlertsFire causes a fault of each kind, and waits until a real Prometheus reports it.
+// TestAlertsFire_monitoring causes a fault of each kind, and waits until a real Prometheus reports it.
 // TestRules checks that no alert is missing in this test.
-func TestAlertsFire(t *testing.T) {
+func TestAlertsFire_monitoring(t *testing.T) {
 	if !*long {
 		t.Skip("runs only with -long: make monitoring")
 	}
@@ -186,9 +186,9 @@ func (f *faults) fillDisk(n *dev.Node) {
 	f.do(f.cl.HealDisk(n))
 }
 
-// TestCertificateAlert: Prometheus uses the example configuration to read the metrics of a node
+// TestCertificateAlert_monitoring: Prometheus uses the example configuration to read the metrics of a node
 // with TLS and tokens. The node's certificate expires tomorrow.
-func TestCertificateAlert(t *testing.T) {
+func TestCertificateAlert_monitoring(t *testing.T) {
 	if !*long {
 		t.Skip("runs only with -long: make monitoring")
 	}

@@ -2,6 +2,8 @@
 
 package monitoring
 
+//test:norace its tests start processes, which the race detector does not watch
+
 import (
 	"context"
 	"encoding/json"

@@ -1,5 +1,7 @@
 package main
 
+//test:norace an example; what it uses is tested in the framework
+
 import (
 	"context"
 	"encoding/json"

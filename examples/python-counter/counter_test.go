@@ -4,6 +4,8 @@
 // it does on a node.
 package pythoncounter
 
+//test:norace its tests start processes, which the race detector does not watch
+
 import (
 	"bufio"
 	"crypto/sha256"

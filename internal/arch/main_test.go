@@ -1,5 +1,7 @@
 package arch
 
+//test:norace its tests only read source code
+
 import (
 	"fmt"
 	"go/build"

@@ -39,7 +39,7 @@ func pairOn(driver engine.Driver) bench.EnginesConfig {
 const costBatches = 1000
 
 // BenchmarkCost counts the memory allocations for each command. They do not depend on the speed of
-// the computer. TestCosts compares the counts with the recorded ones.
+// the computer. TestCosts_alone compares the counts with the recorded ones.
 func BenchmarkCost(b *testing.B) {
 	for name, start := range costs {
 		for _, size := range []int{1, 64} {
@@ -70,10 +70,10 @@ func countCost(b *testing.B, t bench.Batcher, size int) {
 // allowedGrowth limits the ratio of a count to the recorded count.
 const allowedGrowth = 1.1
 
-// TestCosts fails if a command needs a tenth more memory allocations, or executes a tenth more
+// TestCosts_alone fails if a command needs a tenth more memory allocations, or executes a tenth more
 // statements of this repository, than testdata/costs.txt says. It counts statements, because many
 // virtual machines cannot count the processor's instructions. RECORD_COSTS=1 writes the file anew.
-func TestCosts(t *testing.T) {
+func TestCosts_alone(t *testing.T) {
 	if err := program.NoteSources(); err != nil {
 		t.Fatal(err)
 	}

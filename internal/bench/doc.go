@@ -57,7 +57,7 @@
 //
 // # Costs
 //
-// Times vary too much between computers for a test. So TestCosts counts each command's allocations and
+// Times vary too much between computers for a test. So TestCosts_alone counts each command's allocations and
 // executed statements, and fails if a count in testdata/costs.txt grows by a tenth. RECORD_COSTS=1
 // records new counts.
 package bench

@@ -2,6 +2,8 @@
 
 package chaos
 
+//test:norace its tests start processes, which the race detector does not watch
+
 import (
 	"flag"
 	"fmt"

@@ -11,9 +11,9 @@ import (
 	"github.com/diarchy/diarchy/internal/eventually"
 )
 
-// TestMovedToNewMachines starts a new node for each old node, and then drains the old
+// TestMovedToNewMachines_procedure starts a new node for each old node, and then drains the old
 // nodes, as docs/operations.md describes. Clients write and read all the time.
-func TestMovedToNewMachines(t *testing.T) {
+func TestMovedToNewMachines_procedure(t *testing.T) {
 	onlyLong(t)
 	onEngines(t, func(t *testing.T, engine string) {
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 500, spares: size})
@@ -33,9 +33,9 @@ func TestMovedToNewMachines(t *testing.T) {
 	})
 }
 
-// TestGrownAndShrunk gives a group two more replicas on new nodes, and drains these nodes
+// TestGrownAndShrunk_procedure gives a group two more replicas on new nodes, and drains these nodes
 // again.
-func TestGrownAndShrunk(t *testing.T) {
+func TestGrownAndShrunk_procedure(t *testing.T) {
 	onlyLong(t)
 	onEngines(t, func(t *testing.T, engine string) {
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 500, spares: 2})
@@ -66,9 +66,9 @@ func TestGrownAndShrunk(t *testing.T) {
 	})
 }
 
-// TestGoneNodeIsReplaced kills a node and never restarts it. Because replace_after is set,
+// TestGoneNodeIsReplaced_procedure kills a node and never restarts it. Because replace_after is set,
 // a spare node must take over its replicas.
-func TestGoneNodeIsReplaced(t *testing.T) {
+func TestGoneNodeIsReplaced_procedure(t *testing.T) {
 	onlyLong(t)
 	onEngines(t, func(t *testing.T, engine string) {
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 500, spares: 1, env: []string{"DIARCHY_REPLACE_AFTER=3s"}})

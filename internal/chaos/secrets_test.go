@@ -27,10 +27,10 @@ import (
 	"github.com/diarchy/diarchy/internal/eventually"
 )
 
-// TestSecretsChange follows the procedures of docs/operations.md: it turns on the encryption
+// TestSecretsChange_long_procedure follows the procedures of docs/operations.md: it turns on the encryption
 // of gossip, changes the gossip key, and replaces the certificate authority. Meanwhile nodes
 // stop and start, and clients write. No client may see an error.
-func TestSecretsChange(t *testing.T) {
+func TestSecretsChange_long_procedure(t *testing.T) {
 	onVSRFirst(t, func(t *testing.T, engine string) {
 		s := startSecured(t, engine)
 		n1, n2, n3 := s.nodes[0], s.nodes[1], s.nodes[2]

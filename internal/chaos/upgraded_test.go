@@ -25,12 +25,12 @@ import (
 // releasedCommits are the commits from which users upgrade, by feature level.
 var releasedCommits = []string{1: "1c9bfe5", 2: "c8593561"}
 
-// TestUpgraded starts a cluster with each released program. It upgrades the nodes one after
+// TestUpgraded_releases_procedure starts a cluster with each released program. It upgrades the nodes one after
 // the other, downgrades them, and upgrades them again. Then it does the same with a
 // simulated later release, which adds something to each format. Clients write and read all
 // the time. The raft group uses the plugin of the released commit, and the VSR group uses
 // today's plugin.
-func TestUpgraded(t *testing.T) {
+func TestUpgraded_releases_procedure(t *testing.T) {
 	if !*long {
 		t.Skip("builds two other releases, so it runs only with -long")
 	}
@@ -243,7 +243,7 @@ func (u *upgrade) refuses(program string) {
 }
 
 // pluginsWorkWith checks that a diarchy program can run a Python plugin that was written
-// for another release. TestUpgraded checks the same for Go plugins.
+// for another release. TestUpgraded_releases_procedure checks the same for Go plugins.
 func pluginsWorkWith(t *testing.T, program, plugin string) {
 	t.Helper()
 	if err := exec.Command("/usr/bin/python3", "-c", "import grpc, google.protobuf").Run(); err != nil {

@@ -1,5 +1,7 @@
 package config
 
+//test:norace it has no goroutines
+
 import (
 	"crypto/sha256"
 	"encoding/hex"

@@ -1,5 +1,7 @@
 package promises
 
+//test:norace its tests only read and compile, and the plugin runs in its own process
+
 import (
 	"fmt"
 	"os"

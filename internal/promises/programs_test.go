@@ -23,9 +23,9 @@ var programs = []string{
 // sdk are the packages of Diarchy that a plugin needs.
 var sdk = []string{"fsm", "plugins/fsmpb", "plugins/internal/wire", "plugins/sdk"}
 
-// TestReleasedProgramsCompile compiles the examples and the plugin project of each
+// TestReleasedProgramsCompile_long compiles the examples and the plugin project of each
 // release, with their tests, against today's packages.
-func TestReleasedProgramsCompile(t *testing.T) {
+func TestReleasedProgramsCompile_long(t *testing.T) {
 	t.Parallel()
 	for _, release := range Releases(t) {
 		overlay := releasedOverlay(t, release, programs)

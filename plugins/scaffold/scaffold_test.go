@@ -1,5 +1,7 @@
 package scaffold
 
+//test:norace it only writes the files of a project
+
 import (
 	"archive/zip"
 	"bytes"

@@ -1,5 +1,7 @@
 package verify_test
 
+//test:norace its tests start processes, which the race detector does not watch
+
 import (
 	"context"
 	"os"

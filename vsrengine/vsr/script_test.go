@@ -1,5 +1,7 @@
 package vsr_test
 
+//test:norace it has no goroutines
+
 import (
 	"fmt"
 	"maps"

@@ -1,5 +1,7 @@
 package vsrsim
 
+//test:norace a simulation runs in one goroutine
+
 import (
 	"os"
 	"strconv"
@@ -11,7 +13,6 @@ import (
 // seeds returns the number of seeds with which a lane is tested. VSRSIM_SEEDS sets this number.
 // The default is large enough that each event in the lane's list "needs" happens at least once.
 // With the race detector the default is smaller, and the test does not require these events.
-// 'make test-long' runs more seeds.
 func seeds(t *testing.T, lane Lane) int {
 	if s := os.Getenv("VSRSIM_SEEDS"); s != "" {
 		n, err := strconv.Atoi(s)
@@ -30,7 +31,11 @@ func seeds(t *testing.T, lane Lane) int {
 }
 
 // Every lane must run without a failure. Each event in its list "needs" must happen at least once.
-func TestLanes(t *testing.T) {
+func TestLanes(t *testing.T) { runLanes(t, seeds) }
+
+func TestLanes_long(t *testing.T) { runLanes(t, func(*testing.T, Lane) int { return 200 }) }
+
+func runLanes(t *testing.T, seeds func(*testing.T, Lane) int) {
 	for _, lane := range Lanes() {
 		if *laneFlag != "" && *laneFlag != string(lane) {
 			continue

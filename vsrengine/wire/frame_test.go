@@ -1,5 +1,7 @@
 package wire
 
+//test:norace it has no goroutines
+
 import (
 	"bytes"
 	"errors"
