@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -22,7 +21,7 @@ type GroupSpec = service.GroupSpec
 
 // ErrRefused means that the state machine executed a command and refused it. The error's
 // message comes from the machine.
-var ErrRefused = &engine.Error{Code: clientpb.CodeRefused, Happened: engine.Yes, Message: "the machine refused the command"}
+var ErrRefused = &engine.Error{Code: codeRefused, Happened: engine.Yes, Message: "the machine refused the command"}
 
 // Group is a handle on a group whose machine takes commands of type C and answers them with
 // type R. If the machine embeds [fsm.Typed], use the same C and R. Commands and answers are

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/window"
@@ -161,7 +160,7 @@ func (n *Node) persist(ctx context.Context, executes bool, call func() error) (i
 		if !executes {
 			e.Happened = engine.No
 		}
-		if clientpb.RowOf(string(e.Code)).Retry == clientpb.Return || !n.sleep(ctx, pause) {
+		if isFinal(e.Code) || !n.sleep(ctx, pause) {
 			return inDoubt, verdict(ctx, &e, inDoubt)
 		}
 		inDoubt = inDoubt || e.Happened == engine.Maybe
