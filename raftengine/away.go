@@ -11,7 +11,8 @@ import (
 // group would stop for that time if it lost another follower, as in a rolling restart.
 //
 // Therefore the transport reports a failed request only when the follower answers heartbeats again.
-// raft then counts few failures, and its pause stays short.
+// raft then counts few failures, and its pause stays short. With option stock, heartbeats do not pass
+// sendHeartbeat, so no follower is known to be silent, and none is awaited.
 
 // awaitReturn waits while a follower does not answer the heartbeats of the given term. The wait also
 // ends if the follower is removed, because raft stops the heartbeats only after it.

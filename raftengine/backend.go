@@ -147,6 +147,7 @@ func exists(path string) (bool, error) {
 type storage struct {
 	kind     string
 	fresh    bool // a new, empty log may be created
+	stock    bool // raft-boltdb gets bbolt's default settings
 	conf     *engine.Config
 	fs       journal.FS
 	log      *slog.Logger
@@ -173,7 +174,7 @@ func (s *storage) open() (backend, error) {
 		}
 		return l, nil
 	case storeBolt:
-		return openSummed(dir, func() (backend, error) { return openBolt(filepath.Join(dir, boltFile)) })
+		return openSummed(dir, func() (backend, error) { return openBolt(filepath.Join(dir, boltFile), s.stock) })
 	}
 	return openSummed(dir, func() (backend, error) { return s.openWAL(filepath.Join(dir, walDir)) })
 }
@@ -212,7 +213,7 @@ func forgetCached(paths ...string) error {
 	return nil
 }
 
-func openBolt(path string) (backend, error) {
+func openBolt(path string, stock bool) (backend, error) {
 	if err := createBolt(path); err != nil {
 		return nil, fmt.Errorf("create log store %s: %w", path, err)
 	}
@@ -222,11 +223,12 @@ func openBolt(path string) (backend, error) {
 	if err := checkBolt(path); err != nil {
 		return nil, err
 	}
-	b, err := raftboltdb.New(raftboltdb.Options{
-		Path: path,
-		// The list of free pages is rebuilt at start instead of being written at each commit.
-		BoltOptions: &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},
-	})
+	options := *bbolt.DefaultOptions
+	options.Timeout = time.Second
+	if !stock { // the list of free pages is rebuilt at start instead of being written at each commit
+		options.NoFreelistSync, options.FreelistType = true, bbolt.FreelistMapType
+	}
+	b, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &options})
 	if err != nil {
 		return nil, fmt.Errorf("open log store %s: %w", path, err)
 	}

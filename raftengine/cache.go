@@ -20,6 +20,7 @@ type cache struct {
 	bytesMax int
 }
 
+// newCache returns an empty cache. One for 0 entries stays empty.
 func newCache(entries, bytes int) *cache {
 	return &cache{ring: make([]*raft.Log, entries), bytesMax: bytes}
 }
@@ -38,6 +39,9 @@ func (c *cache) get(index uint64, into *raft.Log) bool {
 
 // add stores entries that were just appended to the log.
 func (c *cache) add(logs []*raft.Log) {
+	if len(c.ring) == 0 {
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range logs {

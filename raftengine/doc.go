@@ -1,7 +1,9 @@
-// Package raftengine implements engine.Engine with hashicorp/raft. It is as thin as that
-// interface allows. Its log store notices damaged entries and replaces them by copies from
-// other replicas. The package runs no state machine, keeps no sessions and does not interpret
-// commands.
+// Package raftengine implements engine.Engine with hashicorp/raft. The library is not patched,
+// but the package is much more than an adapter. It mends faults of the library, has its own log
+// store and repairs it from other replicas, lets the leader send entries that it has not synced yet,
+// answers heartbeats for idle followers and steers the library's timers. docs/raft.md lists every
+// addition with its reason. Option stock turns off all that are not mends (stock.go). The package
+// runs no state machine, keeps no sessions and does not interpret commands.
 //
 // Read engine.go first: the parts of a replica, and how it starts and stops. Then propose.go
 // and pending.go (how each proposal gets exactly one outcome), fsm.go (how committed entries

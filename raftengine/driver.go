@@ -70,6 +70,9 @@ func (e *replica) raftConfig() *raft.Config {
 	c.TrailingLogs = e.set.trailing
 	c.NoLegacyTelemetry = true
 	c.Logger = hlog.New(e.log, "raft", slog.LevelWarn, repeatedPeerLogs...)
+	if e.set.stock {
+		useStockLimits(c)
+	}
 	return c
 }
 

@@ -201,6 +201,9 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 		return err
 	}
 	back := e.disk
+	if e.set.stock {
+		back = withRaftsCache(back)
+	}
 	if s.backend != nil {
 		back = s.backend(back)
 	}
@@ -210,6 +213,9 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	w := newStallWatch(e.set.stallAfter, e.onStorageHang)
 	if e.store, err = openStore(back, w, e.confs); err != nil {
 		return errors.Join(err, back.Close())
+	}
+	if e.set.stock {
+		e.store.cache = newCache(0, 0)
 	}
 	e.store.repair, e.store.onEnd = e.repairEntry, e.lostEnd.onAppend
 	if err := e.lostEnd.load(); err != nil {

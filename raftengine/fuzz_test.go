@@ -77,7 +77,7 @@ func FuzzQuestion(f *testing.F) {
 // If checkBolt accepts a file, bbolt can read it without crashing the process.
 func FuzzBoltFile(f *testing.F) {
 	small := filepath.Join(f.TempDir(), "small")
-	b, err := openBolt(small)
+	b, err := openBolt(small, false)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func FuzzBoltFile(f *testing.F) {
 			return
 		}
 		var store backend
-		if catchPanic(func() (err error) { store, err = openBolt(path); return err }) != nil {
+		if catchPanic(func() (err error) { store, err = openBolt(path, false); return err }) != nil {
 			return
 		}
 		defer func() { _ = catchPanic(store.Close) }()

@@ -55,7 +55,6 @@ func (e *replica) healLog(ctx context.Context) error {
 	if w.findDamage(); !w.needed() {
 		return nil
 	}
-	e.log.Warn("the log is damaged; fetching the damaged entries from other replicas", "damaged", w.String())
 	return w.heal(ctx)
 }
 
@@ -187,6 +186,10 @@ func (w *logRepair) heal(ctx context.Context) error {
 	if len(w.e.otherMembers()) == 0 {
 		return engine.BeyondRepair(fmt.Errorf("%s: damaged on this disk, and the group has no other replica that could have a copy: restore a backup (diarchy group snapshot restore) into a new group, or continue without the lost entries (diarchy group recover)", w))
 	}
+	if w.e.set.stock {
+		return fmt.Errorf("%s: damaged on this disk, and %w", w, errStockRepairsNothing)
+	}
+	w.e.log.Warn("the log is damaged; fetching the damaged entries from other replicas", "damaged", w.String())
 	for {
 		heard := w.askAll(ctx)
 		if err := w.storeReceived(heard); err != nil && !errors.Is(err, errAppendOnly) {

@@ -33,6 +33,7 @@ const (
 	trailingLogsOption   = "trailing_logs"
 	logStoreOption       = "log_store"
 	packedOption         = "packed"
+	stockOption          = "stock"
 	heartbeatOption      = "heartbeat"
 	electionOption       = "election"
 	durabilityInMemory   = "memory"
@@ -51,13 +52,14 @@ const (
 type settings struct {
 	logStore            string // "": the existing store, or defaultStore for a new replica
 	numbering           numbering
+	stock               bool // only the additions that are mends (stock.go)
 	trailing            uint64
 	heartbeat, election time.Duration
 	stallAfter          time.Duration
 	entryBytes          int
 }
 
-var optionKeys = []string{electionOption, heartbeatOption, logStoreOption, packedOption, trailingLogsOption}
+var optionKeys = []string{electionOption, heartbeatOption, logStoreOption, packedOption, stockOption, trailingLogsOption}
 
 // Driver returns this engine's entry for cmd/diarchy's table of engines.
 func Driver() engine.Driver {
@@ -81,10 +83,20 @@ func checkConfig(c engine.Config) error {
 	}
 	c.Dir = "any"
 	s, err := settingsOf(&c)
-	if err == nil && s.logStore == storeJournal && defaultStore(c.Level) != storeJournal {
-		err = fmt.Errorf("option %s = %q: nodes of an earlier release cannot read it; upgrade them first, see 'diarchy upgrade status'", logStoreOption, storeJournal)
+	stock, named := c.Options[stockOption] // earlier releases refuse the key, whatever its value
+	switch {
+	case err != nil:
+		return err
+	case s.logStore == storeJournal && defaultStore(c.Level) != storeJournal:
+		return needsUpgrade(logStoreOption, storeJournal)
+	case named && c.Level != 0 && c.Level < level.RaftStock:
+		return needsUpgrade(stockOption, stock)
 	}
-	return err
+	return nil
+}
+
+func needsUpgrade(key, value string) error {
+	return fmt.Errorf("option %s = %q: nodes of an earlier release cannot read it; upgrade them first, see 'diarchy upgrade status'", key, value)
 }
 
 func memoryStoreError() error {
@@ -97,6 +109,10 @@ func parseOptions(options map[string]string) (settings, error) {
 		if err := s.set(key, value); err != nil {
 			return s, err
 		}
+	}
+	if s.stock {
+		err := s.applyStock()
+		return s, err
 	}
 	return s, nil
 }
@@ -113,10 +129,12 @@ func (s *settings) set(key, value string) (err error) {
 			err = fmt.Errorf("option %s = %q: expected a whole number of entries", key, value)
 		}
 	case packedOption:
-		s.numbering = map[string]numbering{"true": packMax, "false": 1}[value]
-		if s.numbering == 0 {
-			err = fmt.Errorf("option %s = %q: expected \"true\" or \"false\"", key, value)
+		var packed bool
+		if packed, err = parseSwitch(key, value); packed {
+			s.numbering = packMax
 		}
+	case stockOption:
+		s.stock, err = parseSwitch(key, value)
 	case heartbeatOption:
 		s.heartbeat, err = parseTimeout(key, value)
 	case electionOption:
@@ -125,6 +143,13 @@ func (s *settings) set(key, value string) (err error) {
 		err = fmt.Errorf("option %q: engine raft has no such option; it has %s", key, strings.Join(optionKeys, ", "))
 	}
 	return err
+}
+
+func parseSwitch(key, value string) (bool, error) {
+	if value != "true" && value != "false" {
+		return false, fmt.Errorf("option %s = %q: expected \"true\" or \"false\"", key, value)
+	}
+	return value == "true", nil
 }
 
 func parseTimeout(key, value string) (time.Duration, error) {
@@ -156,7 +181,7 @@ func settingsOf(c *engine.Config) (settings, error) {
 
 // storage determines which log store the replica uses.
 func (s *settings) storage(c *engine.Config, log *slog.Logger, counters metrics.Collector) (*storage, error) {
-	out := &storage{conf: c, fs: journal.OS, log: log, counters: counters}
+	out := &storage{conf: c, stock: s.stock, fs: journal.OS, log: log, counters: counters}
 	var err error
 	out.kind, out.fresh, err = storeOf(s.logStore, defaultStore(c.Level), c.Dir)
 	return out, err

@@ -35,7 +35,7 @@ func (e *replica) feed() {
 		// Gosched lets them add their proposals first, so raft gets one large batch. Otherwise
 		// it would get a small batch now, and the rest only after the fsync of this batch. A
 		// single caller has nobody to wait for.
-		if crowd > 0 {
+		if crowd > 0 && !e.set.stock {
 			runtime.Gosched()
 		}
 		for {
@@ -79,7 +79,7 @@ func (e *replica) nextFeed(batch []engine.Proposal, logs []raft.Log) (r *raft.Ra
 
 // onDispatch is called before raft stores entries. It reports whether the store may write them
 // in the background (writebehind.go). The store may do so if this replica proposed the entries,
-// and if the group has other voters, which store them too.
+// and if the group has other voters, which store them too. With option stock it never may.
 func (e *replica) onDispatch(logs []*raft.Log) (inBackground bool) {
 	e.trans.logEnd.appending(logs[len(logs)-1].Index)
 	own, refused, marker := e.pend.dispatch(logs)
@@ -97,7 +97,7 @@ func (e *replica) onDispatch(logs []*raft.Log) (inBackground bool) {
 		signal(e.feedWake)
 	}
 	c, _ := e.confs.latest()
-	return own == len(logs) && !isOnlyVoter(c.conf, e.id)
+	return own == len(logs) && !e.set.stock && !isOnlyVoter(c.conf, e.id)
 }
 
 // holdProposals keeps proposals in the inbox until a marker is in the log. If the parameter "marker"

@@ -114,7 +114,7 @@ func (e *replica) compactLog() error {
 		return nil
 	}
 	high := min(all[len(all)-1].Index, all[0].Index-1, last-e.set.trailing)
-	if from := e.trans.peers.keepFrom(last); from != 0 {
+	if from := e.trans.peers.keepFrom(last); from != 0 && !e.set.stock {
 		high = min(high, from-1)
 	}
 	for low := first; low <= high; low += deleteStep {

@@ -24,10 +24,14 @@ import (
 //     entries up to that higher index, it would commit them.
 //   - An AppendEntries is limited in bytes, not only in entries.
 //   - Responses are recorded (peers.go), for reads and for the followers' progress.
+//   - A replica that has lost the end of its log asks for no votes (lostend.go).
+//
+// Without option stock, it also does this:
+//
 //   - Heartbeats of all groups share a connection (hub.go). A follower that is up to date gets
 //     nothing else (rest.go).
 //   - After a failed request, replication waits until the follower answers heartbeats again (away.go).
-//   - A replica that has lost the end of its log asks for no votes (lostend.go).
+//   - It decides when a pipeline ends, and when it carries a new commit index (pipeline.steer).
 //
 // transport does not implement raft.WithClose, so raft does not close it. A restarted raft uses
 // the same transport, and the engine closes it at the end.
@@ -39,7 +43,8 @@ type transport struct {
 	gate         *gate
 	peers        *peers
 	logEnd       *logEnd
-	hub          *hub
+	stock        bool
+	hub          *hub // nil with option stock
 	group        engine.GroupIdentity
 	log          *slog.Logger
 	durableIndex func() uint64 // returns the last index that is durable on this replica
@@ -93,7 +98,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	}
 	log := e.log
 	t := &transport{
-		admitted: make(chan raft.RPC), lostEnd: &e.lostEnd,
+		admitted: make(chan raft.RPC), lostEnd: &e.lostEnd, stock: e.set.stock,
 		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(), group: c.Group,
 		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		gatherFor: e.set.heartbeat / gatherShare, patience: e.set.heartbeat / patienceShare,
@@ -105,7 +110,9 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 		Stream: layer, MaxPool: 3, MaxRPCsInFlight: maxRPCsInFlight, Timeout: transportTimeout,
 		Logger: hlog.New(log, "raft-net", slog.LevelWarn),
 	})
-	t.hub = joinHub(t, c.Streams)
+	if !t.stock {
+		t.hub = joinHub(t, c.Streams)
+	}
 	return t, nil
 }
 
@@ -123,10 +130,12 @@ func (t *transport) awaitStorage() error {
 func (t *transport) close() {
 	t.once.Do(func() {
 		close(t.closed)
-		t.endSent()
-		t.hub.eachLink(t.endAllSent)
-		t.endReceived()
-		t.hub.leave(t)
+		if !t.stock {
+			t.endSent()
+			t.hub.eachLink(t.endAllSent)
+			t.endReceived()
+			t.hub.leave(t)
+		}
 		_ = t.net.Close() // always returns nil
 		t.layer.closeConns()
 	})
@@ -165,7 +174,7 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	if err := t.gate.pass(); err != nil {
 		return err
 	}
-	if isHeartbeat(req) {
+	if isHeartbeat(req) && !t.stock {
 		return t.sendHeartbeat(id, to, req, resp)
 	}
 	confine(req, t.durableIndex())
@@ -197,7 +206,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	if err := t.gate.pass(); err != nil {
 		return nil, err
 	}
-	if t.pauseReplication(id) {
+	if !t.stock && t.pauseReplication(id) {
 		return nil, raft.ErrPipelineReplicationNotSupported // raft returns to single requests, and later calls this method again
 	}
 	p, err := t.net.AppendEntriesPipeline(id, to)
@@ -251,13 +260,10 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 		return nil, err
 	}
 	confine(req, p.t.durableIndex())
-	switch {
-	case len(req.Entries) > 0 && p.t.logEnd.last() > req.PrevLogEntry+farBehind:
-		return nil, errFarBehind
-	case len(req.Entries) > 0:
-		p.holdCommit(req, time.Now())
-	case time.Since(p.busy) > pauseAfter && p.t.peers.isUpToDate(p.id, req.Term, req.PrevLogEntry):
-		return nil, errUpToDate
+	if !p.t.stock {
+		if err := p.steer(req); err != nil {
+			return nil, err
+		}
 	}
 	sent := p.t.peers.stamp()
 	f, err := p.AppendPipeline.AppendEntries(req, resp)
@@ -275,6 +281,19 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	}
 	p.last, p.sent = f, sent
 	return f, nil
+}
+
+// steer returns an error if the pipeline is better ended. Otherwise it may lower the request's commit index.
+func (p *pipeline) steer(req *raft.AppendEntriesRequest) error {
+	switch {
+	case len(req.Entries) > 0 && p.t.logEnd.last() > req.PrevLogEntry+farBehind:
+		return errFarBehind
+	case len(req.Entries) > 0:
+		p.holdCommit(req, time.Now())
+	case time.Since(p.busy) > pauseAfter && p.t.peers.isUpToDate(p.id, req.Term, req.PrevLogEntry):
+		return errUpToDate
+	}
+	return nil
 }
 
 // holdCommit makes most requests with entries repeat the previous commit index. When raft's follower
@@ -340,7 +359,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req
 	if t.withhold != nil && t.withhold() {
 		return errWithheld
 	}
-	if d := t.peers.installPause(id, req.LastLogIndex, req.LastLogTerm); d > 0 {
+	if d := t.peers.installPause(id, req.LastLogIndex, req.LastLogTerm); d > 0 && !t.stock {
 		t.log.Warn("a follower asks again for a snapshot that it has already installed", "peer", id, "index", req.LastLogIndex, "sent again in", d)
 		select {
 		case <-time.After(d):

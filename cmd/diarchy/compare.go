@@ -18,8 +18,9 @@ Each engine runs as in production: three node processes, real sockets, and every
 synced to disk by a majority. After every round the clients' history is checked for
 lost or wrong answers.
 
-An engine can have variants (raft:wal, raft:boltdb, raft:packed, vsr:disk, vsr:memory) and
-options of its group, joined by +: raft:boltdb+heartbeat=200ms+election=200ms.
+An engine can have variants (raft:stock, raft:wal, raft:boltdb, raft:packed, vsr:disk,
+vsr:memory) and options of its group, joined by +: raft:boltdb+heartbeat=200ms+election=200ms.
+raft:stock is hashicorp/raft as it ships, without Diarchy's additions for speed.
 
 Ctrl-C stops the comparison and reports the finished rounds; a second Ctrl-C stops at once.
 docs/comparing.md explains how to compare fairly and what the figures mean.`

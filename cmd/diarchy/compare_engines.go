@@ -12,8 +12,8 @@ import (
 // variant is a word after the colon, such as "boltdb" in "raft:boltdb".
 var variants = map[string]func(word string, a *compare.Agents){
 	"raft": func(word string, a *compare.Agents) {
-		if word == "packed" {
-			a.Options["packed"] = "true"
+		if word == "packed" || word == "stock" {
+			a.Options[word] = "true"
 		} else {
 			a.Options["log_store"] = word
 		}

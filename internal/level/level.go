@@ -51,6 +51,8 @@ const (
 	NumbersJump = 3
 	// BackupIDs: the names of backups have the cluster's id.
 	BackupIDs = 3
+	// RaftStock: groups on raft may have the option "stock".
+	RaftStock = 3
 )
 
 // Check returns an error if this release does not support the given level. The error begins
