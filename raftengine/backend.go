@@ -4,53 +4,23 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/durable"
-	"github.com/diarchy/diarchy/internal/hlog"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/metrics"
-	"go.etcd.io/bbolt"
 )
 
-// backend stores raft's log and the few values that raft keeps beside it, such as its term and
-// its vote.
-type backend interface {
-	raft.LogStore
-	raft.StableStore
-	io.Closer
-}
-
-// repairer is a backend that reports damaged entries and can repair its log.
-type repairer interface {
-	backend
-	// damage returns what is damaged above an index. It may read the whole log.
-	damage(above uint64) (damage, error)
-	// repair rewrites damaged entries. It returns errAppendOnly, even for an empty list, if the
-	// store can only append.
-	repair(logs []*raft.Log) error
-	// cut durably removes the entry at the given index and all later entries.
-	cut(index uint64) error
-}
-
-type damage struct {
-	lost []uint64 // indexes of the entries that cannot be read, ascending
-	// end is the last entry that this log ever stored. It may be beyond the log's current end.
-	end entryID
-	// uncertain is true if there is also damage whose place in the log is unknown.
-	uncertain bool
-}
+// backend is the store of raft's log.
+type backend = logstore.Backend
 
 // entryID identifies an entry of raft's log. Two logs that both have the entry are equal up to
 // this entry.
@@ -62,13 +32,8 @@ func (a entryID) before(b entryID) bool {
 	return a.term < b.term || a.term == b.term && a.index < b.index
 }
 
-// The name of each store's files in the replica's directory.
-const (
-	walDir   = "wal"
-	boltFile = "raft.db"
-)
-
-var storePlaces = map[string]string{storeJournal: journalDir, storeWAL: walDir, storeBolt: boltFile}
+// storePlaces has the name of each store's files in the replica's directory.
+var storePlaces = map[string]string{storeJournal: journallog.Dir, storeWAL: oldstore.WALDir, storeBolt: oldstore.BoltFile}
 
 // storeOf returns the kind of the replica's log store. An existing log keeps its kind. A new
 // replica gets the configured kind, or the standard kind if none is configured. If the log of
@@ -83,7 +48,7 @@ func storeOf(configured, standard, dir string) (kind string, fresh bool, err err
 		if err != nil {
 			return "", false, fmt.Errorf("look for a log: %w", err)
 		}
-		if k == storeBolt && isRefusal(filepath.Join(dir, boltFile)) {
+		if k == storeBolt && isRefusal(filepath.Join(dir, oldstore.BoltFile)) {
 			continue
 		}
 		if found && kind != "" {
@@ -104,7 +69,7 @@ func storeOf(configured, standard, dir string) (kind string, fresh bool, err err
 	}
 	switch {
 	case kind == "" && began:
-		return "", false, fmt.Errorf("the log of this replica is missing from %s, and its votes with it: %w", dir, errForgotten)
+		return "", false, fmt.Errorf("the log of this replica is missing from %s, and its votes with it: %w", dir, logstore.ErrForgotten)
 	case kind == "" && configured == "":
 		kind = standard
 	case kind == "":
@@ -119,7 +84,7 @@ func storeOf(configured, standard, dir string) (kind string, fresh bool, err err
 const refusalText = "The log of this replica is in the directory named journal. A release that looks for it here is too old for it.\n"
 
 func refuseOlderReleases(dir string) error {
-	path := filepath.Join(dir, boltFile)
+	path := filepath.Join(dir, oldstore.BoltFile)
 	if found, err := exists(path); found || err != nil {
 		return err
 	}
@@ -131,9 +96,6 @@ func isRefusal(path string) bool {
 	info, err := os.Lstat(path)
 	return err == nil && info.Mode().IsRegular() && info.Size() < 2*int64(len(refusalText))
 }
-
-// errForgotten is for a replica that has lost its votes and must not rejoin under its name.
-var errForgotten = engine.BeyondRepair(errors.New("this replica cannot take part any more; replace it: diarchy group replace GROUP OLD NEW"))
 
 func exists(path string) (bool, error) {
 	_, err := os.Lstat(path)
@@ -166,17 +128,21 @@ func (s *storage) open() (backend, error) {
 		if err := refuseOlderReleases(dir); err != nil {
 			return nil, fmt.Errorf("write the notice for older releases: %w", err)
 		}
-		c := journalConfig(s.conf, filepath.Join(dir, journalDir), s.fs, s.log)
+		c := s.journalConfig()
 		c.SegmentFirst = cmp.Or(int64(s.fileBytes), c.SegmentFirst)
-		l, err := openJournalLog(c, s.fresh, s.onLost)
+		l, err := journallog.Open(c, s.fresh, s.onLost)
 		if err != nil {
 			return nil, withRemedy(err)
 		}
 		return l, nil
 	case storeBolt:
-		return openSummed(dir, func() (backend, error) { return openBolt(filepath.Join(dir, boltFile), s.stock) })
+		return oldstore.OpenBolt(dir, s.stock)
 	}
-	return openSummed(dir, func() (backend, error) { return s.openWAL(filepath.Join(dir, walDir)) })
+	return oldstore.OpenWAL(dir, oldstore.WALConfig{FileBytes: s.fileBytes, Log: s.log, Counters: s.counters})
+}
+
+func (s *storage) journalConfig() journal.Config {
+	return journallog.Config(s.conf, filepath.Join(s.conf.Dir, journallog.Dir), s.fs, s.log)
 }
 
 // withRemedy adds the next step to the error of a journal that cannot be repaired.
@@ -185,107 +151,10 @@ func withRemedy(err error) error {
 		journal.ErrNotFormatted, journal.ErrFormatLost, journal.ErrFormatDamaged, journal.ErrBootDamaged, journal.ErrRecordDamaged, fs.ErrNotExist,
 	} {
 		if errors.Is(err, gone) {
-			return fmt.Errorf("%w: %w", err, errForgotten)
+			return fmt.Errorf("%w: %w", err, logstore.ErrForgotten)
 		}
 	}
 	return err
-}
-
-// forgetCached drops files from the page cache, so that they are read from the disk. After a
-// failed fsync the cache may hold data that never reached the disk.
-func forgetCached(paths ...string) error {
-	for _, path := range paths {
-		f, err := journal.OS.OpenFile(path, os.O_RDWR)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue // a new store
-		}
-		if err != nil {
-			return fmt.Errorf("open log store: %w", err)
-		}
-		err = f.Sync()
-		if size, sizeErr := f.Size(); sizeErr == nil {
-			f.Uncache(0, size)
-		}
-		if err := errors.Join(err, f.Close()); err != nil {
-			return fmt.Errorf("sync log store %s: %w", path, err)
-		}
-	}
-	return nil
-}
-
-func openBolt(path string, stock bool) (backend, error) {
-	if err := createBolt(path); err != nil {
-		return nil, fmt.Errorf("create log store %s: %w", path, err)
-	}
-	if err := forgetCached(path); err != nil {
-		return nil, err
-	}
-	if err := checkBolt(path); err != nil {
-		return nil, err
-	}
-	options := *bbolt.DefaultOptions
-	options.Timeout = time.Second
-	if !stock { // the list of free pages is rebuilt at start instead of being written at each commit
-		options.NoFreelistSync, options.FreelistType = true, bbolt.FreelistMapType
-	}
-	b, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &options})
-	if err != nil {
-		return nil, fmt.Errorf("open log store %s: %w", path, err)
-	}
-	return b, nil
-}
-
-// createBolt creates an empty bbolt file if there is none. The file gets its name when it is complete.
-// Otherwise a power cut could leave a part of it, and every later start would call that damage.
-func createBolt(path string) error {
-	if found, err := exists(path); found || err != nil {
-		return err
-	}
-	tmp := path + unfinished
-	if err := os.RemoveAll(tmp); err != nil {
-		return err
-	}
-	db, err := bbolt.Open(tmp, 0o600, nil) // syncs the file
-	if err != nil {
-		return err
-	}
-	if err := db.Close(); err != nil {
-		return err
-	}
-	return os.Rename(tmp, path)
-}
-
-func (s *storage) openWAL(path string) (backend, error) {
-	if err := durable.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("make log directory: %w", err)
-	}
-	meta := filepath.Join(path, metadb.FileName)
-	segments, err := filepath.Glob(filepath.Join(path, "*.wal"))
-	if err != nil {
-		return nil, fmt.Errorf("look for log files: %w", err)
-	}
-	slices.Sort(segments) // by age: only the newest two can have unsynced data
-	if err := forgetCached(append(segments[max(0, len(segments)-2):], meta)...); err != nil {
-		return nil, err
-	}
-	if err := checkBolt(meta); err != nil {
-		return nil, err
-	}
-	// If wal.Open fails, for example on a full disk, raft-wal leaves its metadata file open and
-	// locked. The next attempt would then wait for that lock forever. So this function creates
-	// the metadata store itself, to be able to close it if wal.Open fails.
-	db := &metadb.BoltMetaDB{}
-	w, err := wal.Open(path, wal.WithMetaStore(db), wal.WithSegmentFiler(newWALFiles(path)), wal.WithSegmentSize(cmp.Or(s.fileBytes, wal.DefaultSegmentSize)),
-		wal.WithLogger(hlog.New(s.log, "raft-wal", slog.LevelWarn)), wal.WithMetricsCollector(s.counters))
-	if err != nil {
-		_ = db.Close()
-		return nil, fmt.Errorf("open log store %s: %w", path, err)
-	}
-	// raft-wal syncs the name of a new file at the first append, but not if another process created the file.
-	if err := durable.SyncDir(path); err != nil {
-		return nil, errors.Join(err, w.Close())
-	}
-	return w, nil
 }
 
 type memoryBackend struct{ *raft.InmemStore }
@@ -294,11 +163,11 @@ func (memoryBackend) Close() error { return nil }
 
 // usesWAL reports whether the log store is raft-wal.
 func (e *replica) usesWAL() bool {
-	b, summed := e.disk.(*summedLog)
+	b, summed := e.disk.(*oldstore.Log)
 	if !summed {
 		return false
 	}
-	_, bolt := b.backend.(*raftboltdb.BoltStore)
+	_, bolt := b.BoltBytes()
 	return !bolt
 }
 
@@ -306,13 +175,12 @@ func (e *replica) usesWAL() bool {
 func (e *replica) logWrites() (bytes, syncs uint64, known bool) {
 	appends := e.store.appends.Load()
 	switch b := e.disk.(type) {
-	case *journalLog:
-		s := b.j.Stats()
+	case *journallog.Log:
+		s := b.Stats()
 		return s.Bytes, s.Syncs, true
-	case *summedLog:
-		if bolt, ok := b.backend.(*raftboltdb.BoltStore); ok {
-			stats := bolt.Stats() // bbolt writes the changed pages, and at each commit its meta page
-			return uint64(stats.TxStats.GetPageAlloc()) + appends*uint64(os.Getpagesize()), 2 * appends, true
+	case *oldstore.Log:
+		if changed, bolt := b.BoltBytes(); bolt { // bbolt writes the changed pages, and at each commit its meta page
+			return changed + appends*uint64(os.Getpagesize()), 2 * appends, true
 		}
 		const frame = 8 // raft-wal's header for an entry and for a commit
 		c := e.wal.Summary().Counters

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 )
 
@@ -16,47 +17,6 @@ import (
 func openLog(kind string, c *engine.Config) (backend, error) {
 	from := storage{kind: kind, fresh: true, conf: c, fs: journal.OS, log: slog.New(slog.DiscardHandler), counters: newWALCounters()}
 	return from.open()
-}
-
-// After a failed open, for example on a full disk, the log can be opened again: the
-// failed attempt must release the log's lock.
-func TestLogCanBeOpenedAfterAFailedOpen(t *testing.T) {
-	dir := t.TempDir()
-	open := func() (backend, error) {
-		return openLog(storeWAL, &engine.Config{Dir: dir})
-	}
-	b, err := open()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := b.Close(); err != nil {
-		t.Fatal(err)
-	}
-	segments, err := filepath.Glob(filepath.Join(dir, walDir, "*.wal"))
-	if err != nil || len(segments) != 1 {
-		t.Fatalf("log files %v, %v", segments, err)
-	}
-	if err := os.Remove(segments[0]); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Mkdir(segments[0], 0o700); err != nil {
-		t.Fatal(err)
-	}
-	for range 2 { // if the lock were kept, the second attempt would hang
-		if b, err := open(); err == nil {
-			_ = b.Close()
-			t.Fatal("a log whose segment is a directory was opened")
-		}
-	}
-	if err := os.Remove(segments[0]); err != nil {
-		t.Fatal(err)
-	}
-	if b, err = open(); err != nil {
-		t.Fatal(err)
-	}
-	if err := b.Close(); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // The name of every file and directory must be durable before the replica relies on it.
@@ -84,10 +44,10 @@ func TestNamesAreSynced(t *testing.T) {
 				snapshot := filepath.Join(snapshotDir, must(n.E.snaps.List())[0].ID)
 				want := []string{storePlaces[kind], snapshotDir, snapshot + unfinished + "/state.bin", snapshot + "/" + sumFile}
 				if kind == storeWAL {
-					want = append(want, walDir+"/00000000000000000001-0000000000000000.wal")
+					want = append(want, oldstore.WALDir+"/00000000000000000001-0000000000000000.wal")
 				}
 				if kind != storeJournal {
-					want = append(want, noteFile)
+					want = append(want, "log-end")
 				}
 				mu.Lock()
 				defer mu.Unlock()
@@ -98,17 +58,5 @@ func TestNamesAreSynced(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-// A power cut may leave a part of a new bbolt file.
-func TestInterruptedCreationOfBolt(t *testing.T) {
-	dir := t.TempDir()
-	part := filepath.Join(dir, boltFile+unfinished)
-	if err := os.WriteFile(part, make([]byte, 8192), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := must(openLog(storeBolt, &engine.Config{Dir: dir})).Close(); err != nil || must(exists(part)) {
-		t.Errorf("the file was not created under its temporary name, or: %v", err)
 	}
 }

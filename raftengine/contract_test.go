@@ -18,6 +18,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/enginerig"
 	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
 	"github.com/hashicorp/raft"
@@ -79,7 +81,7 @@ func (r *contractRun) run(steps int) {
 	r.restartOdds = []int{2, 4, 10, 30}[r.seed%4]
 	if r.kind == storeJournal {
 		r.disk = memfs.New()
-		r.must(os.Mkdir(filepath.Join(r.dir, journalDir), 0o700)) // storeOf looks for it on the real disk
+		r.must(os.Mkdir(filepath.Join(r.dir, journallog.Dir), 0o700)) // storeOf looks for it on the real disk
 	}
 	r.compacted = map[uint64]*raft.Log{}
 	defer r.close()
@@ -275,10 +277,10 @@ func (r *contractRun) open() {
 	}
 	r.e = newEngine(c, must(settingsOf(c)))
 	r.must(r.e.openStorage(c, hooks))
-	h := r.e.disk.(repairer)
+	h := r.e.disk.(logstore.Repairer)
 	base, err := r.e.removeReplacedLog(h)
 	r.must(err)
-	w := &logRepair{e: r.e, h: h, base: base, damage: must(h.damage(base))}
+	w := &logRepair{e: r.e, h: h, base: base, damage: must(h.Damage(base))}
 	if w.findDamage(); w.needed() {
 		r.fatalf("an intact log is called damaged: %s", w)
 	}
@@ -299,12 +301,12 @@ func (r *contractRun) compare() {
 	r.compareLogs()
 	stable := raftStable{r.e.store}
 	for _, key := range [][]byte{keyCurrentTerm, keyVoteTerm} {
-		if got, err := stable.GetUint64(key); got != must(r.want.GetUint64(key)) || err != nil && (got != 0 || err.Error() != notFound) {
+		if got, err := stable.GetUint64(key); got != must(r.want.GetUint64(key)) || err != nil && (got != 0 || err.Error() != logstore.NotFound) {
 			r.fatalf("%s is %d, %v", key, got, err)
 		}
 	}
 	want, _ := r.want.Get(keyVoteCandidate)
-	if got, err := stable.Get(keyVoteCandidate); !bytes.Equal(got, want) || err != nil && err.Error() != notFound {
+	if got, err := stable.Get(keyVoteCandidate); !bytes.Equal(got, want) || err != nil && err.Error() != logstore.NotFound {
 		r.fatalf("the vote is %q, %v; want %q", got, err, want)
 	}
 	var listed []entryID

@@ -8,8 +8,10 @@
 // Read engine.go first: the parts of a replica, and how it starts and stops. Then propose.go
 // and pending.go (how each proposal gets exactly one outcome), fsm.go (how committed entries
 // reach the host), read.go, snapshot.go, transport.go (what a replica sends), admit.go (what it
-// accepts) and store.go. The disk: journallog.go (raft's log in a vsrengine/journal), heal.go (how
-// damaged entries are repaired), lostend.go (how a replica votes after it lost the end of its log).
+// accepts) and store.go. The disk: heal.go (how damaged entries are repaired), lostend.go (how a
+// replica votes after it lost the end of its log). The log stores are packages below this one:
+// internal/journallog (the default) and internal/oldstore (raft-wal and raft-boltdb). So is
+// internal/idle, which carries the heartbeats and steers the timers.
 //
 // # What it uses of raft, and what it does not
 //

@@ -51,10 +51,8 @@ func (e *replica) startRaft() error {
 		e.trans.logEnd.interrupt()
 		return false
 	}))
-	e.pacing.Lock()
-	defer e.pacing.Unlock()
-	e.timeouts, e.stretched = timeoutsOf(conf), false
 	e.raft.Store(out.r)
+	e.trans.idle.Steer(out.r)
 	return nil
 }
 
@@ -117,7 +115,7 @@ func (e *replica) watchRaft() {
 		}
 		now := e.ledTerm()
 		if now != led || e.raft.Load().State() == raft.Candidate {
-			e.resetTimeouts()
+			e.trans.idle.ResetTimeouts()
 		}
 		if now != led {
 			e.leadershipChanged(led, now)

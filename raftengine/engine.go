@@ -7,10 +7,10 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/hashicorp/raft"
@@ -70,21 +70,6 @@ type replica struct {
 
 	errOverwritten, errMaybe *engine.Error // outcomes of proposals
 	tune                     func(*raft.Config)
-	pacing                   sync.Mutex            // guards the next four fields
-	timeouts                 raft.ReloadableConfig // the timeouts with which raft was started
-	stretched                bool                  // raft was given longer timeouts
-	factor                   time.Duration         // by which raft's timeouts are multiplied
-	extraTimeout             time.Duration         // added to raft's timeouts while this replica leads
-
-	// Only hub.pace uses the following fields. It calls the method "beat" at regular times (see
-	// pace.go). A standing heartbeat is valid for some time, and replaces the later heartbeats of
-	// an idle group (see standing.go).
-	steadyBeats uint // number of calls in a row at which every follower had a standing heartbeat
-	missedBeats uint // number of calls in a row at which a follower had none
-	wasLeader   bool
-	checkedBeat *receivedStanding // the leader's standing heartbeat when the method "beat" last checked everything
-	skipped     int               // how many calls of "beat" in a row have skipped these checks, because nothing had changed
-	passedAt    time.Time         // r.LastContact() after the last call of passReceivedToRaft
 
 	loops   sync.WaitGroup
 	watcher sync.WaitGroup
@@ -233,9 +218,9 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 		e.snaps.back = &diskFaultSnapshots{e.snaps.back, c.DiskFaults}
 	}
 	e.snaps.checkNeeded = e.checkSnapshotNeeded
-	if l, ok := e.disk.(*journalLog); ok {
-		e.snaps.makeRoom = func() { l.j.MakeRoom() }
-		e.store.isInnerCommand = l.isInnerCommand
+	if l, ok := e.disk.(*journallog.Log); ok {
+		e.snaps.makeRoom = l.MakeRoom
+		e.store.isInnerCommand = l.IsInnerCommand
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package raftengine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -169,4 +170,13 @@ func (b *faultyBackend) SetUint64(key []byte, v uint64) error {
 		return err
 	}
 	return b.backend.SetUint64(key, v)
+}
+
+// entries returns entries with the indexes first to last. The data of each entry names its
+// index and term.
+func entries(term, first, last uint64) (logs []*raft.Log) {
+	for i := first; i <= last; i++ {
+		logs = append(logs, &raft.Log{Index: i, Term: term, Data: fmt.Appendf(nil, "<%d of term %d>", i, term)})
+	}
+	return logs
 }

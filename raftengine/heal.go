@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -36,7 +37,7 @@ const (
 
 // healLog repairs the log before raft starts.
 func (e *replica) healLog(ctx context.Context) error {
-	h, ok := e.disk.(repairer)
+	h, ok := e.disk.(logstore.Repairer)
 	if !ok {
 		return nil
 	}
@@ -47,7 +48,7 @@ func (e *replica) healLog(ctx context.Context) error {
 	if err := e.removeLostSnapshotEntry(base); err != nil {
 		return err
 	}
-	d, err := h.damage(base)
+	d, err := h.Damage(base)
 	if err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func (e *replica) healLog(ctx context.Context) error {
 // removeReplacedLog removes a log that an installed snapshot has replaced. A crash during the
 // install can leave such a log behind. removeReplacedLog returns the index of the newest
 // readable snapshot.
-func (e *replica) removeReplacedLog(h repairer) (base uint64, err error) {
+func (e *replica) removeReplacedLog(h logstore.Repairer) (base uint64, err error) {
 	for {
 		all, err := e.snaps.List()
 		if err != nil || len(all) == 0 {
@@ -90,7 +91,7 @@ func (e *replica) removeReplacedLog(h repairer) (base uint64, err error) {
 // that entry, but a starting raft takes the entry's term from the snapshot.
 func (e *replica) removeLostSnapshotEntry(base uint64) error {
 	var l raft.Log
-	if base == 0 || !isLost(e.store.read(base, &l)) {
+	if base == 0 || !logstore.IsLost(e.store.read(base, &l)) {
 		return nil
 	}
 	all, err := e.snaps.List()
@@ -110,9 +111,9 @@ func (e *replica) removeLostSnapshotEntry(base uint64) error {
 // logRepair is one repair of a log.
 type logRepair struct {
 	e      *replica
-	h      repairer
+	h      logstore.Repairer
 	base   uint64 // index of the newest snapshot
-	damage damage
+	damage logstore.Damage
 
 	runs []question // each is a run of damaged entries and the readable entry after it
 	// cut is the index from which the log must be truncated, or 0. needsLeader is true if the
@@ -121,6 +122,9 @@ type logRepair struct {
 	cut         uint64
 	needsLeader bool
 }
+
+// recordedEnd returns the last entry that the log ever stored.
+func (w *logRepair) recordedEnd() entryID { return entryID{w.damage.EndTerm, w.damage.EndIndex} }
 
 func (w *logRepair) needed() bool { return len(w.runs) > 0 || w.cut != 0 }
 
@@ -146,7 +150,7 @@ func span(first, last uint64) string {
 func (w *logRepair) findDamage() {
 	first, last := w.e.store.bounds()
 	switch {
-	case w.damage.uncertain:
+	case w.damage.Uncertain:
 		w.cut, w.needsLeader = max(first, 1), true
 		return
 	case last != 0 && first > w.base+1:
@@ -154,15 +158,15 @@ func (w *logRepair) findDamage() {
 		// their effects.
 		w.cut, w.needsLeader = first, true
 		return
-	case w.damage.end.index > last:
+	case w.damage.EndIndex > last:
 		w.cut = last + 1
 	}
-	for i := 0; i < len(w.damage.lost); {
+	for i := 0; i < len(w.damage.Lost); {
 		n := i + 1
-		for n < len(w.damage.lost) && w.damage.lost[n] == w.damage.lost[n-1]+1 {
+		for n < len(w.damage.Lost) && w.damage.Lost[n] == w.damage.Lost[n-1]+1 {
 			n++
 		}
-		q := question{first: w.damage.lost[i], last: w.damage.lost[n-1]}
+		q := question{first: w.damage.Lost[i], last: w.damage.Lost[n-1]}
 		var l raft.Log
 		switch err := w.e.store.read(q.last+1, &l); {
 		case err == nil:
@@ -170,7 +174,7 @@ func (w *logRepair) findDamage() {
 			w.runs = append(w.runs, q)
 		default: // the damaged entries are the last of the log
 			w.cut = q.first
-			if end := w.damage.end; end.index == q.last {
+			if end := w.recordedEnd(); end.index == q.last {
 				q.anchor = end
 				w.runs = append(w.runs, q)
 			}
@@ -192,7 +196,7 @@ func (w *logRepair) heal(ctx context.Context) error {
 	w.e.log.Warn("the log is damaged; fetching the damaged entries from other replicas", "damaged", w.String())
 	for {
 		heard := w.askAll(ctx)
-		if err := w.storeReceived(heard); err != nil && !errors.Is(err, errAppendOnly) {
+		if err := w.storeReceived(heard); err != nil && !errors.Is(err, logstore.ErrAppendOnly) {
 			return err
 		}
 		if len(w.runs) == 0 && w.cut == 0 {
@@ -302,7 +306,7 @@ func (w *logRepair) storeReceived(heard replies) error {
 			if len(as) <= i || as[i].verdict != verdictGiven || !matches(as[i].entries, q) {
 				continue
 			}
-			if err := w.h.repair(as[i].entries); err != nil {
+			if err := w.h.Repair(as[i].entries); err != nil {
 				return fmt.Errorf("store the received entries: %w", err)
 			}
 			if q.first += uint64(len(as[i].entries)); q.first > q.last {
@@ -353,7 +357,7 @@ func (w *logRepair) truncate(heard replies) error {
 	if err := w.e.lostEnd.set(end); err != nil {
 		return err
 	}
-	if err := w.h.cut(from); err != nil {
+	if err := w.h.Cut(from); err != nil {
 		return fmt.Errorf("truncate the log before entry %d: %w", from, err)
 	}
 	if err := w.e.store.reload(); err != nil {
@@ -370,7 +374,7 @@ func (w *logRepair) truncate(heard replies) error {
 // that is certainly not earlier.
 func (w *logRepair) oldEnd() entryID {
 	_, last := w.e.store.bounds()
-	end := w.damage.end
+	end := w.recordedEnd()
 	if lost, on := w.e.lostEnd.get(); on && end.before(lost) {
 		end = lost
 	}
@@ -378,8 +382,8 @@ func (w *logRepair) oldEnd() entryID {
 	if w.e.store.read(last, &l) == nil && end.before(entryID{l.Term, l.Index}) {
 		end = entryID{l.Term, l.Index}
 	}
-	if end.index < last || w.damage.uncertain { // the last entry's term is unknown
-		end = entryID{term: w.e.store.term.Load(), index: max(end.index, last, w.damage.end.index) + uint64(len(w.damage.lost))}
+	if end.index < last || w.damage.Uncertain { // the last entry's term is unknown
+		end = entryID{term: w.e.store.term.Load(), index: max(end.index, last, w.damage.EndIndex) + uint64(len(w.damage.Lost))}
 	}
 	return end
 }
@@ -388,9 +392,9 @@ func (w *logRepair) oldEnd() entryID {
 // entries next to it. If no replica has these entries, but they are older than the newest
 // snapshot, repairEntry deletes them.
 func (e *replica) repairEntry(index uint64) error {
-	h, ok := e.disk.(repairer)
+	h, ok := e.disk.(logstore.Repairer)
 	if !ok {
-		return errAppendOnly
+		return logstore.ErrAppendOnly
 	}
 	select {
 	case e.repairing <- struct{}{}:
@@ -403,10 +407,10 @@ func (e *replica) repairEntry(index uint64) error {
 		return nil // another goroutine has repaired the entry
 	}
 	if e.store.cache.get(index, &l) {
-		return h.repair([]*raft.Log{&l})
+		return h.Repair([]*raft.Log{&l})
 	}
 	w := &logRepair{e: e, h: h, runs: []question{e.lostRunAround(index)}}
-	err := h.repair(nil)
+	err := h.Repair(nil)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(e.Context(), repairPatience)
 		defer cancel()
@@ -435,8 +439,8 @@ func (e *replica) repairEntry(index uint64) error {
 
 // repairScrubbed repairs the damage that the journal's scrubber found.
 func (e *replica) repairScrubbed() {
-	d, err := e.disk.(repairer).damage(0)
-	for _, index := range d.lost {
+	d, err := e.disk.(logstore.Repairer).Damage(0)
+	for _, index := range d.Lost {
 		if err = e.repairEntry(index); err != nil {
 			break
 		}
@@ -453,11 +457,11 @@ func (e *replica) lostRunAround(index uint64) question {
 	first, last := e.store.bounds()
 	q := question{first: index, last: index}
 	var l raft.Log
-	for q.first > first && isLost(e.store.read(q.first-1, &l)) {
+	for q.first > first && logstore.IsLost(e.store.read(q.first-1, &l)) {
 		q.first--
 	}
 	for q.last < last {
-		if !isLost(e.store.read(q.last+1, &l)) {
+		if !logstore.IsLost(e.store.read(q.last+1, &l)) {
 			q.anchor = entryID{l.Term, l.Index}
 			return q
 		}
@@ -465,9 +469,4 @@ func (e *replica) lostRunAround(index uint64) question {
 	}
 	q.anchor = e.store.lastStored()
 	return q
-}
-
-func isLost(err error) bool {
-	var lost *lostError
-	return errors.As(err, &lost)
 }

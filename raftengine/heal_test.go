@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 )
 
 // flip changes one byte at each place where a replica's files contain the given text.
@@ -211,7 +212,7 @@ func TestDamageIsRepairedWhileRunning(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if d, err := b.(repairer).damage(0); err != nil || len(d.lost) > 0 || d.uncertain {
+			if d, err := b.(logstore.Repairer).Damage(0); err != nil || len(d.Lost) > 0 || d.Uncertain {
 				t.Errorf("after an hour: %+v, %v", d, err)
 			}
 			if err := b.Close(); err != nil {

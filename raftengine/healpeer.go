@@ -11,6 +11,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 	"github.com/hashicorp/raft"
@@ -140,7 +142,7 @@ func (a *answer) encode(seed uint64) ([]byte, error) {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
 	for _, l := range a.entries {
-		e, err := entryOf(l, 0, seed)
+		e, err := journallog.EntryOf(l, 0, seed)
 		if err != nil {
 			return nil, err
 		}
@@ -172,7 +174,7 @@ func decodeAnswer(r io.Reader, seed, most uint64) (a answer, err error) {
 		}
 		bytes += len(e.Body) + wire.HeaderSize
 		l := new(raft.Log)
-		logOf(&e, l)
+		journallog.LogOf(&e, l)
 		a.entries = append(a.entries, l)
 	}
 	return a, nil
@@ -186,7 +188,7 @@ func readEntry(r io.Reader, seed uint64) (e vsr.Entry, err error) {
 	if e.Header, err = wire.DecodeHeader(b); err != nil {
 		return e, err
 	}
-	if e.Sum(seed) != e.Checksum || e.Size > entryBytesCeiling {
+	if e.Sum(seed) != e.Checksum || e.Size > logstore.EntryBytesMax {
 		return e, errors.New("an entry's header is damaged, or of another group")
 	}
 	e.Body = make([]byte, e.Size)

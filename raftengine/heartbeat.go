@@ -1,178 +1,28 @@
 package raftengine
 
 import (
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"io"
 
-	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/hashicorp/raft"
 )
 
-// The heartbeats of all groups between two nodes share one connection, which the sending node
-// dials (hub.go, link.go). Each side writes frames:
-//
-//	version u8, 0 u8, number of items u16, items
-//
-// Integers are big endian. One side sends heartbeats and the other sends answers, in any order.
-// An answer has the number of its heartbeat. A frame without items is a keep-alive
-// (standing.go), and is answered by another frame without items.
-//
-//	heartbeat: number u32, kind u8, group 16, incarnation u32, term u64
-//	answer:    number u32, kind u8, success u8, term u64, last u64, run u64
-const (
-	heartbeatVersion    = 1
-	heartbeatFrameBytes = 4
-	heartbeatBytes      = 4 + 1 + 16 + 4 + 8
-	answerBytes         = 4 + 1 + 1 + 8 + 8 + 8
-	heartbeatsMax       = 1 << 12 // in one frame
-)
-
-// heartbeat is an AppendEntries without content. The connection tells who sent it.
-type heartbeat struct {
-	number      uint32
-	kind        beatKind
-	group       engine.UUID
-	incarnation uint32
-	term        uint64
-}
-
-type beatKind uint8
-
-const (
-	beatOnce     beatKind = iota
-	beatStanding          // if raft's answer is a success, the leader need not repeat this heartbeat (standing.go)
-	beatEnds              // ends the group's standing heartbeats up to the one with this item's number; gets no answer
-)
-
-// heartbeatAnswer is the answer of raft on the other replica, or the reason why raft did not
-// answer.
-type heartbeatAnswer struct {
-	number  uint32
-	kind    answerKind
-	success bool
-	term    uint64
-	last    uint64 // the last index of the answering replica's log
-	run     uint64 // identifies the run of raft; a restart changes it
-}
-
-// answerKind tells whether raft answered, and if not, why.
-type answerKind uint8
-
-const (
-	answeredByRaft answerKind = iota
-	noReplica                 // the node has no replica of that group and incarnation
-	notParticipating
-	standingEnded // the standing heartbeat with this number has ended
-)
-
-var (
-	errNotHere        = errors.New("raftengine: the node runs no replica of this group")
-	errRefusedToReply = errors.New("raftengine: the replica takes no part now")
-)
-
-func (a *heartbeatAnswer) err() error {
-	switch a.kind {
-	case answeredByRaft:
-		return nil
-	case noReplica:
-		return errNotHere
-	default:
-		return errRefusedToReply
-	}
-}
+// This file connects a replica with package idle, which carries its heartbeats. A group with option
+// stock uses none of it.
 
 // isHeartbeat uses the same rule as raft's own transport.
 func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.Term != 0 && r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }
 
-func appendFrameHeader(b []byte, items int) []byte {
-	return binary.BigEndian.AppendUint16(append(b, heartbeatVersion, 0), uint16(items))
-}
-
-func (h *heartbeat) append(b []byte) []byte {
-	b = append(binary.BigEndian.AppendUint32(b, h.number), byte(h.kind))
-	b = append(b, h.group[:]...)
-	b = binary.BigEndian.AppendUint32(b, h.incarnation)
-	return binary.BigEndian.AppendUint64(b, h.term)
-}
-
-func (h *heartbeat) read(b []byte) {
-	h.number, h.kind = binary.BigEndian.Uint32(b), beatKind(b[4])
-	copy(h.group[:], b[5:])
-	h.incarnation = binary.BigEndian.Uint32(b[21:])
-	h.term = binary.BigEndian.Uint64(b[25:])
-}
-
-func (a *heartbeatAnswer) append(b []byte) []byte {
-	success := byte(0)
-	if a.success {
-		success = 1
-	}
-	b = append(binary.BigEndian.AppendUint32(b, a.number), byte(a.kind), success)
-	b = binary.BigEndian.AppendUint64(b, a.term)
-	b = binary.BigEndian.AppendUint64(b, a.last)
-	return binary.BigEndian.AppendUint64(b, a.run)
-}
-
-func (a *heartbeatAnswer) read(b []byte) {
-	a.number, a.kind, a.success = binary.BigEndian.Uint32(b), answerKind(b[4]), b[5] == 1
-	a.term, a.last, a.run = binary.BigEndian.Uint64(b[6:]), binary.BigEndian.Uint64(b[14:]), binary.BigEndian.Uint64(b[22:])
-}
-
-// readItems reads one frame. It returns the items in buf, or in a new buffer if they do not
-// fit.
-func readItems(r io.Reader, size int, buf []byte) ([]byte, error) {
-	var head [heartbeatFrameBytes]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return buf, err
-	}
-	n := int(binary.BigEndian.Uint16(head[2:]))
-	if head[0] != heartbeatVersion || n > heartbeatsMax {
-		return buf, fmt.Errorf("raftengine: unknown heartbeat frame: version %d, %d items", head[0], n)
-	}
-	if cap(buf) < n*size {
-		buf = make([]byte, n*size)
-	}
-	buf = buf[:n*size]
-	_, err := io.ReadFull(r, buf)
-	return buf, err
-}
-
-// heartbeatHandler lets a running raft answer heartbeats.
-type heartbeatHandler struct {
-	answer func(raft.RPC)
-	run    uint64
-}
-
-const (
-	// transport.gatherFor is the heartbeat timeout divided by gatherShare. transport.patience
-	// is the heartbeat timeout divided by patienceShare.
-	gatherShare   = 100
-	patienceShare = 8
-)
-
 // sendHeartbeat sends an AppendEntries request that is a heartbeat.
 func (t *transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.answerFromStanding(id, req, resp) {
+	if heard, ok := t.idle.AnswerFromStanding(id, req.Term, resp); ok {
+		t.peers.noteContact(id, heard)
 		return nil
 	}
-	var round, run uint64
-	kind := beatOnce
-	if t.isIdle(id, req.Term) {
-		kind = beatStanding
-	}
-	c, err := t.hub.link(engine.NodeID(to)).ask(t, req.Term, kind)
-	switch {
-	case err == nil:
-		round, run = c.round, c.answer.run
-		if t.peers.setStanding(id, c.standing); t.ledTerm() != req.Term {
-			t.endSent()
-		}
-		*resp = raft.AppendEntriesResponse{Term: c.answer.term, LastLog: c.answer.last, Success: c.answer.success}
-	case errors.Is(err, errOwnConnection):
+	round, run, err := t.idle.Send(id, to, req.Term, resp)
+	if errors.Is(err, idle.ErrOwnConnection) {
 		round = t.peers.stamp()
 		err = t.net.AppendEntries(id, to, req, resp)
 	}
@@ -186,21 +36,31 @@ func (t *transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *
 	return nil
 }
 
-// answerHeartbeat lets raft answer a heartbeat from a shared connection.
-func (t *transport) answerHeartbeat(from engine.NodeID, term uint64) heartbeatAnswer {
-	h := t.raftHandler.Load()
-	if h == nil {
-		return heartbeatAnswer{kind: notParticipating}
-	}
-	answer := make(chan raft.RPCResponse, 1)
-	h.answer(raft.RPC{RespChan: answer, Command: &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(from)},
-		Term:      term,
-	}})
-	r := <-answer
-	resp, ok := r.Response.(*raft.AppendEntriesResponse)
-	if r.Error != nil || !ok {
-		return heartbeatAnswer{kind: notParticipating}
-	}
-	return heartbeatAnswer{success: resp.Success, term: resp.Term, last: resp.LastLog, run: h.run}
+// idleReplica implements idle.Replica.
+type idleReplica struct {
+	e *replica
+	t *transport
 }
+
+func (r idleReplica) LedTerm() uint64      { return r.e.ledTerm() }
+func (r idleReplica) IsTransferring() bool { return r.e.transferring.Load() }
+func (r idleReplica) StorageHangs() bool   { return r.t.gate.held() }
+func (r idleReplica) AwaitStorage() error  { return r.t.gate.pass() }
+func (r idleReplica) ReadRound() uint64    { return r.t.peers.stamp() }
+func (r idleReplica) ReadWaits() bool      { return r.t.peers.roundWaiting() }
+
+func (r idleReplica) Followers() int {
+	c, _ := r.e.confs.latest()
+	return len(c.conf.Servers) - 1
+}
+
+func (r idleReplica) Changed() <-chan struct{} {
+	_, changed := r.t.logEnd.watch()
+	return changed
+}
+
+func (r idleReplica) IsUpToDate(id raft.ServerID, term uint64) bool {
+	return r.t.peers.isUpToDate(id, term, r.t.logEnd.last())
+}
+
+func (r idleReplica) NoteSilent(id raft.ServerID) { r.t.peers.heartbeat(id, false, 0, 0) }

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -138,7 +137,7 @@ func TestLeadershipSurvivesAHungConnection(t *testing.T) {
 			mu.Lock()
 			hang = true
 			mu.Unlock()
-			time.Sleep(l.E.trans.beatEvery)
+			time.Sleep(defaultHeartbeat / 5)
 			mu.Lock()
 			hang = false
 			mu.Unlock()
@@ -190,63 +189,6 @@ func TestIdleFollowersGetNewEntries(t *testing.T) {
 		for _, n := range c.Nodes {
 			n.Host.UntilThrough(at)
 		}
-	})
-}
-
-// The answer to a heartbeat confirms a read only if the read began before the heartbeat was
-// sent.
-func TestHeartbeatConfirmsOnlyEarlierReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		near, far := net.Pipe()
-		tr := &transport{peers: newPeers(func() {}), gatherFor: 10 * time.Millisecond, patience: time.Second, closed: make(chan struct{})}
-		tr.gate = newGate(tr.closed)
-		c := newLinkConn(&link{}, near)
-		var running sync.WaitGroup
-		running.Go(c.read)
-		arrived, answer := make(chan uint32), make(chan struct{})
-		running.Go(func() {
-			for {
-				b, err := readItems(far, heartbeatBytes, nil)
-				if err != nil {
-					return
-				}
-				var h heartbeat
-				h.read(b)
-				arrived <- h.number
-				<-answer
-				a := heartbeatAnswer{number: h.number, success: true}
-				if _, err := far.Write(a.append(appendFrameHeader(nil, 1))); err != nil {
-					return
-				}
-			}
-		})
-		ask := func() (*call, chan error) {
-			x, done := &call{t: tr, done: make(chan struct{}, 1)}, make(chan error, 1)
-			go func() { done <- c.exchange(x) }()
-			synctest.Wait()
-			return x, done
-		}
-
-		waiting, done := ask()
-		round := tr.peers.newRound()
-		c.out.flush()
-		<-arrived
-		answer <- struct{}{}
-		if err := <-done; err != nil || waiting.round != round {
-			t.Errorf("a heartbeat sent after read round %d began confirms round %d (%v)", round, waiting.round, err)
-		}
-		tr.peers.endRound()
-
-		sent, done := ask()
-		<-arrived
-		round = tr.peers.newRound()
-		answer <- struct{}{}
-		if err := <-done; err != nil || sent.round >= round {
-			t.Errorf("a heartbeat sent before read round %d began confirms round %d (%v)", round, sent.round, err)
-		}
-		_ = far.Close()
-		running.Wait()
-		c.end(errStopped)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -48,7 +49,7 @@ var keyLostEnd = []byte("LostEnd")
 // load reads the lost end that this replica saved before it was restarted, if any.
 func (d *lostEnd) load() error {
 	b, err := raftStable{d.e.store}.Get(keyLostEnd)
-	if err != nil && err.Error() != notFound {
+	if err != nil && err.Error() != logstore.NotFound {
 		return fmt.Errorf("read the lost end of the log: %w", err)
 	}
 	if len(b) == 16 {

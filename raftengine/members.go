@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -19,7 +20,7 @@ var (
 // saveMembers is called with a new configuration entry, before the entry counts as stored.
 func (s *store) saveMembers(index uint64, encoded []byte) error {
 	before, err := raftStable{s}.Get(keyMembers)
-	if err != nil && err.Error() != notFound {
+	if err != nil && err.Error() != logstore.NotFound {
 		return err
 	}
 	s.changing = true
@@ -51,7 +52,7 @@ func (s *store) savedMembers(key []byte) (index uint64, conf raft.Configuration)
 	if err != nil || len(b) < 8 {
 		return 0, conf
 	}
-	if catchPanic(func() error { conf = raft.DecodeConfiguration(b[8:]); return nil }) != nil { // DecodeConfiguration panics on damaged data
+	if logstore.CatchPanic(func() error { conf = raft.DecodeConfiguration(b[8:]); return nil }) != nil { // DecodeConfiguration panics on damaged data
 		return 0, raft.Configuration{}
 	}
 	return binary.BigEndian.Uint64(b), conf

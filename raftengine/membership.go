@@ -134,7 +134,7 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 	}
 	e.transferring.Store(true)
 	e.transferTried.Store(true)
-	e.resetTimeouts()
+	e.trans.idle.ResetTimeouts()
 	e.holdProposals(false)
 	defer e.endTransfer()
 	limit, cancel := context.WithTimeout(ctx, 2*e.set.election+time.Second)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/hashicorp/raft-wal/metrics"
 )
@@ -29,7 +30,6 @@ const (
 	defaultEntryBytes    = 4 << 20
 	defaultStallAfter    = 2 * time.Second
 	timeoutMin           = 5 * time.Millisecond // raft's own minimum
-	entryBytesCeiling    = 60 << 20             // raft-wal's limit is 64 MiB
 	trailingLogsOption   = "trailing_logs"
 	logStoreOption       = "log_store"
 	packedOption         = "packed"
@@ -202,8 +202,8 @@ func (s *settings) check(dir string) error {
 		return fmt.Errorf("heartbeat of %s: expected at least %s", s.heartbeat, timeoutMin)
 	case s.election < s.heartbeat:
 		return fmt.Errorf("election timeout of %s: expected at least the heartbeat timeout, %s", s.election, s.heartbeat)
-	case s.entryBytes > entryBytesCeiling:
-		return fmt.Errorf("entries of up to %d bytes: raft's log stores accept at most %d", s.entryBytes, entryBytesCeiling)
+	case s.entryBytes > logstore.EntryBytesMax:
+		return fmt.Errorf("entries of up to %d bytes: raft's log stores accept at most %d", s.entryBytes, logstore.EntryBytesMax)
 	case dir == "" && s.logStore == "":
 		s.logStore = storeMemory
 	case dir == "" && s.logStore != storeMemory:

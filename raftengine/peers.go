@@ -30,8 +30,6 @@ type peer struct {
 	knownCommit uint64 // the commit index that the follower has confirmed; 0 if the follower may have restarted since
 	contact     time.Time
 
-	standing *standing // the newest heartbeat that replaces the later ones while the group is idle (standing.go)
-
 	silent bool   // the peer did not answer the last heartbeat
 	run    uint64 // identifies the run of raft that answered the last heartbeat; a restart changes it
 
@@ -129,41 +127,6 @@ func (p *peers) isUpToDate(id raft.ServerID, term, last uint64) bool {
 	defer p.mu.Unlock()
 	x := p.known[id]
 	return x != nil && last > 0 && x.term == term && x.match == last && x.knownCommit == last
-}
-
-// setStanding records a new standing heartbeat (standing.go) to a follower. It does nothing
-// if s is nil.
-func (p *peers) setStanding(id raft.ServerID, s *standing) {
-	if s == nil {
-		return
-	}
-	p.mu.Lock()
-	x := p.get(id)
-	before := x.standing
-	x.standing = s
-	p.mu.Unlock()
-	if before != nil {
-		before.conn.endStanding(before)
-	}
-}
-
-func (p *peers) standing(id raft.ServerID) *standing {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if x := p.known[id]; x != nil {
-		return x.standing
-	}
-	return nil
-}
-
-func (p *peers) eachStanding(f func(*standing)) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, x := range p.known {
-		if x.standing != nil {
-			f(x.standing)
-		}
-	}
 }
 
 // noteContact records that a follower is alive according to a standing heartbeat.

@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/enginerig"
 	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
 )
@@ -99,7 +100,7 @@ func withMemoryDisks(t *testing.T, voters int, f func(t *testing.T, w *witness))
 		for _, n := range c.Nodes {
 			// The engine looks for this directory on the real disk. Without the directory, a
 			// restart would report that the log is missing.
-			if err := os.Mkdir(filepath.Join(n.Config.Dir, journalDir), 0o700); err != nil {
+			if err := os.Mkdir(filepath.Join(n.Config.Dir, journallog.Dir), 0o700); err != nil {
 				t.Fatal(err)
 			}
 			w.disks[n] = newHarmedDisk(memfs.New(), 0, nil)

@@ -117,9 +117,7 @@ func (e *replica) stepReads() bool {
 	q.current.round = e.trans.peers.newRound()
 	q.mu.Unlock()
 	if c, _ := e.confs.latest(); !isOnlyVoter(c.conf, e.id) {
-		if !e.set.stock {
-			e.trans.hub.flush() // send the heartbeats that wait to be batched: their answers count for this round too
-		}
+		e.trans.idle.Flush() // send the heartbeats that wait to be batched: their answers count for this round too
 		r.VerifyLeader()
 	}
 	return true

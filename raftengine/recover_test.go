@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/hashicorp/raft"
 )
 
@@ -296,7 +297,7 @@ func TestRecoverJournalWithUnplacedDamage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		files, _ := filepath.Glob(filepath.Join(n.Config.Dir, journalDir, "*", "*"))
+		files, _ := filepath.Glob(filepath.Join(n.Config.Dir, journallog.Dir, "*", "*"))
 		for _, path := range files {
 			data, _ := os.ReadFile(path)
 			if from, to := bytes.Index(data, []byte("<from")), bytes.Index(data, []byte("to>")); from >= 0 {

@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/diarchy/diarchy/vsrengine/journal"
-	"github.com/diarchy/diarchy/vsrengine/vsr"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -69,7 +69,7 @@ func (v *survivor) cut(ctx context.Context) error {
 	if last == 0 || from > last {
 		return nil
 	}
-	if err := v.store.back.(repairer).cut(from); err != nil {
+	if err := v.store.back.(logstore.Repairer).Cut(from); err != nil {
 		return fmt.Errorf("cut the log before entry %d: %w", from, err)
 	}
 	return v.store.reload()
@@ -111,7 +111,7 @@ func (v *survivor) removeDamagedSnapshots() (newest raft.SnapshotMeta, err error
 // noteDamage finds out how far the log once reached. If a journal does not know which of its records
 // form the log, noteDamage writes the log anew.
 func (v *survivor) noteDamage(ctx context.Context) error {
-	d, err := v.store.back.(repairer).damage(v.snapshot.index)
+	d, err := v.store.back.(logstore.Repairer).Damage(v.snapshot.index)
 	if err != nil {
 		return err
 	}
@@ -120,17 +120,17 @@ func (v *survivor) noteDamage(ctx context.Context) error {
 		return err
 	}
 	_, last := v.store.bounds()
-	v.known, v.endUnknown = max(last, d.end.index), d.uncertain || lost.end == unknownEnd
+	v.known, v.endUnknown = max(last, d.EndIndex), d.Uncertain || lost.end == unknownEnd
 	if lost.end != unknownEnd {
 		v.known = max(v.known, lost.end.index)
 	}
-	if !d.uncertain {
+	if !d.Uncertain {
 		return nil
 	}
 	if err := v.close(); err != nil {
 		return err
 	}
-	if err := rewriteJournal(ctx, v.from, v.snapshot.index); err != nil {
+	if err := journallog.Rewrite(ctx, v.from.journalConfig(), v.snapshot.index); err != nil {
 		return fmt.Errorf("write the readable part of the log anew: %w", err)
 	}
 	return v.open()
@@ -158,7 +158,7 @@ func (v *survivor) findEnd(ctx context.Context) error {
 		}
 		var l raft.Log
 		err := v.store.back.GetLog(v.end.index+1, &l)
-		if isLost(err) {
+		if logstore.IsLost(err) {
 			break
 		}
 		if err != nil {
@@ -172,74 +172,6 @@ func (v *survivor) findEnd(ctx context.Context) error {
 	if before != v.end && isRecoveryTerm(v.end.term) {
 		v.store.confs.removeFrom(v.end.index)
 		v.end, v.known = before, v.known-1
-	}
-	return nil
-}
-
-// rewriteJournal replaces the log of a journal that has lost records which may have replaced
-// others. The records between two lost ones describe a log that this replica once had. The new
-// log is the newest of these that continues the snapshot with the given index.
-func rewriteJournal(ctx context.Context, from *storage, snapshot uint64) (err error) {
-	c := journalConfig(from.conf, filepath.Join(from.conf.Dir, journalDir), from.fs, from.log)
-	c.Durable, c.Failed = func(vsr.Ticket) {}, func(error) {} // nothing is written
-	j, found, err := journal.Open(c)
-	if err != nil {
-		return err
-	}
-	if err := j.Close(); err != nil {
-		return err
-	}
-	l, err := openJournalLog(c, false, nil)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, l.Close()) }()
-	old := newestWholeLog(l, found.State.Slots, snapshot)
-	if err := l.cut(0); err != nil || old == nil { // the old records stay readable
-		return err
-	}
-	first := snapshot + 1
-	if old.GetLog(snapshot, new(raft.Log)) == nil {
-		first = snapshot // its term shows whether the log belongs to the snapshot
-	}
-	var batch []*raft.Log
-	for index, bytes := first, 0; ; index++ {
-		entry := new(raft.Log)
-		err := old.GetLog(index, entry)
-		ended := isLost(err) || errors.Is(err, raft.ErrLogNotFound)
-		if err != nil && !ended {
-			return err
-		}
-		if !ended {
-			batch, bytes = append(batch, entry), bytes+len(entry.Data)
-		}
-		if len(batch) > 0 && (ended || len(batch) == rewriteEntriesMax || bytes >= healBytesMax) {
-			if err := errors.Join(ctx.Err(), l.StoreLogs(batch)); err != nil {
-				return err
-			}
-			batch, bytes = batch[:0], 0
-		}
-		if ended {
-			return nil
-		}
-	}
-}
-
-// rewriteEntriesMax is the most entries in one write of rewriteJournal.
-const rewriteEntriesMax = 4096
-
-// newestWholeLog returns a view of l's journal that is only for reading, or nil: see rewriteJournal.
-func newestWholeLog(l *journalLog, records []vsr.Slot, snapshot uint64) *journalLog {
-	for end := len(records); end > 0; {
-		begin := end
-		for begin > 0 && records[begin-1].Checksum != 0 {
-			begin--
-		}
-		view := &journalLog{j: l.j, lost: map[uint64]lostEntry{}, special: map[uint64]bool{}}
-		if view.load(&vsr.State{Slots: records[begin:end]}); view.has(snapshot + 1) {
-			return view
-		}
-		end = begin - 1
 	}
 	return nil
 }

@@ -10,7 +10,11 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/idle"
 )
+
+// The format of shared heartbeats: the sizes of a frame's header and of an item, and the kind of a standing one.
+const heartbeatFrameBytes, heartbeatBytes, beatStanding = 4, 33, 1
 
 func TestIdleGroupUsesStandingHeartbeats(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -44,7 +48,7 @@ func TestIdleGroupUsesStandingHeartbeats(t *testing.T) {
 	})
 }
 
-// A standing heartbeat stays valid for several heartbeat timeouts (standing.go). When a leader
+// A standing heartbeat stays valid for several heartbeat timeouts (package idle). When a leader
 // stops, the standing heartbeats that it has sent must end. When a follower stops, the standing
 // heartbeat that it has received must end. Both must happen even if the replica's node keeps
 // running, and other groups keep the connections between the nodes alive.
@@ -70,7 +74,7 @@ func TestStandingHeartbeatEndsWithItsReplica(t *testing.T) {
 		}
 		group[i] = nil
 		since := time.Now()
-		for time.Since(since) < standsFor*defaultHeartbeat && l != nil {
+		for time.Since(since) < idle.StandsFor*defaultHeartbeat && l != nil {
 			time.Sleep(10 * time.Millisecond)
 			if _, now := led(); now != nil {
 				l = nil
@@ -128,8 +132,7 @@ func TestStoppedLeaderLeavesNoStandingHeartbeat(t *testing.T) {
 		ending, sent := engine.UUID{8, 1}, make(chan struct{}, 1)
 		tap := func(c net.Conn, shared bool, b []byte) (int, error) {
 			for i := heartbeatFrameBytes; shared && i+heartbeatBytes <= len(b); i += heartbeatBytes {
-				var h heartbeat
-				if h.read(b[i:]); h.group == ending && h.kind == beatStanding {
+				if kind, group := b[i+4], engine.UUID(b[i+5:]); group == ending && kind == beatStanding {
 					signal(sent)
 				}
 			}
@@ -151,7 +154,7 @@ func TestStoppedLeaderLeavesNoStandingHeartbeat(t *testing.T) {
 		if err := group[i].Close(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(standsFor * defaultHeartbeat)
+		time.Sleep(idle.StandsFor * defaultHeartbeat)
 		if !slices.ContainsFunc(group, func(e *replica) bool { return e.ledTerm() != 0 }) {
 			t.Error("a leader that stopped was not replaced")
 		}
@@ -175,7 +178,7 @@ func TestStandingHeartbeatsAfterAnAbortedRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
-		if n := old.E.trans.countStanding(old.E.ledTerm()); n != 2 {
+		if n := old.E.trans.idle.CountStanding(old.E.ledTerm()); n != 2 {
 			t.Errorf("%d standing heartbeats, want 2", n)
 		}
 	})

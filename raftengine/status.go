@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/hashicorp/raft"
 )
 
@@ -23,14 +24,14 @@ func (e *replica) Status() engine.Status {
 		PerEntry:      int(n),
 		Snapshot:      n.through(e.snaps.newestIndex()),
 		Membership:    e.confs.membership(),
-		LeaderContact: e.leaderContact(r),
+		LeaderContact: e.trans.idle.LeaderContact(r),
 	}
 	s.Err = e.Failure()
 	s.Warning = cmp.Or(e.warning(s.Membership), e.lostEnd.warning())
 	age, hangs := e.store.watch.stalledFor()
 	if hangs {
 		s.Warning = fmt.Sprintf("a storage call has not returned for %s", age.Round(100*time.Millisecond))
-		if l, ok := e.disk.(*journalLog); ok && l.j.Stats().Full {
+		if l, ok := e.disk.(*journallog.Log); ok && l.Stats().Full {
 			s.Warning = "the disk is full: this replica stores nothing until there is room, and then goes on by itself"
 		}
 	}
@@ -48,17 +49,6 @@ func (e *replica) Status() engine.Status {
 		}
 	}
 	return s
-}
-
-// leaderContact returns when the leader was last known to lead. While a group is idle, its
-// leader's node repeats the last heartbeat at a fixed interval (beatEvery). Such a repetition
-// proves only that the leader still led one interval earlier.
-func (e *replica) leaderContact(r *raft.Raft) time.Time {
-	said := r.LastContact()
-	if heard := e.trans.leaderHeard(r.CurrentTerm()); !heard.IsZero() && heard.Add(-e.trans.beatEvery).After(said) {
-		return heard.Add(-e.trans.beatEvery)
-	}
-	return said
 }
 
 func (e *replica) role(r *raft.Raft) engine.Role {

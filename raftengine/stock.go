@@ -11,7 +11,8 @@ import (
 
 // With option stock, a group runs hashicorp/raft as it ships, on raft-boltdb. Of this package's
 // additions it keeps only the mends, without which the engine would be wrong. docs/raft.md lists
-// all additions. Each of the others asks settings.stock, or transport.stock, before it acts.
+// all additions. Package idle is not used at all. Each of the others asks settings.stock, or
+// transport.stock, before it acts.
 
 // stockCacheEntries is the size of raft's own LogCache, for which the library has no default.
 const stockCacheEntries = 512
@@ -50,4 +51,4 @@ func withRaftsCache(back backend) backend {
 	return cachedBackend{c, back, back}
 }
 
-var errStockRepairsNothing = engine.BeyondRepair(errors.New("a group with option stock repairs no log; replace this replica: diarchy group replace GROUP OLD NEW"))
+var errStockRepairsNothing = engine.BeyondRepair(errors.New("a group with option stock repairs no log; replace this replica (diarchy group replace GROUP OLD NEW) or, if the group has no majority without it, recover the group (diarchy group recover)"))

@@ -14,6 +14,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -73,7 +75,7 @@ func steersTimers(c *cluster) bool {
 	c.Start()
 	c.Leader().Write("a")
 	time.Sleep(2 * pauseAfter)
-	return slices.ContainsFunc(c.Nodes, func(n *node) bool { return n.E.raft.Load().ReloadableConfig() != n.E.timeouts })
+	return slices.ContainsFunc(c.Nodes, func(n *node) bool { return n.E.raft.Load().ReloadableConfig().HeartbeatTimeout != defaultHeartbeat })
 }
 
 func sendsBeforeItsSync(c *cluster) bool {
@@ -90,8 +92,8 @@ func sendsBeforeItsSync(c *cluster) bool {
 func hasJournal(c *cluster) bool {
 	c.Start()
 	dir := c.Leader().Config.Dir
-	_, err := os.Stat(filepath.Join(dir, journalDir))
-	return err == nil || isRefusal(filepath.Join(dir, boltFile))
+	_, err := os.Stat(filepath.Join(dir, journallog.Dir))
+	return err == nil || isRefusal(filepath.Join(dir, oldstore.BoltFile))
 }
 
 func hasOurCache(c *cluster) bool {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -60,12 +61,12 @@ type store struct {
 // openStore reads the log's first and last index, and the term.
 func openStore(back backend, w *stallWatch, confs *configHistory) (*store, error) {
 	s := &store{back: back, watch: w, cache: newCache(logCacheEntries, logCacheBytes), confs: confs}
-	s.repair, s.onEnd = func(uint64) error { return errAppendOnly }, func(entryID) error { return nil }
+	s.repair, s.onEnd = func(uint64) error { return logstore.ErrAppendOnly }, func(entryID) error { return nil }
 	if err := s.reload(); err != nil {
 		return nil, err
 	}
 	term, err := back.GetUint64(keyCurrentTerm)
-	if err != nil && err.Error() != notFound {
+	if err != nil && err.Error() != logstore.NotFound {
 		return nil, fmt.Errorf("read the term: %w", err)
 	}
 	s.term.Store(term)
@@ -88,15 +89,8 @@ func (s *store) reload() error {
 	return nil
 }
 
-// keyCurrentTerm is raft's key for its term. notFound is the text by which raft recognises a
-// missing key.
+// keyCurrentTerm is raft's key for its term.
 var keyCurrentTerm = []byte("CurrentTerm")
-
-const notFound = "not found"
-
-var errNotFound = errors.New(notFound)
-
-var errClosed = errors.New("log store: closed")
 
 // call runs one backend call and watches how long it takes.
 func (s *store) call(what string, f func() error) error {
@@ -106,7 +100,7 @@ func (s *store) call(what string, f func() error) error {
 	i := s.watch.begin()
 	err := f()
 	s.watch.end(i)
-	if err == nil || errors.Is(err, raft.ErrLogNotFound) || isLost(err) {
+	if err == nil || errors.Is(err, raft.ErrLogNotFound) || logstore.IsLost(err) {
 		return err
 	}
 	return s.fail(fmt.Errorf("log store: %s: %w", what, err))
@@ -180,10 +174,10 @@ func (s *store) lastStored() entryID {
 // another replica.
 func (s *store) get(index uint64, into *raft.Log) error {
 	err := s.read(index, into)
-	if isLost(err) && !s.scanning.Load() {
+	if logstore.IsLost(err) && !s.scanning.Load() {
 		if repairErr := s.repair(index); repairErr != nil {
 			err = fmt.Errorf("%w: %w", err, repairErr)
-			if errors.Is(repairErr, errAppendOnly) {
+			if errors.Is(repairErr, logstore.ErrAppendOnly) {
 				return s.fail(err) // the next start repairs the log
 			}
 			return err
@@ -194,7 +188,7 @@ func (s *store) get(index uint64, into *raft.Log) error {
 }
 
 // read is like the method "get", but repairs nothing: for a damaged entry it returns a
-// *lostError.
+// *logstore.LostError.
 func (s *store) read(index uint64, into *raft.Log) error {
 	if s.cache.get(index, into) {
 		return nil
@@ -326,7 +320,7 @@ func (s *store) set(what string, f func() error) error {
 func (s *store) close() error {
 	s.mu.Lock()
 	if s.failed == nil {
-		s.failed = errClosed
+		s.failed = logstore.ErrClosed
 	}
 	s.mu.Unlock()
 	s.awaitWrite()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -19,8 +20,8 @@ func TestLogStores(t *testing.T) {
 			r := &storeRig{t: t, kind: kind, dir: t.TempDir()}
 			r.open()
 			r.bounds(0, 0)
-			if v, err := (raftStable{r.s}).Get([]byte("absent")); len(v) > 0 || err != nil && err.Error() != notFound {
-				t.Errorf("a missing key: %q, %v; raft accepts no value, or an error with the text %q", v, err, notFound)
+			if v, err := (raftStable{r.s}).Get([]byte("absent")); len(v) > 0 || err != nil && err.Error() != logstore.NotFound {
+				t.Errorf("a missing key: %q, %v; raft accepts no value, or an error with the text %q", v, err, logstore.NotFound)
 			}
 			if err := (raftStable{r.s}).SetUint64(keyCurrentTerm, 7); err != nil {
 				t.Fatal(err)

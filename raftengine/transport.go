@@ -4,13 +4,13 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/hlog"
+	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/hashicorp/raft"
 )
 
@@ -28,8 +28,8 @@ import (
 //
 // Without option stock, it also does this:
 //
-//   - Heartbeats of all groups share a connection (hub.go). A follower that is up to date gets
-//     nothing else (rest.go).
+//   - Heartbeats of all groups share a connection (package idle). A follower that is up to date
+//     gets nothing else (rest.go).
 //   - After a failed request, replication waits until the follower answers heartbeats again (away.go).
 //   - It decides when a pipeline ends, and when it carries a new commit index (pipeline.steer).
 //
@@ -44,8 +44,7 @@ type transport struct {
 	peers        *peers
 	logEnd       *logEnd
 	stock        bool
-	hub          *hub // nil with option stock
-	group        engine.GroupIdentity
+	idle         *idle.Group // nil with option stock
 	log          *slog.Logger
 	durableIndex func() uint64 // returns the last index that is durable on this replica
 	// ledTerm returns the term in which this replica leads, or 0.
@@ -54,21 +53,8 @@ type transport struct {
 	confs *configHistory
 	// onStart is called by NewRaft after it has read the log, and before it starts its goroutines.
 	onStart func()
-	// gatherFor is how long a heartbeat may wait to share a frame with heartbeats of other
-	// groups. patience is how long the answer to a heartbeat may take before the connection is
-	// replaced.
-	gatherFor, patience time.Duration
-	// beat is called every beatEvery, at moments that all groups share (pace.go).
-	beat      func()
-	beatEvery time.Duration
-	due       time.Time // when beat is due next; used only by the hub
-	// received is the leader's standing heartbeat, if there is one. endedByLeader is the last
-	// standing heartbeat that the leader has ended (standing.go).
-	received, endedByLeader atomic.Pointer[receivedStanding]
-	// raftHandler is the handler of the running raft, which answers heartbeats.
-	raftHandler atomic.Pointer[heartbeatHandler]
-	closed      chan struct{}
-	once        sync.Once
+	closed  chan struct{}
+	once    sync.Once
 	// withhold returns true while this replica must not send its snapshots, because its machine's
 	// state is known to be wrong.
 	withhold func() bool
@@ -99,10 +85,9 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	log := e.log
 	t := &transport{
 		admitted: make(chan raft.RPC), lostEnd: &e.lostEnd, stock: e.set.stock,
-		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(), group: c.Group,
+		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(),
 		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
-		gatherFor: e.set.heartbeat / gatherShare, patience: e.set.heartbeat / patienceShare,
-		onStart: func() { e.store.scanning.Store(false) }, beat: e.beat, beatEvery: e.set.heartbeat / beatsPerTimeout,
+		onStart: func() { e.store.scanning.Store(false) },
 	}
 	t.gate = newGate(t.closed)
 	layer.awaitStorage = t.awaitStorage
@@ -111,7 +96,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 		Logger: hlog.New(log, "raft-net", slog.LevelWarn),
 	})
 	if !t.stock {
-		t.hub = joinHub(t, c.Streams)
+		t.idle = idle.Join(idleReplica{e, t}, c.Group, c.Streams, e.set.heartbeat, log)
 	}
 	return t, nil
 }
@@ -130,12 +115,7 @@ func (t *transport) awaitStorage() error {
 func (t *transport) close() {
 	t.once.Do(func() {
 		close(t.closed)
-		if !t.stock {
-			t.endSent()
-			t.hub.eachLink(t.endAllSent)
-			t.endReceived()
-			t.hub.leave(t)
-		}
+		t.idle.Close()
 		_ = t.net.Close() // always returns nil
 		t.layer.closeConns()
 	})
@@ -165,8 +145,7 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 			rpc.Respond(nil, errStopped)
 		}
 	}
-	t.raftHandler.Store(&heartbeatHandler{answer: answer, run: rand.Uint64()})
-	t.endReceived()
+	t.idle.SetHandler(answer)
 	t.net.SetHeartbeatHandler(answer)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/enginerig"
+	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
@@ -134,10 +135,10 @@ func TestReadIndexWithoutAQuorum(t *testing.T) {
 func staleSuffix(t *testing.T, dirs []string, servers raft.Configuration, last uint64) {
 	t.Helper()
 	for i, dir := range dirs {
-		if err := os.MkdirAll(filepath.Join(dir, walDir), 0o700); err != nil {
+		if err := os.MkdirAll(filepath.Join(dir, oldstore.WALDir), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		w, err := wal.Open(filepath.Join(dir, walDir))
+		w, err := wal.Open(filepath.Join(dir, oldstore.WALDir))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -230,7 +231,7 @@ func startRaw(t *testing.T, id raft.ServerID, dir string) *rawNode {
 	n := &rawNode{}
 	_, n.trans = raft.NewInmemTransport(raft.ServerAddress(id))
 	var err error
-	if n.store, err = wal.Open(filepath.Join(dir, walDir)); err != nil {
+	if n.store, err = wal.Open(filepath.Join(dir, oldstore.WALDir)); err != nil {
 		t.Fatal(err)
 	}
 	snaps, err := raft.NewFileSnapshotStore(dir, 2, io.Discard)

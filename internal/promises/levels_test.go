@@ -76,7 +76,7 @@ func sharedFormats(t *testing.T) (out []string) {
 		{"snapshot format", "framework/replica/payload.go", "payloadRecovered"},
 		{"durable machine format", "framework/replica/control.go", "hostFormat"},
 		{"handshake version", "framework/streamnet/handshake.go", "handshakeVersion"},
-		{"shared heartbeat version", "raftengine/heartbeat.go", "heartbeatVersion"},
+		{"shared heartbeat version", "raftengine/internal/idle/heartbeat.go", "heartbeatVersion"},
 		{"VSR encoding version", "vsrengine/wire/encoder.go", "Version"},
 		{"journal version", "vsrengine/journal/layout.go", "Version"},
 		{"gossip metadata version", "discovery/meta.go", "metaVersion"},

@@ -1,4 +1,4 @@
-package raftengine
+package oldstore
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package raftengine
+package idle
 
 import (
 	"sync/atomic"
@@ -22,14 +22,14 @@ import (
 //   - when the follower's node says so: the replica closes, restarts raft or is in another
 //     term, or its storage hangs;
 //   - without a message, when the connection ends or is silent;
-//   - after standsFor heartbeat timeouts, when raft sends a real heartbeat again. So a standing
+//   - after StandsFor heartbeat timeouts, when raft sends a real heartbeat again. So a standing
 //     heartbeat does not last long even if the nodes miss all other reasons to end it.
 //
 // During writes and reads, each heartbeat is sent separately.
 
-// standsFor is the number of heartbeat timeouts for which a standing heartbeat is valid. The
+// StandsFor is the number of heartbeat timeouts for which a standing heartbeat is valid. The
 // follower accepts it for one and a half times as long.
-const standsFor = 4
+const StandsFor = 4
 
 // standing is a standing heartbeat on the leader's side.
 type standing struct {
@@ -44,38 +44,61 @@ type standing struct {
 func newStanding(c *linkConn, x *call) *standing {
 	return &standing{
 		conn: c, number: x.heartbeat.number, term: x.heartbeat.term, last: x.answer.last,
-		until: time.Now().Add(standsFor * beatsPerTimeout * x.t.beatEvery),
+		until: time.Now().Add(StandsFor * beatsPerTimeout * x.g.beatEvery),
 	}
 }
 
-// answerFromStanding answers a heartbeat on behalf of the follower if there is a valid standing
-// heartbeat.
-func (t *transport) answerFromStanding(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
-	s := t.peers.standing(id)
-	if s == nil || !t.isValid(s, req.Term) || !t.isIdle(id, req.Term) {
-		return false
+// AnswerFromStanding answers a heartbeat on behalf of the follower if there is a valid standing
+// heartbeat. It returns when the follower's node was last heard.
+func (g *Group) AnswerFromStanding(id raft.ServerID, term uint64, resp *raft.AppendEntriesResponse) (heard time.Time, ok bool) {
+	g.mu.Lock()
+	s := g.sent[id]
+	g.mu.Unlock()
+	if s == nil || !g.isValid(s, term) || !g.isIdle(id, term) {
+		return heard, false
 	}
 	*resp = raft.AppendEntriesResponse{Term: s.term, LastLog: s.last, Success: true}
-	t.peers.noteContact(id, s.conn.heard.time())
-	return true
+	return s.conn.heard.time(), true
 }
 
-func (t *transport) isValid(s *standing, term uint64) bool {
-	return s.term == term && !s.ended.Load() && time.Now().Before(s.until) && s.conn.heard.within(t.missedAfter())
+// setStanding records a new standing heartbeat to a follower. It does nothing if s is nil.
+func (g *Group) setStanding(id raft.ServerID, s *standing) {
+	if s == nil {
+		return
+	}
+	g.mu.Lock()
+	before := g.sent[id]
+	g.sent[id] = s
+	g.mu.Unlock()
+	if before != nil {
+		before.conn.endStanding(before)
+	}
+}
+
+func (g *Group) eachStanding(f func(*standing)) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, s := range g.sent {
+		f(s)
+	}
+}
+
+func (g *Group) isValid(s *standing, term uint64) bool {
+	return s.term == term && !s.ended.Load() && time.Now().Before(s.until) && s.conn.heard.within(g.missedAfter())
 }
 
 // missedAfter is how long a connection may be silent before a frame counts as missed.
-func (t *transport) missedAfter() time.Duration { return t.beatEvery * 3 / 2 }
+func (g *Group) missedAfter() time.Duration { return g.beatEvery * 3 / 2 }
 
 // isIdle reports whether a follower is up to date and no read needs separate heartbeats.
-func (t *transport) isIdle(id raft.ServerID, term uint64) bool {
-	newest := t.logEnd.last()
-	return !t.peers.roundWaiting() && t.peers.isUpToDate(id, term, newest)
+func (g *Group) isIdle(id raft.ServerID, term uint64) bool {
+	return !g.replica.ReadWaits() && g.replica.IsUpToDate(id, term)
 }
 
-func (t *transport) countStanding(term uint64) (n int) {
-	t.peers.eachStanding(func(s *standing) {
-		if t.isValid(s, term) {
+// CountStanding returns how many followers have a valid standing heartbeat of the given term.
+func (g *Group) CountStanding(term uint64) (n int) {
+	g.eachStanding(func(s *standing) {
+		if g.isValid(s, term) {
 			n++
 		}
 	})
@@ -98,30 +121,30 @@ func (l *link) keepAlive() {
 }
 
 // endSent ends this replica's standing heartbeats to its followers.
-func (t *transport) endSent() {
-	t.peers.eachStanding(func(s *standing) {
+func (g *Group) endSent() {
+	g.eachStanding(func(s *standing) {
 		if !s.ended.Swap(true) {
-			t.sendEnd(s.conn, s.number)
+			g.sendEnd(s.conn, s.number)
 		}
 	})
 }
 
 // endAllSent ends this replica's standing heartbeats to one peer, even those that are still on
 // their way to the peer. It is called when the replica closes.
-func (t *transport) endAllSent(l *link) {
+func (g *Group) endAllSent(l *link) {
 	if c := l.current(); c != nil {
 		c.mu.Lock()
 		newest := c.number
 		c.mu.Unlock()
-		t.sendEnd(c, newest)
+		g.sendEnd(c, newest)
 	}
 }
 
 // sendEnd ends this replica's standing heartbeats on a connection, up to the one with the given
 // number.
-func (t *transport) sendEnd(c *linkConn, number uint32) {
-	end := heartbeat{number: number, kind: beatEnds, group: t.group.ID, incarnation: t.group.Incarnation}
-	c.out.add(&call{heartbeat: end}, t.gatherFor)
+func (g *Group) sendEnd(c *linkConn, number uint32) {
+	end := heartbeat{number: number, kind: beatEnds, group: g.group.ID, incarnation: g.group.Incarnation}
+	c.out.add(&call{heartbeat: end}, g.gatherFor)
 }
 
 // receivedStanding is a standing heartbeat on the follower's side.
@@ -141,27 +164,27 @@ type servedConn struct {
 // keepReceived records a standing heartbeat that raft has just answered. The parameter "run"
 // identifies the raft that answered: if raft was restarted since, the standing heartbeat ends
 // at once.
-func (t *transport) keepReceived(c *servedConn, b *heartbeat, run uint64) {
+func (g *Group) keepReceived(c *servedConn, b *heartbeat, run uint64) {
 	s := &receivedStanding{conn: c, number: b.number, term: b.term}
-	t.received.Store(s)
-	ended := t.endedByLeader.Swap(nil)
+	g.received.Store(s)
+	ended := g.endedByLeader.Swap(nil)
 	select {
-	case <-t.closed: // the close may have missed the heartbeat stored above, so end it here
-		t.endReceived()
+	case <-g.closed: // the close may have missed the heartbeat stored above, so end it here
+		g.endReceived()
 	default:
-		if t.raftHandler.Load().run != run || ended != nil && ended.covers(s) {
-			t.endReceived()
+		if g.raftHandler.Load().run != run || ended != nil && ended.covers(s) {
+			g.endReceived()
 		}
 	}
 }
 
 // onLeaderEnds is called when the leader has ended its standing heartbeats up to the one with
 // the given number.
-func (t *transport) onLeaderEnds(c *servedConn, number uint32) {
+func (g *Group) onLeaderEnds(c *servedConn, number uint32) {
 	ended := &receivedStanding{conn: c, number: number}
-	t.endedByLeader.Store(ended)
-	if s := t.received.Load(); s != nil && ended.covers(s) {
-		t.received.CompareAndSwap(s, nil)
+	g.endedByLeader.Store(ended)
+	if s := g.received.Load(); s != nil && ended.covers(s) {
+		g.received.CompareAndSwap(s, nil)
 	}
 }
 
@@ -172,32 +195,46 @@ func (ended *receivedStanding) covers(s *receivedStanding) bool {
 }
 
 // endReceived ends the leader's standing heartbeat and tells the leader.
-func (t *transport) endReceived() {
-	if s := t.received.Swap(nil); s != nil {
-		s.conn.out.add(heartbeatAnswer{number: s.number, kind: standingEnded}, t.gatherFor)
+func (g *Group) endReceived() {
+	if s := g.received.Swap(nil); s != nil {
+		s.conn.out.add(heartbeatAnswer{number: s.number, kind: standingEnded}, g.gatherFor)
 	}
 }
 
 // passReceivedToRaft passes the standing heartbeat to raft as if it had just arrived, and then ends
 // it. So raft's election timeout starts now, as after any other heartbeat. If there is no standing
 // heartbeat, passReceivedToRaft returns false.
-func (t *transport) passReceivedToRaft() bool {
-	s := t.received.Load()
+func (g *Group) passReceivedToRaft() bool {
+	s := g.received.Load()
 	if s != nil {
-		t.answerHeartbeat(s.conn.from, s.term)
-		t.endReceived()
+		g.answerHeartbeat(s.conn.from, s.term)
+		g.endReceived()
 	}
 	return s != nil
 }
 
 // leaderHeard returns the time at which a standing heartbeat last confirmed the leader of the given
 // term. If there is no standing heartbeat of that term, leaderHeard returns the zero time.
-func (t *transport) leaderHeard(term uint64) time.Time {
-	s := t.received.Load()
+func (g *Group) leaderHeard(term uint64) time.Time {
+	s := g.received.Load()
 	if s == nil || s.term != term {
 		return time.Time{}
 	}
 	return s.conn.heard.time()
+}
+
+// LeaderContact returns when the leader of r was last known to lead. While a group is idle, its
+// leader's node repeats the last heartbeat at a fixed interval (beatEvery). Such a repetition
+// proves only that the leader still led one interval earlier.
+func (g *Group) LeaderContact(r *raft.Raft) time.Time {
+	said := r.LastContact()
+	if g == nil {
+		return said
+	}
+	if heard := g.leaderHeard(r.CurrentTerm()); !heard.IsZero() && heard.Add(-g.beatEvery).After(said) {
+		return heard.Add(-g.beatEvery)
+	}
+	return said
 }
 
 // moment is a time that many goroutines read and set.

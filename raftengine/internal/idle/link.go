@@ -1,4 +1,4 @@
-package raftengine
+package idle
 
 import (
 	"context"
@@ -33,6 +33,7 @@ type link struct {
 }
 
 const (
+	answerTimeout   = 10 * time.Second // for a heartbeat
 	linkDialTimeout = time.Second
 	linkDialPause   = 250 * time.Millisecond
 	// A peer that has just started may refuse a few times. After refusalsMax refusals in a
@@ -43,36 +44,38 @@ const (
 )
 
 var (
-	// errOwnConnection makes a heartbeat use its group's own connection.
-	errOwnConnection = errors.New("raftengine: no shared connection is available for heartbeats")
+	// ErrOwnConnection makes a heartbeat use its group's own connection.
+	ErrOwnConnection = errors.New("raftengine: no shared connection is available for heartbeats")
 	errReplaced      = errors.New("raftengine: a newer connection has replaced this one")
 	errNoAnswer      = errors.New("raftengine: the replica does not answer heartbeats")
+	errStopped       = errors.New("raftengine: stopped")
+	errStorageHangs  = errors.New("raftengine: this replica's storage hangs, so it takes no part")
 	errNotLeading    = errors.New("raftengine: this replica does not lead in that term any more")
 )
 
 // call is a heartbeat that waits for its answer.
 type call struct {
-	t         *transport
+	g         *Group
 	heartbeat heartbeat
 	answer    heartbeatAnswer
-	round     uint64 // peers.round at the time when the heartbeat was sent
+	round     uint64 // Replica.ReadRound at the time when the heartbeat was sent
 	standing  *standing
 	err       error
 	done      chan struct{} // buffers one signal
 }
 
 // ask sends a group's heartbeat and waits for the answer.
-func (l *link) ask(t *transport, term uint64, kind beatKind) (*call, error) {
+func (l *link) ask(g *Group, term uint64, kind beatKind) (*call, error) {
 	for {
-		if err := t.gate.pass(); err != nil {
+		if err := g.replica.AwaitStorage(); err != nil {
 			return nil, err
 		}
-		conn, err := l.connect(t, term)
+		conn, err := l.connect(g, term)
 		if err != nil {
 			return nil, err
 		}
-		c := &call{t: t, done: make(chan struct{}, 1)}
-		c.heartbeat = heartbeat{kind: kind, group: t.group.ID, incarnation: t.group.Incarnation, term: term}
+		c := &call{g: g, done: make(chan struct{}, 1)}
+		c.heartbeat = heartbeat{kind: kind, group: g.group.ID, incarnation: g.group.Incarnation, term: term}
 		if err := conn.exchange(c); !errors.Is(err, errStorageHangs) && !errors.Is(err, errReplaced) {
 			return c, err
 		}
@@ -81,10 +84,10 @@ func (l *link) ask(t *transport, term uint64, kind beatKind) (*call, error) {
 
 // connect returns the connection. If there is no connection, it waits for one as long as this
 // replica leads in the given term.
-func (l *link) connect(t *transport, term uint64) (*linkConn, error) {
+func (l *link) connect(g *Group, term uint64) (*linkConn, error) {
 	for waited := false; ; waited = true {
-		_, interrupted := t.logEnd.watch()
-		if waited && t.ledTerm() != term {
+		interrupted := g.replica.Changed()
+		if waited && g.replica.LedTerm() != term {
 			return nil, errNotLeading
 		}
 		l.mu.Lock()
@@ -94,19 +97,19 @@ func (l *link) connect(t *transport, term uint64) (*linkConn, error) {
 		}
 		if time.Now().Before(l.refusedUntil) {
 			l.mu.Unlock()
-			return nil, errOwnConnection
+			return nil, ErrOwnConnection
 		}
 		changed := l.dial()
 		l.waiting++
 		l.mu.Unlock()
 		if !waited {
-			t.peers.heartbeat(raft.ServerID(l.to), false, 0, 0)
+			g.replica.NoteSilent(raft.ServerID(l.to))
 		}
 		var err error
 		select {
 		case <-changed:
 		case <-interrupted:
-		case <-t.closed:
+		case <-g.closed:
 			err = errStopped
 		}
 		l.mu.Lock()

@@ -1,4 +1,4 @@
-package raftengine
+package oldstore
 
 import (
 	"os"
@@ -6,12 +6,11 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/hashicorp/raft"
 )
 
 // watchedNote records what a power cut may leave in the note, the file that names the last entry
-// of the log (see summedLog). That is the content at the latest sync, or anything written since.
+// of the log (see Log). That is the content at the latest sync, or anything written since.
 type watchedNote struct {
 	noteStore
 	syncs int
@@ -32,7 +31,7 @@ func (n *watchedNote) Sync() error {
 // After a power cut, the note must not name an entry that was deleted or replaced on purpose. A
 // group with one replica would report that entry as lost, and refuse to start.
 func TestPowerCutBringsBackNoDeletedEnd(t *testing.T) {
-	store := func(l *summedLog, term uint64, indexes ...uint64) error {
+	store := func(l *Log, term uint64, indexes ...uint64) error {
 		for _, i := range indexes {
 			if err := l.StoreLog(&raft.Log{Index: i, Term: term, Data: []byte("entry")}); err != nil {
 				return err
@@ -40,39 +39,36 @@ func TestPowerCutBringsBackNoDeletedEnd(t *testing.T) {
 		}
 		return nil
 	}
-	for name, change := range map[string]func(l *summedLog) error{
-		"the end is deleted": func(l *summedLog) error { return l.cut(3) },
-		"the end is deleted and replaced": func(l *summedLog) error {
-			if err := l.cut(3); err != nil {
+	for name, change := range map[string]func(l *Log) error{
+		"the end is deleted": func(l *Log) error { return l.Cut(3) },
+		"the end is deleted and replaced": func(l *Log) error {
+			if err := l.Cut(3); err != nil {
 				return err
 			}
 			return store(l, 2, 3, 4)
 		},
-		"everything is deleted": func(l *summedLog) error { return l.DeleteRange(1, 5) },
+		"everything is deleted": func(l *Log) error { return l.DeleteRange(1, 5) },
 		// A recovery accepts that the store has lost the end of the log, and appends an entry.
-		"a lost end is replaced": func(l *summedLog) error {
-			if err := l.backend.DeleteRange(3, 5); err != nil {
+		"a lost end is replaced": func(l *Log) error {
+			if err := l.Backend.DeleteRange(3, 5); err != nil {
 				return err
 			}
 			return store(l, 2, 3)
 		},
-		"a lost entry is replaced": func(l *summedLog) error {
-			if err := l.backend.DeleteRange(5, 5); err != nil {
+		"a lost entry is replaced": func(l *Log) error {
+			if err := l.Backend.DeleteRange(5, 5); err != nil {
 				return err
 			}
 			return store(l, 2, 5)
 		},
 	} {
-		for _, kind := range []string{storeWAL, storeBolt} {
+		for kind, openIn := range map[string]func(dir string) (*Log, error){
+			"wal":    func(dir string) (*Log, error) { return openTestWAL(dir, 0) },
+			"boltdb": func(dir string) (*Log, error) { return OpenBolt(dir, false) },
+		} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
 				dir := t.TempDir()
-				open := func() *summedLog {
-					b, err := openLog(kind, &engine.Config{Dir: dir})
-					if err != nil {
-						t.Fatal(err)
-					}
-					return b.(*summedLog)
-				}
+				open := func() *Log { return must(openIn(dir)) }
 				l := open()
 				note := &watchedNote{noteStore: l.note}
 				l.note = note

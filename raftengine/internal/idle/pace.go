@@ -1,4 +1,4 @@
-package raftengine
+package idle
 
 import (
 	"time"
@@ -10,7 +10,7 @@ import (
 // follower. Each follower has a timer to check whether a heartbeat has arrived. Each timer
 // wakes an idle node, which costs far more than the work that it starts. So the engine makes
 // raft send and check heartbeats at moments that all groups of a node share: when the clock
-// reaches a multiple of transport.beatEvery.
+// reaches a multiple of Group.beatEvery.
 //
 // The engine uses three effects of raft.ReloadConfig:
 //
@@ -42,7 +42,7 @@ func untilNext(d time.Duration) time.Duration {
 func (h *hub) pace() {
 	next := time.NewTimer(0)
 	defer next.Stop()
-	var due []*transport
+	var due []*Group
 	for {
 		select {
 		case <-next.C:
@@ -51,8 +51,8 @@ func (h *hub) pace() {
 			return
 		}
 		due = h.dueNow(due[:0])
-		for _, t := range due {
-			t.beat()
+		for _, g := range due {
+			g.beat()
 		}
 		if len(due) > 0 {
 			go h.eachLink((*link).keepAlive) // in a goroutine, since a slow peer may block it
@@ -63,18 +63,18 @@ func (h *hub) pace() {
 
 // dueNow appends to "list" the replicas whose shared moment has come. It also sets when each
 // replica is due next.
-func (h *hub) dueNow(list []*transport) []*transport {
+func (h *hub) dueNow(list []*Group) []*Group {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	now := time.Now()
-	for _, t := range h.groups {
-		if now.Before(t.due) {
+	for _, g := range h.groups {
+		if now.Before(g.due) {
 			continue
 		}
-		if !t.due.IsZero() {
-			list = append(list, t)
+		if !g.due.IsZero() {
+			list = append(list, g)
 		}
-		t.due = now.Add(untilNext(t.beatEvery))
+		g.due = now.Add(untilNext(g.beatEvery))
 	}
 	return list
 }
@@ -83,123 +83,129 @@ func (h *hub) untilDue() time.Duration {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	first := time.Now().Add(time.Hour)
-	for _, t := range h.groups {
-		if t.due.Before(first) {
-			first = t.due
+	for _, g := range h.groups {
+		if g.due.Before(first) {
+			first = g.due
 		}
 	}
 	return time.Until(first)
 }
 
+// Steer is called with each raft that the replica starts. Its timeouts are steered from then on.
+func (g *Group) Steer(r *raft.Raft) {
+	if g == nil {
+		return
+	}
+	g.pacing.Lock()
+	defer g.pacing.Unlock()
+	g.timeouts, g.stretched = r.ReloadableConfig(), false
+	g.raft.Store(r)
+}
+
 // beat is called at every shared moment.
-func (e *replica) beat() {
-	r := e.raft.Load()
+func (g *Group) beat() {
+	r := g.raft.Load()
 	if r == nil {
 		return // raft is being started
 	}
-	if s := e.trans.received.Load(); s != nil && s == e.checkedBeat && e.skipped < beatsPerTimeout-1 && s.conn.heard.within(e.trans.missedAfter()) {
+	if s := g.received.Load(); s != nil && s == g.checkedBeat && g.skipped < beatsPerTimeout-1 && s.conn.heard.within(g.missedAfter()) {
 		// This follower still has the standing heartbeat that followerBeat has checked, and the
 		// leader's node still confirms it. So there is nothing to do. A change of raft's state
-		// need not be noticed here, because it wakes watchRaft.
-		e.skipped++
+		// need not be noticed here, because the engine watches for it.
+		g.skipped++
 		return
 	}
-	e.checkedBeat, e.skipped = nil, 0
-	if term := e.ledTerm(); term != 0 {
-		e.wasLeader = true
-		e.leaderBeat(term)
+	g.checkedBeat, g.skipped = nil, 0
+	if term := g.replica.LedTerm(); term != 0 {
+		g.wasLeader = true
+		g.leaderBeat(term)
 		return
 	}
-	if e.wasLeader {
-		e.wasLeader = false
-		e.trans.endSent()
+	if g.wasLeader {
+		g.wasLeader = false
+		g.endSent()
 	}
-	e.followerBeat(r)
+	g.followerBeat(r)
 }
 
-func (e *replica) leaderBeat(term uint64) {
-	c, _ := e.confs.latest()
-	if e.trans.countStanding(term) < len(c.conf.Servers)-1 {
-		e.steadyBeats = 0
-		if e.missedBeats++; e.missedBeats <= 2 {
+func (g *Group) leaderBeat(term uint64) {
+	if g.CountStanding(term) < g.replica.Followers() {
+		g.steadyBeats = 0
+		if g.missedBeats++; g.missedBeats <= 2 {
 			// The heartbeats that raft sends now will probably become standing heartbeats, so
 			// raft need not send more soon.
-			e.startHeartbeats(idleFactor)
+			g.startHeartbeats(idleFactor)
 		} else {
-			e.startHeartbeats(2)
+			g.startHeartbeats(2)
 		}
 		return
 	}
-	e.missedBeats = 0
+	g.missedBeats = 0
 	// raft's leader lease counts only heartbeats that raft itself has sent. The lease lasts one
 	// heartbeat timeout, so every third shared moment is enough.
-	if e.steadyBeats++; e.steadyBeats%3 == 0 {
-		e.startHeartbeats(idleFactor)
+	if g.steadyBeats++; g.steadyBeats%3 == 0 {
+		g.startHeartbeats(idleFactor)
 	}
 }
 
-func (e *replica) followerBeat(r *raft.Raft) {
-	missed, silence := e.trans.missedAfter(), time.Since(r.LastContact())
-	valid := silence < standsFor*e.set.heartbeat*3/2 && time.Since(e.trans.leaderHeard(r.CurrentTerm())) <= missed
-	if r.State() != raft.Follower || e.trans.gate.held() || silence > missed && !valid {
+func (g *Group) followerBeat(r *raft.Raft) {
+	missed, silence := g.missedAfter(), time.Since(r.LastContact())
+	valid := silence < StandsFor*g.heartbeat*3/2 && time.Since(g.leaderHeard(r.CurrentTerm())) <= missed
+	if r.State() != raft.Follower || g.replica.StorageHangs() || silence > missed && !valid {
 		if r.State() != raft.Follower {
-			e.trans.endReceived()
-		} else if e.trans.passReceivedToRaft() {
-			e.passedAt = r.LastContact()
+			g.endReceived()
+		} else if g.passReceivedToRaft() {
+			g.passedAt = r.LastContact()
 		}
-		e.resetTimeouts()
+		g.ResetTimeouts()
 		return
 	}
-	if !valid && r.LastContact().Equal(e.passedAt) {
+	if !valid && r.LastContact().Equal(g.passedAt) {
 		return // no heartbeat has arrived since passReceivedToRaft
 	}
 	if valid {
-		e.checkedBeat = e.trans.received.Load()
+		g.checkedBeat = g.received.Load()
 	}
-	e.pacing.Lock()
-	defer e.pacing.Unlock()
-	if !e.stretched {
-		_ = e.stretchTimeouts(calmFactor, 0) // raft refuses only timeouts that are too short
+	g.pacing.Lock()
+	defer g.pacing.Unlock()
+	if !g.stretched {
+		_ = g.stretchTimeouts(calmFactor, 0) // raft refuses only timeouts that are too short
 	}
 }
 
 // startHeartbeats makes raft send a heartbeat to every follower now. If the shared moments
 // stop, raft sends the next heartbeats by itself. With a larger factor it sends them later.
-func (e *replica) startHeartbeats(factor time.Duration) {
-	e.pacing.Lock()
-	defer e.pacing.Unlock()
-	if e.transferring.Load() {
+func (g *Group) startHeartbeats(factor time.Duration) {
+	g.pacing.Lock()
+	defer g.pacing.Unlock()
+	if g.replica.IsTransferring() {
 		return
 	}
-	if e.extraTimeout--; e.extraTimeout < 0 || !e.stretched || factor != e.factor {
-		e.extraTimeout = time.Millisecond
-		_ = e.stretchTimeouts(factor, e.extraTimeout+1) // raft refuses only timeouts that are too short
+	if g.extraTimeout--; g.extraTimeout < 0 || !g.stretched || factor != g.factor {
+		g.extraTimeout = time.Millisecond
+		_ = g.stretchTimeouts(factor, g.extraTimeout+1) // raft refuses only timeouts that are too short
 	}
-	_ = e.stretchTimeouts(factor, e.extraTimeout)
+	_ = g.stretchTimeouts(factor, g.extraTimeout)
 }
 
-// resetTimeouts gives raft its original timeouts, for elections and leadership transfers.
-func (e *replica) resetTimeouts() {
-	e.pacing.Lock()
-	defer e.pacing.Unlock()
-	if e.stretched {
-		_ = e.stretchTimeouts(1, 0) // cannot fail: raft was started with these timeouts
+// ResetTimeouts gives raft its original timeouts, for elections and leadership transfers.
+func (g *Group) ResetTimeouts() {
+	if g == nil {
+		return
+	}
+	g.pacing.Lock()
+	defer g.pacing.Unlock()
+	if g.stretched {
+		_ = g.stretchTimeouts(1, 0) // cannot fail: raft was started with these timeouts
 	}
 }
 
 // stretchTimeouts sets raft's heartbeat timeout to the original one times factor, plus "more". The
-// election timeout is at least as long. The caller holds e.pacing.
-func (e *replica) stretchTimeouts(factor, more time.Duration) error {
-	c := e.timeouts
+// election timeout is at least as long. The caller holds g.pacing.
+func (g *Group) stretchTimeouts(factor, more time.Duration) error {
+	c := g.timeouts
 	c.HeartbeatTimeout = c.HeartbeatTimeout*factor + more
 	c.ElectionTimeout = max(c.ElectionTimeout, c.HeartbeatTimeout)
-	e.factor, e.stretched = factor, factor > 1
-	return e.raft.Load().ReloadConfig(c)
-}
-
-func timeoutsOf(c *raft.Config) raft.ReloadableConfig {
-	return raft.ReloadableConfig{
-		TrailingLogs: c.TrailingLogs, SnapshotInterval: c.SnapshotInterval, SnapshotThreshold: c.SnapshotThreshold,
-		HeartbeatTimeout: c.HeartbeatTimeout, ElectionTimeout: c.ElectionTimeout,
-	}
+	g.factor, g.stretched = factor, factor > 1
+	return g.raft.Load().ReloadConfig(c)
 }

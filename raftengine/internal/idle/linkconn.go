@@ -1,4 +1,4 @@
-package raftengine
+package idle
 
 import (
 	"bufio"
@@ -48,30 +48,30 @@ func (c *linkConn) exchange(x *call) error {
 	x.heartbeat.number = c.number
 	c.calls[c.number] = x
 	c.mu.Unlock()
-	t := x.t
-	if t.peers.roundWaiting() {
+	g := x.g
+	if g.replica.ReadWaits() {
 		c.out.add(x, 0)
 	} else {
-		c.out.add(x, t.gatherFor)
-		if t.peers.roundWaiting() { // a round of reads began after the first check
+		c.out.add(x, g.gatherFor)
+		if g.replica.ReadWaits() { // a round of reads began after the first check
 			c.out.flush()
 		}
 	}
-	timer, since := time.NewTimer(t.gatherFor+t.patience), time.Now()
+	timer, since := time.NewTimer(g.gatherFor+g.patience), time.Now()
 	defer timer.Stop()
 	for {
 		select {
 		case <-x.done:
 			return x.err
 		case <-timer.C:
-			if time.Since(since) < transportTimeout {
-				if c.silence() >= t.patience {
+			if time.Since(since) < answerTimeout {
+				if c.silence() >= g.patience {
 					c.link.replaceConn(c)
 				}
-				timer.Reset(t.patience)
+				timer.Reset(g.patience)
 				continue
 			}
-		case <-t.closed:
+		case <-g.closed:
 		}
 		return c.abandon(x)
 	}
@@ -88,7 +88,7 @@ func (c *linkConn) abandon(x *call) error {
 }
 
 // encode writes a heartbeat just before it is sent. So the answer counts for every round of
-// reads (read.go) that began before the heartbeat was sent. While this replica's storage
+// reads that began before the heartbeat was sent. While this replica's storage
 // hangs, encode fails the heartbeat instead.
 func (c *linkConn) encode(b []byte, x *call) ([]byte, bool) {
 	c.mu.Lock()
@@ -100,14 +100,14 @@ func (c *linkConn) encode(b []byte, x *call) ([]byte, bool) {
 	if _, waits := c.calls[x.heartbeat.number]; !waits {
 		return b, false
 	}
-	if x.t.gate.held() {
+	if x.g.replica.StorageHangs() {
 		c.finish(x, errStorageHangs)
 		return b, false
 	}
 	if c.unanswered++; c.unanswered == 1 {
 		c.silentSince = time.Now()
 	}
-	x.round = x.t.peers.stamp()
+	x.round = x.g.replica.ReadRound()
 	return x.heartbeat.append(b), true
 }
 

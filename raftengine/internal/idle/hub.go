@@ -1,4 +1,4 @@
-package raftengine
+package idle
 
 import (
 	"bufio"
@@ -25,14 +25,14 @@ type hub struct {
 	links  sync.Map      // engine.NodeID to *link: one for each peer to which this node has sent a heartbeat
 
 	mu     sync.RWMutex
-	groups map[engine.UUID]*transport // the replicas that answer heartbeats
+	groups map[engine.UUID]*Group // the replicas that answer heartbeats
 }
 
 // joinHub registers a replica, so that the hub answers the heartbeats that are sent to this
 // replica.
-func joinHub(t *transport, streams engine.Streams) *hub {
+func joinHub(g *Group, streams engine.Streams, log *slog.Logger) *hub {
 	h, _ := nodeHubs.Join(streams, func(base *enginekit.Hub) (*hub, error) { // the function never returns an error
-		h := &hub{Hub: base, log: t.log, joined: make(chan struct{}, 1), groups: map[engine.UUID]*transport{}}
+		h := &hub{Hub: base, log: log, joined: make(chan struct{}, 1), groups: map[engine.UUID]*Group{}}
 		if err := h.Listen(engine.PlaneRaft, h.serve); err != nil { // the peers then use each group's own connections
 			h.log.Debug("heartbeats of several groups cannot share a connection to this node", "err", err)
 		}
@@ -40,16 +40,19 @@ func joinHub(t *transport, streams engine.Streams) *hub {
 		return h, nil
 	})
 	h.mu.Lock()
-	h.groups[t.group.ID] = t
+	h.groups[g.group.ID] = g
 	h.mu.Unlock()
-	signal(h.joined)
+	select {
+	case h.joined <- struct{}{}:
+	default:
+	}
 	return h
 }
 
-func (h *hub) leave(t *transport) {
+func (h *hub) leave(g *Group) {
 	h.mu.Lock()
-	if h.groups[t.group.ID] == t {
-		delete(h.groups, t.group.ID)
+	if h.groups[g.group.ID] == g {
+		delete(h.groups, g.group.ID)
 	}
 	h.mu.Unlock()
 	h.Leave()
@@ -109,8 +112,8 @@ func (h *hub) answer(items []byte, from *servedConn) {
 		var b heartbeat
 		if b.read(items); b.kind != beatEnds {
 			f.beats = append(f.beats, b)
-		} else if t := h.replica(&b); t != nil {
-			t.onLeaderEnds(from, b.number)
+		} else if g := h.replica(&b); g != nil {
+			g.onLeaderEnds(from, b.number)
 		}
 	}
 	if len(f.beats) == 0 {
@@ -133,9 +136,9 @@ func (f *frame) ask() {
 		}
 		b := &f.beats[i]
 		a := heartbeatAnswer{kind: noReplica}
-		t := f.hub.replica(b)
-		if t != nil {
-			a = t.answerHeartbeat(f.from.from, b.term)
+		g := f.hub.replica(b)
+		if g != nil {
+			a = g.answerHeartbeat(f.from.from, b.term)
 		}
 		a.number = b.number
 		within := answerWithin
@@ -144,17 +147,17 @@ func (f *frame) ask() {
 		}
 		f.from.out.add(a, within)
 		if b.kind == beatStanding && a.success && a.term == b.term {
-			t.keepReceived(f.from, b, a.run) // must follow out.add: keepReceived may end the standing heartbeat, and the end must not be sent before the answer
+			g.keepReceived(f.from, b, a.run) // must follow out.add: keepReceived may end the standing heartbeat, and the end must not be sent before the answer
 		}
 	}
 }
 
 // replica returns the replica that a heartbeat is for, or nil if this node does not have it.
-func (h *hub) replica(b *heartbeat) *transport {
+func (h *hub) replica(b *heartbeat) *Group {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	if t := h.groups[b.group]; t != nil && t.group.Incarnation == b.incarnation {
-		return t
+	if g := h.groups[b.group]; g != nil && g.group.Incarnation == b.incarnation {
+		return g
 	}
 	return nil
 }

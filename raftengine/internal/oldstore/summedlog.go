@@ -1,4 +1,4 @@
-package raftengine
+package oldstore
 
 import (
 	"cmp"
@@ -13,10 +13,11 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
 )
 
-// summedLog adds to raft-wal and raft-boltdb what they lack: a checksum for each entry, and a
+// Log adds to raft-wal and raft-boltdb what they lack: a checksum for each entry, and a
 // note of where the log ends.
 //
 // The checksum is stored in the entry's AppendedAt, as a time more than a thousand years from
@@ -32,14 +33,17 @@ import (
 // does no harm, because the older note names an earlier entry of the log. But when the end of the
 // log moves back, the note is synced (noteEnd). Otherwise a power cut could bring back a note that
 // names an entry deleted on purpose, and that entry would count as lost.
-type summedLog struct {
-	backend
+type Log struct {
+	logstore.Backend
 	note noteStore
 
 	mu  sync.Mutex // compaction runs at the same time as appends
 	end entryID
 	buf [noteBytes]byte
 }
+
+// entryID identifies an entry of the log.
+type entryID struct{ term, index uint64 }
 
 // noteStore is the part of *os.File that the note needs.
 type noteStore interface {
@@ -59,29 +63,26 @@ const (
 	nanoBits   = 29
 )
 
-// errAppendOnly means that the store cannot rewrite entries in the middle of the log.
-var errAppendOnly = errors.New("this log store only appends")
-
 func sumAsTime(sum uint64) time.Time {
 	return time.Unix(summedFrom|int64(sum>>nanoBits), int64(sum&(1<<nanoBits-1))).UTC()
 }
 
-func openSummed(dir string, open func() (backend, error)) (l *summedLog, err error) {
-	l = &summedLog{}
-	err = catchPanic(func() (err error) {
-		l.backend, err = open()
+func openSummed(dir string, open func() (logstore.Backend, error)) (l *Log, err error) {
+	l = &Log{}
+	err = logstore.CatchPanic(func() (err error) {
+		l.Backend, err = open()
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	if err = l.begin(dir); err != nil {
-		return nil, errors.Join(err, l.backend.Close())
+		return nil, errors.Join(err, l.Backend.Close())
 	}
 	return l, nil
 }
 
-func (l *summedLog) begin(dir string) error {
+func (l *Log) begin(dir string) error {
 	path := filepath.Join(dir, noteFile)
 	// Read the note from the disk, not from the page cache: the cache may hold a note that the
 	// previous process failed to sync.
@@ -106,7 +107,7 @@ func (l *summedLog) begin(dir string) error {
 // noteEnd writes the term and index of the log's last entry into the note. It syncs the note if
 // the log's end has not moved forward: the entry that the old note names may no longer exist.
 // The caller holds mu.
-func (l *summedLog) noteEnd(end entryID) error {
+func (l *Log) noteEnd(end entryID) error {
 	b := l.buf[:0]
 	b = binary.LittleEndian.AppendUint64(b, end.term)
 	b = binary.LittleEndian.AppendUint64(b, end.index)
@@ -137,38 +138,38 @@ func sumOf(l *raft.Log) uint64 {
 	return d.Sum64()
 }
 
-// GetLog implements raft.LogStore. For a damaged entry it returns a *lostError.
-func (l *summedLog) GetLog(index uint64, into *raft.Log) error {
+// GetLog implements raft.LogStore. For a damaged entry it returns a *logstore.LostError.
+func (l *Log) GetLog(index uint64, into *raft.Log) error {
 	*into = raft.Log{} // raft-boltdb would decode into the old slices, which may be those of a cached entry
-	err := catchPanic(func() error { return l.backend.GetLog(index, into) })
+	err := logstore.CatchPanic(func() error { return l.Backend.GetLog(index, into) })
 	if err != nil {
 		first, _ := l.FirstIndex()
 		last, _ := l.LastIndex()
 		if errors.Is(err, raft.ErrLogNotFound) && (index < first || index > last) {
 			return err
 		}
-		return fmt.Errorf("%w: %v", &lostError{index}, err) // %v: callers must not see raft.ErrLogNotFound
+		return fmt.Errorf("%w: %v", &logstore.LostError{Index: index}, err) // %v: callers must not see raft.ErrLogNotFound
 	}
 	at := into.AppendedAt
 	into.AppendedAt = time.Time{}
 	if into.Index != index || at.Unix() >= summedFrom && !at.Equal(sumAsTime(sumOf(into))) {
-		return &lostError{index}
+		return &logstore.LostError{Index: index}
 	}
 	return nil
 }
 
 // StoreLog implements raft.LogStore.
-func (l *summedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
 // StoreLogs implements raft.LogStore.
-func (l *summedLog) StoreLogs(logs []*raft.Log) error {
+func (l *Log) StoreLogs(logs []*raft.Log) error {
 	summed, all := make([]raft.Log, len(logs)), make([]*raft.Log, len(logs))
 	for i, log := range logs {
 		summed[i] = *log
 		summed[i].AppendedAt = sumAsTime(sumOf(log))
 		all[i] = &summed[i]
 	}
-	if err := catchPanic(func() error { return l.backend.StoreLogs(all) }); err != nil {
+	if err := logstore.CatchPanic(func() error { return l.Backend.StoreLogs(all) }); err != nil {
 		return err
 	}
 	last := logs[len(logs)-1]
@@ -178,15 +179,15 @@ func (l *summedLog) StoreLogs(logs []*raft.Log) error {
 }
 
 // DeleteRange implements raft.LogStore.
-func (l *summedLog) DeleteRange(low, high uint64) error {
+func (l *Log) DeleteRange(low, high uint64) error {
 	if err := l.clearNote(high); err != nil { // first, so that the note never names a deleted entry
 		return err
 	}
-	return catchPanic(func() error { return l.backend.DeleteRange(low, high) })
+	return logstore.CatchPanic(func() error { return l.Backend.DeleteRange(low, high) })
 }
 
 // clearNote clears the note unless it names an entry after the given index.
-func (l *summedLog) clearNote(high uint64) error {
+func (l *Log) clearNote(high uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.end.index > high {
@@ -196,36 +197,36 @@ func (l *summedLog) clearNote(high uint64) error {
 }
 
 // Set implements raft.StableStore.
-func (l *summedLog) Set(key, value []byte) error {
-	return catchPanic(func() error { return l.backend.Set(key, value) })
+func (l *Log) Set(key, value []byte) error {
+	return logstore.CatchPanic(func() error { return l.Backend.Set(key, value) })
 }
 
 // SetUint64 implements raft.StableStore.
-func (l *summedLog) SetUint64(key []byte, value uint64) error {
-	return catchPanic(func() error { return l.backend.SetUint64(key, value) })
+func (l *Log) SetUint64(key []byte, value uint64) error {
+	return logstore.CatchPanic(func() error { return l.Backend.SetUint64(key, value) })
 }
 
 // Close implements io.Closer.
-func (l *summedLog) Close() error {
-	return errors.Join(catchPanic(l.backend.Close), l.note.Close())
+func (l *Log) Close() error {
+	return errors.Join(logstore.CatchPanic(l.Backend.Close), l.note.Close())
 }
 
-// damage implements repairer.
-func (l *summedLog) damage(above uint64) (d damage, err error) {
+// Damage implements logstore.Repairer.
+func (l *Log) Damage(above uint64) (d logstore.Damage, err error) {
 	first, err := l.FirstIndex()
 	last, err2 := l.LastIndex()
 	if err = cmp.Or(err, err2); err != nil {
 		return d, err
 	}
 	l.mu.Lock()
-	d.end = l.end
+	d.EndTerm, d.EndIndex = l.end.term, l.end.index
 	l.mu.Unlock()
 	var log raft.Log
 	for i := max(first, above+1); last != 0 && i <= last; i++ {
 		err := l.GetLog(i, &log)
 		switch {
-		case isLost(err):
-			d.lost = append(d.lost, i)
+		case logstore.IsLost(err):
+			d.Lost = append(d.Lost, i)
 		case err != nil:
 			return d, fmt.Errorf("read entry %d: %w", i, err)
 		}
@@ -233,9 +234,11 @@ func (l *summedLog) damage(above uint64) (d damage, err error) {
 	return d, nil
 }
 
-func (l *summedLog) repair([]*raft.Log) error { return errAppendOnly }
+// Repair implements logstore.Repairer.
+func (l *Log) Repair([]*raft.Log) error { return logstore.ErrAppendOnly }
 
-func (l *summedLog) cut(index uint64) error {
+// Cut implements logstore.Repairer.
+func (l *Log) Cut(index uint64) error {
 	first, err := l.FirstIndex()
 	last, err2 := l.LastIndex()
 	if err = cmp.Or(err, err2); err != nil || last == 0 || index > last {

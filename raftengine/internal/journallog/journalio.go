@@ -1,4 +1,4 @@
-package raftengine
+package journallog
 
 import (
 	"cmp"
@@ -9,35 +9,32 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
+	"github.com/hashicorp/raft"
 )
 
-// This file implements raft.LogStore, raft.StableStore and repairer for journalLog.
+// This file implements raft.LogStore, raft.StableStore and logstore.Repairer for Log.
 
-// lostError means that an entry of the log is damaged.
-type lostError struct{ index uint64 }
-
-func (e *lostError) Error() string { return fmt.Sprintf("entry %d is damaged on this disk", e.index) }
+var errNotFound = errors.New(logstore.NotFound)
 
 // FirstIndex implements raft.LogStore.
-func (l *journalLog) FirstIndex() (uint64, error) {
+func (l *Log) FirstIndex() (uint64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.first, nil
 }
 
 // LastIndex implements raft.LogStore.
-func (l *journalLog) LastIndex() (uint64, error) {
+func (l *Log) LastIndex() (uint64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.last, nil
 }
 
-// GetLog implements raft.LogStore. For a damaged entry it returns a *lostError.
-func (l *journalLog) GetLog(index uint64, into *raft.Log) error {
+// GetLog implements raft.LogStore. For a damaged entry it returns a *logstore.LostError.
+func (l *Log) GetLog(index uint64, into *raft.Log) error {
 	l.mu.Lock()
 	if !l.has(index) {
 		l.mu.Unlock()
@@ -45,11 +42,11 @@ func (l *journalLog) GetLog(index uint64, into *raft.Log) error {
 	}
 	if _, lost := l.lost[index]; lost {
 		l.mu.Unlock()
-		return &lostError{index}
+		return &logstore.LostError{Index: index}
 	}
 	sums := l.sums[index-l.first:]
 	if e := l.ahead.take(index, sums[0]); e != nil {
-		logOf(e, into)
+		LogOf(e, into)
 		l.mu.Unlock()
 		return nil
 	}
@@ -61,18 +58,18 @@ func (l *journalLog) GetLog(index uint64, into *raft.Log) error {
 	n, err := l.j.FillRun(es)
 	if errors.Is(err, journal.ErrDamaged) {
 		l.markLost(index, es[0].Checksum)
-		return &lostError{index}
+		return &logstore.LostError{Index: index}
 	}
 	if err != nil {
 		return err
 	}
-	logOf(&es[0], into)
+	LogOf(&es[0], into)
 	l.keepAhead(es[:n])
 	return nil
 }
 
 // keepAhead keeps the entries of a read for the next calls of GetLog.
-func (l *journalLog) keepAhead(entries []vsr.Entry) {
+func (l *Log) keepAhead(entries []vsr.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ahead.keep(entries)
@@ -88,7 +85,7 @@ func (l *journalLog) keepAhead(entries []vsr.Entry) {
 }
 
 // foundDamaged is called by the journal's scrubber.
-func (l *journalLog) foundDamaged(op vsr.Op, sum vsr.Checksum) {
+func (l *Log) foundDamaged(op vsr.Op, sum vsr.Checksum) {
 	if l.markLost(uint64(op), sum) && l.onLost != nil {
 		l.onLost()
 	}
@@ -96,7 +93,7 @@ func (l *journalLog) foundDamaged(op vsr.Op, sum vsr.Checksum) {
 
 // markLost records that an entry is damaged. It returns false if that entry is no longer in
 // the log.
-func (l *journalLog) markLost(index uint64, sum vsr.Checksum) bool {
+func (l *Log) markLost(index uint64, sum vsr.Checksum) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.has(index) || l.sums[index-l.first] != sum {
@@ -109,10 +106,10 @@ func (l *journalLog) markLost(index uint64, sum vsr.Checksum) bool {
 }
 
 // StoreLog implements raft.LogStore.
-func (l *journalLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
 // StoreLogs implements raft.LogStore.
-func (l *journalLog) StoreLogs(logs []*raft.Log) error {
+func (l *Log) StoreLogs(logs []*raft.Log) error {
 	l.mu.Lock()
 	last, flags := l.last, uint32(0)
 	l.mu.Unlock()
@@ -124,26 +121,26 @@ func (l *journalLog) StoreLogs(logs []*raft.Log) error {
 	return l.store(logs, flags, func(index uint64, sum vsr.Checksum) { l.extend(index, sum) })
 }
 
-// damage implements repairer. It reads nothing: the whole log was read when it was opened.
-func (l *journalLog) damage(above uint64) (d damage, err error) {
+// Damage implements logstore.Repairer. It reads nothing: the whole log was read when it was opened.
+func (l *Log) Damage(above uint64) (d logstore.Damage, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, index := range slices.Sorted(maps.Keys(l.lost)) {
 		if index > above {
-			d.lost = append(d.lost, index)
+			d.Lost = append(d.Lost, index)
 		}
 	}
 	if e := l.lost[l.last]; e.term != 0 {
-		d.end = entryID{e.term, l.last}
+		d.EndTerm, d.EndIndex = e.term, l.last
 	}
-	if d.uncertain = l.uncertain; d.uncertain {
-		d.end = entryID{index: l.highest}
+	if d.Uncertain = l.uncertain; d.Uncertain {
+		d.EndTerm, d.EndIndex = 0, l.highest
 	}
 	return d, nil
 }
 
-// repair implements repairer.
-func (l *journalLog) repair(logs []*raft.Log) error {
+// Repair implements logstore.Repairer.
+func (l *Log) Repair(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
@@ -155,8 +152,8 @@ func (l *journalLog) repair(logs []*raft.Log) error {
 	})
 }
 
-// cut durably removes the entries from the given index on. Index 0 removes all.
-func (l *journalLog) cut(index uint64) error {
+// Cut durably removes the entries from the given index on. Index 0 removes all.
+func (l *Log) Cut(index uint64) error {
 	l.mu.Lock()
 	flags := uint32(flagCut)
 	if index <= l.first {
@@ -183,12 +180,12 @@ func (l *journalLog) cut(index uint64) error {
 // store makes entries durable. Then it calls the function "enter" for each of them, with mu
 // held. The first entry gets all the flags. Of these flags, the other entries get only
 // flagRepaired.
-func (l *journalLog) store(logs []*raft.Log, flags uint32, enter func(index uint64, sum vsr.Checksum)) error {
+func (l *Log) store(logs []*raft.Log, flags uint32, enter func(index uint64, sum vsr.Checksum)) error {
 	l.storing <- struct{}{}
 	defer func() { <-l.storing }()
 	ws := l.writes[:0]
 	for _, log := range logs {
-		e, err := entryOf(log, flags, l.seed)
+		e, err := EntryOf(log, flags, l.seed)
 		if err != nil {
 			return err
 		}
@@ -217,7 +214,7 @@ func (l *journalLog) store(logs []*raft.Log, flags uint32, enter func(index uint
 
 // submit hands writes to the journal and returns the last write's ticket. The caller holds mu,
 // so the journal gets the writes in the order of their tickets.
-func (l *journalLog) submit(ws []vsr.Write) vsr.Ticket {
+func (l *Log) submit(ws []vsr.Write) vsr.Ticket {
 	for i := range ws {
 		l.ticket++
 		ws[i].Ticket = l.ticket
@@ -228,7 +225,7 @@ func (l *journalLog) submit(ws []vsr.Write) vsr.Ticket {
 
 // awaitDurable waits until a ticket is durable. The caller holds mu. awaitDurable releases mu
 // while it waits.
-func (l *journalLog) awaitDurable(t vsr.Ticket) error {
+func (l *Log) awaitDurable(t vsr.Ticket) error {
 	for l.durable < t && l.failed == nil {
 		l.stored.Wait()
 	}
@@ -238,14 +235,14 @@ func (l *journalLog) awaitDurable(t vsr.Ticket) error {
 	return nil
 }
 
-func (l *journalLog) durableThrough(t vsr.Ticket) {
+func (l *Log) durableThrough(t vsr.Ticket) {
 	l.mu.Lock()
 	l.durable = t
 	l.mu.Unlock()
 	l.stored.Broadcast()
 }
 
-func (l *journalLog) fail(err error) {
+func (l *Log) fail(err error) {
 	l.mu.Lock()
 	l.failed = cmp.Or(l.failed, err)
 	l.mu.Unlock()
@@ -254,8 +251,8 @@ func (l *journalLog) fail(err error) {
 
 // DeleteRange implements raft.LogStore. If entries are deleted from the beginning of the log,
 // the journal removes them from the disk later. If they are deleted from the end, they are
-// removed only in memory (see journalLog).
-func (l *journalLog) DeleteRange(low, high uint64) error {
+// removed only in memory (see Log).
+func (l *Log) DeleteRange(low, high uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -271,7 +268,7 @@ func (l *journalLog) DeleteRange(low, high uint64) error {
 		// The next entry will mark the new beginning of the log (flagBegins). Write a separate
 		// record that marks it too: if one of the two records gets damaged, the deleted entries
 		// still do not come back.
-		e, err := entryOf(&raft.Log{Index: high + 1}, flagBegins|flagCut, l.seed)
+		e, err := EntryOf(&raft.Log{Index: high + 1}, flagBegins|flagCut, l.seed)
 		if err != nil {
 			return err
 		}
@@ -286,7 +283,7 @@ func (l *journalLog) DeleteRange(low, high uint64) error {
 }
 
 // Set implements raft.StableStore.
-func (l *journalLog) Set(key, value []byte) error {
+func (l *Log) Set(key, value []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	values := maps.Clone(l.values)
@@ -303,7 +300,7 @@ func (l *journalLog) Set(key, value []byte) error {
 }
 
 // Get implements raft.StableStore.
-func (l *journalLog) Get(key []byte) ([]byte, error) {
+func (l *Log) Get(key []byte) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	value, ok := l.values[string(key)]
@@ -314,12 +311,12 @@ func (l *journalLog) Get(key []byte) ([]byte, error) {
 }
 
 // SetUint64 implements raft.StableStore.
-func (l *journalLog) SetUint64(key []byte, value uint64) error {
+func (l *Log) SetUint64(key []byte, value uint64) error {
 	return l.Set(key, binary.LittleEndian.AppendUint64(nil, value))
 }
 
 // GetUint64 implements raft.StableStore.
-func (l *journalLog) GetUint64(key []byte) (uint64, error) {
+func (l *Log) GetUint64(key []byte) (uint64, error) {
 	value, err := l.Get(key)
 	if err != nil {
 		return 0, err
@@ -330,11 +327,17 @@ func (l *journalLog) GetUint64(key []byte) (uint64, error) {
 	return binary.LittleEndian.Uint64(value), nil
 }
 
+// Stats returns the journal's counters.
+func (l *Log) Stats() journal.Stats { return l.j.Stats() }
+
+// MakeRoom is journal.Journal.MakeRoom.
+func (l *Log) MakeRoom() { l.j.MakeRoom() }
+
 // Close implements io.Closer. The journal drops pending writes, so the callers that wait for
 // them get an error.
-func (l *journalLog) Close() error {
+func (l *Log) Close() error {
 	err := l.j.Close()
-	l.fail(errClosed)
+	l.fail(logstore.ErrClosed)
 	return err
 }
 

@@ -1,4 +1,4 @@
-package raftengine
+package oldstore
 
 import (
 	"bytes"
@@ -9,7 +9,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"runtime/debug"
+
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 )
 
 // checkBolt verifies the whole structure of a bbolt file. bbolt does not verify it, so a
@@ -24,7 +25,7 @@ func checkBolt(path string) error {
 	}
 	defer f.Close()
 	if err := (&boltFileCheck{f: f, seen: map[uint64]bool{}}).all(); err != nil {
-		return fmt.Errorf("log store %s is damaged (%w): %w", path, err, errForgotten)
+		return fmt.Errorf("log store %s is damaged (%w): %w", path, err, logstore.ErrForgotten)
 	}
 	return nil
 }
@@ -177,16 +178,4 @@ func (c *boltFileCheck) below(id uint64, b []byte, flags uint16, keys, values []
 		}
 	}
 	return nil
-}
-
-// catchPanic runs f and returns a panic of bbolt as an error. This includes the page fault of
-// a read beyond the end of bbolt's file.
-func catchPanic(f func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("the log store is damaged: %v", p)
-		}
-	}()
-	return f()
 }

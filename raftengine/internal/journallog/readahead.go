@@ -1,4 +1,4 @@
-package raftengine
+package journallog
 
 import (
 	"time"

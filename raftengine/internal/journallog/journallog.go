@@ -1,4 +1,9 @@
-package raftengine
+// Package journallog keeps raft's log in a journal, which tells damaged entries from interrupted
+// writes, and can replace them. It fetches no entries from other replicas: the engine does that.
+//
+// Read journallog.go first: how the log is rebuilt from the journal's records. journalio.go has the
+// calls of raft, and rewrite.go the recovery of a journal that has lost records.
+package journallog
 
 import (
 	"encoding/binary"
@@ -12,15 +17,16 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/hashicorp/raft"
 )
 
-// journalLog keeps raft's log in a vsrengine/journal, with the few values that raft stores
+// Log keeps raft's log in a vsrengine/journal, with the few values that raft stores
 // beside it. It never returns damaged data: a read returns the stored entry or an error.
 //
-// entryOf converts raft's entries to the journal's. The journal only appends, so the method
+// EntryOf converts raft's entries to the journal's. The journal only appends, so the method
 // load rebuilds the log by replaying its records in the order of writing. A record replaces all
 // entries from its index on, as a new leader's entries do in raft. So the end of the log can be
 // removed without a write: the next append replaces it. If the process ends before that append,
@@ -29,7 +35,7 @@ import (
 //
 // Invariants, under mu: sums holds the checksums of the entries first to last. The field "last"
 // is 0 if there are no entries. The field "lost" holds the entries that cannot be read.
-type journalLog struct {
+type Log struct {
 	j    *journal.Journal
 	seed uint64
 	// onLost is called when damage is found while the log is in use.
@@ -63,26 +69,29 @@ type journalLog struct {
 // lostEntry is what is still known of a damaged entry.
 type lostEntry struct{ term uint64 } // 0 if unknown
 
+// Dir is the name of the journal's directory in the replica's directory.
+const Dir = "journal"
+
 const (
-	journalDir        = "journal"
 	journalFirstBytes = 256 << 10 // size of the first files; later ones grow with the log
 	journalFileBytes  = 64 << 20
 )
 
-func journalConfig(c *engine.Config, dir string, fsys journal.FS, log *slog.Logger) journal.Config {
+// Config returns the settings of a replica's journal in dir.
+func Config(c *engine.Config, dir string, fsys journal.FS, log *slog.Logger) journal.Config {
 	return journal.Config{
 		Dir: dir, FS: fsys, Cluster: c.Cluster, Group: c.Group.ID, Replica: vsr.ID(max(1, xxhash.Sum64String(string(c.Self)))), Node: string(c.Self), Plain: true,
-		PipelineMax: 1, BatchBytesMax: entryBytesCeiling, SegmentBytes: journalFileBytes, SegmentFirst: journalFirstBytes, Logger: log,
+		PipelineMax: 1, BatchBytesMax: logstore.EntryBytesMax, SegmentBytes: journalFileBytes, SegmentFirst: journalFirstBytes, Logger: log,
 	}
 }
 
-// openJournalLog opens the log in dir. If fresh is true, openJournalLog may create the log.
-func openJournalLog(c journal.Config, fresh bool, onLost func()) (*journalLog, error) {
+// Open opens the log in dir. If fresh is true, Open may create the log.
+func Open(c journal.Config, fresh bool, onLost func()) (*Log, error) {
 	formatted, err := journal.Formatted(c.FS, c.Dir)
 	if err != nil {
 		return nil, err
 	}
-	l := &journalLog{seed: vsr.Seed(c.Cluster, c.Group), storing: make(chan struct{}, 1), lost: map[uint64]lostEntry{}, special: map[uint64]bool{}, onLost: onLost}
+	l := &Log{seed: vsr.Seed(c.Cluster, c.Group), storing: make(chan struct{}, 1), lost: map[uint64]lostEntry{}, special: map[uint64]bool{}, onLost: onLost}
 	l.stored.L = &l.mu
 	c.Durable, c.Failed, c.Damaged = l.durableThrough, l.fail, l.foundDamaged
 	var found journal.Found
@@ -117,9 +126,9 @@ const (
 // Header.Time, after a length byte.
 const extensionsMax = 7
 
-// entryOf converts an entry of raft's log to the form in which the journal stores it and
+// EntryOf converts an entry of raft's log to the form in which the journal stores it and
 // replicas send it to each other.
-func entryOf(l *raft.Log, flags uint32, seed uint64) (vsr.Entry, error) {
+func EntryOf(l *raft.Log, flags uint32, seed uint64) (vsr.Entry, error) {
 	if len(l.Extensions) > extensionsMax {
 		return vsr.Entry{}, fmt.Errorf("entry %d has %d bytes of extensions: the limit is %d", l.Index, len(l.Extensions), extensionsMax)
 	}
@@ -133,11 +142,11 @@ func entryOf(l *raft.Log, flags uint32, seed uint64) (vsr.Entry, error) {
 	return vsr.Entry{Header: h, Body: l.Data}, nil
 }
 
-// typeOf returns the type that entryOf has stored in a header.
+// typeOf returns the type that EntryOf has stored in a header.
 func typeOf(h *vsr.Header) raft.LogType { return raft.LogType(h.Count & 0xff) }
 
-// logOf is the reverse of entryOf.
-func logOf(e *vsr.Entry, into *raft.Log) {
+// LogOf is the reverse of EntryOf.
+func LogOf(e *vsr.Entry, into *raft.Log) {
 	*into = raft.Log{Index: uint64(e.Op), Term: uint64(e.View), Type: typeOf(&e.Header), Data: e.Body}
 	var ext [8]byte
 	binary.LittleEndian.PutUint64(ext[:], uint64(e.Time))
@@ -146,7 +155,7 @@ func logOf(e *vsr.Entry, into *raft.Log) {
 	}
 }
 
-func (l *journalLog) load(st *vsr.State) {
+func (l *Log) load(st *vsr.State) {
 	ambiguous := false
 	for i := range st.Slots {
 		ambiguous = l.replay(&st.Slots[i], ambiguous)
@@ -159,7 +168,7 @@ func (l *journalLog) load(st *vsr.State) {
 // replaced one entry, and returns true because this is uncertain. The index of the next record
 // shows where the log ended, and so whether the assumption was right. The parameter "ambiguous" is
 // the result for the previous record. The caller holds mu.
-func (l *journalLog) replay(s *vsr.Slot, ambiguous bool) (stillOpen bool) {
+func (l *Log) replay(s *vsr.Slot, ambiguous bool) (stillOpen bool) {
 	index, flags, known := uint64(s.Op), uint32(0), s.Checksum != 0
 	if known {
 		flags = s.Count
@@ -192,7 +201,7 @@ func (l *journalLog) replay(s *vsr.Slot, ambiguous bool) (stillOpen bool) {
 }
 
 // put stores a record as the next entry or in place of an existing one. The caller holds mu.
-func (l *journalLog) put(index uint64, s *vsr.Slot) {
+func (l *Log) put(index uint64, s *vsr.Slot) {
 	if l.has(index) {
 		l.sums[index-l.first] = s.Checksum
 	} else {
@@ -208,15 +217,15 @@ func (l *journalLog) put(index uint64, s *vsr.Slot) {
 }
 
 // noteType must be called for each entry that enters the log. The caller holds mu.
-func (l *journalLog) noteType(h *vsr.Header) {
+func (l *Log) noteType(h *vsr.Header) {
 	if typeOf(h) != raft.LogCommand {
 		l.special[uint64(h.Op)] = true
 	}
 }
 
-// isInnerCommand reports whether the log has an intact entry of type raft.LogCommand at an index, and
+// IsInnerCommand reports whether the log has an intact entry of type raft.LogCommand at an index, and
 // further entries after it. It does not read from the disk.
-func (l *journalLog) isInnerCommand(index uint64) bool {
+func (l *Log) IsInnerCommand(index uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, lost := l.lost[index]
@@ -224,7 +233,7 @@ func (l *journalLog) isInnerCommand(index uint64) bool {
 }
 
 // extend appends an entry. The caller holds mu.
-func (l *journalLog) extend(index uint64, sum vsr.Checksum) {
+func (l *Log) extend(index uint64, sum vsr.Checksum) {
 	if l.last == 0 {
 		l.first = index
 	}
@@ -232,19 +241,19 @@ func (l *journalLog) extend(index uint64, sum vsr.Checksum) {
 }
 
 // The method "has" reports whether index is in the log. The caller holds mu.
-func (l *journalLog) has(index uint64) bool {
+func (l *Log) has(index uint64) bool {
 	return l.last != 0 && index >= l.first && index <= l.last
 }
 
 // clearEntries drops all entries. The caller holds mu.
-func (l *journalLog) clearEntries() {
+func (l *Log) clearEntries() {
 	l.first, l.last, l.sums = 0, 0, nil
 	clear(l.lost)
 	clear(l.special)
 }
 
 // truncate drops the entries from the given index on. The caller holds mu.
-func (l *journalLog) truncate(index uint64) {
+func (l *Log) truncate(index uint64) {
 	if index <= l.first {
 		l.clearEntries()
 		return

@@ -1,4 +1,4 @@
-package raftengine
+package journallog
 
 import (
 	"bytes"
@@ -14,10 +14,10 @@ import (
 )
 
 // logInMemory returns a log with these entries, on a disk that counts its reads.
-func logInMemory(t *testing.T, logs []*raft.Log) (*journalLog, *memfs.FS) {
+func logInMemory(t *testing.T, logs []*raft.Log) (*Log, *memfs.FS) {
 	t.Helper()
 	fs := memfs.New()
-	l, err := openJournalLog(journalConfig(&engine.Config{Self: "n1"}, "log", fs, slog.New(slog.DiscardHandler)), true, nil)
+	l, err := Open(Config(&engine.Config{Self: "n1"}, "log", fs, slog.New(slog.DiscardHandler)), true, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func logInMemory(t *testing.T, logs []*raft.Log) (*journalLog, *memfs.FS) {
 	return l, fs
 }
 
-func checkGet(t *testing.T, l *journalLog, want *raft.Log) {
+func checkGet(t *testing.T, l *Log, want *raft.Log) {
 	t.Helper()
 	var got raft.Log
 	if err := l.GetLog(want.Index, &got); err != nil || got.Index != want.Index || got.Term != want.Term || !bytes.Equal(got.Data, want.Data) {

@@ -1,8 +1,9 @@
-package raftengine
+package journallog
 
 import (
 	"bytes"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,12 +11,13 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/hashicorp/raft"
 )
 
-// journalTest is a journalLog that the test can close, damage and reopen.
+// journalTest is a Log that the test can close, damage and reopen.
 type journalTest struct {
-	*journalLog
+	*Log
 	t   *testing.T
 	dir string
 }
@@ -28,11 +30,9 @@ func newJournalTest(t *testing.T) *journalTest {
 
 func (l *journalTest) open() {
 	l.t.Helper()
-	b, err := openLog(storeJournal, &engine.Config{Dir: l.dir})
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	l.journalLog = b.(*journalLog)
+	var err error
+	l.Log, err = Open(Config(&engine.Config{}, filepath.Join(l.dir, Dir), journal.OS, slog.New(slog.DiscardHandler)), true, nil)
+	l.must(err)
 }
 
 func (l *journalTest) close() {
@@ -51,6 +51,13 @@ func entries(term, first, last uint64) (logs []*raft.Log) {
 	return logs
 }
 
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
 func (l *journalTest) must(err error) {
 	l.t.Helper()
 	if err != nil {
@@ -63,7 +70,7 @@ func (l *journalTest) must(err error) {
 func (l *journalTest) corrupt(e *raft.Log, off int) {
 	l.t.Helper()
 	l.close()
-	files, err := filepath.Glob(filepath.Join(l.dir, journalDir, "log", "*.seg"))
+	files, err := filepath.Glob(filepath.Join(l.dir, Dir, "log", "*.seg"))
 	l.must(err)
 	for _, name := range files {
 		b, err := os.ReadFile(name)
@@ -88,20 +95,20 @@ func TestEntryDamagedTwice(t *testing.T) {
 	all := entries(1, 1, 10)
 	l.must(l.StoreLogs(all))
 	l.corrupt(all[4], 0)
-	if d, err := l.damage(0); err != nil || len(d.lost) != 1 || d.lost[0] != 5 || d.uncertain {
+	if d, err := l.Damage(0); err != nil || len(d.Lost) != 1 || d.Lost[0] != 5 || d.Uncertain {
 		t.Fatalf("after the first damage: %+v, %v", d, err)
 	}
-	l.must(l.repair(all[4:5]))
+	l.must(l.Repair(all[4:5]))
 	l.corrupt(all[4], inHeader)
-	d, err := l.damage(0)
+	d, err := l.Damage(0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if last, _ := l.LastIndex(); last != 10 && !d.uncertain {
-		t.Errorf("the log ends at %d, but only %v are reported as lost", last, d.lost)
+	if last, _ := l.LastIndex(); last != 10 && !d.Uncertain {
+		t.Errorf("the log ends at %d, but only %v are reported as lost", last, d.Lost)
 	}
-	if d.uncertain && d.end.index < 10 {
-		t.Errorf("its end is reported as %+v", d.end)
+	if d.Uncertain && d.EndIndex < 10 {
+		t.Errorf("its end is reported as %d", d.EndIndex)
 	}
 }
 
@@ -113,18 +120,18 @@ func TestTruncatedLogReportsNoDamage(t *testing.T) {
 	l.must(l.DeleteRange(5, 10))
 	l.must(l.StoreLogs(entries(2, 5, 6)))
 	l.close()
-	files, err := filepath.Glob(filepath.Join(l.dir, journalDir, "log", "*.seg"))
+	files, err := filepath.Glob(filepath.Join(l.dir, Dir, "log", "*.seg"))
 	l.must(err)
 	l.must(os.Remove(files[0]))
 	l.open()
-	if d, err := l.damage(0); err != nil || !d.uncertain {
+	if d, err := l.Damage(0); err != nil || !d.Uncertain {
 		t.Fatalf("without its first file: %+v, %v", d, err)
 	}
-	l.must(l.cut(0))
+	l.must(l.Cut(0))
 	l.must(l.StoreLogs(entries(3, 20, 22)))
 	l.close()
 	l.open()
-	if d, err := l.damage(0); err != nil || d.uncertain || len(d.lost) > 0 {
+	if d, err := l.Damage(0); err != nil || d.Uncertain || len(d.Lost) > 0 {
 		t.Errorf("after it was truncated: %+v, %v", d, err)
 	}
 	if first, _ := l.FirstIndex(); first != 20 {
@@ -140,7 +147,7 @@ func TestWriteToAClosedLog(t *testing.T) {
 	l := newJournalTest(t)
 	l.must(l.StoreLogs(entries(1, 1, 2)))
 	l.close()
-	if err := l.repair(entries(1, 1, 1)); err == nil {
+	if err := l.Repair(entries(1, 1, 1)); err == nil {
 		t.Error("it stored an entry")
 	}
 	if err := l.Set([]byte("key"), []byte("value")); err == nil {
@@ -161,7 +168,7 @@ func TestDeletedLogStaysDeleted(t *testing.T) {
 	if first, _ := l.FirstIndex(); first != 6 {
 		t.Errorf("it begins at %d", first)
 	}
-	if d, err := l.damage(0); err != nil || len(d.lost) != 1 || d.lost[0] != 6 || d.uncertain {
+	if d, err := l.Damage(0); err != nil || len(d.Lost) != 1 || d.Lost[0] != 6 || d.Uncertain {
 		t.Errorf("damage %+v, %v; want only entry 6", d, err)
 	}
 }
@@ -174,7 +181,7 @@ func TestInnerCommands(t *testing.T) {
 		t.Helper()
 		var got []uint64
 		for index := range uint64(10) {
-			if l.isInnerCommand(index) {
+			if l.IsInnerCommand(index) {
 				got = append(got, index)
 			}
 		}
@@ -188,7 +195,7 @@ func TestInnerCommands(t *testing.T) {
 	check("after the write", 1, 2, 4)
 	l.corrupt(all[2], inHeader)
 	check("while the type of an entry is unknown", 1, 2, 4)
-	l.must(l.repair(all[2:3]))
+	l.must(l.Repair(all[2:3]))
 	check("after the repair", 1, 2, 4)
 	l.corrupt(all[3], 0)
 	check("while a command is damaged", 1, 2)
@@ -216,7 +223,7 @@ func TestLogBeginsWithReplacedEntries(t *testing.T) {
 		l.open()
 		return l.j.Stats().Segments == 1
 	})
-	if d, err := l.damage(0); err != nil || d.uncertain || len(d.lost) > 0 {
+	if d, err := l.Damage(0); err != nil || d.Uncertain || len(d.Lost) > 0 {
 		t.Errorf("damage %+v, %v", d, err)
 	}
 	if first, last := must(l.FirstIndex()), must(l.LastIndex()); first != 3 || last != end {
