@@ -1,17 +1,16 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/signal"
 	"strings"
 	"syscall"
-	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/agent"
 	"github.com/diarchy/diarchy/internal/config"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/spf13/cobra"
@@ -132,14 +131,14 @@ func readConfig(cmd *cobra.Command, files []string) (*config.Config, config.Prob
 	if problems.Err() != nil {
 		return c, problems
 	}
-	return c, append(problems, c.Check(known())...)
+	return c, append(problems, c.Check(thisProgram().Known())...)
 }
 
 func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
-	parentFaults, err := attachParent(f)
+	faults, err := attachParent(f)
 	if err != nil {
 		return err
 	}
@@ -159,107 +158,51 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	if err := problems.Err(); err != nil {
 		return fmt.Errorf("the configuration is invalid:\n%w", err)
 	}
-	level := new(slog.LevelVar)
-	recent := new(recentLog)
-	log := recent.with(newLogger(io.err, c.Log, level), level)
-	v := thisVersion()
-	log.Info("starting the node", "node", c.Name, "version", v.Version, "commit", v.Commit, "go", v.Go)
-	for _, w := range problems {
-		log.Warn(w.String())
-	}
-	if c.Insecure {
-		log.Warn("insecure = true: anyone who can reach this node's ports has full control of it")
-	}
-	reload := func(a *agent) { a.reload(cmd, f.files, level) }
-	if parentFaults != nil {
-		log.Warn("fault injection is on: the parent process can break this node's network and disk")
-	}
-	open := func(ctx context.Context) (*agent, error) {
-		return openAgent(ctx, c, log, recent, parentFaults, f.forceNew)
-	}
-	return serveAgent(cmd, io.out, open, log, signals, reload)
-}
-
-// reload applies the settings that can change while the node runs.
-func (a *agent) reload(cmd *cobra.Command, files []string, level *slog.LevelVar) {
-	c, problems := readConfig(cmd, files)
-	if err := problems.Err(); err != nil {
-		a.log.Error("the changed configuration is invalid; keeping the previous one", "err", err)
-		return
-	}
-	admin, reader, err := tokensIn(c.Client)
-	if err == nil {
-		err = a.server.SetTokens(admin, reader)
-	}
-	if err != nil {
-		a.log.Error("the changed tokens are invalid; keeping the previous ones", "err", err)
-	}
-	if err := a.member.Pool().SetKeyFile(c.Gossip.EncryptFile); err != nil {
-		a.log.Error("the changed gossip keys are invalid; keeping the previous ones", "err", err)
-	}
-	added, err := a.host.Add(specsOf(c.Plugins))
-	if err != nil {
-		a.log.Error("the added plugins are invalid; keeping the previous ones", "err", err)
-	}
-	if err := a.setBackups(c.Backup); err != nil {
-		a.log.Error("the changed backups are invalid; keeping the previous ones", "err", err)
-	}
-	level.Set(levelOf(c.Log.Level))
-	a.log.Info("configuration reloaded: log level, tokens, gossip keys, backups and added plugins took effect, other changes need a restart",
-		"log_level", c.Log.Level, "added_plugins", len(added))
-}
-
-// serveAgent runs the node until a signal, a client's leave request or a failure stops it.
-func serveAgent(cmd *cobra.Command, out io.Writer, open func(context.Context) (*agent, error), log *slog.Logger, signals <-chan os.Signal, reload func(*agent)) error {
-	ctx, cancel := context.WithCancel(cmd.Context())
-	defer cancel()
-	a, err := open(ctx)
+	a, err := agent.Start(cmd.Context(), agent.Options{
+		Config: c, Warnings: problems, Program: thisProgram(), Log: io.err, ForceNew: f.forceNew, Faults: faults,
+	})
 	if err != nil {
 		return err
 	}
-	banner(out, a)
-	go a.ensureGroups(ctx)
-	var failure error
-	for ended := false; !ended; {
+	banner(io.out, c, a.ID())
+	failure := serveAgent(a, signals, func() { reloadAgent(cmd, f.files, a) })
+	return errors.Join(failure, closeAgent(a, signals))
+}
+
+// serveAgent waits until a signal, a client's leave request or a failure asks to stop the node.
+func serveAgent(a *agent.Agent, signals <-chan os.Signal, reload func()) error {
+	for {
 		select {
 		case s := <-signals:
-			if s == syscall.SIGHUP {
-				reload(a)
-				continue
+			if s != syscall.SIGHUP {
+				a.Logger().Info("stopping gracefully", "signal", s.String())
+				return nil
 			}
-			log.Info("stopping gracefully", "signal", s.String())
-			ended = true
-		case <-a.leaving:
-			log.Info("stopping gracefully: a client asked this node to leave")
-			ended = true
-		case failure = <-a.served:
-			ended = true
-		case failure = <-a.failed:
-			ended = true
+			reload()
+		case <-a.Done():
+			return a.Err()
 		}
 	}
-	cancel()
-	return errors.Join(failure, closeAgent(a, signals))
+}
+
+func reloadAgent(cmd *cobra.Command, files []string, a *agent.Agent) {
+	c, problems := readConfig(cmd, files)
+	if err := problems.Err(); err != nil {
+		a.Logger().Error("the changed configuration is invalid; keeping the previous one", "err", err)
+		return
+	}
+	a.Reload(c)
 }
 
 // closeAgent stops the node gracefully. After a second signal, it returns at once, and the process
 // ends without waiting for the node.
-func closeAgent(a *agent, signals <-chan os.Signal) error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
-	defer cancel()
-	late := time.NewTimer(closeWithin + closeGrace) // a hung disk call does not end with ctx, so closing needs this second time limit
-	defer late.Stop()
+func closeAgent(a *agent.Agent, signals <-chan os.Signal) error {
 	closed := make(chan error, 1)
-	go func() { closed <- a.close(ctx) }()
+	go func() { closed <- a.Close() }()
 	for {
 		select {
 		case err := <-closed:
-			if err == nil {
-				a.log.Info("stopped")
-			}
 			return err
-		case <-late.C:
-			return fmt.Errorf("gave up waiting for a graceful stop after %v; no acknowledged write is lost", closeWithin+closeGrace)
 		case s := <-signals:
 			if s != syscall.SIGHUP {
 				return errors.New("stopped at once by a second signal; no acknowledged write is lost")
@@ -270,10 +213,9 @@ func closeAgent(a *agent, signals <-chan os.Signal) error {
 
 // banner prints the node's name and addresses. It uses a single write, so that no log line
 // can come between its lines.
-func banner(out io.Writer, a *agent) {
+func banner(out io.Writer, c *config.Config, id engine.NodeID) {
 	w := &strings.Builder{}
 	defer func() { _, _ = io.WriteString(out, w.String()) }()
-	c := a.c
 	scheme, safety := "http", "no TLS, no token"
 	switch {
 	case c.TLS.Enabled() && c.Client.TokenFile != "":
@@ -289,7 +231,7 @@ func banner(out io.Writer, a *agent) {
 	}
 	fmt.Fprintf(w, "diarchy %s\n\n", release.This())
 	for _, l := range [][2]string{
-		{"node", c.Name + " (" + string(a.member.Node().ID()) + ")"}, {"data", c.DataDir},
+		{"node", c.Name + " (" + string(id) + ")"}, {"data", c.DataDir},
 		{"client", scheme + "://" + c.Client.Advertise + " (" + safety + ")"},
 		{"peer", c.Peer.Advertise}, {"gossip", c.Gossip.Advertise},
 		{"groups", orDash(strings.Join(groups, ", "))},

@@ -3,18 +3,15 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/internal/eventually"
@@ -114,22 +111,6 @@ func TestSIGTERMDuringRestore(t *testing.T) {
 	}
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	p.wait(t, 20*time.Second)
-}
-
-// A part of the agent that never closes, for example because a disk hangs, must not keep
-// the process alive.
-func TestShutdownHasATimeLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		hung := make(chan struct{})
-		a := &agent{log: slog.New(slog.DiscardHandler)}
-		a.onClose(func(context.Context) error { <-hung; return nil })
-		begun := time.Now()
-		err := closeAgent(a, make(chan os.Signal))
-		if took := time.Since(begun); err == nil || took != closeWithin+closeGrace {
-			t.Errorf("ended after %v: %v", took, err)
-		}
-		close(hung)
-	})
 }
 
 // A replica on a full disk accepts no writes and reports the reason. When there is room

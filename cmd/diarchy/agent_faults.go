@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/agent"
 	"github.com/diarchy/diarchy/internal/dev"
 )
 
@@ -23,12 +24,12 @@ type parentFaults struct {
 // attachParent implements the flags --parent-pipe and --parent-faults. With either flag, this
 // process exits when its parent exits. With --parent-faults, it also accepts faults from the
 // parent.
-func attachParent(f *agentFlags) (*parentFaults, error) {
+func attachParent(f *agentFlags) (*agent.Faults, error) {
 	gone := func() { os.Exit(exitRefused) }
 	switch {
 	case f.parentFaults:
 		h := &parentFaults{links: streamnet.NewFaults(), disk: engine.NewDiskFaults()}
-		return h, dev.AcceptFaults(h.inject, gone)
+		return &agent.Faults{Links: h.links, Disk: h.disk, Gossip: h.cutOff, Now: h.now}, dev.AcceptFaults(h.inject, gone)
 	case f.parentPipe:
 		dev.WatchParent(gone)
 	}
@@ -53,10 +54,10 @@ func (h *parentFaults) inject(f dev.Faults) {
 	h.disk.Set(engine.DiskFault{Slow: f.Disk.Slow, Full: f.Disk.Full})
 }
 
-// cutOff is the function for discovery.Config.Cut. It returns the direction in which the gossip
+// cutOff is the function for agent.Faults.Gossip. It returns the direction in which the gossip
 // connection to the address addr is cut.
 func (h *parentFaults) cutOff(addr string) streamnet.Direction { return (*h.gossip.Load())[addr] }
 
-// now is the function for framework.NodeConfig.Now. It returns the time of this node's clock,
+// now is the function for agent.Faults.Now. It returns the time of this node's clock,
 // which an injected fault may have shifted.
 func (h *parentFaults) now() time.Time { return time.Now().Add(time.Duration(h.clock.Load())) }

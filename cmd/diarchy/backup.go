@@ -12,8 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/diarchy/diarchy/internal/agent"
 	"github.com/diarchy/diarchy/internal/backup"
 	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/release"
 )
 
 const backupLong = `Save and restore whole clusters: one file has all groups, their settings and the access
@@ -52,7 +54,7 @@ func placeOf(cmd *cobra.Command, args []string) (backupPlace, error) {
 		if err := problems.Err(); err != nil {
 			return p, fmt.Errorf("the configuration is invalid:\n%w", err)
 		}
-		p = backupPlace{location: c.Backup.To, s3: s3Of(c.Backup), recipients: c.Backup.Recipients}
+		p = backupPlace{location: c.Backup.To, s3: agent.S3Options(c.Backup), recipients: c.Backup.Recipients}
 	}
 	if len(args) > 0 {
 		p.location = args[0]
@@ -62,10 +64,6 @@ func placeOf(cmd *cobra.Command, args []string) (backupPlace, error) {
 		return p, usagef("'%s' needs FILE, or --config-file with a backup block", cmd.CommandPath())
 	}
 	return p, nil
-}
-
-func s3Of(b config.Backup) backup.S3Options {
-	return backup.S3Options{Endpoint: b.S3.Endpoint, Region: b.S3.Region, PathStyle: b.S3.PathStyle, CredentialsFile: b.S3.CredentialsFile}
 }
 
 // workDir returns a directory for temporary files; "" means the system's temporary
@@ -103,7 +101,7 @@ func backupSaveCommand(stdio) *cobra.Command {
 		if len(recipients) == 0 {
 			recipients = p.recipients
 		}
-		o := backup.SaveOptions{Release: thisVersion().String(), TempDir: workDir()}
+		o := backup.SaveOptions{Release: release.This().Long(), TempDir: workDir()}
 		if o.Recipients, err = backup.ParseRecipients(recipients); err != nil {
 			return usagef("--recipient %s", err)
 		}

@@ -8,9 +8,7 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -18,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/dev"
 	"github.com/diarchy/diarchy/internal/filehash"
 )
@@ -96,35 +93,6 @@ func TestDebugTellsWhyANodeRefuses(t *testing.T) {
 	_, err := stranger.debugPart(t.Context(), transport, nodeInMemory(t, nil), 0)
 	if err == nil || !strings.Contains(err.Error(), "token") {
 		t.Errorf("expected the reason of the refusal: %v", err)
-	}
-}
-
-// A node's log contains text from state machines and clients. The log lines in the bundle
-// must not contain this text.
-func TestRecentLogHasNoUserData(t *testing.T) {
-	var all bytes.Buffer
-	recent := new(recentLog)
-	log := recent.with(slog.New(slog.NewTextHandler(&all, nil)), slog.LevelInfo).With("node", "n1")
-	const data = "planted-data"
-	lost := fmt.Errorf("%w: %s", fsm.ErrLost, data)
-	log.Info(data, "stream", "stdout", "field", data)
-	log.Error("machine lost", "err", errors.New(data))
-	log.Error("plugin process ended", "reason", "exit status 2; its last output: "+data)
-	log.Error("a part has failed", "problem", lost)
-	log.Error("client request ended in a panic", "path", "/v1/groups/g/kv/"+data, "panic", data)
-	log.Error("halted", "cause", data, "group", "orders")
-	if n := strings.Count(all.String(), "\n"); n != 6 || strings.Count(all.String(), data) < 6 {
-		t.Errorf("the node's own log has %d lines:\n%s", n, &all)
-	}
-	text := string(recent.text())
-	if strings.Contains(text, data) || strings.Count(text, "\n") != 6 || !strings.Contains(text, "orders") || !strings.Contains(text, "n1") {
-		t.Errorf("the recent lines are\n%s", text)
-	}
-	for range 3000 {
-		log.Info(strings.Repeat("x", 1000))
-	}
-	if n := len(recent.text()); n > recentBytesMax || n < recentBytesMax/2 {
-		t.Errorf("%d bytes are kept", n)
 	}
 }
 

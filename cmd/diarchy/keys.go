@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"runtime"
 
 	"github.com/diarchy/diarchy/discovery"
@@ -34,21 +33,12 @@ func thisVersion() versionInfo {
 	return versionInfo{r.Version, r.Commit, r.Changed, runtime.Version()}
 }
 
-func (v versionInfo) String() string {
-	changed := ""
-	if v.Changed {
-		changed = " with uncommitted changes"
-	}
-	return fmt.Sprintf("%s (commit %s%s, %s)", v.Version, v.Commit, changed, v.Go)
-}
-
 func versionCommand(stdio) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version", Example: "  diarchy version -o json",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			v := thisVersion()
-			return done(cmd, v, "diarchy %s", v)
+			return done(cmd, thisVersion(), "diarchy %s", release.This().Long())
 		},
 	}
 }

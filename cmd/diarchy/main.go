@@ -1,8 +1,8 @@
 // Command diarchy runs nodes and talks to them. It only wires the other packages together:
 // flags, configuration, signals, and the names of engines and machines.
 //
-// Start with root.go (the command tree, exit codes), then agent.go (how a node starts) and
-// target.go (how the other commands reach a node).
+// Start with root.go (the command tree, exit codes), then agent.go (the flags and signals of a
+// node; the node itself is internal/agent) and target.go (how the other commands reach a node).
 package main
 
 import (

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/release"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -103,7 +104,7 @@ func newRoot(io stdio) *cobra.Command {
 	root := &cobra.Command{
 		Use: "diarchy", Short: "Replicated state machines on consensus engines", Long: rootLong,
 		Example:       "  diarchy dev\n  diarchy agent -c node.hcl\n  diarchy kv put greeting hello",
-		SilenceErrors: true, SilenceUsage: true, Version: thisVersion().String(),
+		SilenceErrors: true, SilenceUsage: true, Version: release.This().Long(),
 	}
 	root.SetVersionTemplate("diarchy {{.Version}}\n")
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {

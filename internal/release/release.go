@@ -3,6 +3,8 @@
 package release
 
 import (
+	"fmt"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -44,6 +46,15 @@ func (i Info) String() string {
 		return i.Version
 	}
 	return i.Version + "+" + i.Commit[:min(len(i.Commit), 8)]
+}
+
+// Long returns the version in the form for people: "0.1.0 (commit 1c9bfe5a…, go1.26.0)".
+func (i Info) Long() string {
+	changed := ""
+	if i.Changed {
+		changed = " with uncommitted changes"
+	}
+	return fmt.Sprintf("%s (commit %s%s, %s)", i.Version, i.Commit, changed, runtime.Version())
 }
 
 func of(build *debug.BuildInfo, number string) Info {

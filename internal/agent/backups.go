@@ -1,4 +1,4 @@
-package main
+package agent
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/backup"
 	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/release"
 )
 
 // backups runs the scheduled backups. Its zero value has no schedule.
@@ -23,7 +24,7 @@ type backups struct {
 	ended   chan struct{}      // closed when the schedule has stopped
 }
 
-func (a *agent) openBackups(context.Context) error {
+func (a *Agent) openBackups(context.Context) error {
 	if err := a.metrics.Register(&a.backups.metrics); err != nil {
 		return err
 	}
@@ -35,11 +36,11 @@ func (a *agent) openBackups(context.Context) error {
 }
 
 // uploadDir returns the directory for backups on their way to S3.
-func (a *agent) uploadDir() string { return filepath.Join(a.c.DataDir, "upload") }
+func (a *Agent) uploadDir() string { return filepath.Join(a.c.DataDir, "upload") }
 
 // setBackups changes the schedule. A running backup is stopped, and begins again if it is
 // still due.
-func (a *agent) setBackups(c config.Backup) error {
+func (a *Agent) setBackups(c config.Backup) error {
 	b := &a.backups
 	if reflect.DeepEqual(c, b.conf) && c.S3.CredentialsFile == "" { // if there is a credentials file, its keys may have changed
 		return nil
@@ -70,7 +71,7 @@ const backupStopWithin = 5 * time.Second
 
 // stopBackups ends the schedule. It does not wait for ever, because a call to a network
 // drive whose server has failed may never return.
-func (a *agent) stopBackups() {
+func (a *Agent) stopBackups() {
 	b := &a.backups
 	if b.cancel == nil {
 		return
@@ -90,7 +91,7 @@ func scheduleOf(c config.Backup, tempDir string) (*backup.Schedule, error) {
 	if c.Schedule == "" {
 		return nil, nil
 	}
-	s := &backup.Schedule{Keep: backup.Keep{Last: c.Keep, For: c.KeepFor}, Save: backup.SaveOptions{Release: thisVersion().String()}}
+	s := &backup.Schedule{Keep: backup.Keep{Last: c.Keep, For: c.KeepFor}, Save: backup.SaveOptions{Release: release.This().Long()}}
 	var err error
 	if s.Times, err = backup.ParseSchedule(c.Schedule); err != nil {
 		return nil, err
@@ -98,7 +99,7 @@ func scheduleOf(c config.Backup, tempDir string) (*backup.Schedule, error) {
 	if s.Save.Recipients, err = backup.ParseRecipients(c.Recipients); err != nil {
 		return nil, err
 	}
-	s3 := s3Of(c)
+	s3 := S3Options(c)
 	if s3.TempDir = tempDir; backup.IsS3(c.To) {
 		if err := os.MkdirAll(tempDir, 0o700); err != nil {
 			return nil, err
@@ -106,6 +107,11 @@ func scheduleOf(c config.Backup, tempDir string) (*backup.Schedule, error) {
 	}
 	s.Open = func() (backup.Store, error) { return backup.OpenStore(c.To, s3) }
 	return s, nil
+}
+
+// S3Options returns the settings for S3 of a backup block.
+func S3Options(b config.Backup) backup.S3Options {
+	return backup.S3Options{Endpoint: b.S3.Endpoint, Region: b.S3.Region, PathStyle: b.S3.PathStyle, CredentialsFile: b.S3.CredentialsFile}
 }
 
 func checkBackup(c *config.Config) (string, error) {
@@ -123,7 +129,7 @@ func checkBackup(c *config.Config) (string, error) {
 		return "backup.schedule", errors.New("backup.to is not set: expected a directory or s3://BUCKET/PREFIX")
 	}
 	if backup.IsS3(b.To) {
-		_, err := backup.OpenS3(b.To, s3Of(b))
+		_, err := backup.OpenS3(b.To, S3Options(b))
 		if keys := (*backup.KeysError)(nil); errors.As(err, &keys) { // the file may be on a drive that is not mounted yet
 			err = config.Warning(fmt.Sprintf("%s: backups fail until the keys can be read", err))
 		}

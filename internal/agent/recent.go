@@ -1,4 +1,4 @@
-package main
+package agent
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/release"
 )
 
 // recentLog keeps the newest log lines in memory, for 'diarchy debug'. It leaves out
@@ -102,8 +103,8 @@ func withoutUserData(_ []string, a slog.Attr) slog.Attr {
 }
 
 // debugFiles implements server.Config.Debug.
-func (a *agent) debugFiles() map[string][]byte {
-	v := thisVersion()
-	version := fmt.Sprintf("diarchy %s, commit %s, %s\n%s %s, %d processors\n", v.Version, v.Commit, v.Go, runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
+func (a *Agent) debugFiles() map[string][]byte {
+	v := release.This()
+	version := fmt.Sprintf("diarchy %s, commit %s, %s\n%s %s, %d processors\n", v.Version, v.Commit, runtime.Version(), runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
 	return map[string][]byte{"config.txt": []byte(a.c.WithoutSecrets()), "log.jsonl": a.recent.text(), "version.txt": []byte(version)}
 }

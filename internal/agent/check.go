@@ -1,4 +1,4 @@
-package main
+package agent
 
 import (
 	"errors"
@@ -17,19 +17,21 @@ import (
 	"github.com/diarchy/diarchy/server"
 )
 
-// agentChecks check settings with the functions that the agent itself uses at start. So
-// 'validate' and 'agent' cannot disagree. Each function returns the name of an invalid
+// checks returns the checks of settings. They call the functions that the agent itself uses at
+// start, so 'validate' and 'agent' cannot disagree. Each check returns the name of an invalid
 // setting, and the error.
-var agentChecks = []func(*config.Config) (string, error){
-	func(c *config.Config) (string, error) {
-		if c.DataDir == "" {
-			return "", nil
-		}
-		return "data_dir", framework.CheckDataDir(c.DataDir, c.Name)
-	},
-	func(c *config.Config) (string, error) { return "data_dir", plugins.Check(pluginOptions(c, nil)) },
-	func(c *config.Config) (string, error) { return "gossip.label", discovery.CheckLabel(c.Gossip.Label) },
-	checkGossipKeys, checkCertificates, checkTokens, checkTiming, checkBackup,
+func (p Program) checks() []func(*config.Config) (string, error) {
+	return []func(*config.Config) (string, error){
+		func(c *config.Config) (string, error) {
+			if c.DataDir == "" {
+				return "", nil
+			}
+			return "data_dir", framework.CheckDataDir(c.DataDir, c.Name)
+		},
+		func(c *config.Config) (string, error) { return "data_dir", plugins.Check(pluginOptions(c, nil)) },
+		func(c *config.Config) (string, error) { return "gossip.label", discovery.CheckLabel(c.Gossip.Label) },
+		checkGossipKeys, checkCertificates, checkTokens, p.checkTiming, checkBackup,
+	}
 }
 
 func checkGossipKeys(c *config.Config) (string, error) {
@@ -69,22 +71,22 @@ func checkTokens(c *config.Config) (string, error) {
 
 // checkTiming checks the timeouts by raft's rules, because any node may host a replica
 // of the system group, which runs on raft.
-func checkTiming(c *config.Config) (string, error) {
+func (p Program) checkTiming(c *config.Config) (string, error) {
 	options := map[string]string{}
 	for name, d := range map[string]time.Duration{"heartbeat": c.Timing.Heartbeat, "election": c.Timing.Election} {
 		if d > 0 {
 			options[name] = d.String()
 		}
 	}
-	return "timing.heartbeat", engines["raft"].Check("disk", options)
+	return "timing.heartbeat", p.Engines["raft"].Check("disk", options)
 }
 
-func checkGroup(c *config.Config, g config.Group) error {
+func (p Program) checkGroup(c *config.Config, g config.Group) error {
 	spec := groupSpecOf(g)
 	if err := spec.Validate(); err != nil {
 		return err
 	}
-	return spec.CheckEngine(engines[g.Engine], c.Timing.Heartbeat, c.Timing.Election)
+	return spec.CheckEngine(p.Engines[g.Engine], c.Timing.Heartbeat, c.Timing.Election)
 }
 
 func certificatesOf(c *config.Config, log *slog.Logger) (*certs.Source, error) {

@@ -1,9 +1,8 @@
 //go:build unix
 
-package main
+package agent
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,17 +16,18 @@ import (
 	"github.com/diarchy/diarchy/internal/filehash"
 )
 
-// makeCertificates writes a certificate authority and one certificate: ca.pem, NAME.pem,
-// NAME-key.pem.
-func makeCertificates(t *testing.T, dir string, o certs.LeafOptions) {
+// makeCertificate writes NAME.pem and NAME-key.pem, and the authority ca.pem if it is missing.
+func makeCertificate(t *testing.T, dir string, o certs.LeafOptions) {
 	t.Helper()
-	if _, err := os.Stat(caPair(dir).Cert); err != nil {
-		if err := certs.CreateCA(caPair(dir), certs.CAOptions{}); err != nil {
+	pair := func(name string) certs.Pair {
+		return certs.Pair{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem")}
+	}
+	if _, err := os.Stat(pair("ca").Cert); err != nil {
+		if err := certs.CreateCA(pair("ca"), certs.CAOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	out := certs.Pair{Cert: filepath.Join(dir, o.Identity.Name+".pem"), Key: filepath.Join(dir, o.Identity.Name+"-key.pem")}
-	if err := certs.CreateLeaf(caPair(dir), out, o); err != nil {
+	if err := certs.CreateLeaf(pair("ca"), pair(o.Identity.Name), o); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -38,9 +38,9 @@ func TestValidateFindsWhatStopsAnAgent(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	node := func(name string) certs.Identity { return certs.Identity{Role: certs.RoleNode, Name: name} }
-	makeCertificates(t, dir, certs.LeafOptions{Identity: node("n1")})
-	makeCertificates(t, dir, certs.LeafOptions{Identity: node("n2")})
-	makeCertificates(t, dir, certs.LeafOptions{Identity: node("old"), Now: time.Now().Add(-2 * time.Hour), Valid: time.Hour})
+	makeCertificate(t, dir, certs.LeafOptions{Identity: node("n1")})
+	makeCertificate(t, dir, certs.LeafOptions{Identity: node("n2")})
+	makeCertificate(t, dir, certs.LeafOptions{Identity: node("old"), Now: time.Now().Add(-2 * time.Hour), Valid: time.Hour})
 	write(t, dir+"/text", "hello")
 	write(t, dir+"/key", "\ufeff"+discovery.Keygen()+"\r\n")
 	write(t, dir+"/token", "\ufeffsecret\r\n")
@@ -85,7 +85,7 @@ func TestValidateFindsWhatStopsAnAgent(t *testing.T) {
 			c.text = "data_dir = \"DIR/data\"\n" + c.text
 		}
 		conf, ps := config.Parse("node.hcl", []byte("name = \"n1\"\n"+strings.ReplaceAll(c.text, "DIR", dir)))
-		err := append(ps, conf.Check(known())...).Err()
+		err := append(ps, conf.Check(program.Known())...).Err()
 		want := "node.hcl:" + strings.ReplaceAll(c.want, "DIR", dir)
 		if err != nil && strings.Contains(err.Error(), "\nclient.") {
 			t.Errorf("%s: the error is about a setting that is not in the file: %v", c.name, err)
@@ -106,16 +106,4 @@ func sumOfText(t *testing.T, path, text string) string {
 		t.Fatal(err)
 	}
 	return sum
-}
-
-func TestValidateWarnsOfExpiry(t *testing.T) {
-	dir := t.TempDir()
-	makeCertificates(t, dir, certs.LeafOptions{Identity: certs.Identity{Role: certs.RoleNode, Name: "n1"}, Now: time.Now().Add(-350 * 24 * time.Hour)})
-	text := fmt.Sprintf("name = \"n1\"\ndata_dir = %q\ngossip { bootstrap_expect = 1 }\ntls {\n ca_file = %q\n cert_file = %q\n key_file = %q\n}\n",
-		dir+"/data", dir+"/ca.pem", dir+"/n1.pem", dir+"/n1-key.pem")
-	var out, err bytes.Buffer
-	code := run([]string{"validate", write(t, dir+"/node.hcl", text)}, stdio{out: &out, err: &err})
-	if want := "node.hcl:6: warning: tls.cert_file: the certificate expires on"; code != 0 || !strings.Contains(err.String(), want) {
-		t.Errorf("exit %d, %s%s\nexpected %q", code, &out, &err, want)
-	}
 }

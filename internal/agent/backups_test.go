@@ -1,4 +1,4 @@
-package main
+package agent
 
 import (
 	"errors"
@@ -14,29 +14,10 @@ import (
 	"github.com/diarchy/diarchy/internal/config"
 )
 
-// TestNoTemporaryDirectory: the container image has no directory for temporary files, so a
-// backup with 'docker exec' must use the data directory.
-func TestNoTemporaryDirectory(t *testing.T) {
-	data := t.TempDir()
-	for _, name := range []string{"TMPDIR", "TMP", "TEMP"} {
-		t.Setenv(name, data)
-	}
-	t.Setenv("DIARCHY_DATA_DIR", "/data")
-	if dir := workDir(); dir != "" {
-		t.Errorf("temporary files are in %s", dir)
-	}
-	for _, name := range []string{"TMPDIR", "TMP", "TEMP"} {
-		t.Setenv(name, filepath.Join(data, "missing"))
-	}
-	if dir := workDir(); dir != "/data" {
-		t.Errorf("temporary files are in %q", dir)
-	}
-}
-
 // TestUnfinishedUploadIsRemoved: a node was killed during an upload to S3. When it starts again, it
 // deletes the unfinished backup from its disk.
 func TestUnfinishedUploadIsRemoved(t *testing.T) {
-	a := &agent{c: &config.Config{DataDir: t.TempDir()}, metrics: prometheus.NewRegistry(), log: slog.New(slog.DiscardHandler)}
+	a := &Agent{c: &config.Config{DataDir: t.TempDir()}, metrics: prometheus.NewRegistry(), log: slog.New(slog.DiscardHandler)}
 	if err := os.Mkdir(a.uploadDir(), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +62,7 @@ func TestBackupDiskDoesNotAnswer(t *testing.T) {
 		if isDirectory("/mnt/backups", func(string) (os.FileInfo, error) { <-answer; return nil, os.ErrNotExist }) {
 			t.Error("a directory that does not answer is usable")
 		}
-		a := &agent{log: slog.New(slog.DiscardHandler)}
+		a := &Agent{log: slog.New(slog.DiscardHandler)}
 		cancelled := false
 		a.backups.cancel, a.backups.ended = func() { cancelled = true }, make(chan struct{})
 		a.stopBackups() // synctest reports a deadlock if this hangs
