@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/anishathalye/porcupine"
+	"github.com/diarchy/diarchy/internal/history"
 )
 
 const (
@@ -18,38 +18,6 @@ const (
 	readBackWithin = 10 * time.Second
 	readers        = 16
 )
-
-// model describes registers and counters; each key is independent.
-var model = porcupine.Model{
-	Partition: byKey,
-	Init:      func() any { return uint64(0) },
-	Step: func(state, in, out any) (bool, any) {
-		now, q, t := state.(uint64), in.(probeInput), out.(probeOutput)
-		switch q.kind {
-		case probePut:
-			return true, q.value
-		case probeAdd:
-			return t.unknown || t.value == now+1, now + 1
-		default:
-			return t.value == now, now
-		}
-	},
-}
-
-func byKey(ops []porcupine.Operation) [][]porcupine.Operation {
-	place := map[int64]int{}
-	var parts [][]porcupine.Operation
-	for _, o := range ops {
-		key := o.Input.(probeInput).key
-		i, ok := place[key]
-		if !ok {
-			i = len(parts)
-			place[key], parts = i, append(parts, nil)
-		}
-		parts[i] = append(parts[i], o)
-	}
-	return parts
-}
 
 // verdict reads the final values and checks the whole history against the model. Call it
 // only after the load has ended.
@@ -76,11 +44,11 @@ func (w *witness) verdict(ctx context.Context, c Client) Verdict {
 	if doubled > 0 {
 		say("%d increments took effect twice", doubled)
 	}
-	v.Checked, v.Lost, v.Doubled = len(w.history), max(v.Lost, lost), doubled
-	switch porcupine.CheckOperationsTimeout(model, w.history, checkWithin) {
-	case porcupine.Ok:
+	v.Checked, v.Lost, v.Doubled = w.history.Len(), max(v.Lost, lost), doubled
+	switch w.history.Check(checkWithin) {
+	case history.Linearizable:
 		v.Linearizable = "yes"
-	case porcupine.Illegal:
+	case history.NotLinearizable:
 		v.Linearizable = "no"
 		say("no order of the operations explains the clients' answers")
 	default:
@@ -104,13 +72,9 @@ func (w *witness) verdict(ctx context.Context, c Client) Verdict {
 func (w *witness) readBack(ctx context.Context, c Client) error {
 	ctx, cancel := context.WithTimeout(ctx, readBackWithin)
 	defer cancel()
-	keys := map[int64]bool{}
-	for _, o := range w.history {
-		keys[o.Input.(probeInput).key] = true
-	}
-	queue := make(chan int64, len(keys))
-	for key := range keys {
-		queue <- key
+	queue := make(chan history.Input, len(w.used))
+	for key, read := range w.used {
+		queue <- history.Input{Kind: read, Key: key}
 	}
 	close(queue)
 	ctx, stop := context.WithCancelCause(ctx)
@@ -118,8 +82,8 @@ func (w *witness) readBack(ctx context.Context, c Client) error {
 	var all sync.WaitGroup
 	for i := range readers {
 		all.Go(func() {
-			for key := range queue {
-				if err := w.readLast(ctx, c, i, key); err != nil {
+			for read := range queue {
+				if err := w.readLast(ctx, c, i, read); err != nil {
 					stop(err) // keeps the first error
 					return
 				}
@@ -130,17 +94,15 @@ func (w *witness) readBack(ctx context.Context, c Client) error {
 	return context.Cause(ctx)
 }
 
-func (w *witness) readLast(ctx context.Context, c Client, reader int, key int64) error {
-	q := probeInput{kind: probeGet + int(key&1), key: key}
-	call := w.clock.Add(1)
-	a, err := c.Do(ctx, Op{Kind: [...]string{Get, Count}[key&1], Key: w.keyName(key)})
+func (w *witness) readLast(ctx context.Context, c Client, reader int, read history.Input) error {
+	call := w.history.Begin(reader, read)
+	a, err := c.Do(ctx, Op{Kind: opKinds[read.Kind], Key: read.Key})
 	if err != nil {
 		return err
 	}
-	value := answerOf(q, a)
-	w.note(porcupine.Operation{ClientId: -1 - reader, Input: q, Call: call, Output: probeOutput{value: value}, Return: w.clock.Add(1)}, nil)
-	if n := w.counters[key]; n != nil {
-		n.last = int64(value)
+	call.Answered(outputOf(a))
+	if n := w.counters[read.Key]; n != nil {
+		n.last = a.Number
 	}
 	return nil
 }

@@ -4,14 +4,12 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/anishathalye/porcupine"
-
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/history"
 )
 
 const (
@@ -62,13 +60,13 @@ type witness struct {
 	id      string
 	keys    int64 // number of registers in use at a time; there are as many counters
 	noModel bool  // the machine has no commands for probes
-	clock   atomic.Int64
 	count   atomic.Int64
 	orders  orders
+	history history.History
 
 	mu       sync.Mutex
-	history  []porcupine.Operation
-	counters map[int64]*counted
+	used     map[string]history.Kind // the keys of the history, each with the kind of operation that reads it
+	counters map[string]*counted
 }
 
 // counted has three figures of one counter: how many increments were acknowledged, how many
@@ -77,95 +75,75 @@ type counted struct{ acked, maybe, last int64 }
 
 func newWitness(id string, clients int, k *keyspace) *witness {
 	keys := int64(min(max(clients/probeKeys, probeKeys), probeKeysMax))
-	return &witness{id: id, keys: keys, noModel: len(k.commands) > 0, counters: map[int64]*counted{}, orders: orders{seen: map[uint64]*ordersChunk{}}}
+	return &witness{
+		id: id, keys: keys, noModel: len(k.commands) > 0, orders: orders{seen: map[uint64]*ordersChunk{}},
+		used: map[string]history.Kind{}, counters: map[string]*counted{},
+	}
 }
 
 func (w *witness) open() bool { return !w.noModel && w.count.Load() < probesMax }
 
-// The kinds of probes. Even keys are registers, and odd keys are counters.
-const (
-	probePut = iota
-	probeAdd
-	probeGet
-	probeCount
-	probeKinds
-)
+// probeKinds are the kinds of probes, in the order in which they take turns. Even keys are
+// registers, and odd keys are counters.
+var probeKinds = [...]history.Kind{history.Put, history.Add, history.Get, history.Count}
 
-// probeInput is a probe's input. A put's value is unique.
-type probeInput struct {
-	kind  int
-	key   int64
-	value uint64
-}
-
-// probeOutput is a probe's output: the value of a register or counter.
-type probeOutput struct {
-	value   uint64
-	unknown bool // no answer: the probe may take effect at any later time, or never
-}
+// opKinds has the Op.Kind of each kind of probe.
+var opKinds = [...]string{history.Put: Put, history.Add: Add, history.Get: Get, history.Count: Count}
 
 func (w *witness) keyName(key int64) string { return fmt.Sprintf("witness/%s/%d", w.id, key) }
 
 // probe executes the next probe. value is a buffer of the workload's value size.
 func (w *witness) probe(ctx context.Context, c Client, clientID int, value []byte) (Answer, error) {
+	const kinds = int64(len(probeKinds))
 	n := w.count.Add(1)
-	q := probeInput{kind: int(n % probeKinds), value: uint64(n)}
 	// The keys change after a while. Each set of keys has w.keys registers and w.keys counters.
-	round, place := n/(2*w.keys*probesAKey), n/probeKinds%w.keys
-	q.key = (round*w.keys+place)*2 + int64(q.kind&1)
-	op := Op{Kind: [...]string{Put, Add, Get, Count}[q.kind], Key: w.keyName(q.key)}
-	if q.kind == probePut {
-		binary.BigEndian.PutUint64(value, q.value)
-		op.Value = value
+	round, place := n/(2*w.keys*probesAKey), n/kinds%w.keys
+	in := history.Input{Kind: probeKinds[n%kinds], Key: w.keyName((round*w.keys+place)*2 + n%2)}
+	op := Op{Kind: opKinds[in.Kind], Key: in.Key}
+	if in.Kind == history.Put {
+		binary.BigEndian.PutUint64(value, uint64(n))
+		in.Value, op.Value = idOf(value), value
 	}
-	call := w.clock.Add(1)
+	call := w.history.Begin(clientID, in)
 	a, err := c.Do(ctx, op)
-	t := probeOutput{unknown: err != nil}
-	if err == nil {
-		t.value = answerOf(q, a)
+	switch {
+	case err == nil:
+		call.Answered(outputOf(a))
+		w.note(in, true)
+	case client.HappenedOf(err) != client.No && (in.Kind == history.Put || in.Kind == history.Add):
+		call.Unanswered()
+		w.note(in, false)
 	}
-	w.note(porcupine.Operation{ClientId: clientID, Input: q, Call: call, Output: t, Return: w.clock.Add(1)}, err)
 	return a, err
 }
 
-// answerOf extracts a probe's output from an answer.
-func answerOf(q probeInput, a Answer) uint64 {
-	switch {
-	case q.kind == probeAdd, q.kind == probeCount:
-		return uint64(a.Number)
-	case q.kind == probeGet && len(a.Value) >= idBytes:
-		return binary.BigEndian.Uint64(a.Value)
-	}
-	return 0
-}
+// idOf returns the part of a value that makes it unique.
+func idOf(value []byte) string { return string(value[:min(len(value), idBytes)]) }
 
-// note records a probe. It leaves out operations that did not happen, and reads without an
-// answer: they prove nothing.
-func (w *witness) note(op porcupine.Operation, err error) {
-	q := op.Input.(probeInput)
-	happened := client.HappenedOf(err)
+func outputOf(a Answer) history.Output { return history.Output{Value: idOf(a.Value), Number: a.Number} }
+
+// note remembers the key of a recorded probe for the final reads, and counts increments.
+func (w *witness) note(in history.Input, answered bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if q.kind == probeAdd {
-		c := w.counters[q.key]
-		if c == nil {
-			c = &counted{}
-			w.counters[q.key] = c
-		}
-		switch {
-		case err == nil:
-			c.acked++
-		case happened != client.No:
-			c.maybe++
-		}
+	if in.Kind == history.Put || in.Kind == history.Get {
+		w.used[in.Key] = history.Get
+		return
 	}
-	if err != nil {
-		if happened == client.No || q.kind >= probeGet {
-			return
-		}
-		op.Return = math.MaxInt64
+	w.used[in.Key] = history.Count
+	if in.Kind != history.Add {
+		return
 	}
-	w.history = append(w.history, op)
+	c := w.counters[in.Key]
+	if c == nil {
+		c = &counted{}
+		w.counters[in.Key] = c
+	}
+	if answered {
+		c.acked++
+	} else {
+		c.maybe++
+	}
 }
 
 // orders is the set of the positions of acknowledged writes, as a bitmap.

@@ -56,7 +56,7 @@ func caseReadLevels(c *cluster) {
 			return a, "", err
 		}
 		out, err := decodeRead(a.Value)
-		return a, out.value, err
+		return a, out.Value, err
 	}
 	for _, level := range []service.Consistency{service.Linearizable, service.FromLeader} {
 		if a, v, err := read(l, service.ReadQuery{Consistency: level}); err != nil || v != "value1" || a.Token.Number < token.Number {
@@ -155,7 +155,7 @@ func caseDeposedReads(c *cluster) {
 			a, err := query(ctx, old.g, service.ReadQuery{Data: getQuery("x")})
 			cancel()
 			out, _ := decodeRead(a.Value)
-			answers <- answer{out.value, err}
+			answers <- answer{out.Value, err}
 		}
 	}()
 	drained := make(chan struct{})

@@ -25,8 +25,8 @@ func (c *cluster) mustRead(key, want string) {
 	if err != nil {
 		c.t.Fatalf("read %s: %v", key, err)
 	}
-	if out, err := decodeRead(a.Value); err != nil || out.value != want {
-		c.t.Fatalf("read %s: %q %v, want %q", key, out.value, err, want)
+	if out, err := decodeRead(a.Value); err != nil || out.Value != want {
+		c.t.Fatalf("read %s: %q %v, want %q", key, out.Value, err, want)
 	}
 }
 
@@ -66,7 +66,7 @@ func caseReplicate(c *cluster) {
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		if out, _ := decodeRead(a.Value); out.value != "value99" || a.Token.Number != 100 {
+		if out, _ := decodeRead(a.Value); out.Value != "value99" || a.Token.Number != 100 {
 			c.t.Fatalf("%s: %+v %+v", n.id, a, out)
 		}
 	}

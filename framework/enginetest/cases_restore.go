@@ -94,7 +94,7 @@ func (c *cluster) stale(n *node, key string) string {
 		c.t.Errorf("%s: read %s: %v", n.id, key, err)
 	}
 	out, _ := decodeRead(a.Value)
-	return out.value
+	return out.Value
 }
 
 // duringUpload sends the leader only half of the archive.

@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/history"
 	"github.com/diarchy/diarchy/internal/memnet"
 	"github.com/diarchy/diarchy/internal/planted"
 	"github.com/diarchy/diarchy/internal/testnet"
@@ -31,7 +32,6 @@ type cluster struct {
 	limits  service.Limits
 	policy  replica.SnapshotPolicy
 	queues  replica.QueueLimits
-	clock   uint64 // orders the events in the clients' history; each event increments it
 	// faultyMachine is the fault of the last replica's machine, if any; see divergence.go.
 	faultyMachine string
 	// clockAt, if not 0, is the time that every node's clock shows.
@@ -43,7 +43,7 @@ type cluster struct {
 	violations []string // property violations seen while running
 	acked      map[uint64]string
 
-	history  history
+	history  history.History
 	watches  sync.WaitGroup
 	unusable bool // true if the test case left the group unable to serve, on purpose
 }

@@ -4,91 +4,22 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"math"
 	"math/rand/v2"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/anishathalye/porcupine"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/history"
 )
-
-// history records the clients' requests and the answers. A shared counter orders the
-// events, because a clock cannot order two events that are close together.
-type history struct {
-	mu  sync.Mutex
-	ops []porcupine.Operation
-}
-
-type input struct {
-	op    string // put, get, add, count
-	key   string
-	value string
-}
-
-type output struct {
-	value   string
-	number  int64
-	unknown bool // the operation may take effect at any time after the call
-}
-
-// model is a store of independent registers (put, get) and counters (add, count). A
-// command that was executed twice makes a counter's history impossible.
-var model = porcupine.Model{
-	Partition: func(ops []porcupine.Operation) [][]porcupine.Operation {
-		byKey := map[string][]porcupine.Operation{}
-		var keys []string
-		for _, o := range ops {
-			k := o.Input.(input).key
-			if byKey[k] == nil {
-				keys = append(keys, k)
-			}
-			byKey[k] = append(byKey[k], o)
-		}
-		var parts [][]porcupine.Operation
-		for _, k := range keys {
-			parts = append(parts, byKey[k])
-		}
-		return parts
-	},
-	Init: func() any { return output{} },
-	Step: func(state, in, out any) (bool, any) {
-		s, i, o := state.(output), in.(input), out.(output)
-		switch i.op {
-		case "put":
-			return true, output{value: i.value}
-		case "get":
-			return o.unknown || o.value == s.value, s
-		case "add":
-			s.number++
-			return o.unknown || o.number == s.number, s
-		default: // count
-			return o.unknown || o.number == s.number, s
-		}
-	},
-	DescribeOperation: func(in, out any) string { return fmt.Sprintf("%+v -> %+v", in, out) },
-}
-
-func (c *cluster) tick() int64 { return int64(atomic.AddUint64(&c.clock, 1)) }
 
 // checkHistory checks the whole history for linearizability.
 func (c *cluster) checkHistory() {
 	c.t.Helper()
-	c.history.mu.Lock()
-	defer c.history.mu.Unlock()
-	const patience = 2 * time.Minute
-	if porcupine.CheckOperationsTimeout(model, c.history.ops, patience) == porcupine.Ok {
-		return
-	}
-	res, info := porcupine.CheckOperationsVerbose(model, c.history.ops, patience) // check again, because only this function returns the data for a drawing
-	path := filepath.Join(c.t.ArtifactDir(), "history.html")
-	err := porcupine.VisualizePath(model, info, path)
-	c.t.Errorf("history of %d operations: %v; drawn in %s (%v)", len(c.history.ops), res, path, err)
+	c.history.Verify(c.t, "the clients", 2*time.Minute)
 }
 
 // client is a caller with a session. It makes one call at a time.
@@ -137,31 +68,29 @@ const clientTimeout = 3 * time.Second
 // stopped before it gets an answer, the outcome stays unknown. step pauses between
 // operations, because porcupine cannot check very long histories.
 func (cl *client) step(ctx context.Context) bool {
-	i := input{key: fmt.Sprintf("k%d", cl.rng.IntN(4))}
+	i := history.Input{Key: fmt.Sprintf("k%d", cl.rng.IntN(4))}
 	switch cl.rng.IntN(5) {
 	case 0, 1:
 		cl.seq++
-		i.op, i.value = "put", fmt.Sprintf("%d.%d", cl.id, cl.seq)
+		i.Kind, i.Value = history.Put, fmt.Sprintf("%d.%d", cl.id, cl.seq)
 	case 2:
 		cl.seq++
-		i.op, i.key = "add", "n"+i.key
+		i.Kind, i.Key = history.Add, "n"+i.Key
 	case 3:
-		i.op = "get"
+		i.Kind = history.Get
 	default:
-		i.op, i.key = "count", "n"+i.key
+		i.Kind, i.Key = history.Count, "n"+i.Key
 	}
-	call := cl.c.tick()
+	call := cl.c.history.Begin(cl.id, i)
 	out, err := cl.do(ctx, i)
-	op := porcupine.Operation{ClientId: cl.id, Input: i, Call: call, Output: out, Return: cl.c.tick()}
-	if err != nil {
-		if engine.HappenedOf(err) == engine.No {
-			return false // it had no effect, so it need not be in the history
-		}
-		op.Output, op.Return = output{unknown: true}, math.MaxInt64
+	switch {
+	case err == nil:
+		call.Answered(out)
+	case engine.HappenedOf(err) == engine.No:
+		return false // it had no effect, so it need not be in the history
+	default:
+		call.Unanswered()
 	}
-	cl.c.history.mu.Lock()
-	cl.c.history.ops = append(cl.c.history.ops, op)
-	cl.c.history.mu.Unlock()
 	select {
 	// Never 0: with the race detector and virtual time, Go 1.26 can crash if a timer has expired
 	// before the select begins.
@@ -173,7 +102,7 @@ func (cl *client) step(ctx context.Context) bool {
 
 // do tries the replicas in turn until one answers. The session makes it safe to send a
 // command again.
-func (cl *client) do(ctx context.Context, i input) (output, error) {
+func (cl *client) do(ctx context.Context, i history.Input) (history.Output, error) {
 	var last error = engine.ErrDeadline
 	maybe := false
 	for try := 0; ctx.Err() == nil; try++ {
@@ -196,15 +125,15 @@ func (cl *client) do(ctx context.Context, i input) (output, error) {
 		case engine.Maybe:
 			maybe = true
 		case engine.Yes:
-			return output{unknown: true}, err
+			return history.Output{}, err
 		}
 		// During an outage, retry less and less often, as real clients do.
 		time.Sleep(time.Duration(1+cl.rng.IntN(10)) * time.Millisecond * time.Duration(min(1+try/50, 50)))
 	}
 	if maybe {
-		return output{}, engine.ErrMaybe
+		return history.Output{}, engine.ErrMaybe
 	}
-	return output{}, last
+	return history.Output{}, last
 }
 
 func (cl *client) open(ctx context.Context, g *replica.Group) bool {
@@ -214,42 +143,42 @@ func (cl *client) open(ctx context.Context, g *replica.Group) bool {
 	return cl.opened
 }
 
-func (cl *client) once(ctx context.Context, g *replica.Group, i input) (output, error) {
+func (cl *client) once(ctx context.Context, g *replica.Group, i history.Input) (history.Output, error) {
 	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
 	defer cancel()
-	if i.op == "get" || i.op == "count" {
-		a, err := query(ctx, g, service.ReadQuery{Data: getQuery(i.key), Consistency: cl.reads})
+	if i.Kind == history.Get || i.Kind == history.Count {
+		a, err := query(ctx, g, service.ReadQuery{Data: getQuery(i.Key), Consistency: cl.reads})
 		if err != nil {
-			return output{}, err
+			return history.Output{}, err
 		}
 		return decodeRead(a.Value)
 	}
-	data := kv.Put(i.key, []byte(i.value), 0)
-	if i.op == "add" {
-		data = kv.Add(i.key, 1)
+	data := kv.Put(i.Key, []byte(i.Value), 0)
+	if i.Kind == history.Add {
+		data = kv.Add(i.Key, 1)
 	}
 	r, err := g.Propose(ctx, service.Command{Data: data, Session: service.Session{ID: cl.session, Seq: cl.seq, AckedBelow: cl.seq}})
 	if err != nil {
-		return output{}, err
+		return history.Output{}, err
 	}
 	o, err := kv.DecodeOutcome(r.Value)
 	if err != nil || r.Err != "" {
-		return output{}, fmt.Errorf("answer %q %q: %w", r.Value, r.Err, err)
+		return history.Output{}, fmt.Errorf("answer %q %q: %w", r.Value, r.Err, err)
 	}
 	cl.c.acknowledge(r.Token.Number, data)
-	return output{number: o.Number}, nil
+	return history.Output{Number: o.Number}, nil
 }
 
 func getQuery(key string) []byte { return kv.GetQuery(key) }
 
-func decodeRead(b []byte) (output, error) {
+func decodeRead(b []byte) (history.Output, error) {
 	item, found, err := kv.DecodeItem(b)
 	if err != nil || !found {
-		return output{}, err
+		return history.Output{}, err
 	}
 	var n int64
 	_, _ = fmt.Sscan(string(item.Value), &n) // for counters; the error for other values does not matter
-	return output{value: string(item.Value), number: n}, nil
+	return history.Output{Value: string(item.Value), Number: n}, nil
 }
 
 // groups returns the running replicas. Clients may call it while nodes are started or

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -15,17 +14,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/anishathalye/porcupine"
-
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/history"
 )
 
 const (
 	workers = 6
-	forever = math.MaxInt64
 	// opWithin is the time limit of an operation. One operation in four has the shorter limit
 	// hastyWithin. An operation that exceeds its limit has an unknown outcome.
 	opWithin, hastyWithin = 4 * time.Second, 250 * time.Millisecond
@@ -45,7 +42,6 @@ const (
 // still exist at the end.
 type load struct {
 	t       *testing.T
-	clock   atomic.Int64 // orders the events of all workers
 	current atomic.Int64 // the number of the current round
 	count   atomic.Int64 // answered operations
 	failed  atomic.Int64 // operations that ended in an error
@@ -61,7 +57,7 @@ type load struct {
 }
 
 type roundHistory struct {
-	ops  []porcupine.Operation
+	history.History
 	busy int // number of running operations of this round
 	idle chan struct{}
 }
@@ -137,11 +133,11 @@ func (l *load) round(what string) {
 	}
 	delete(l.rounds, old)
 	l.mu.Unlock()
-	linearizable(l.t, what, h.ops)
+	h.Verify(l.t, what, 2*time.Minute)
 }
 
 // enter registers a worker's operation in the current round.
-func (l *load) enter() int64 {
+func (l *load) enter() (int64, *roundHistory) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.current.Load()
@@ -151,17 +147,13 @@ func (l *load) enter() int64 {
 		l.rounds[r] = h
 	}
 	h.busy++
-	return r
+	return r, h
 }
 
-// leave ends a worker's operation and adds it to the history, if op is not nil.
-func (l *load) leave(r int64, op *porcupine.Operation) {
+// leave ends a worker's operation.
+func (l *load) leave(h *roundHistory) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := l.rounds[r]
-	if op != nil {
-		h.ops = append(h.ops, *op)
-	}
 	if h.busy--; h.busy == 0 && h.idle != nil {
 		close(h.idle)
 		h.idle = nil
@@ -288,75 +280,74 @@ func (w *worker) writeLog() {
 
 // step does one operation and adds it to the history.
 func (w *worker) step() {
-	round := w.l.enter()
+	round, h := w.l.enter()
+	defer w.l.leave(h)
 	a := w.draw(round)
-	call := w.l.clock.Add(1)
+	call := h.Begin(w.id, a)
 	ctx, cancel := w.within()
-	h, err := w.do(ctx, a)
-	cancel()
-	op := &porcupine.Operation{ClientId: w.id, Input: a, Call: call, Output: h, Return: w.l.clock.Add(1)}
+	defer cancel()
+	out, err := w.do(ctx, a)
 	switch {
 	case err == nil:
-	case client.HappenedOf(err) == client.No:
-		op = nil // the client says that the operation did not happen; if that is wrong, other operations read a value that is not in the history, and the check fails
-	default:
-		op.Output, op.Return = output{unknown: true}, forever
+		call.Answered(out)
+	case client.HappenedOf(err) != client.No:
+		call.Unanswered()
 	}
 	w.l.answered(err)
-	w.l.leave(round, op)
 }
 
-func (w *worker) draw(round int64) input {
-	a := input{key: fmt.Sprintf("r%d/k%d", round, w.rng.IntN(4))}
+func (w *worker) draw(round int64) history.Input {
+	a := history.Input{Key: fmt.Sprintf("r%d/k%d", round, w.rng.IntN(4))}
 	switch n := w.rng.IntN(10); {
 	case n < 3:
-		a.op, a.value = "put", w.fresh()
+		a.Kind, a.Value = history.Put, w.fresh()
 	case n < 5:
-		a.op, a.value = "cas", w.fresh()
-		a.expect = string(w.seen[a.key].Value)
+		// A real cas names a revision. The history can have the value instead, because every
+		// value is written only once.
+		a.Kind, a.Value, a.Expect = history.CAS, w.fresh(), string(w.seen[a.Key].Value)
 	case n < 7:
-		a.op = "get"
+		a.Kind = history.Get
 	default:
-		a.op, a.key = "add", fmt.Sprintf("r%d/n%d", round, w.rng.IntN(2))
+		a.Kind, a.Key = history.Add, fmt.Sprintf("r%d/n%d", round, w.rng.IntN(2))
 		if n == 9 {
-			a.op = "count"
+			a.Kind = history.Count
 		}
 	}
 	return a
 }
 
-func (w *worker) do(ctx context.Context, a input) (output, error) {
-	switch a.op {
-	case "put":
-		r, err := w.kv.Put(ctx, a.key, []byte(a.value), 0)
+func (w *worker) do(ctx context.Context, a history.Input) (history.Output, error) {
+	switch a.Kind {
+	case history.Put:
+		r, err := w.kv.Put(ctx, a.Key, []byte(a.Value), 0)
 		if err == nil {
-			w.seen[a.key] = kv.Item{Value: []byte(a.value), Revision: r.Revision}
+			w.seen[a.Key] = kv.Item{Value: []byte(a.Value), Revision: r.Revision}
 		}
-		return output{}, err
-	case "cas":
-		r, err := w.kv.CAS(ctx, a.key, w.seen[a.key].Revision, []byte(a.value), 0)
+		return history.Output{}, err
+	case history.CAS:
+		r, err := w.kv.CAS(ctx, a.Key, w.seen[a.Key].Revision, []byte(a.Value), 0)
 		if errors.Is(err, client.ErrConflict) {
-			return output{refused: true}, nil
+			return history.Output{Refused: true}, nil
 		}
 		if err == nil {
-			w.seen[a.key] = kv.Item{Value: []byte(a.value), Revision: r.Revision}
+			w.seen[a.Key] = kv.Item{Value: []byte(a.Value), Revision: r.Revision}
 		}
-		return output{}, err
-	case "add":
-		r, err := w.kv.Add(ctx, a.key, 1)
-		return output{number: r.Number}, err
+		return history.Output{}, err
+	case history.Add:
+		r, err := w.kv.Add(ctx, a.Key, 1)
+		return history.Output{Number: r.Number}, err
 	}
-	item, found, _, err := w.kv.Get(ctx, a.key, client.ReadOptions{})
+	item, found, _, err := w.kv.Get(ctx, a.Key, client.ReadOptions{})
 	if err != nil || !found {
-		return output{}, err
+		return history.Output{}, err
 	}
-	if a.op == "get" {
-		w.seen[a.key] = item
-		return output{value: string(item.Value)}, nil
+	if a.Kind == history.Get {
+		w.seen[a.Key] = item
+		return history.Output{Value: string(item.Value)}, nil
 	}
 	var n int64
 	_, err = fmt.Sscan(string(item.Value), &n)
-	return output{number: n}, err
+	return history.Output{Number: n}, err
 }
 
 // expectedCodes are the errors that a client may get while the cluster has a fault. Any
