@@ -15,7 +15,7 @@ import (
 
 // openLog opens or creates a replica's log, as an engine does.
 func openLog(kind string, c *engine.Config) (backend, error) {
-	from := storage{kind: kind, fresh: true, conf: c, fs: journal.OS, log: slog.New(slog.DiscardHandler), counters: newWALCounters()}
+	from := storage{kind: kind, fresh: true, conf: c, fs: journal.OS, log: slog.New(slog.DiscardHandler), counters: oldstore.NewWALCounters()}
 	return from.open()
 }
 

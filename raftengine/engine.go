@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/hashicorp/raft"
@@ -169,7 +170,7 @@ func (e *replica) open(ctx context.Context, c *engine.Config, s testHooks) (err 
 }
 
 func (e *replica) openStorage(c *engine.Config, s testHooks) error {
-	e.wal = newWALCounters()
+	e.wal = oldstore.NewWALCounters()
 	from, err := e.set.storage(c, e.log, e.wal)
 	if err != nil {
 		return err

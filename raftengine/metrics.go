@@ -3,15 +3,8 @@ package raftengine
 import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
-	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/metrics"
 	"github.com/prometheus/client_golang/prometheus"
 )
-
-// newWALCounters collects raft-wal's metrics, which otherwise go to a process-wide sink.
-func newWALCounters() *metrics.AtomicCollector {
-	return metrics.NewAtomicCollector(wal.MetricDefinitions)
-}
 
 func (e *replica) registerMetrics(c *engine.Config) (unregister func(), err error) {
 	own := []prometheus.Collector{

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -49,7 +50,7 @@ func recoverReplica(ctx context.Context, c engine.Config, members []engine.Membe
 		return rep, err
 	}
 	defer lock.unlock()
-	from, err := set.storage(&c, c.Logger, newWALCounters())
+	from, err := set.storage(&c, c.Logger, oldstore.NewWALCounters())
 	if err != nil {
 		return rep, err
 	}

@@ -6,23 +6,17 @@
 package oldstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/durable"
-	"github.com/diarchy/diarchy/internal/hlog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/metrics"
 	"go.etcd.io/bbolt"
 )
@@ -127,37 +121,4 @@ func createBolt(path string) error {
 		return err
 	}
 	return os.Rename(tmp, path)
-}
-
-func openWAL(path string, c WALConfig) (logstore.Backend, error) {
-	if err := durable.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("make log directory: %w", err)
-	}
-	meta := filepath.Join(path, metadb.FileName)
-	segments, err := filepath.Glob(filepath.Join(path, "*.wal"))
-	if err != nil {
-		return nil, fmt.Errorf("look for log files: %w", err)
-	}
-	slices.Sort(segments) // by age: only the newest two can have unsynced data
-	if err := forgetCached(append(segments[max(0, len(segments)-2):], meta)...); err != nil {
-		return nil, err
-	}
-	if err := checkBolt(meta); err != nil {
-		return nil, err
-	}
-	// If wal.Open fails, for example on a full disk, raft-wal leaves its metadata file open and
-	// locked. The next attempt would then wait for that lock forever. So this function creates
-	// the metadata store itself, to be able to close it if wal.Open fails.
-	db := &metadb.BoltMetaDB{}
-	w, err := wal.Open(path, wal.WithMetaStore(db), wal.WithSegmentFiler(newWALFiles(path)), wal.WithSegmentSize(cmp.Or(c.FileBytes, wal.DefaultSegmentSize)),
-		wal.WithLogger(hlog.New(c.Log, "raft-wal", slog.LevelWarn)), wal.WithMetricsCollector(c.Counters))
-	if err != nil {
-		_ = db.Close()
-		return nil, fmt.Errorf("open log store %s: %w", path, err)
-	}
-	// raft-wal syncs the name of a new file at the first append, but not if another process created the file.
-	if err := durable.SyncDir(path); err != nil {
-		return nil, errors.Join(err, w.Close())
-	}
-	return w, nil
 }

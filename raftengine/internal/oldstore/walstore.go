@@ -1,17 +1,65 @@
+//go:build !diarchy_nowal
+
 package oldstore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/hlog"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	wal "github.com/hashicorp/raft-wal"
 	walfs "github.com/hashicorp/raft-wal/fs"
+	"github.com/hashicorp/raft-wal/metadb"
+	"github.com/hashicorp/raft-wal/metrics"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 )
+
+func openWAL(path string, c WALConfig) (logstore.Backend, error) {
+	if err := durable.MkdirAll(path, 0o700); err != nil {
+		return nil, fmt.Errorf("make log directory: %w", err)
+	}
+	meta := filepath.Join(path, metadb.FileName)
+	segments, err := filepath.Glob(filepath.Join(path, "*.wal"))
+	if err != nil {
+		return nil, fmt.Errorf("look for log files: %w", err)
+	}
+	slices.Sort(segments) // by age: only the newest two can have unsynced data
+	if err := forgetCached(append(segments[max(0, len(segments)-2):], meta)...); err != nil {
+		return nil, err
+	}
+	if err := checkBolt(meta); err != nil {
+		return nil, err
+	}
+	// If wal.Open fails, for example on a full disk, raft-wal leaves its metadata file open and
+	// locked. The next attempt would then wait for that lock forever. So this function creates
+	// the metadata store itself, to be able to close it if wal.Open fails.
+	db := &metadb.BoltMetaDB{}
+	w, err := wal.Open(path, wal.WithMetaStore(db), wal.WithSegmentFiler(newWALFiles(path)), wal.WithSegmentSize(cmp.Or(c.FileBytes, wal.DefaultSegmentSize)),
+		wal.WithLogger(hlog.New(c.Log, "raft-wal", slog.LevelWarn)), wal.WithMetricsCollector(c.Counters))
+	if err != nil {
+		_ = db.Close()
+		return nil, fmt.Errorf("open log store %s: %w", path, err)
+	}
+	// raft-wal syncs the name of a new file at the first append, but not if another process created the file.
+	if err := durable.SyncDir(path); err != nil {
+		return nil, errors.Join(err, w.Close())
+	}
+	return w, nil
+}
+
+// NewWALCounters collects raft-wal's metrics, which otherwise go to a process-wide sink.
+func NewWALCounters() *metrics.AtomicCollector {
+	return metrics.NewAtomicCollector(wal.MetricDefinitions)
+}
 
 // walFiles opens raft-wal's files, and works around a fault of its recovery.
 //
