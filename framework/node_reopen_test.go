@@ -159,6 +159,10 @@ func (f *failingEngine) ReadIndex(ctx context.Context) (engine.Position, error) 
 	return f.Engine.ReadIndex(ctx)
 }
 
+func (f *failingEngine) ReadIndexAsync(done func(engine.Position, error)) {
+	go func() { done(f.ReadIndex(context.Background())) }()
+}
+
 func (f *failingEngine) Close(ctx context.Context) error {
 	f.state.Lock()
 	hangs := f.state.hangs

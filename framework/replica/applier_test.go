@@ -400,7 +400,5 @@ func TestProposeErrorsSayWhetherItMayHaveHappened(t *testing.T) {
 
 // entryOf returns the entry with this header and command.
 func entryOf(h *header, data []byte) []byte {
-	entry := appendEntry(nil, h.origin, h.time, &service.Command{Session: h.session, Data: data})
-	setRef(entry, h.ref)
-	return entry
+	return appendEntry(nil, h.origin, h.ref, h.time, &service.Command{Session: h.session, Data: data})
 }

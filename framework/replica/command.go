@@ -61,15 +61,15 @@ type header struct {
 
 var errBadEntry = errors.New("entry of an unknown format")
 
-// appendEntry appends a command with its header. The ref is 0 until setRef is called.
-func appendEntry(dst []byte, origin uint64, time int64, c *service.Command) []byte {
+// appendEntry appends a command with its header.
+func appendEntry(dst []byte, origin, ref uint64, time int64, c *service.Command) []byte {
 	first := byte(entryFormat)
 	if c.Session.ID != (service.SessionID{}) {
 		first |= flagSession
 	}
 	dst = append(dst, first)
 	dst = binary.LittleEndian.AppendUint64(dst, origin)
-	dst = binary.LittleEndian.AppendUint64(dst, 0)
+	dst = binary.LittleEndian.AppendUint64(dst, ref)
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(time))
 	if first&flagSession != 0 {
 		dst = append(dst, c.Session.ID[:]...)
@@ -78,9 +78,6 @@ func appendEntry(dst []byte, origin uint64, time int64, c *service.Command) []by
 	}
 	return append(dst, c.Data...)
 }
-
-// setRef replaces the ref in an entry that appendEntry has written.
-func setRef(entry []byte, ref uint64) { binary.LittleEndian.PutUint64(entry[9:], ref) }
 
 // encodedBytes is the length of the entry that appendEntry writes.
 func encodedBytes(c *service.Command) int {

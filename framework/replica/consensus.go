@@ -61,8 +61,6 @@ func (c *consensus) Resolve(outcomes []engine.Outcome) {
 
 func (c *consensus) propose(batch []engine.Proposal) { c.engine.Propose(batch) }
 
-func (c *consensus) copiesData() bool { return c.engine.Features().CopiesData }
-
 // readIndex asks a quorum for the position of a linearizable read, and returns at once. It calls the
 // given function once, at the latest when ctx ends. The function must not block.
 func (c *consensus) readIndex(ctx context.Context, done func(engine.Position, error)) {

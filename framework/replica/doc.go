@@ -3,21 +3,29 @@
 // executes each command exactly once and in order, even if it crashes in between.
 //
 // The package does not know nodes, the catalogue, or which engine it has. Only consensus.go
-// calls the engine and gets its reports. A write goes through these files:
+// calls the engine and gets its reports. Every write takes one path, whether it comes in a
+// batch (ProposeAsync), alone (Propose), or from the framework itself:
 //
-//	propose.go    Propose adds a header to the command and passes it to the engine
-//	pending.go    the caller is registered here, and waits
+//	propose.go    submit checks the commands and adds a header to each (command.go)
+//	pending.go    the caller's function is registered here
+//	gate.go       holds the entries while the applier answers many callers, so that they share a batch
+//	consensus.go  the engine replicates the entries, and announces them once they are committed
 //	ring.go       committed entries wait here for the applier
 //	applier.go    the group's applier goroutine takes the entries out in batches
-//	apply.go      decides from the log alone which commands are executed, and executes them
-//	propose.go    the caller gets its answer
+//	apply.go      decides from the log alone which commands are executed, executes them, and
+//	              calls the callers' functions
 //
-// The other files: propose_async.go proposes many commands at once, and gate.go lets callers
-// share a batch. group_read.go and reads.go answer reads, session.go recognises
-// retries, payload.go and snapshots.go save the state, reload.go restarts a lost machine,
-// poison.go finds a command that crashes every machine, halt.go stops the machine before
-// that command, upgrade.go switches to another version of the machine, and compare.go,
-// diverge.go and quarantine.go find replicas that diverge.
+// Every read takes one path too, whether it comes from QueryAsync or Query:
+//
+//	reads.go       start checks what the batch's consistency demands
+//	consensus.go   for linearizable reads, a quorum confirms the leader and names the read index
+//	group_read.go  a read waits here if the machine is behind the read index or the read's token
+//	reads.go       the machine answers; a plugin may have been asked while the quorum was
+//
+// The other files: session.go recognises retries, payload.go and snapshots.go save the state,
+// reload.go restarts a lost machine, poison.go finds a command that crashes every machine,
+// halt.go stops the machine before that command, upgrade.go switches to another version of the
+// machine, and compare.go, diverge.go and quarantine.go find replicas that diverge.
 //
 // # What the log decides
 //

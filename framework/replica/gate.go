@@ -18,7 +18,7 @@ import (
 //
 // Invariant: proposals are held only while the gate is closed.
 type gate struct {
-	mu      *sync.Mutex // the lock of "pending", so that a command needs only one lock
+	mu      *sync.Mutex // the lock of "pending"
 	closed  bool
 	passing bool // a goroutine passes the held proposals to the engine, and then opens the gate
 	held    []engine.Proposal

@@ -123,8 +123,6 @@ type Group struct {
 	ended      chan struct{} // closed when no goroutine of the machine runs any more
 	stop       context.CancelFunc
 	loops      sync.WaitGroup
-	copiesData bool      // see engine.Features
-	calls      sync.Pool // holds *call values; each group has its own pool, because a synctest bubble must not share one
 }
 
 func (c *GroupConfig) WithDefaults() {
@@ -162,14 +160,14 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	if err != nil {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
-	g := &Group{cfg: c, staged: staged, changes: notify.New(), closed: make(chan struct{}), ended: make(chan struct{}), calls: sync.Pool{New: newCall}, leadWake: make(chan struct{}, 1)}
+	g := &Group{cfg: c, staged: staged, changes: notify.New(), closed: make(chan struct{}), ended: make(chan struct{}), leadWake: make(chan struct{}, 1)}
 	g.a = newShared(&g.cfg, drawOrigin(), staged, g.changes.Raise)
 	g.consensus, err = startConsensus(ctx, g.a)
 	if err != nil {
 		staged.close()
 		return nil, fmt.Errorf("group %s: start engine: %w", c.Identity.Name, err)
 	}
-	g.a.consensus, g.copiesData = g.consensus, g.consensus.copiesData()
+	g.a.consensus = g.consensus
 	a := newApplier(g.a)
 	if g.unregister, err = g.registerMetrics(); err != nil {
 		staged.close()

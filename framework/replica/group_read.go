@@ -10,37 +10,6 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// Query reads at the given consistency. Linearizable and FromLeader return ErrNotLeader
-// on a replica that does not lead. A query that fails has changed nothing.
-func (g *Group) Query(ctx context.Context, q service.ReadQuery) (service.Answer, error) {
-	if g.closing.Load() {
-		return service.Answer{}, engine.ErrStopped
-	}
-	if err := g.awaitLevel(ctx, q.Consistency); err != nil {
-		return service.Answer{}, err
-	}
-	if err := g.awaitToken(ctx, q.After); err != nil {
-		return service.Answer{}, err
-	}
-	age := g.leaderAge()
-	m, number, now, history, err := g.acquire()
-	if err != nil {
-		return service.Answer{}, err
-	}
-	defer g.a.state.release(m)
-	if !g.a.queried.Load() {
-		g.a.queried.Store(true)
-	}
-	if t := q.After.History; t != (engine.UUID{}) && t != history {
-		return service.Answer{}, engine.ErrOtherHistory
-	}
-	value, err := m.Query(ctx, fsm.Query{Data: q.Data, Index: number, Time: now})
-	if err = g.checkAnswer(ctx, value, err); err != nil {
-		return service.Answer{}, err
-	}
-	return service.Answer{Value: value, Token: service.Token{History: history, Number: number}, Time: time.Unix(0, now), Age: age}, nil
-}
-
 // acquire returns the machine to query, with a command number, time and history. The
 // machine has executed at least the commands of that history up to that number.
 func (g *Group) acquire() (m *heldMachine, number uint64, now int64, history engine.UUID, err error) {
@@ -74,17 +43,7 @@ func (g *Group) checkAnswer(ctx context.Context, value []byte, err error) error 
 	return engine.ErrInvalid.Because("query: %v", err)
 }
 
-// awaitLevel waits until this replica may answer a read of the given consistency.
-func (g *Group) awaitLevel(ctx context.Context, level service.Consistency) error {
-	switch level {
-	case service.Linearizable:
-		return g.awaitReadIndex(ctx)
-	case service.FromLeader:
-		return g.MustLead()
-	}
-	return nil
-}
-
+// awaitReadIndex waits until this replica has applied every command that was answered before the call.
 func (g *Group) awaitReadIndex(ctx context.Context) error {
 	if err := g.checkHalted(); err != nil {
 		return err // the machine would never reach the read index
@@ -98,9 +57,6 @@ func (g *Group) awaitReadIndex(ctx context.Context) error {
 
 // awaitToken waits until the client's own writes are applied on this replica.
 func (g *Group) awaitToken(ctx context.Context, t service.Token) error {
-	if t == (service.Token{}) {
-		return nil
-	}
 	if err := g.awaitHistory(ctx, t.History); err != nil {
 		return err
 	}

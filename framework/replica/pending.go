@@ -9,11 +9,6 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// completer receives the result of a proposal. Its method must not block.
-type completer interface {
-	complete(i int, r service.Receipt, err error)
-}
-
 // pending holds the waiters: the callers that wait for their commands. Each waiter gets a
 // number, its ref. The waiters are in a ring that is indexed by ref, so that no map is
 // needed. Each waiter is removed exactly once: the applier completes it, the engine fails
@@ -38,7 +33,7 @@ type pending struct {
 
 type waiter struct {
 	ref    uint64 // 0: the slot is free
-	caller completer
+	caller *call
 	index  int
 	bytes  int
 	began  time.Duration // when the command was proposed, counted from shared.openedAt
@@ -64,22 +59,9 @@ func newPending(l QueueLimits) *pending {
 	return p
 }
 
-// add registers the waiter of a proposal, unless the queue is full. It writes the waiter's ref into the proposal and its
-// entry. If the gate does not hold the proposal, the caller must pass it to the engine.
-func (p *pending) add(c *call, began time.Duration, times *commandTimes) (added, held bool) {
-	proposal := &c.proposal[0]
-	p.mu.Lock()
-	if proposal.Ref = p.addLocked(c, 0, len(proposal.Data), began, times); proposal.Ref != 0 {
-		setRef(proposal.Data, proposal.Ref)
-		added, held = true, p.gate.holdLocked(c.proposal[:])
-	}
-	p.mu.Unlock()
-	return added, held
-}
-
 // addLocked registers a waiter and returns its ref, 0 when the queue is full.
-func (p *pending) addLocked(caller completer, index, bytes int, began time.Duration, times *commandTimes) uint64 {
-	if !p.hasRoomLocked(bytes) {
+func (p *pending) addLocked(caller *call, index, bytes int, began time.Duration, times *commandTimes) uint64 {
+	if p.count >= p.limit.Proposals || p.bytes+bytes > p.limit.ProposalBytes {
 		return 0
 	}
 	if times != nil {
@@ -100,16 +82,6 @@ func (p *pending) addLocked(caller completer, index, bytes int, began time.Durat
 			p.grow()
 		}
 	}
-}
-
-func (p *pending) hasRoom(bytes int) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.hasRoomLocked(bytes)
-}
-
-func (p *pending) hasRoomLocked(bytes int) bool {
-	return p.count < p.limit.Proposals && p.bytes+bytes <= p.limit.ProposalBytes
 }
 
 // grow doubles the slots. No two waiters collide in the larger ring, because they had

@@ -2,10 +2,20 @@ package replica
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/notify"
 )
+
+// ProposeAsync proposes many commands. It calls the given function once for each command,
+// from any goroutine. The function must not block. If the queue is full for one command,
+// the later commands are refused too, so that no command overtakes another. The errors are
+// those of Propose.
+func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done func(i int, r service.Receipt, err error)) {
+	g.submit(ctx, engine.KindCommand, cs, done)
+}
 
 // Propose executes a command and returns its result. Errors:
 //   - did not happen: ErrNotLeader, ErrBusy, ErrHalted, ErrTooLarge, ErrDeadline,
@@ -13,27 +23,10 @@ import (
 //   - may have happened: ErrMaybe (also when ctx ends after the command was sent),
 //     ErrSessionExpired
 //   - happened: ErrResultGone
-func (g *Group) Propose(ctx context.Context, c service.Command) (r service.Receipt, err error) {
-	// The caller waits in this function, and its receipt is copied only once. With hundreds of callers, a
-	// stack has left the processor's cache when its goroutine wakes up, so each frame and each copy is costly.
-	if err := g.checkCommand(ctx, &c); err != nil {
-		return r, err
-	}
-	w := g.send(engine.KindCommand, &c)
-	if w == nil {
-		g.a.metrics.failed(engine.ErrBusy)
-		return r, engine.ErrBusy
-	}
-	if ctx.Done() == nil {
-		<-w.done // costs half as much as a select
-	} else {
-		g.await(ctx, w)
-	}
-	if r, err = w.receipt, w.err; err != nil {
-		g.a.metrics.failed(err)
-	}
-	g.recycle(w)
-	return r, err
+func (g *Group) Propose(ctx context.Context, c service.Command) (service.Receipt, error) {
+	return notify.Await(c, func(cs []service.Command, done func(int, service.Receipt, error)) {
+		g.submit(ctx, engine.KindCommand, cs, done)
+	})
 }
 
 // control proposes one of the framework's own entries and waits for the answer.
@@ -46,13 +39,41 @@ func (g *Group) control(ctx context.Context, body []byte) (service.Receipt, erro
 
 // controlUnchecked is like control, but also proposes while the machine is halted.
 func (g *Group) controlUnchecked(ctx context.Context, body []byte) (service.Receipt, error) {
-	w := g.send(engine.KindControl, &service.Command{Data: body})
-	if w == nil {
-		return service.Receipt{}, engine.ErrBusy
+	return notify.Await(service.Command{Data: body}, func(cs []service.Command, done func(int, service.Receipt, error)) {
+		g.submit(ctx, engine.KindControl, cs, done)
+	})
+}
+
+// submit is the only way into the log. Each entry gets exactly one answer: its refusal, the
+// engine's error, the applier's result, or ErrMaybe when ctx ends.
+func (g *Group) submit(ctx context.Context, kind engine.Kind, cs []service.Command, done func(int, service.Receipt, error)) {
+	w := &call{done: done}
+	w.open.Store(int64(len(cs)) + 1)
+	defer w.finish() // only after w.stop is set, because the last answer calls w.stop
+	refused := make(map[int]error)
+	if kind == engine.KindCommand {
+		w.metrics = g.a.metrics
+		for i := range cs {
+			if err := g.checkCommand(ctx, &cs[i]); err != nil {
+				refused[i] = err
+			}
+		}
 	}
-	defer g.recycle(w)
-	g.await(ctx, w)
-	return w.receipt, w.err
+	batch := g.enqueue(w, kind, cs, refused)
+	for i, err := range refused {
+		w.complete(i, service.Receipt{}, err)
+	}
+	if len(batch) == 0 {
+		return
+	}
+	if ctx.Done() != nil {
+		refs := make([]uint64, len(batch))
+		for i := range batch {
+			refs[i] = batch[i].Ref
+		}
+		w.stop = context.AfterFunc(ctx, func() { g.abandon(refs, ctx.Err()) })
+	}
+	g.a.pending.gate.propose(g.consensus, batch)
 }
 
 // canPropose returns an error if this replica cannot propose anything now.
@@ -85,72 +106,102 @@ func (g *Group) checkCommand(ctx context.Context, c *service.Command) error {
 	return nil
 }
 
-// call is one proposal whose caller blocks.
-type call struct {
-	done     chan struct{} // capacity 1
-	err      error
-	receipt  service.Receipt
-	proposal [1]engine.Proposal // the memory of its Data may be left from an earlier call
-}
-
-func newCall() any { return &call{done: make(chan struct{}, 1)} }
-
-func (c *call) complete(_ int, r service.Receipt, err error) {
-	c.receipt, c.err = r, err
-	c.done <- struct{}{}
-}
-
-// send proposes a command or a control entry. The call gets exactly one answer. It is nil if the queue is full.
-func (g *Group) send(kind engine.Kind, c *service.Command) *call {
-	n := encodedBytes(c)
-	if n > reusedBytesMax && !g.a.pending.hasRoom(n) { // do not copy a large command only to refuse it
-		g.a.metrics.full.Inc()
-		return nil
-	}
+// enqueue registers the caller for all commands that are not refused, and encodes them. It adds
+// the commands for which the queue has no room to the map "refused".
+func (g *Group) enqueue(w *call, kind engine.Kind, cs []service.Command, refused map[int]error) []engine.Proposal {
 	now := g.cfg.Now()
-	w := g.calls.Get().(*call)
-	p := &w.proposal[0]
-	if cap(p.Data) < n {
-		p.Data = make([]byte, 0, n)
+	began := now.Sub(g.a.openedAt)
+	batch := w.single[:0]
+	if len(cs) > 1 {
+		batch = make([]engine.Proposal, 0, len(cs))
 	}
-	p.Kind, p.Data = kind, appendEntry(p.Data[:0], g.a.origin, now.UnixNano(), c)
-	added, held := g.a.pending.add(w, now.Sub(g.a.openedAt), timesOf(c))
-	if !added {
-		g.a.metrics.full.Inc()
-		g.recycle(w)
-		return nil
+	var room entryRoom
+	p := g.a.pending
+	full := false
+	p.mu.Lock()
+	for i := range cs {
+		if refused[i] != nil {
+			continue
+		}
+		n := encodedBytes(&cs[i])
+		var ref uint64
+		if !full {
+			ref = p.addLocked(w, i, n, began, timesOf(&cs[i]))
+		}
+		if full = ref == 0; full {
+			g.a.metrics.full.Inc()
+			refused[i] = engine.ErrBusy
+			continue
+		}
+		room.left += n
+		batch = append(batch, engine.Proposal{Kind: kind, Ref: ref})
 	}
-	if !held {
-		g.consensus.propose(w.proposal[:])
+	p.mu.Unlock()
+	rest := batch
+	for i := range cs {
+		if refused[i] == nil {
+			rest[0].Data = appendEntry(room.take(encodedBytes(&cs[i])), g.a.origin, rest[0].Ref, now.UnixNano(), &cs[i])
+			rest = rest[1:]
+		}
 	}
-	return w
+	return batch
 }
 
-// await waits for the answer to a call. If ctx ends before, the answer is ErrMaybe.
-func (g *Group) await(ctx context.Context, w *call) {
-	select {
-	case <-w.done:
-	case <-ctx.Done():
-		g.abandon(w.proposal[0].Ref, ctx.Err())
-		<-w.done
+// abandon answers the commands whose context has ended, unless they have their answers already.
+func (g *Group) abandon(refs []uint64, why error) {
+	for _, ref := range refs {
+		if w, ok := g.a.pending.take(ref); ok {
+			w.caller.complete(w.index, service.Receipt{}, engine.ErrMaybe.Because("no answer in time (%v): the command may have happened, or may yet", why))
+		}
 	}
 }
 
-// abandon answers a command whose context has ended, unless the command has its answer already.
-func (g *Group) abandon(ref uint64, why error) {
-	if w, ok := g.a.pending.take(ref); ok {
-		w.caller.complete(w.index, service.Receipt{}, engine.ErrMaybe.Because("no answer in time (%v): the command may have happened, or may yet", why))
-	}
+// entryRoom allocates memory for the entries of a batch, in pieces that several entries
+// share. The pieces are small, because a piece stays in memory as long as one of its
+// entries is in use.
+type entryRoom struct {
+	left  int
+	piece []byte
 }
 
-// recycle puts a call back into the pool, after it was answered or refused.
-func (g *Group) recycle(w *call) {
-	if p := &w.proposal[0]; w.err != nil || !g.copiesData || cap(p.Data) > reusedBytesMax {
-		p.Data = nil // after an error, the engine may still hold the entry
+const entryPieceBytes = 16 << 10
+
+func (r *entryRoom) take(n int) []byte {
+	if n > len(r.piece) {
+		if n > entryPieceBytes/4 {
+			r.left -= n
+			return make([]byte, 0, n)
+		}
+		r.piece = make([]byte, max(n, min(r.left, entryPieceBytes)))
 	}
-	w.receipt.Value, w.err = nil, nil
-	g.calls.Put(w)
+	r.left -= n
+	p := r.piece[:0:n]
+	r.piece = r.piece[n:]
+	return p
 }
 
-// reusedBytesMax is the length of the largest entry whose memory a later call reuses.
-const reusedBytesMax = 4 << 10
+// call is one call of submit.
+type call struct {
+	done    func(i int, r service.Receipt, err error)
+	metrics *groupMetrics      // nil for the framework's own entries, which are not counted
+	open    atomic.Int64       // commands not answered yet, plus one for the call itself
+	stop    func() bool        // unregisters from the context; may be nil
+	single  [1]engine.Proposal // the memory for a batch of one
+}
+
+// complete answers the i-th command. It does not block.
+func (c *call) complete(i int, r service.Receipt, err error) {
+	if err != nil && c.metrics != nil {
+		c.metrics.failed(err)
+	}
+	c.done(i, r, err)
+	c.finish()
+}
+
+// finish counts an answer. After the last answer it unregisters the call from the context,
+// because a context that lives long would keep the call in memory.
+func (c *call) finish() {
+	if c.open.Add(-1) == 0 && c.stop != nil {
+		c.stop()
+	}
+}

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -95,67 +96,21 @@ func TestCancelledBatchIsAnsweredOnce(t *testing.T) {
 	}
 }
 
-// A call of Propose reuses the memory of an earlier call's entry. It must not do so if the earlier
-// call got no answer from the log, because the engine may still hold that entry.
-func TestProposeReusesNoEntryInUse(t *testing.T) {
-	r := newRig(t, func(r *rig) { r.engine.CopiesData = true })
-	want := uint64(0)
-	for i := range uint64(20) {
-		r.engine.Hold()
-		first, second := make(chan error, 1), make(chan error, 1)
-		propose := func(n uint64, done chan error) {
-			_, err := r.g.Propose(context.Background(), service.Command{Data: num(n)})
-			done <- err
-		}
-		go propose(2*i+1, first)
-		r.until("the engine holds the first command", func() bool { return r.engine.HeldCount() == 1 })
-		r.g.a.pending.failAll(engine.ErrMaybe)
-		if err := <-first; !errors.Is(err, engine.ErrMaybe) {
-			t.Fatal(err)
-		}
-		go propose(2*i+2, second)
-		r.until("the engine holds both commands", func() bool { return r.engine.HeldCount() == 2 })
-		r.engine.Release()
-		if err := <-second; err != nil {
-			t.Fatal(err)
-		}
-		want += 4*i + 3
-	}
-	if got := r.sum(); got != want {
-		t.Errorf("the machine has the sum %d, not %d", got, want)
-	}
-}
-
-// The same holds if the earlier call's context has ended.
-func TestProposeReusesNoAbandonedEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, func(r *rig) { r.cfg.Dir, r.engine.CopiesData = "", true })
-		r.engine.Hold()
-		for n := range uint64(10) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-			if _, err := r.g.Propose(ctx, service.Command{Data: num(1 << n)}); !errors.Is(err, engine.ErrMaybe) {
-				t.Fatal(err)
-			}
-			cancel()
-		}
-		r.engine.Release()
-		if got := r.sum(); got != 1<<10-1 {
-			t.Errorf("the machine has the sum %b", got)
-		}
-	})
-}
-
 // An overloaded replica must not spend memory on large commands that it refuses.
 func TestRefusedCommandIsNotCopied(t *testing.T) {
 	r := newRig(t, func(r *rig) { r.cfg.Queues.ProposalBytes = 1000 })
-	c := service.Command{Data: make([]byte, 2*reusedBytesMax)}
-	allocs := testing.AllocsPerRun(1000, func() {
-		if r.g.send(engine.KindCommand, &c) != nil {
-			t.Fatal("the command was accepted")
+	c := service.Command{Data: make([]byte, 1<<20)}
+	const tries = 100
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range tries {
+		if _, err := r.g.Propose(t.Context(), c); !errors.Is(err, engine.ErrBusy) {
+			t.Fatal(err)
 		}
-	})
-	if allocs > 0 {
-		t.Errorf("%g allocations for each refused command", allocs)
+	}
+	runtime.ReadMemStats(&after)
+	if each := (after.TotalAlloc - before.TotalAlloc) / tries; each > uint64(len(c.Data))/2 {
+		t.Errorf("%d bytes were allocated for each refused command", each)
 	}
 }
 

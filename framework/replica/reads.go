@@ -11,37 +11,53 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/notify"
 )
 
-// readBatch is a batch of queries with the same consistency, from one QueryAsync. The quorum is
-// asked only once for the whole batch, and the machine gets all its queries at the same time.
+// readBatch is a batch of queries with the same consistency. The quorum is asked only once for the
+// whole batch, and the machine gets all its queries at the same time.
 type readBatch struct {
 	g     *Group
 	ctx   context.Context
 	reads []service.ReadQuery
 	done  func(i int, a service.Answer, err error)
+	// mayBlock: the goroutine that calls ask has nothing else to do, so it runs the query itself.
+	mayBlock bool
 }
 
 // QueryAsync works like Query, for many queries. It calls the given function once for each query,
 // from any goroutine. The function must not block. If ctx ends first, the function gets an error
 // for each query that has no answer yet.
 func (g *Group) QueryAsync(ctx context.Context, reads []service.ReadQuery, done func(i int, a service.Answer, err error)) {
-	if len(reads) == 0 {
-		return
-	}
-	level := reads[0].Consistency
-	if slices.ContainsFunc(reads, func(q service.ReadQuery) bool { return q.Consistency != level }) {
-		g.queryEachLevel(ctx, reads, done)
-		return
-	}
-	b := &readBatch{g: g, ctx: ctx, reads: reads, done: done}
 	switch {
-	case g.closing.Load():
+	case len(reads) == 0:
+	case slices.ContainsFunc(reads, func(q service.ReadQuery) bool { return q.Consistency != reads[0].Consistency }):
+		g.queryEachLevel(ctx, reads, done)
+	default:
+		b := &readBatch{g: g, ctx: ctx, reads: reads, done: done}
+		b.start()
+	}
+}
+
+// Query reads at the given consistency. Linearizable and FromLeader return ErrNotLeader
+// on a replica that does not lead. A query that fails has changed nothing.
+func (g *Group) Query(ctx context.Context, q service.ReadQuery) (service.Answer, error) {
+	return notify.Await(q, func(reads []service.ReadQuery, done func(int, service.Answer, error)) {
+		// For a linearizable read, it is the engine's goroutine that calls ask.
+		b := &readBatch{g: g, ctx: ctx, reads: reads, done: done, mayBlock: q.Consistency != service.Linearizable}
+		b.start()
+	})
+}
+
+// start asks the machine as soon as this replica may answer reads of the batch's consistency.
+func (b *readBatch) start() {
+	switch level := b.reads[0].Consistency; {
+	case b.g.closing.Load():
 		b.fail(engine.ErrStopped)
 	case level == service.Linearizable:
 		b.confirm()
 	case level == service.FromLeader:
-		b.askUnless(g.MustLead())
+		b.askUnless(b.g.MustLead())
 	default:
 		b.ask()
 	}
@@ -126,28 +142,47 @@ type batchQuerier interface {
 	QueryAsync(ctx context.Context, queries []fsm.Query, done func(i int, answer []byte, err error))
 }
 
-// ask passes the queries to the machine. It does not block.
+// ask passes the queries to the machine. A query whose token names a later state waits for that
+// state, and delays no other.
 func (b *readBatch) ask() {
 	q, err := b.newQuestion()
 	if err != nil {
-		b.fail(err)
+		b.withoutMachine(err)
 		return
 	}
 	q.released.Store(true)
 	for i := range b.reads {
-		if !q.hasReached(b.reads[i].After) {
+		if !includes(q.token, b.reads[i].After) {
 			if q.index == nil {
 				q.index = indexes(i, len(b.reads))
 			}
-			go func() {
-				a, err := b.g.Query(b.ctx, b.reads[i])
-				b.done(i, a, err)
-			}()
+			go b.askAfterToken(i)
 		} else if q.index != nil {
 			q.index = append(q.index, i)
 		}
 	}
 	q.ask()
+}
+
+// withoutMachine fails the queries because the machine does not answer now. But if the machine is
+// only loading or replaying a state, a query that has to wait for its token anyway waits.
+func (b *readBatch) withoutMachine(err error) {
+	failing := b.g.a.state.failing(b.g.cfg.MachineStallAfter)
+	_, number, _, history := b.g.a.progress.get()
+	for i := range b.reads {
+		if failing || includes(service.Token{History: history, Number: number}, b.reads[i].After) {
+			b.done(i, service.Answer{}, err)
+		} else {
+			go b.askAfterToken(i)
+		}
+	}
+}
+
+// askAfterToken waits for the state that the token of the i-th query names, and then asks the machine.
+func (b *readBatch) askAfterToken(i int) {
+	alone := &readBatch{g: b.g, ctx: b.ctx, reads: b.reads[i : i+1], mayBlock: true,
+		done: func(_ int, a service.Answer, err error) { b.done(i, a, err) }}
+	alone.askUnless(b.g.awaitToken(b.ctx, b.reads[i].After))
 }
 
 // indexes returns the numbers 0 to n-1 in a slice with capacity "room".
@@ -175,7 +210,7 @@ func (b *readBatch) earlyQuestion() *question {
 		return nil
 	}
 	_, ok := q.machine.Machine.(batchQuerier)
-	if !ok || slices.ContainsFunc(b.reads, func(r service.ReadQuery) bool { return !q.hasReached(r.After) }) {
+	if !ok || slices.ContainsFunc(b.reads, func(r service.ReadQuery) bool { return !includes(q.token, r.After) }) {
 		q.close()
 		return nil
 	}
@@ -223,9 +258,9 @@ func (b *readBatch) newQuestion() (*question, error) {
 	return q, nil
 }
 
-// hasReached reports whether the machine's state includes the state that a token identifies.
-func (q *question) hasReached(t service.Token) bool {
-	return t == (service.Token{}) || t.Number <= q.token.Number && (t.History == (engine.UUID{}) || t.History == q.token.History)
+// includes reports whether a state includes the state that a token identifies.
+func includes(state, t service.Token) bool {
+	return t.Number <= state.Number && (t.History == (engine.UUID{}) || t.History == state.History)
 }
 
 func (q *question) ask() {
@@ -243,7 +278,11 @@ func (q *question) ask() {
 		m.QueryAsync(q.b.ctx, queries, q.answer)
 	} else if n > 0 {
 		w := &localQueries{ctx: q.b.ctx, machine: q.machine, queries: queries, done: q.answer}
-		go w.run()
+		if q.b.mayBlock {
+			w.run()
+		} else {
+			go w.run()
+		}
 	}
 	q.close()
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -78,6 +79,42 @@ func TestQueryAsyncEndsWithItsContext(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// While the machine replays, a read waits for its token, and a read without a token is refused.
+// Once the machine is lost, no read waits for it: another replica can answer.
+func TestTokenIsAwaitedUnlessTheMachineFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.cfg.Dir = "" })
+		written := r.mustAdd(1, service.Session{}).Token
+		r.close()
+		entered, unblock := r.shared.block("apply", false)
+		r.open()
+		<-entered
+		answers := make(chan error, 1)
+		read := func(after service.Token) (waits bool) {
+			r.g.QueryAsync(t.Context(), []service.ReadQuery{{Consistency: service.Stale, After: after}},
+				func(_ int, _ service.Answer, err error) { answers <- err })
+			synctest.Wait()
+			return len(answers) == 0
+		}
+		if read(service.Token{}) || !errors.Is(<-answers, engine.ErrMachineDown) {
+			t.Error("a read without a token was not refused")
+		}
+		if !read(written) {
+			t.Error("a read did not wait for the replay")
+		}
+		unblock()
+		if err := <-answers; err != nil {
+			t.Error(err)
+		}
+		r.g.a.ring.do(func(a *applier) { a.machineLost(errEndedIdle) })
+		synctest.Wait()
+		written.Number++
+		if read(written) || !errors.Is(<-answers, engine.ErrMachineDown) {
+			t.Error("a read was not refused although the machine is lost")
+		}
+	})
 }
 
 // inTurn is a machine that answers queries with data only after it has answered all queries without data.

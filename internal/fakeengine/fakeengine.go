@@ -40,7 +40,6 @@ type Engine struct {
 	peers      []engine.PeerProgress
 	Followers  []*Engine     // engines that get every committed entry too
 	Self       engine.NodeID // "" means "self"
-	CopiesData bool          // as in engine.Features
 }
 
 func (f *Engine) Driver() engine.Driver {
@@ -84,9 +83,6 @@ func (f *Engine) commit(batch []engine.Proposal) {
 	out := make([]engine.Entry, 0, len(batch))
 	for _, p := range batch {
 		f.Last += 2
-		if f.CopiesData {
-			p.Data = slices.Clone(p.Data)
-		}
 		out = append(out, engine.Entry{Position: f.Last, Term: 1, Kind: p.Kind, Data: p.Data})
 		f.Host.Resolve([]engine.Outcome{{Ref: p.Ref, Position: f.Last}})
 	}
@@ -262,9 +258,7 @@ func (f *Engine) Transferred() []engine.NodeID {
 	return slices.Clone(f.transfers)
 }
 
-func (f *Engine) Features() engine.Features {
-	return engine.Features{CopiesData: f.CopiesData}
-}
+func (f *Engine) Features() engine.Features { return engine.Features{} }
 
 func (f *Engine) Close(context.Context) error {
 	f.Mu.Lock()

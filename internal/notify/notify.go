@@ -1,5 +1,5 @@
 // Package notify has a signal that wakes any number of goroutines when something has
-// changed.
+// changed, and a way to wait for a callback.
 package notify
 
 import "sync"
