@@ -88,7 +88,8 @@ type NodeConfig struct {
 	Tick time.Duration
 	// CallTimeout bounds short calls to other nodes (2 s).
 	CallTimeout time.Duration
-	// LeaderWait is how long a request waits for a group that has no leader (3 s).
+	// LeaderWait is how long a request waits for a group that has no leader (3 s). On a node
+	// with a replica of the group, ProposeAsync and QueryAsync wait a quarter of Tick at most.
 	LeaderWait time.Duration
 
 	// SlowCommand makes the node log the commands and reads of its clients that take at least
@@ -143,8 +144,8 @@ func (c *NodeConfig) withDefaults() error {
 //
 // Read this file first. The node's background loops are in node_form.go, node_view.go,
 // node_poll.go, node_reconcile.go, node_level.go, node_heal.go and node_leaders.go.
-// Requests are handled in node_route.go, node_service.go, node_admin.go, node_members.go,
-// node_status.go and node_backup.go.
+// Requests are handled in node_service.go, node_reads.go, node_admin.go, node_members.go,
+// node_status.go and node_backup.go, and reach their group's leader through node_route.go.
 //
 // Invariants:
 //   - DataDir belongs to cfg.ID and, once record.Cluster is set, to that cluster alone;
@@ -160,7 +161,7 @@ type Node struct {
 	views   *views
 	changed *notify.Signal // notifies of changes of this node's replicas, cluster and registration
 	polled  *polled
-	hints   sync.Map                               // UUID -> NodeID: the last known leader of a group that has no replica on this node
+	router  *router
 	absent  atomic.Pointer[map[engine.NodeID]bool] // the nodes that gossip counts as failed or as having left
 	table   atomic.Pointer[replicaTable]
 
@@ -170,7 +171,7 @@ type Node struct {
 	// unregister removes the node's metrics.
 	unregister func()
 	leads      atomic.Int32       // how many groups this node led when pollPeers last checked all groups
-	lookups    singleflight.Group // calls to other nodes; callers that want the same answer share one call
+	lookups    singleflight.Group // callers that want the newest catalogue share one fetch
 	refreshed  time.Time          // when the catalogue was last fetched; accessed only by the functions that are passed to "lookups" for it
 
 	ctx    context.Context // ends when Close begins
@@ -236,6 +237,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	limits := replica.GroupConfig{Queues: c.Queues}
 	limits.WithDefaults()
 	n.peers = peer.NewPool(c.Streams, peer.Limits{Ops: limits.Queues.Proposals, Bytes: limits.Queues.ProposalBytes})
+	n.router = &router{node: n, self: c.ID, peers: n.peers, tick: c.Tick, leaderWait: c.LeaderWait, ctx: n.ctx}
 	n.peers.Leads = n.currentLeader
 	n.unregister = n.registerMetrics()
 	records, err := n.openDataDir()

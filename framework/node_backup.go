@@ -51,7 +51,7 @@ func (n *Node) Backup(ctx context.Context, group string, w io.Writer) (service.S
 		return service.SnapshotReport{}, err
 	}
 	count := &peer.ArchiveWriter{W: w}
-	rep, err := route(ctx, n, t, false,
+	rep, err := route(ctx, n.router, t,
 		func(g *replica.Group) (service.SnapshotReport, error) {
 			if err := g.MustLead(); err != nil {
 				return service.SnapshotReport{}, err
@@ -100,7 +100,7 @@ func (n *Node) Restore(ctx context.Context, group string, r io.Reader, o service
 	}
 	id := t.info.ID
 	type restorer func() (service.SnapshotReport, error)
-	restore, err := route(ctx, n, t, false,
+	restore, err := route(ctx, n.router, t,
 		func(g *replica.Group) (restorer, error) {
 			return func() (service.SnapshotReport, error) { return n.restoreHere(ctx, id, g, r, o) }, g.MustLead()
 		},

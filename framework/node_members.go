@@ -236,7 +236,7 @@ func (n *Node) isDone(ctx context.Context, t target, c engine.Change) bool {
 // changeOnce makes one membership step at the leader, or a leadership transfer if c.Op is
 // 0.
 func (n *Node) changeOnce(ctx context.Context, t target, c engine.Change, basedOn uint64, force bool) error {
-	_, err := route(ctx, n, t, false,
+	_, err := route(ctx, n.router, t,
 		func(g *replica.Group) (struct{}, error) {
 			if c.Op == 0 {
 				return struct{}{}, g.Transfer(ctx, c.Node)

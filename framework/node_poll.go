@@ -198,12 +198,7 @@ func (n *Node) pollPeers(ctx context.Context) {
 		}
 		v := n.views.get()
 		n.polled.sweep(func(id engine.NodeID) bool { return v.nodes[id] != nil })
-		n.hints.Range(func(id, _ any) bool {
-			if v.byID[id.(engine.UUID)] == nil {
-				n.hints.Delete(id)
-			}
-			return true
-		})
+		n.router.forgetUnless(func(group engine.UUID) bool { return v.byID[group] != nil })
 	}
 }
 

@@ -2,50 +2,142 @@ package framework
 
 import (
 	"context"
+	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
 var _ service.AsyncReader = (*Node)(nil)
 
-// QueryAsync implements service.AsyncReader.
-func (n *Node) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(i int, a service.Answer, err error)) {
-	done = n.watchReads(ctx, group, len(queries), done)
-	alone := func(i int) {
-		a, err := n.queryIn(ctx, group, queries[i])
-		done(i, a, err)
+type readBatch = batch[service.ReadQuery, service.Answer]
+
+// reads is how reads reach the leader's replica.
+var reads = &requestKind[service.ReadQuery, service.Answer]{
+	noForward: func(q *service.ReadQuery) bool { return q.NoForward },
+	here:      func(ctx context.Context, g *replica.Group, b readBatch) { g.QueryAsync(ctx, b.requests, b.done) },
+	there: func(ctx context.Context, peers *peer.Pool, p *peer.Peer, group engine.UUID, b readBatch) {
+		b.goEach(func(q service.ReadQuery) (service.Answer, error) {
+			return peer.AskLeader(ctx, peers, group, p.Node, true, func(ctx context.Context) (service.Answer, error) { return p.QueryGroup(ctx, group, q) })
+		})
+	},
+}
+
+// Query implements Service.
+func (n *Node) Query(ctx context.Context, group string, q service.ReadQuery) (a service.Answer, err error) {
+	ended := n.watch(ctx, group, "read")
+	t, err := n.resolve(ctx, group)
+	if err == nil {
+		a, err = n.query(ctx, t, q)
 	}
-	t, ok := n.lookup(group)
-	if !ok || t.local == nil {
-		for i := range queries {
-			go alone(i)
-		}
-		return
+	if ended != nil {
+		ended(service.Stages{}, err)
 	}
-	t.local.QueryAsync(ctx, queries, func(i int, a service.Answer, err error) {
-		q := &queries[i]
-		if err != nil && !q.NoForward && q.Consistency != service.Stale && mayRetryElsewhere(err) {
-			go alone(i)
-			return
-		}
-		done(i, a, n.clientError(err))
+	return a, err
+}
+
+// query executes a read on the group's leader, or a stale one on any replica.
+func (n *Node) query(ctx context.Context, t target, q service.ReadQuery) (service.Answer, error) {
+	switch {
+	case q.Consistency != service.Stale:
+		return routeOne(ctx, n.router, t, reads, q)
+	case t.local != nil:
+		a, err := t.local.Query(ctx, q)
+		return a, n.clientError(err)
+	case q.NoForward:
+		return service.Answer{}, n.clientError(&engine.Error{Code: engine.CodeNotLeader, Message: "this node has no replica of the group", Leader: n.router.leaderHint(t.info.ID)})
+	}
+	return anyReplica(ctx, n, t, func(ctx context.Context, p *peer.Peer) (service.Answer, error) {
+		return p.QueryGroup(ctx, t.info.ID, q)
 	})
 }
 
-// watchReads calls watch for each query of one QueryAsync. It returns a function that reports the
-// end of query i, and then calls done.
-func (n *Node) watchReads(ctx context.Context, group string, count int, done func(i int, a service.Answer, err error)) func(i int, a service.Answer, err error) {
-	if n.cfg.SlowCommand == 0 && n.cfg.Trace == nil {
-		return done
+// QueryAsync implements service.AsyncReader.
+func (n *Node) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(i int, a service.Answer, err error)) {
+	b := readBatch{queries, n.watchReads(ctx, group, len(queries), done)}
+	if t, ok := n.lookup(group); ok {
+		n.queryAll(ctx, t, b)
+		return
 	}
-	ended := make([]func(service.Stages, error), count)
-	for i := range ended {
-		ended[i] = n.watch(ctx, group, "read")
-	}
-	return func(i int, a service.Answer, err error) {
-		if ended[i] != nil {
-			ended[i](service.Stages{}, err)
+	go func() { // rare: the node may have to ask other nodes about the group
+		t, err := n.resolve(ctx, group)
+		if err != nil {
+			b.fail(err)
+			return
 		}
-		done(i, a, err)
+		n.queryAll(ctx, t, b)
+	}()
+}
+
+// queryAll is like query, for the reads of a stream. It does not block.
+func (n *Node) queryAll(ctx context.Context, t target, b readBatch) {
+	stale, others := b.split(func(q *service.ReadQuery) bool { return q.Consistency == service.Stale })
+	routeStream(ctx, n.router, t, reads, others)
+	switch {
+	case len(stale.requests) == 0:
+	case t.local != nil:
+		t.local.QueryAsync(ctx, stale.requests, func(i int, a service.Answer, err error) { stale.done(i, a, n.clientError(err)) })
+	default:
+		stale.goEach(func(q service.ReadQuery) (service.Answer, error) { return n.query(ctx, t, q) })
 	}
+}
+
+// anyReplica asks the nodes of a group that has no replica on this node, and returns the first
+// answer. Nodes that gossip counts as gone come last. If a node cannot answer, or takes longer than
+// askNextAfter, the next node is asked too. So several calls of the given function may run at once.
+func anyReplica[T any](ctx context.Context, n *Node, t target, ask func(context.Context, *peer.Peer) (T, error)) (out T, err error) {
+	type reply struct {
+		out T
+		err error
+	}
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	nodes := n.presentFirst(t.info.Placed)
+	replies := make(chan reply, len(nodes))
+	err = engine.ErrNoQuorum.Because("no node of group %q can be reached", t.info.Name)
+	for asked := 0; len(nodes) > 0 || asked > 0; {
+		var late <-chan time.Time
+		if len(nodes) > 0 {
+			p, perr := n.peers.Get(nodes[0])
+			if perr != nil {
+				return out, perr
+			}
+			go func() {
+				out, err := ask(waiting, p)
+				replies <- reply{out, err}
+			}()
+			asked++
+			if nodes = nodes[1:]; len(nodes) > 0 {
+				late = time.After(askNextAfter)
+			}
+		}
+		select {
+		case <-late:
+		case r := <-replies:
+			asked--
+			if r.err == nil || ctx.Err() != nil || !(failure{err: r.err, forwarded: true}).mayRetry() {
+				return r.out, n.clientError(r.err)
+			}
+			err = r.err
+		}
+	}
+	return out, n.clientError(err)
+}
+
+// presentFirst returns the ids of the other nodes. Those that gossip counts as gone come
+// last.
+func (n *Node) presentFirst(ids []engine.NodeID) []engine.NodeID {
+	var here, gone []engine.NodeID
+	for _, id := range ids {
+		switch {
+		case id == n.cfg.ID:
+		case n.gone(id):
+			gone = append(gone, id)
+		default:
+			here = append(here, id)
+		}
+	}
+	return append(here, gone...)
 }

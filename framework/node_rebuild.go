@@ -20,7 +20,7 @@ func (n *Node) Rebuild(ctx context.Context, group, node string) error {
 	if err != nil {
 		return n.clientError(err)
 	}
-	_, err = route(ctx, n, t, false,
+	_, err = route(ctx, n.router, t,
 		func(g *replica.Group) (struct{}, error) { return struct{}{}, n.rebuild(ctx, t.info.ID, g, id) },
 		func(p *peer.Peer) (struct{}, error) {
 			_, err := p.Bulk.Rebuild(ctx, &peerpb.RebuildRequest{Group: t.info.ID[:], Node: string(id)})

@@ -22,7 +22,7 @@ func (n *Node) Resolve(ctx context.Context, group string, r service.Resolution) 
 	if err != nil {
 		return err
 	}
-	_, err = route(ctx, n, t, false,
+	_, err = route(ctx, n.router, t,
 		func(g *replica.Group) (struct{}, error) { return struct{}{}, n.resolveHere(ctx, t.info.ID, g, r) },
 		func(p *peer.Peer) (struct{}, error) {
 			ctx, sent := peer.WatchSent(ctx)

@@ -27,7 +27,7 @@ func (n *Node) Upgrade(ctx context.Context, group, machine string) (service.Upgr
 		return service.UpgradeReport{}, err
 	}
 	for {
-		rep, err := route(ctx, n, t, false,
+		rep, err := route(ctx, n.router, t,
 			func(g *replica.Group) (service.UpgradeReport, error) { return n.upgradeHere(ctx, t.info, g, machine) },
 			func(p *peer.Peer) (service.UpgradeReport, error) {
 				return peer.AskLeader(ctx, n.peers, t.info.ID, p.Node, false, func(ctx context.Context) (service.UpgradeReport, error) {

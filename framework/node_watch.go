@@ -76,6 +76,24 @@ func (n *Node) watchAll(ctx context.Context, group string, cs []service.Command,
 	}
 }
 
+// watchReads calls watch for each query of one QueryAsync. It returns a function that reports the
+// end of query i, and then calls done.
+func (n *Node) watchReads(ctx context.Context, group string, count int, done func(i int, a service.Answer, err error)) func(i int, a service.Answer, err error) {
+	if n.cfg.SlowCommand == 0 && n.cfg.Trace == nil {
+		return done
+	}
+	ended := make([]func(service.Stages, error), count)
+	for i := range ended {
+		ended[i] = n.watch(ctx, group, "read")
+	}
+	return func(i int, a service.Answer, err error) {
+		if ended[i] != nil {
+			ended[i](service.Stages{}, err)
+		}
+		done(i, a, err)
+	}
+}
+
 // slowCommands logs slow commands, one a second at most.
 type slowCommands struct {
 	mu      sync.Mutex

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"iter"
 	"runtime"
 	"sync"
 
@@ -46,6 +47,22 @@ func serveBatches[In, Out any, A answer](s peerService, stream grpc.BidiStreamin
 		}
 		if stopping {
 			return peer.WireStatus(engine.ErrStopped)
+		}
+	}
+}
+
+// runs divides a list into runs of consecutive elements that belong together with their first.
+func runs[T any](list []T, together func(first, next T) bool) iter.Seq[[]T] {
+	return func(yield func([]T) bool) {
+		for rest := list; len(rest) > 0; {
+			n := 1
+			for n < len(rest) && together(rest[0], rest[n]) {
+				n++
+			}
+			if !yield(rest[:n:n]) {
+				return
+			}
+			rest = rest[n:]
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"bytes"
 	"context"
 	"sync"
 
@@ -8,132 +9,115 @@ import (
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/notify"
 	"google.golang.org/grpc"
 )
 
 // Query implements peerpb.PeerServer.
 func (s peerService) Query(ctx context.Context, q *peerpb.QueryRequest) (*peerpb.QueryReply, error) {
-	reply, err := s.read(ctx, q)
+	reply, err := notify.Await(q, func(qs []*peerpb.QueryRequest, done func(int, *peerpb.QueryReply, error)) { s.read(ctx, qs, done) })
 	return reply, peer.WireStatus(err)
 }
 
-func (s peerService) read(ctx context.Context, q *peerpb.QueryRequest) (*peerpb.QueryReply, error) {
-	g, err := s.group(q.Group)
+// read passes reads of one group to this node's replica as one batch. It does not block.
+func (s peerService) read(ctx context.Context, qs []*peerpb.QueryRequest, done func(int, *peerpb.QueryReply, error)) {
+	g, err := s.group(qs[0].Group)
+	queries := make([]service.ReadQuery, len(qs))
+	for i, q := range qs {
+		if err == nil && q.Consistency > uint32(service.Stale) {
+			err = engine.ErrInvalid.Because("unknown consistency %d", q.Consistency)
+		}
+		queries[i] = service.ReadQuery{Data: q.Data, Consistency: service.Consistency(q.Consistency), After: service.Token{Number: q.AfterNumber}}
+		copy(queries[i].After.History[:], q.AfterHistory)
+	}
 	if err != nil {
-		return nil, err
+		batch[*peerpb.QueryRequest, *peerpb.QueryReply]{qs, done}.fail(err)
+		return
 	}
-	read := service.ReadQuery{Data: q.Data, Consistency: service.Consistency(q.Consistency), After: service.Token{Number: q.AfterNumber}}
-	copy(read.After.History[:], q.AfterHistory)
-	if q.Consistency > uint32(service.Stale) {
-		return nil, engine.ErrInvalid.Because("unknown consistency %d", q.Consistency)
-	}
-	a, err := g.Query(ctx, read)
-	if err != nil {
-		return nil, err
-	}
-	return &peerpb.QueryReply{
-		Value: a.Value, History: a.Token.History[:], Number: a.Token.Number,
-		TimeNs: a.Time.UnixNano(), AgeNs: int64(a.Age),
-	}, nil
+	g.QueryAsync(ctx, queries, func(i int, a service.Answer, err error) {
+		if err != nil {
+			done(i, nil, err)
+			return
+		}
+		done(i, &peerpb.QueryReply{
+			Value: a.Value, History: a.Token.History[:], Number: a.Token.Number,
+			TimeNs: a.Time.UnixNano(), AgeNs: int64(a.Age),
+		}, nil)
+	})
 }
 
 // Queries implements peerpb.PeerServer.
 func (s peerService) Queries(stream grpc.BidiStreamingServer[peerpb.QueryBatch, peerpb.QueryReplies]) error {
-	r := &forwardedReads{
-		s: s, ctx: stream.Context(), out: newOutbox[*peerpb.QueryReply](),
-		work: make(chan forwardedRead), running: map[uint64]context.CancelFunc{},
-	}
+	r := &forwardedReads{s: s, ctx: stream.Context(), out: newOutbox[*peerpb.QueryReply](), running: map[uint64]*readRun{}}
 	return serveBatches(s, stream, r.out, r.start,
 		func(batch []*peerpb.QueryReply) *peerpb.QueryReplies { return &peerpb.QueryReplies{Replies: batch} })
 }
 
-// forwardedReads runs the reads of one stream. Each read runs in a goroutine of its own,
-// because it may wait for a quorum or for the machine. The goroutines are reused.
+// forwardedReads runs the reads of one stream.
 type forwardedReads struct {
-	s    peerService
-	ctx  context.Context
-	out  *outbox[*peerpb.QueryReply]
-	work chan forwardedRead
+	s   peerService
+	ctx context.Context
+	out *outbox[*peerpb.QueryReply]
 
 	mu      sync.Mutex
-	running map[uint64]context.CancelFunc
-	idle    int // goroutines that wait for the next read
+	running map[uint64]*readRun // by ref
 }
 
-type forwardedRead struct {
-	ctx context.Context
-	q   *peerpb.QueryRequest
+// readRun is the reads of one batch. Their context ends when nobody waits for any of them.
+type readRun struct {
+	waiting int // under forwardedReads.mu
+	cancel  context.CancelFunc
 }
-
-// idleReadersMax limits how many goroutines wait for the next read.
-const idleReadersMax = 256
 
 // start starts the reads of one message. It returns false once the stream has ended.
 func (r *forwardedReads) start(m *peerpb.QueryBatch) bool {
-	for _, q := range m.Queries {
-		if q.Cancel {
-			if r.end(q.Ref) {
+	for qs := range runs(m.Queries, func(a, b *peerpb.QueryRequest) bool { return !a.Cancel && !b.Cancel && bytes.Equal(a.Group, b.Group) }) {
+		switch {
+		case qs[0].Cancel:
+			if r.end(qs[0].Ref) {
 				r.out.withdraw()
 			}
-			continue
-		}
-		if !r.out.accept(1) {
+		case r.out.accept(len(qs)):
+			r.startRun(qs)
+		default:
 			return false
-		}
-		ctx, cancel := context.WithCancel(r.ctx)
-		r.mu.Lock()
-		r.running[q.Ref] = cancel
-		r.mu.Unlock()
-		select {
-		case r.work <- forwardedRead{ctx, q}:
-		default: // no goroutine is idle
-			go r.reader(forwardedRead{ctx, q})
 		}
 	}
 	return true
 }
 
-// end removes a read that is running, and cancels its context. It returns false if the read was
-// removed before.
+func (r *forwardedReads) startRun(qs []*peerpb.QueryRequest) {
+	ctx, cancel := context.WithCancel(r.ctx)
+	run := &readRun{waiting: len(qs), cancel: cancel}
+	r.mu.Lock()
+	for _, q := range qs {
+		r.running[q.Ref] = run
+	}
+	r.mu.Unlock()
+	r.s.read(ctx, qs, func(i int, reply *peerpb.QueryReply, err error) { r.answer(qs[i].Ref, reply, err) })
+}
+
+func (r *forwardedReads) answer(ref uint64, reply *peerpb.QueryReply, err error) {
+	if err != nil {
+		reply = &peerpb.QueryReply{Error: peer.ErrorToWire(err)}
+	}
+	reply.Ref = ref
+	if r.end(ref) { // else nobody waits for the reply
+		r.out.put(reply)
+	}
+}
+
+// end removes a read that is running. It returns false if the read was removed before.
 func (r *forwardedReads) end(ref uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	cancel := r.running[ref]
-	if cancel == nil {
+	run := r.running[ref]
+	if run == nil {
 		return false
 	}
 	delete(r.running, ref)
-	cancel()
-	return true
-}
-
-// reader runs a read, and then further ones until the stream ends.
-func (r *forwardedReads) reader(next forwardedRead) {
-	for {
-		reply, err := r.s.read(next.ctx, next.q)
-		if err != nil {
-			reply = &peerpb.QueryReply{Error: peer.ErrorToWire(err)}
-		}
-		reply.Ref = next.q.Ref
-		if r.end(reply.Ref) { // else nobody waits for the reply
-			r.out.put(reply)
-		}
-		r.mu.Lock()
-		stays := r.idle < idleReadersMax
-		if stays {
-			r.idle++
-		}
-		r.mu.Unlock()
-		if !stays {
-			return
-		}
-		select {
-		case next = <-r.work:
-		case <-r.ctx.Done():
-			return
-		}
-		r.mu.Lock()
-		r.idle--
-		r.mu.Unlock()
+	if run.waiting--; run.waiting == 0 {
+		run.cancel()
 	}
+	return true
 }

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -30,13 +31,8 @@ func (s peerService) Propose(stream grpc.BidiStreamingServer[peerpb.Ops, peerpb.
 
 // proposeAll proposes consecutive commands of the same group as one batch.
 func (s peerService) proposeAll(ctx context.Context, ops []*peerpb.Op, o *outbox[*peerpb.Outcome]) {
-	for len(ops) > 0 {
-		n := 1
-		for n < len(ops) && string(ops[n].Group) == string(ops[0].Group) {
-			n++
-		}
-		s.proposeRun(ctx, ops[:n:n], o)
-		ops = ops[n:]
+	for run := range runs(ops, func(a, b *peerpb.Op) bool { return bytes.Equal(a.Group, b.Group) }) {
+		s.proposeRun(ctx, run, o)
 	}
 }
 

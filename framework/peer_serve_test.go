@@ -76,15 +76,18 @@ func TestPeerServiceRefusesWhatItCannotRead(t *testing.T) {
 func TestCancelledForwardedRead(t *testing.T) {
 	n := &Node{views: newViews(), changed: notify.New(), cfg: NodeConfig{Name: "n1"}}
 	n.table.Store(&replicaTable{})
-	r := &forwardedReads{s: peerService{n: n}, out: newOutbox[*peerpb.QueryReply](), running: map[uint64]context.CancelFunc{}}
-	var hung context.Context
-	hung, r.running[7] = context.WithCancel(t.Context())
-	r.ctx = hung // ends the stream too, so that the method reader returns after this read
-	r.out.accept(1)
-	if !r.start(&peerpb.QueryBatch{Queries: []*peerpb.QueryRequest{{Ref: 7, Cancel: true}, {Ref: 7, Cancel: true}}}) || hung.Err() == nil {
-		t.Error("the read was not cancelled")
+	hung, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	run := &readRun{waiting: 2, cancel: cancel}
+	r := &forwardedReads{s: peerService{n: n}, out: newOutbox[*peerpb.QueryReply](), running: map[uint64]*readRun{7: run, 8: run}}
+	r.out.accept(2)
+	if !r.start(&peerpb.QueryBatch{Queries: []*peerpb.QueryRequest{{Ref: 7, Cancel: true}, {Ref: 7, Cancel: true}}}) || hung.Err() != nil {
+		t.Error("one read has cancelled the other read of its batch")
 	}
-	r.reader(forwardedRead{hung, &peerpb.QueryRequest{Ref: 7}})
+	if !r.start(&peerpb.QueryBatch{Queries: []*peerpb.QueryRequest{{Ref: 8, Cancel: true}}}) || hung.Err() == nil {
+		t.Error("the reads were not cancelled")
+	}
+	r.answer(7, &peerpb.QueryReply{}, nil)
 	if out := r.out.take(); len(out) != 0 || r.out.open != 0 {
 		t.Errorf("%d answers, %d reads in flight, want none", len(out), r.out.open)
 	}

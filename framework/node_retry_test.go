@@ -1,0 +1,84 @@
+package framework
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/peer"
+)
+
+func TestRuleForRetries(t *testing.T) {
+	with := func(e *engine.Error, h engine.Happened) error {
+		c := *e
+		c.Happened = h
+		return &c
+	}
+	for _, c := range []struct {
+		err         error
+		here, there bool // retried after an attempt on this node, and on another
+	}{
+		{engine.ErrNotLeader, true, true},
+		{fmt.Errorf("wrapped: %w", engine.ErrNotLeader), true, true},
+		{engine.ErrStopped, true, true},
+		{engine.ErrNoSuchGroup, true, true},
+		{peer.Unreachable("n2", "refused"), false, true},
+
+		// It may have happened, or it has.
+		{engine.ErrMaybe, false, false},
+		{with(engine.ErrNotLeader, engine.Maybe), false, false},
+		{with(engine.ErrStopped, engine.Maybe), false, false},
+		{with(engine.ErrNotLeader, engine.Yes), false, false},
+		{peer.CallError("n2", errors.New("cut"), true, true), false, false},
+		{errors.New("of no known kind"), false, false},
+
+		// It did not happen, but another node would not help.
+		{engine.ErrBusy, false, false},
+		{engine.ErrDeadline, false, false},
+		{engine.ErrNoQuorum, false, false},
+		{engine.ErrHalted, false, false},
+		{engine.ErrTooLarge, false, false},
+	} {
+		for forwarded, want := range map[bool]bool{false: c.here, true: c.there} {
+			f := failure{err: c.err, forwarded: forwarded}
+			if f.mayRetry() != want {
+				t.Errorf("%+v: retried is not %t", f, want)
+			}
+			if f.noForward = true; f.mayRetry() {
+				t.Errorf("%+v is retried", f)
+			}
+		}
+	}
+}
+
+func TestPausesOfRetries(t *testing.T) {
+	const tick = 800 * time.Millisecond
+	for f, want := range map[failure]time.Duration{
+		{}:                              0,
+		{forwarded: true}:               tick / 8,
+		{retries: 1}:                    tick / 4,
+		{forwarded: true, retries: 2}:   tick / 2,
+		{forwarded: true, retries: 3}:   tick,
+		{forwarded: true, retries: 100}: tick,
+	} {
+		if got := f.pause(tick); got != want {
+			t.Errorf("%+v: %v, not %v", f, got, want)
+		}
+	}
+	for _, c := range []struct {
+		stream, hasReplica bool
+		leaderWait, want   time.Duration
+	}{
+		{false, false, 3 * tick, 3 * tick},
+		{false, true, 3 * tick, 3 * tick},
+		{true, false, 3 * tick, 3 * tick},
+		{true, true, 3 * tick, tick / 4},
+		{true, true, tick / 8, tick / 8},
+	} {
+		if got := patience(c.stream, c.hasReplica, tick, c.leaderWait); got != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}

@@ -1,0 +1,199 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/service"
+	"golang.org/x/sync/singleflight"
+)
+
+// router is the part of a node that takes requests to the leaders of their groups. This file finds
+// the leaders, and node_route.go sends the requests.
+type router struct {
+	node             routerNode
+	self             engine.NodeID
+	peers            *peer.Pool
+	tick, leaderWait time.Duration   // as in NodeConfig
+	ctx              context.Context // ends the searches when the node closes
+
+	hints    sync.Map           // UUID -> NodeID: the last known leader of a group that has no replica on this node
+	searches singleflight.Group // callers that look for the same leader share one search
+}
+
+// routerNode is what the router needs from the rest of the node.
+type routerNode interface {
+	targetOf(*service.GroupInfo) target
+	Changed() <-chan struct{}
+	askUntil(ctx context.Context, group engine.UUID, nodes []engine.NodeID, enough func(map[engine.NodeID]replicaReport) bool) map[engine.NodeID]replicaReport
+	allDown(*service.GroupInfo, map[engine.NodeID]replicaReport) error
+	notHereError(t target, leader engine.NodeID) error
+	clientError(error) error
+}
+
+// firstChoice returns the node that gets a request first, or "" if the leader must be searched.
+// That is this node if it has a replica, which refuses a bad request before it is sent anywhere.
+// Only a stream's batches, which the server has checked, go straight to a known leader: it would
+// be costly to encode them for a follower that refuses them.
+func (r *router) firstChoice(t target, stream bool) engine.NodeID {
+	switch {
+	case t.local != nil && stream:
+		return cmp.Or(t.local.EngineStatus().Leader, r.self)
+	case t.local != nil:
+		return r.self
+	}
+	if id := r.leaderHint(t.info.ID); id != r.self {
+		return id
+	}
+	return ""
+}
+
+// forgetUnless removes the hints for groups that do not exist any more.
+func (r *router) forgetUnless(exists func(group engine.UUID) bool) {
+	r.hints.Range(func(id, _ any) bool {
+		if !exists(id.(engine.UUID)) {
+			r.hints.Delete(id)
+		}
+		return true
+	})
+}
+
+// updateHint forgets a node that has refused a request, and notes the leader that it has named.
+func (r *router) updateHint(t target, asked engine.NodeID, err error) {
+	r.hints.CompareAndDelete(t.info.ID, asked)
+	var e *engine.Error
+	if errors.As(err, &e) && e.Code == engine.CodeNotLeader && e.Leader != "" && e.Leader != asked {
+		r.hints.Store(t.info.ID, e.Leader)
+	}
+}
+
+func (r *router) leaderHint(id engine.UUID) engine.NodeID {
+	if h, ok := r.hints.Load(id); ok {
+		return h.(engine.NodeID)
+	}
+	return ""
+}
+
+// leader returns the node that leads a group, and waits while the group has no leader. The
+// parameter "asked" is the node on which the last attempt failed: it is returned again only
+// after the given pause. After that pause, or a short one if it is 0, this function does not rely
+// on the local replica alone. It also asks the group's other nodes who leads, because a replica
+// whose disk is full or hangs does not hear of a new leader.
+func (r *router) leader(ctx context.Context, t *target, asked engine.NodeID, pause time.Duration) (engine.NodeID, error) {
+	if pause == 0 {
+		asked, pause = "", r.tick/16
+	}
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+	var search <-chan singleflight.Result
+	for {
+		changed, id, err := r.knownLeader(ctx, t)
+		if err != nil || id != "" && id != asked {
+			return id, err
+		}
+		select {
+		case <-changed:
+		case found := <-search:
+			if id := found.Val.(engine.NodeID); id != "" {
+				return id, nil
+			}
+			search = nil
+		case <-timer.C:
+			asked = ""
+			if search == nil && t.local != nil {
+				search = r.searchLeader(t.info, true)
+			}
+			timer.Reset(r.tick / 4)
+		case <-ctx.Done():
+			return "", engine.ErrNotLeader.Because("group %q has no leader now; retry", t.info.Name)
+		}
+	}
+}
+
+// knownLeader returns the leader if it is known now. If not, the caller can wait for the
+// channel "changed". It is closed when the status of the local replica changes or, if none
+// runs, when this node's replicas change. ErrGroupDown means that waiting will not help.
+func (r *router) knownLeader(ctx context.Context, t *target) (changed <-chan struct{}, id engine.NodeID, err error) {
+	if t.local == nil { // the replica may have started in the meantime
+		changed = r.node.Changed()
+		*t = r.node.targetOf(t.info)
+	}
+	if t.local != nil {
+		changed = t.local.Changed()
+		if id := t.local.EngineStatus().Leader; id != "" {
+			return changed, id, nil
+		}
+	}
+	if r.willHearLeader(*t) {
+		return changed, "", nil
+	}
+	if id := r.leaderHint(t.info.ID); id != "" && id != r.self {
+		return changed, id, nil
+	}
+	id, err = r.findLeader(ctx, t.info)
+	return changed, id, err
+}
+
+// willHearLeader reports whether this node's replica will hear of a new leader. For that, the
+// replica must run without an error and be a member of the group.
+func (r *router) willHearLeader(t target) bool {
+	if t.local == nil {
+		return false
+	}
+	s := t.local.EngineStatus()
+	_, member := s.Membership.Find(r.self)
+	return member && s.Err == nil
+}
+
+// findLeader asks the nodes of a group and waits for the result.
+func (r *router) findLeader(ctx context.Context, info *service.GroupInfo) (engine.NodeID, error) {
+	select {
+	case found := <-r.searchLeader(info, false):
+		return found.Val.(engine.NodeID), found.Err
+	case <-ctx.Done():
+		return "", nil
+	}
+}
+
+// searchLeader asks the nodes of a group for its leader, and returns at once. Concurrent
+// callers share one search. The result is the leader's id, or "" if none was found or if this
+// node leads. An id that was found is also stored for leaderHint.
+//
+// If the parameter "confirmed" is false, the search ends when a majority has answered and one
+// of these nodes names a leader. Every majority has a node that knows the newest term, so the
+// search need not wait for a silent leader.
+//
+// If "confirmed" is true, the search ends when a node answers that it is the leader itself. The
+// answers of other nodes do not count, because they may still follow a leader that is gone.
+func (r *router) searchLeader(info *service.GroupInfo, confirmed bool) <-chan singleflight.Result {
+	leader := func(said map[engine.NodeID]replicaReport) engine.NodeID {
+		var newest service.ReplicaStatus
+		for _, rep := range said {
+			s := rep.Status
+			if s.Leader != "" && (!confirmed || s.Leader == s.Node) && (newest.Leader == "" || s.Term > newest.Term) {
+				newest = s
+			}
+		}
+		return newest.Leader
+	}
+	return r.searches.DoChan(fmt.Sprintf("%s, confirmed %t", info.ID, confirmed), func() (any, error) {
+		said := r.node.askUntil(r.ctx, info.ID, info.Placed, func(said map[engine.NodeID]replicaReport) bool {
+			return (confirmed || len(said) > len(info.Placed)/2) && leader(said) != ""
+		})
+		if err := r.node.allDown(info, said); err != nil {
+			return engine.NodeID(""), err
+		}
+		id := leader(said)
+		if id == "" || id == r.self {
+			return engine.NodeID(""), nil
+		}
+		r.hints.Store(info.ID, id)
+		return id, nil
+	})
+}
