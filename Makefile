@@ -82,7 +82,7 @@ fix: ## format
 	gofmt -w $(OWN)
 
 BENCH := $(GO) test -run '^$$' -benchtime 1x -timeout 180m -bench
-# madvdontneed=0: a target keeps its pages while it waits for its turn; see internal/bench.
+# madvdontneed=0: a target keeps its pages while it waits for its turn; see internal/lab/bench.
 bench-limit: ## the engines, other libraries, and a program that replicates without a protocol
 	cd tools/bench-limit && GODEBUG=madvdontneed=0 $(BENCH) '^BenchmarkTable' .
 
@@ -120,14 +120,14 @@ released: ## record what RELEASE, the tag or commit that is checked out, promise
 	$(if $(RELEASE),,$(error RELEASE=tag is missing))
 	RECORD_RELEASE=1 $(GO) test -count=1 $(call named,Released)
 	RECORD_RELEASE=1 $(GO) test -count=1 -run '^TestMonitoring$$/^names$$' ./deploy/monitoring
-	internal/promises/testdata/record.sh $(RELEASE)
+	internal/testkit/promises/testdata/record.sh $(RELEASE)
 
 HUNT ?= 1m
 hunt: ## how long the simulator takes to find each defect that can be put back: the table of vsrengine/DESIGN.md
 	VSRSIM_HUNT=$(HUNT) $(GO) test ./vsrengine/vsrsim -run '^TestHunt$$' -v -timeout 10h
 
 chaos: ## three agents under kills, stops, cuts and damage, at full length: an hour; CHAOS='-run TestFailover' for a part
-	$(GO) test ./internal/chaos -v -timeout 3h $(CHAOS) -long
+	$(GO) test ./internal/testkit/chaos -v -timeout 3h $(CHAOS) -long
 
 damage: ## every damage to every file of a replica, on every engine: ten minutes; ENGINETEST_SEED=n draws other bytes
 	ENGINETEST_DAMAGE=all $(GO) test -timeout 60m $(call named,Damage([A-Za-z]*_long)?\b)

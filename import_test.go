@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/program"
 	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/testkit/program"
 	"golang.org/x/mod/semver"
 )
 

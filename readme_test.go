@@ -14,7 +14,7 @@ import (
 	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/certs"
-	"github.com/diarchy/diarchy/internal/dev"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 // runNode runs on each of three machines, until ctx ends. On the first one, the arguments are

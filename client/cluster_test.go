@@ -11,7 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/dev"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/server"
 	"github.com/diarchy/diarchy/server/servertest"
 )

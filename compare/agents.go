@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/dev"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 // Agents is an engine whose nodes are processes on this computer, as in production:

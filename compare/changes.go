@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // Change compares one figure of one engine with the same figure in an older comparison.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // Headline sums up the whole result in one sentence, for readers who read nothing else.

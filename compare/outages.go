@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // outageMin is the shortest time without writes, in seconds, that counts as an outage.

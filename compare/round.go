@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/cputime"
+	"github.com/diarchy/diarchy/internal/lab/cputime"
 )
 
 func (r *run) loads(ctx context.Context, s *stage) error {

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/diskspace"
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/files/diskspace"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // Config is the description of a comparison.

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // Share describes the operations that did not succeed: either all that the state machine refused,

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // column is a column of a table. Its width is in characters and includes the space before it.

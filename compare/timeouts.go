@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // EqualTimeouts is appended to the name of a [Fault] for which all engines had the same

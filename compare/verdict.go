@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/history"
+	"github.com/diarchy/diarchy/internal/lab/history"
 )
 
 const (

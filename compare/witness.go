@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/history"
+	"github.com/diarchy/diarchy/internal/lab/history"
 )
 
 const (

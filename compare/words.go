@@ -3,7 +3,7 @@ package compare
 import (
 	"fmt"
 
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // brief describes a round in one line.

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/diarchy/diarchy/internal/dev"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 func writeFile(t *testing.T, path, text string) {

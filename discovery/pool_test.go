@@ -14,7 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
-	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"go.uber.org/goleak"
 )
 

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
 // promiseFile stores a node's Agreement. The safety argument in bootstrap.go depends on

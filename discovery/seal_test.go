@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/hashicorp/memberlist"
 )
 

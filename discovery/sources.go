@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/textfile"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 )
 
 // Limits of one source.

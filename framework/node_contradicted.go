@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
 // A replica is contradicted if its group has lost an entry that the replica knows to be committed

@@ -13,8 +13,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/durable"
-	"github.com/diarchy/diarchy/internal/filelock"
+	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/internal/files/filelock"
 )
 
 // The layout of a data directory:

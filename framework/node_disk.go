@@ -11,7 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
-	"github.com/diarchy/diarchy/internal/diskspace"
+	"github.com/diarchy/diarchy/internal/files/diskspace"
 )
 
 // diskUse measures how much space the node's files need. It measures only when asked,

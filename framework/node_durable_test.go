@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	. "github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
 // durableNames records which file names would survive a power cut: those that a directory

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 func checkDestroyAndCreateAnew(t *testing.T, r *rig) {

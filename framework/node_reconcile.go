@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
 // reconcile makes this node run the replicas that the catalogue places on it. It runs at

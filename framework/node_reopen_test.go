@@ -16,7 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/fakeengine"
+	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
 // How a recovery replaces a replica's directory, so that a crash leaves the old replica or the new.

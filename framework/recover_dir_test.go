@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	. "github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
 // dirImage is the content of a directory by path. The path of a directory ends with a slash.

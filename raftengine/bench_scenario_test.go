@@ -3,7 +3,7 @@ package raftengine_test
 import (
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/bench"
+	"github.com/diarchy/diarchy/internal/lab/bench"
 	"github.com/diarchy/diarchy/raftengine"
 )
 

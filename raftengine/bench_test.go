@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/bench"
-	"github.com/diarchy/diarchy/internal/bench/raw"
+	"github.com/diarchy/diarchy/internal/lab/bench"
+	"github.com/diarchy/diarchy/internal/lab/bench/raw"
 	"github.com/diarchy/diarchy/raftengine"
 )
 

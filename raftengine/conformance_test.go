@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/enginetest"
-	"github.com/diarchy/diarchy/internal/enginerig"
 	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/raftengine"
 )
 

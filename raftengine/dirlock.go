@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/filelock"
+	"github.com/diarchy/diarchy/internal/files/filelock"
 )
 
 // dirLock prevents two replicas from using one directory. The lock file contains the node and

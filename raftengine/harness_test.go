@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/enginerig"
-	"github.com/diarchy/diarchy/internal/memnet"
-	"github.com/diarchy/diarchy/internal/testnet"
+	"github.com/diarchy/diarchy/internal/testkit/enginerig"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
+	"github.com/diarchy/diarchy/internal/testkit/testnet"
 	"github.com/hashicorp/raft"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/enginerig"
 	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/hashicorp/raft"
 )
 

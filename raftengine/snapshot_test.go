@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/enginerig"
+	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 )
 
 func (n *node) payload() (engine.Position, string) {

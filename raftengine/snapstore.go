@@ -15,7 +15,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 	"github.com/diarchy/diarchy/internal/hlog"
 	"github.com/hashicorp/raft"
 )

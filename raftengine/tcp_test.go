@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/testnet"
+	"github.com/diarchy/diarchy/internal/testkit/testnet"
 )
 
 // This test uses real disks, sockets and clocks. It runs with raft-wal and with boltdb. The group

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/diarchy/diarchy/internal/promises"
+	"github.com/diarchy/diarchy/internal/testkit/promises"
 	"github.com/diarchy/diarchy/server/servertest"
 )
 

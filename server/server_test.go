@@ -18,7 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/server"
 	"github.com/diarchy/diarchy/server/servertest"
 )

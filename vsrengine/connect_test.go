@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/testnet"
+	"github.com/diarchy/diarchy/internal/testkit/testnet"
 )
 
 // dialedConn is the dialing side of a connection. It counts the bytes.

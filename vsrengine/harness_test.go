@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/enginerig"
-	"github.com/diarchy/diarchy/internal/memnet"
-	"github.com/diarchy/diarchy/internal/testnet"
+	"github.com/diarchy/diarchy/internal/testkit/enginerig"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
+	"github.com/diarchy/diarchy/internal/testkit/testnet"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
 )

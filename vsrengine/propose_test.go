@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/memnet"
-	"github.com/diarchy/diarchy/internal/testnet"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
+	"github.com/diarchy/diarchy/internal/testkit/testnet"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 

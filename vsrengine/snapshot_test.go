@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/enginerig"
-	"github.com/diarchy/diarchy/internal/eventually"
 	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/testkit/enginerig"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )

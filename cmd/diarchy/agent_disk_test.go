@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // onSmallDisk starts a node with a small disk mounted at dir. Only that node's process sees

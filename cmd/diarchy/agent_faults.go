@@ -8,7 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/agent"
-	"github.com/diarchy/diarchy/internal/dev"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 // parentFaults holds the faults that the parent process injects into this node.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // TestFaultsOfNodes injects network and disk faults into the leader of two groups, one on

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/diarchy/diarchy/internal/config"
-	"github.com/diarchy/diarchy/internal/dev"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 // devNodeHome sets the flags for 'agent --dev', which runs a cluster of one node. The node's data

@@ -15,8 +15,8 @@ import (
 
 	agekey "filippo.io/age"
 
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // TestEveryCommandKnowsEveryArchive gives each kind of archive to each command that reads one. The

@@ -14,8 +14,8 @@ import (
 	agekey "filippo.io/age"
 
 	"github.com/diarchy/diarchy/internal/backup"
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // TestLostClusterIsRestored follows the section "Restoring a lost cluster" of

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/filehash"
+	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 // The bundle has every file that its index lists, from every node. Only errors.txt may be

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/dev/watch"
-	"github.com/diarchy/diarchy/internal/filehash"
+	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/lab/dev/watch"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/spf13/cobra"

@@ -17,8 +17,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/spf13/cobra"
 
-	"github.com/diarchy/diarchy/internal/planted/served"
-	"github.com/diarchy/diarchy/internal/program"
+	"github.com/diarchy/diarchy/internal/testkit/planted/served"
+	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
 // binary is the path of the program diarchy, for tests that start processes. Some tests also

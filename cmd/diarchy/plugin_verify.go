@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/textfile"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/verify"
 	"github.com/spf13/cobra"

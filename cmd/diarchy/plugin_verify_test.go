@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/planted"
-	"github.com/diarchy/diarchy/internal/planted/served"
+	"github.com/diarchy/diarchy/internal/testkit/planted"
+	"github.com/diarchy/diarchy/internal/testkit/planted/served"
 )
 
 // verifyPlanted runs 'plugin verify' on a machine of package planted. The plugin's program

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/eventually"
-	"github.com/diarchy/diarchy/internal/program"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
 // started is a diarchy process and its output so far.

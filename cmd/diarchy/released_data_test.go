@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/promises"
+	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
 
 // A node must open the data of each release. It writes to the data, restarts, and must open

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/diarchy/diarchy/internal/promises"
+	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
 
 // Every released command must still exist, with its flags and the same number of

@@ -16,7 +16,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/certs"
 	"github.com/diarchy/diarchy/internal/config"
-	"github.com/diarchy/diarchy/internal/textfile"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 	"github.com/spf13/cobra"
 )
 

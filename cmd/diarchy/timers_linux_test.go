@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/dev"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 // A node sets a larger timer slack than the default, and all its threads must have it, also

@@ -9,7 +9,7 @@ import (
 	"gonum.org/v1/plot/vg/draw"
 
 	"github.com/diarchy/diarchy/compare"
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // compareWith adds a section about the changes since a baseline. It is the page's first

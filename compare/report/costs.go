@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/compare"
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // cost describes how the page shows one figure of compare.Cost.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/compare"
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // table is a table of the page. The first column says what was measured, such as the load, and

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/compare"
-	"github.com/diarchy/diarchy/internal/figure"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
 	"gonum.org/v1/plot/vg"

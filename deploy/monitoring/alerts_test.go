@@ -14,11 +14,11 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/eventually"
-	"github.com/diarchy/diarchy/internal/filehash"
-	"github.com/diarchy/diarchy/internal/planted"
-	"github.com/diarchy/diarchy/internal/planted/served"
+	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/planted"
+	"github.com/diarchy/diarchy/internal/testkit/planted/served"
 )
 
 // TestAlertsFire_monitoring causes a fault of each kind, and waits until a real Prometheus reports it.

@@ -19,10 +19,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/eventually"
-	"github.com/diarchy/diarchy/internal/planted/served"
-	"github.com/diarchy/diarchy/internal/program"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/planted/served"
+	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
 var long = flag.Bool("long", false, "cause the fault of each kind of alert, and wait until it fires")

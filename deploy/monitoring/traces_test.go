@@ -19,8 +19,8 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/eventually"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // received has the spans that the nodes have sent, by trace.

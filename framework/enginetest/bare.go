@@ -11,7 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
-	"github.com/diarchy/diarchy/internal/testnet"
+	"github.com/diarchy/diarchy/internal/testkit/testnet"
 )
 
 // engineGroup is a group of engines without appliers and machines. It tests behaviour

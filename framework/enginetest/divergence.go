@@ -14,7 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/planted"
+	"github.com/diarchy/diarchy/internal/testkit/planted"
 )
 
 // faults maps the name of a case to a fault of package planted. The last replica's

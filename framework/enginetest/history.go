@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/history"
+	"github.com/diarchy/diarchy/internal/lab/history"
 )
 
 // checkHistory checks the whole history for linearizability.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/planted"
+	"github.com/diarchy/diarchy/internal/testkit/planted"
 )
 
 // ledger records the commands that one node has executed, by their numbers. A node keeps

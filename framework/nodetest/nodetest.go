@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/inprocess"
+	"github.com/diarchy/diarchy/internal/lab/inprocess"
 )
 
 const closeWithin = 10 * time.Second

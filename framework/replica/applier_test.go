@@ -13,8 +13,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/eventually"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 func value(r service.Receipt) uint64 { return binary.LittleEndian.Uint64(r.Value) }

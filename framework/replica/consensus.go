@@ -13,7 +13,7 @@ import (
 // consensus is the group's replicated log, as the rest of the package sees it. It alone holds the
 // engine, and everything passes through it in both directions: the package's calls, and the engine's
 // reports, because it is the engine's Host. No other file knows what an engine is configured with, or
-// which optional functions it has. A test in internal/arch keeps it so.
+// which optional functions it has. A test in internal/testkit/arch keeps it so.
 //
 // Its methods are safe for concurrent use. Where one has no comment, see engine.Engine.
 type consensus struct {

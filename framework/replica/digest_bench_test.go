@@ -3,7 +3,7 @@ package replica_test
 import (
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/bench"
+	"github.com/diarchy/diarchy/internal/lab/bench"
 	"github.com/diarchy/diarchy/vsrengine"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
 // Each machine keeps its own data in a directory inside the replica's directory. There are two

@@ -13,7 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/fakeengine"
+	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
 )
 
 // The caller of a control entry must get its answer, even if the next command in the

@@ -19,7 +19,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
 // staging stores the payloads of restores, by their hash.

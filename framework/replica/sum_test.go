@@ -16,7 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/fakeengine"
+	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
 )
 
 // sumMachine adds numbers. A command of 8 bytes is a number, and its result is the sum.

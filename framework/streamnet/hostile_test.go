@@ -19,8 +19,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
-	"github.com/diarchy/diarchy/internal/eventually"
-	"github.com/diarchy/diarchy/internal/memnet"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
 )
 
 // sendBytes sends bytes to an address and waits until the other side closes the

@@ -12,7 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
-	"github.com/diarchy/diarchy/internal/memnet"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
 )
 
 func TestConnectionsReachTheirListener(t *testing.T) {

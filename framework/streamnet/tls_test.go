@@ -16,8 +16,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/certs"
-	"github.com/diarchy/diarchy/internal/eventually"
-	"github.com/diarchy/diarchy/internal/memnet"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
 )
 
 // pki is a directory with two certificate authorities.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
-	"github.com/diarchy/diarchy/internal/memnet"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 )

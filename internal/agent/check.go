@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/internal/certs"
 	"github.com/diarchy/diarchy/internal/config"
-	"github.com/diarchy/diarchy/internal/textfile"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/server"
 )

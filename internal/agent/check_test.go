@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/internal/certs"
 	"github.com/diarchy/diarchy/internal/config"
-	"github.com/diarchy/diarchy/internal/filehash"
+	"github.com/diarchy/diarchy/internal/files/filehash"
 )
 
 // makeCertificate writes NAME.pem and NAME-key.pem, and the authority ca.pem if it is missing.

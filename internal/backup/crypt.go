@@ -10,7 +10,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/diarchy/diarchy/internal/textfile"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 )
 
 // Identity is a private key.

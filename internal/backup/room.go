@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/diarchy/diarchy/internal/diskspace"
+	"github.com/diarchy/diarchy/internal/files/diskspace"
 )
 
 // A roomWriter returns an error before the disk of a directory is full. A backup on its way

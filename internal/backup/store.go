@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/replica"
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
 // Store is a place for backups. It ignores files that are not named like a backup.

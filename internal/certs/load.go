@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/textfile"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 )
 
 // Files are the TLS files of a node or client.

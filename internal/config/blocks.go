@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/filehash"
+	"github.com/diarchy/diarchy/internal/files/filehash"
 )
 
 // deadlineMin is the shortest deadline that a plugin block may set.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/internal/files/textfile"
 	"github.com/diarchy/diarchy/internal/loopback"
-	"github.com/diarchy/diarchy/internal/textfile"
 )
 
 // Known describes the program's engines and state machines, and has further checks of the

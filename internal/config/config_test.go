@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/filehash"
+	"github.com/diarchy/diarchy/internal/files/filehash"
 )
 
 // known describes a program with two engines. One has no memory mode and accepts

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/json"
 
-	"github.com/diarchy/diarchy/internal/textfile"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 )
 
 // Sources are the sources of a configuration. Flags override environment variables, and these

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/promises"
+	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
 
 // TestReleasedSettings: every released setting and its environment variable still

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	diarchysource "github.com/diarchy/diarchy"
-	"github.com/diarchy/diarchy/internal/program"
+	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
 // TestNewProject compiles a new project and its tests without a network. It does not run

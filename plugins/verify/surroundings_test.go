@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/planted"
-	"github.com/diarchy/diarchy/internal/planted/served"
+	"github.com/diarchy/diarchy/internal/testkit/planted"
+	"github.com/diarchy/diarchy/internal/testkit/planted/served"
 	"github.com/diarchy/diarchy/plugins"
 )
 

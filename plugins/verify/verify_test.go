@@ -14,8 +14,8 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/planted"
-	"github.com/diarchy/diarchy/internal/planted/served"
+	"github.com/diarchy/diarchy/internal/testkit/planted"
+	"github.com/diarchy/diarchy/internal/testkit/planted/served"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/sdk"
 	"github.com/diarchy/diarchy/plugins/verify"

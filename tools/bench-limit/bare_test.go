@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/bench"
-	"github.com/diarchy/diarchy/internal/bench/limit"
 	"github.com/diarchy/diarchy/internal/callers"
+	"github.com/diarchy/diarchy/internal/lab/bench"
+	"github.com/diarchy/diarchy/internal/lab/bench/limit"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/lni/dragonboat/v4/logger"
 	"github.com/lni/dragonboat/v4/statemachine"
 
-	"github.com/diarchy/diarchy/internal/bench/limit"
+	"github.com/diarchy/diarchy/internal/lab/bench/limit"
 )
 
 const (

@@ -1,14 +1,14 @@
 // Package benchlimit compares engines with a program that replicates with as little work as
-// possible (internal/bench/limit), and with other libraries. It is a module of its own, because
+// possible (internal/lab/bench/limit), and with other libraries. It is a module of its own, because
 // dragonboat needs many modules.
 package benchlimit
 
 import (
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/bench"
-	"github.com/diarchy/diarchy/internal/bench/limit"
-	"github.com/diarchy/diarchy/internal/bench/raw"
+	"github.com/diarchy/diarchy/internal/lab/bench"
+	"github.com/diarchy/diarchy/internal/lab/bench/limit"
+	"github.com/diarchy/diarchy/internal/lab/bench/raw"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
 )

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/dev"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 // An echo server is a process that sends back what it receives. It shows how long the network and

@@ -6,7 +6,7 @@ import (
 	"io"
 	"net"
 
-	"github.com/diarchy/diarchy/internal/bench/limit"
+	"github.com/diarchy/diarchy/internal/lab/bench/limit"
 )
 
 // limitLog does only the work that every durable log must do, so it shows the limit of this computer.

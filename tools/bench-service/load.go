@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
-	"github.com/diarchy/diarchy/internal/cputime"
+	"github.com/diarchy/diarchy/internal/lab/cputime"
 	"golang.org/x/sync/errgroup"
 )
 

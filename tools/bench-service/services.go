@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/dev"
-	"github.com/diarchy/diarchy/internal/filehash"
+	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 

@@ -6,8 +6,8 @@ import (
 	"io"
 	"os"
 
-	"github.com/diarchy/diarchy/internal/durable"
-	"github.com/diarchy/diarchy/internal/filelock"
+	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/internal/files/filelock"
 )
 
 // OS is the real file system.

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/diarchy/diarchy/internal/durable"
+	"github.com/diarchy/diarchy/internal/files/durable"
 	"github.com/diarchy/diarchy/internal/hlog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	wal "github.com/hashicorp/raft-wal"

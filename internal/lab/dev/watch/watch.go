@@ -1,0 +1,155 @@
+// Package watch serves the page of a cluster that 'diarchy dev' runs. It is like the page
+// of a single node, with additional buttons. The buttons start a load, and kill, pause
+// and disconnect nodes. So a user can watch both engines fail over side by side.
+//
+// The page runs in the process that started the nodes. So it keeps working if nodes fail.
+// The nodes know nothing about the page.
+package watch
+
+import (
+	"crypto/rand"
+	"crypto/subtle"
+	_ "embed" // for the buttons' template
+	"errors"
+	"html/template"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/server/page"
+)
+
+//go:embed panel.html
+var panelHTML string
+
+var panel = template.Must(template.New("panel").Parse(panelHTML))
+
+// site serves the page and handles its buttons.
+type site struct {
+	lab    *dev.Lab
+	page   *page.Page
+	source *source
+	origin *http.CrossOriginProtection
+	// token is random for each run and is part of the page's forms. So only somebody who
+	// can read the page can use its buttons.
+	token string
+}
+
+// Serve starts the page on the listener l, which must listen on loopback. The page's buttons call
+// lab. The returned function stops the page and closes l. version and termText are for
+// page.Config.
+func Serve(lab *dev.Lab, l net.Listener, version string, termText func(string, engine.Term) string) (stop func()) {
+	s := &site{lab: lab, source: newSource(lab), origin: http.NewCrossOriginProtection(), token: rand.Text()}
+	s.page = page.New(page.Config{
+		Source: s.source, Numbers: s.source.numbers, Name: "dev", Version: version, TermText: termText, Panel: s.panel,
+	})
+	server := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 32 << 10}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = server.Serve(l) // returns only after Close
+	}()
+	return func() {
+		s.page.Close()
+		_ = server.Close()
+		<-done
+		s.source.close()
+	}
+}
+
+func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !isLocal(r.Host) {
+		http.Error(w, "this page is only available on this machine", http.StatusForbidden)
+		return
+	}
+	var err error
+	switch r.Method + " " + r.URL.Path {
+	case "GET /":
+		err = s.page.Whole(w, r)
+	case "GET /events":
+		err = s.page.Events(w, r)
+	case "GET /page.css":
+		err = page.ServeStyle(w, r)
+	case "GET /page.js":
+		err = page.ServeScript(w, r)
+	case "POST /act":
+		s.act(w, r)
+	default:
+		http.NotFound(w, r)
+	}
+	if err != nil && r.Context().Err() == nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	}
+}
+
+// isLocal reports whether host is localhost or a loopback address. Any other name could be
+// an attacker's domain name that resolves to this machine.
+func isLocal(host string) bool {
+	if h, _, err := net.SplitHostPort(host); err == nil {
+		host = h
+	}
+	if strings.EqualFold(host, "localhost") {
+		return true
+	}
+	ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
+	return err == nil && ip.IsLoopback()
+}
+
+const formBytesMax = 4 << 10
+
+// act performs a button's action. Browsers without JavaScript are redirected to the page.
+func (s *site) act(w http.ResponseWriter, r *http.Request) {
+	r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
+	given := r.PostFormValue("token")
+	if s.origin.Check(r) != nil || subtle.ConstantTimeCompare([]byte(given), []byte(s.token)) != 1 {
+		http.Error(w, "this request does not come from the current run's page: reload the page", http.StatusForbidden)
+		return
+	}
+	act, node, _ := strings.Cut(r.PostFormValue("do"), " ")
+	err := s.lab.Do(act, node)
+	s.page.Refresh()
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	http.Redirect(w, r, "/", http.StatusSeeOther)
+}
+
+// nodeView is a node with its buttons on the page.
+type nodeView struct {
+	dev.NodeState
+	Leads   []page.Label
+	Buttons []button
+}
+
+type button struct{ Do, Text string }
+
+// buttons are the possible actions for a node in each state.
+var buttons = map[string][]button{
+	dev.StateRunning: {{dev.ActKill, "Kill"}, {dev.ActPause, "Pause"}, {dev.ActCut, "Cut off"}},
+	dev.StateEnded:   {{dev.ActStart, "Restart"}},
+	dev.StatePaused:  {{dev.ActResume, "Resume"}, {dev.ActKill, "Kill"}},
+	dev.StateCut:     {{dev.ActHeal, "Reconnect"}, {dev.ActKill, "Kill"}},
+}
+
+func (s *site) panel(scene page.Scene) (template.HTML, error) {
+	v := struct {
+		Token  string
+		Rate   int
+		Mute   string
+		Loaded bool
+		Nodes  []nodeView
+	}{Token: s.token, Rate: s.lab.Rate(), Mute: s.lab.Mute(), Loaded: s.lab.Loaded()}
+	for _, b := range s.lab.Nodes() {
+		v.Nodes = append(v.Nodes, nodeView{b, scene.Leads[b.Name], buttons[b.State]})
+	}
+	var out strings.Builder
+	err := panel.Execute(&out, v)
+	return template.HTML(out.String()), err //nolint:gosec // html/template has escaped it
+}
+
+var errNobody = errors.New("no node answers")

@@ -1,0 +1,73 @@
+package arch
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+var (
+	fences   = regexp.MustCompile("(?s)```.*?```")
+	links    = regexp.MustCompile(`\]\(([^)\s#]*)(?:#([^)\s]*))?\)`)
+	paths    = regexp.MustCompile("`((?:[\\w-]+/)+[\\w.-]+\\.(?:go|md|txt|proto|py))`")
+	headings = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	unslug   = regexp.MustCompile(`[^\w\- ]`)
+)
+
+// anchors returns the names by which links refer to a page's headings.
+func anchors(page string) map[string]bool {
+	out := map[string]bool{}
+	for _, h := range headings.FindAllStringSubmatch(page, -1) {
+		out[strings.ReplaceAll(unslug.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-")] = true
+	}
+	return out
+}
+
+// pages returns the text of all documentation pages, without code blocks.
+func pages(t *testing.T) map[string]string {
+	t.Helper()
+	out := map[string]string{}
+	err := filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() && strings.HasPrefix(d.Name(), ".") && d.Name() != ".." {
+			return filepath.SkipDir
+		}
+		if filepath.Ext(path) != ".md" {
+			return nil
+		}
+		b, err := os.ReadFile(path)
+		out[path] = fences.ReplaceAllString(string(b), "")
+		return err
+	})
+	if err != nil || len(out) < 15 {
+		t.Fatalf("%d pages, %v", len(out), err)
+	}
+	return out
+}
+
+func TestLinksAreValid(t *testing.T) {
+	all := pages(t)
+	exists := func(path string) bool { _, err := os.Stat(path); return err == nil }
+	for from, text := range all {
+		for _, m := range links.FindAllStringSubmatch(text, -1) {
+			if strings.Contains(m[1], "://") {
+				continue
+			}
+			to := from
+			if m[1] != "" {
+				to = filepath.Join(filepath.Dir(from), m[1])
+			}
+			page, isPage := all[to]
+			if !exists(to) || m[2] != "" && isPage && !anchors(page)[m[2]] {
+				t.Errorf("%s: the link %s#%s is broken", from, m[1], m[2])
+			}
+		}
+		for _, m := range paths.FindAllStringSubmatch(text, -1) {
+			if !exists(filepath.Join("../../..", m[1])) && !exists(filepath.Join(filepath.Dir(from), m[1])) {
+				t.Errorf("%s: the path %s does not exist", from, m[1])
+			}
+		}
+	}
+}

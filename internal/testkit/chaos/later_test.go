@@ -1,0 +1,102 @@
+//go:build unix
+
+package chaos
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/testkit/promises"
+)
+
+// An edit inserts a text into a source file, directly after another text. In the inserted
+// text, the word LATER is replaced by the feature level of the later release.
+type edit struct{ file, after, text string }
+
+// laterChanges turn today's source into a simulated later release with a higher feature
+// level. That level has a new control entry, a new catalogue command with a new field, and
+// a new field in snapshots. As CONTRIBUTING.md demands, nodes write them only when the
+// cluster has reached that level.
+var laterChanges = []edit{
+	{"internal/level/level.go", "	Max = ", "1 + "},
+
+	{"framework/replica/command.go", "type control uint8\n\nconst (\n", "	controlInvented control = 99\n"},
+	{"framework/replica/control.go", "	switch kind := control(d.byte()); kind {\n", `	case controlInvented:
+		a.log.Info("invented entry", "at", at)
+		return nil, nil
+`},
+	{"framework/replica/group_lead.go", "			g.considerHandOver(ctx, s, &next)\n", `			if g.a.level.Load() == LATER {
+				g.proposeControl(ctx, []byte{byte(controlInvented)})
+			}
+`},
+
+	{"framework/catalogue/state.go", "`json:\"number\"`\n", "	Invented int `json:\"invented,omitempty\"`\n"},
+	{"framework/catalogue/apply.go", "	switch c.Op {\n", `	case "invented":
+		s.Invented++
+		return nil, nil
+`},
+	{"framework/node_level.go", "	for ctx.Err() == nil {\n", `		if s := n.views.get().state; s.Invented > 0 {
+			n.log.Info("invented catalogue command")
+		} else if s.FeatureLevel() == LATER {
+			_, _ = n.proposeCatalogue(ctx, catalogue.Command{Op: "invented"}, nil)
+		}
+`},
+
+	{"framework/replica/payload.go", "		b = binary.AppendUvarint(b, uint64(p.level))\n", `		if p.level == LATER {
+			b = append(b, 42)
+		}
+`},
+	{"framework/replica/payload.go", "		p.level = int(min(d.uvarint(), math.MaxInt32))\n", `		if p.level == LATER && d.byte() != 42 {
+			d.bad = true
+		}
+`},
+}
+
+func buildLater(t *testing.T, dir string) string {
+	t.Helper()
+	root, changed := promises.Root(t), map[string]string{}
+	for _, e := range laterChanges {
+		path := filepath.Join(root, e.file)
+		text, ok := changed[path]
+		if !ok {
+			b, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text = string(b)
+		}
+		before, after, found := strings.Cut(text, e.after)
+		if !found {
+			t.Fatalf("%s has changed: adapt laterChanges, which look for %q", e.file, e.after)
+		}
+		changed[path] = before + e.after + strings.ReplaceAll(e.text, "LATER", strconv.Itoa(level.Max+1)) + after
+	}
+	overlay := struct{ Replace map[string]string }{map[string]string{}}
+	for path, text := range changed {
+		file := filepath.Join(dir, strings.ReplaceAll(strings.TrimPrefix(path, root+"/"), "/", "_"))
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		overlay.Replace[path] = file
+	}
+	b, err := json.Marshal(overlay)
+	if err != nil {
+		t.Fatal(err)
+	}
+	list, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "later")
+	if err := os.WriteFile(list, b, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	build := exec.Command("go", "build", "-overlay", list, "-o", program, "./cmd/diarchy")
+	build.Dir = root
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build the later release: %v\n%s", err, out)
+	}
+	return program
+}

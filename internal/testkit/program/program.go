@@ -1,0 +1,66 @@
+// Package program builds the diarchy program for the tests that start it.
+package program
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// Flags is the option with which all tests call 'go run' for the program. With another option, the
+// go command would link the program again.
+const Flags = "-ldflags=-s -w"
+
+// Diarchy builds the program into the given file. It uses 'go run', which caches linked programs,
+// so the tests of several packages link only once. The option -exec copies the program instead of
+// starting it. The program is built without debugging information, which makes it smaller: when a
+// test runs it as a plugin, nodes copy and hash the whole file.
+func Diarchy(file string) error {
+	if err := NoteSources(); err != nil {
+		return fmt.Errorf("build diarchy: %w", err)
+	}
+	link := exec.Command("go", "run", Flags, "-exec", "cp", "github.com/diarchy/diarchy/cmd/diarchy", file)
+	if out, err := link.CombinedOutput(); err != nil {
+		return fmt.Errorf("build diarchy: %w\n%s", err, out)
+	}
+	return nil
+}
+
+// NoteSources makes 'go test' run the test again, instead of showing the cached result, after
+// any file of the module has changed. 'go test' notices changes only in files and directories
+// that the test's own process opens, and the program is built by another process. So
+// NoteSources opens every directory of the module. For a directory, 'go test' compares the sizes
+// and modification times of the files in it.
+func NoteSources() error {
+	root, err := Root()
+	if err != nil {
+		return err
+	}
+	return filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && path != root && strings.HasPrefix(d.Name(), ".") {
+			return filepath.SkipDir
+		}
+		return err
+	})
+}
+
+// Root returns the module's directory, for the tests of any package.
+func Root() (string, error) {
+	at, err := os.Getwd()
+	if err != nil {
+		return "", err
+	}
+	for {
+		if _, err := os.Stat(filepath.Join(at, "internal", "testkit", "program")); err == nil {
+			return at, nil
+		}
+		if at == filepath.Dir(at) {
+			return "", errors.New("no directory above this one has internal/testkit/program")
+		}
+		at = filepath.Dir(at)
+	}
+}

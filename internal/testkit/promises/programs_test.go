@@ -1,0 +1,123 @@
+package promises
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/testkit/program"
+	"github.com/diarchy/diarchy/plugins"
+)
+
+// programs are the directories of the example programs whose source is stored for each
+// release. engine-etcdraft is compiled on its own, because it is a separate module.
+var programs = []string{
+	"examples/counter", "examples/embed", "examples/ondisk", "examples/raftfsm", "plugins/scaffold/project",
+	"examples/engine-etcdraft", "examples/engine-etcdraft/cmd/compare",
+}
+
+// sdk are the packages of Diarchy that a plugin needs.
+var sdk = []string{"fsm", "plugins/fsmpb", "plugins/internal/wire", "plugins/sdk"}
+
+// TestReleasedProgramsCompile_long compiles the examples and the plugin project of each
+// release, with their tests, against today's packages.
+func TestReleasedProgramsCompile_long(t *testing.T) {
+	t.Parallel()
+	for _, release := range Releases(t) {
+		overlay := releasedOverlay(t, release, programs)
+		// This compiles the packages without linking them.
+		args := []string{"list", "-export", "-test", "-overlay", overlay}
+		goTool(t, "examples/engine-etcdraft", append(args, "./...")...)
+		for _, dir := range programs {
+			if !strings.HasPrefix(dir, "examples/engine-etcdraft") {
+				args = append(args, "./"+dir)
+			}
+		}
+		goTool(t, ".", args...)
+	}
+}
+
+// TestReleasedPluginRuns: a plugin that was built with a release's SDK runs in today's
+// host. There it must pass the tests of package fsmtest.
+func TestReleasedPluginRuns(t *testing.T) {
+	for _, release := range Releases(t) {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			home, err := os.MkdirTemp("", "released") // short, because a socket's path has a length limit
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = os.RemoveAll(home) })
+			path := filepath.Join(home, "counter")
+			overlay := releasedOverlay(t, release, append([]string{"examples/counter"}, sdk...))
+			goTool(t, ".", "build", "-overlay", overlay, "-ldflags=-s -w", "-o", path, "./examples/counter")
+			host, err := plugins.New(plugins.Options{RunDir: home, Specs: []plugins.Spec{{Name: "counter", Path: path, AllowUnpinned: true}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() {
+				if err := host.Close(); err != nil {
+					t.Error(err)
+				}
+			})
+			factory, err := host.Factory("counter")
+			if err != nil {
+				t.Fatal(err)
+			}
+			fsmtest.Run(t, factory, fsmtest.Options{Queries: [][]byte{nil, []byte("apples")}})
+		})
+	}
+}
+
+// releasedOverlay writes an overlay for the go tool. The overlay replaces all Go files in the
+// given directories with the files of a release.
+func releasedOverlay(t *testing.T, release string, dirs []string) string {
+	t.Helper()
+	old, root := t.TempDir(), Root(t)
+	Unpack(t, "source-"+release, old)
+	replace := map[string]string{}
+	for _, dir := range dirs {
+		for _, from := range []string{root, old} {
+			files, err := filepath.Glob(filepath.Join(from, dir, "*.go"))
+			if err != nil || len(files) == 0 {
+				t.Fatalf("no Go files in %s (%v)", filepath.Join(from, dir), err)
+			}
+			for _, f := range files {
+				by := f
+				if from == root {
+					by = ""
+				}
+				replace[filepath.Join(root, dir, filepath.Base(f))] = by
+			}
+		}
+	}
+	b, err := json.Marshal(map[string]any{"Replace": replace})
+	path := filepath.Join(old, "overlay.json")
+	if err == nil {
+		err = os.WriteFile(path, b, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// goTool runs the go tool in a directory of the module.
+func goTool(t *testing.T, dir string, args ...string) string {
+	t.Helper()
+	if err := program.NoteSources(); err != nil {
+		t.Fatal(err)
+	}
+	var said strings.Builder
+	cmd := exec.Command("go", args...)
+	cmd.Dir, cmd.Stderr = filepath.Join(Root(t), dir), &said
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, &said)
+	}
+	return string(out)
+}
