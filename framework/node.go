@@ -88,8 +88,7 @@ type NodeConfig struct {
 	Tick time.Duration
 	// CallTimeout bounds short calls to other nodes (2 s).
 	CallTimeout time.Duration
-	// LeaderWait is how long a request waits for a group that has no leader (3 s). On a node
-	// with a replica of the group, ProposeAsync and QueryAsync wait a quarter of Tick at most.
+	// LeaderWait is how long a request waits for a group that has no leader (3 s).
 	LeaderWait time.Duration
 
 	// SlowCommand makes the node log the commands and reads of its clients that take at least

@@ -14,14 +14,18 @@ type failure struct {
 	err       error
 	forwarded bool // the request was for another node
 	noForward bool // the client has forbidden forwarding
+	inOrder   bool // the request is a command of a stream, which later ones must not overtake
 	retries   int  // attempts before this one
 }
 
 // mayRetry reports whether the request is sent again. That requires that it did not happen, and
 // that it failed because of the node that was asked. If this node's replica reports an unreachable
 // node, that is a third node, which the request needs wherever it runs.
+//
+// A request that must stay in order is sent again only once, and only at once: while it waited for a
+// leader, the stream's later commands would pass it.
 func (f failure) mayRetry() bool {
-	return !f.noForward && (mayRetryElsewhere(f.err) || f.forwarded && peer.IsUnreachable(f.err))
+	return !f.noForward && (!f.inOrder || f.retries == 0) && (mayRetryElsewhere(f.err) || f.forwarded && peer.IsUnreachable(f.err))
 }
 
 // pause is how long the node that has failed is not asked again. Another node is asked as soon as
@@ -32,16 +36,6 @@ func (f failure) pause(tick time.Duration) time.Duration {
 		return 0
 	}
 	return tick / 8 << min(f.retries, 3)
-}
-
-// patience is how long requests wait for a leader. Requests from a stream wait only briefly on a
-// node that has a replica, just long enough to ask the other nodes once. If that replica hears of
-// no leader, the node may be cut off, and a stream's client retries on another node.
-func patience(stream, hasReplica bool, tick, leaderWait time.Duration) time.Duration {
-	if stream && hasReplica {
-		return min(tick/4, leaderWait)
-	}
-	return leaderWait
 }
 
 // mayRetryElsewhere reports whether an operation did not happen, but may succeed on another

@@ -46,6 +46,11 @@ func TestRuleForRetries(t *testing.T) {
 			if f.mayRetry() != want {
 				t.Errorf("%+v: retried is not %t", f, want)
 			}
+			for retries, again := range []bool{want, false} {
+				if f := (failure{err: c.err, forwarded: forwarded, inOrder: true, retries: retries}); f.mayRetry() != again {
+					t.Errorf("%+v: retried is not %t", f, again)
+				}
+			}
 			if f.noForward = true; f.mayRetry() {
 				t.Errorf("%+v is retried", f)
 			}
@@ -65,20 +70,6 @@ func TestPausesOfRetries(t *testing.T) {
 	} {
 		if got := f.pause(tick); got != want {
 			t.Errorf("%+v: %v, not %v", f, got, want)
-		}
-	}
-	for _, c := range []struct {
-		stream, hasReplica bool
-		leaderWait, want   time.Duration
-	}{
-		{false, false, 3 * tick, 3 * tick},
-		{false, true, 3 * tick, 3 * tick},
-		{true, false, 3 * tick, 3 * tick},
-		{true, true, 3 * tick, tick / 4},
-		{true, true, tick / 8, tick / 8},
-	} {
-		if got := patience(c.stream, c.hasReplica, tick, c.leaderWait); got != c.want {
-			t.Errorf("%+v: %v", c, got)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 // requestKind says how requests of type Q reach a replica. The functions "here" and "there" answer
 // each request once. They may block only if the kind is never given to routeStream.
 type requestKind[Q, A any] struct {
+	ordered   bool // a stream's requests must reach the leader in their order
 	noForward func(*Q) bool
 	here      func(ctx context.Context, g *replica.Group, b batch[Q, A])
 	there     func(ctx context.Context, peers *peer.Pool, p *peer.Peer, group engine.UUID, b batch[Q, A])
@@ -70,17 +71,30 @@ func (j journey[Q, A]) start(b batch[Q, A]) {
 		j.send(b, to, nil)
 		return
 	}
+	// A request that must not be forwarded does not wait here. But a stream's commands do: the
+	// refusal names the leader, and so tells the client where to send the next ones.
+	if !j.inOrder() {
+		var kept batch[Q, A]
+		if kept, b = b.split(j.kind.noForward); len(kept.requests) > 0 {
+			kept.fail(j.node.clientError(j.node.notHereError(j.t, "")))
+		}
+		if len(b.requests) == 0 {
+			return
+		}
+	}
 	go func(j journey[Q, A]) {
 		to, err := j.awaitLeader("", 0)
 		j.send(b, to, err)
 	}(j)
 }
 
-// awaitLeader is router.leader, limited by the patience that the journey has left. A leader that is
+func (j *journey[Q, A]) inOrder() bool { return j.stream && j.kind.ordered }
+
+// awaitLeader is router.leader, limited by the time that the journey has left. A leader that is
 // known already is returned even after that.
 func (j *journey[Q, A]) awaitLeader(asked engine.NodeID, pause time.Duration) (engine.NodeID, error) {
 	if j.until.IsZero() {
-		j.until = time.Now().Add(patience(j.stream, j.t.local != nil, j.tick, j.leaderWait))
+		j.until = time.Now().Add(j.leaderWait)
 	}
 	ctx, cancel := context.WithDeadline(j.ctx, j.until)
 	defer cancel()
@@ -132,9 +146,19 @@ func (a *attempt[Q, A]) answer(i int, v A, err error) {
 		return
 	}
 	j := &a.journey
-	f := failure{err: err, forwarded: a.to != j.self, noForward: j.kind.noForward(&a.sent.requests[i]), retries: j.retries}
+	f := failure{err: err, forwarded: a.to != j.self, noForward: j.kind.noForward(&a.sent.requests[i]), inOrder: j.inOrder(), retries: j.retries}
 	if !f.mayRetry() {
 		a.sent.done(i, v, j.node.clientError(err))
+		return
+	}
+	if f.inOrder {
+		next := *j
+		next.retries++
+		if to := j.successor(j.t, a.to, err); to != "" {
+			next.send(a.sent.only([]int{i}), to, nil)
+		} else {
+			a.sent.done(i, v, j.node.clientError(err))
+		}
 		return
 	}
 	a.mu.Lock()

@@ -27,8 +27,8 @@ func (e refusing) Propose(batch []Proposal) {
 	}
 }
 
-// On every node, each request of a batch gets its own answer, although some of them are sent again,
-// some are refused and some must not be forwarded. A command that may have happened is sent once.
+// On every node, each request of a batch gets its own answer, although some of them
+// are refused and some must not be forwarded. A command that may have happened is sent once.
 func TestRequestsOfOneBatchAreRoutedEachByTheRule(t *testing.T) {
 	var again, maybe atomic.Int64 // how often the leader's engine got these commands
 	d := newSharedWorld().driver()
@@ -48,7 +48,6 @@ func TestRequestsOfOneBatchAreRoutedEachByTheRule(t *testing.T) {
 		}}, err
 	}
 	r := newRig(t, d)
-	r.tune = func(c *NodeConfig) { c.Tick *= 10 } // a stream's requests wait for a quarter of it
 	nodes := r.form(4)
 	r.create(nodes[0], "notes", 3)
 	r.propose(nodes[0], "notes", "x")
@@ -71,17 +70,17 @@ func TestRequestsOfOneBatchAreRoutedEachByTheRule(t *testing.T) {
 		}
 		again.Store(1)
 		maybe.Store(0)
-		write := check("command", elsewhere, ErrMaybe, nil, nil)
+		write := check("command", elsewhere, ErrMaybe, ErrNotLeader, nil) // a stream's command that waited would be overtaken
 		n.ProposeAsync(r.ctx(beforeGivenUp), "notes", []Command{{Data: []byte("n"), NoForward: true}, {Data: []byte("m")}, {Data: []byte("a")}, {Data: []byte("x")}},
 			func(i int, _ Receipt, err error) { write(i, err) })
 		read := check("read", nil, elsewhere, nil, nil)
 		n.QueryAsync(r.ctx(beforeGivenUp), "notes", []ReadQuery{{Consistency: Stale}, {NoForward: true}, {}, {Consistency: FromLeader}},
 			func(i int, _ Answer, err error) { read(i, err) })
 		answers.Wait()
-		if again.Load() != 3 || maybe.Load() != 1 {
+		if again.Load() != 2 || maybe.Load() != 1 {
 			t.Errorf("on %s, the refused command was sent %d times, and the unknown one %d times", n.name, again.Load()-1, maybe.Load())
 		}
-		again.Store(0) // a caller that waits has the same retries
+		again.Store(0) // the command of a caller that waits is sent again
 		if _, err := n.Propose(r.ctx(beforeGivenUp), "notes", Command{Data: []byte("a")}); err != nil || again.Load() != 3 {
 			t.Errorf("on %s, after %d attempts: %v", n.name, again.Load(), err)
 		}

@@ -73,6 +73,22 @@ func (r *router) updateHint(t target, asked engine.NodeID, err error) {
 	}
 }
 
+// successor returns the leader that is known after a node has refused a request, or "" if no other
+// one is known. It does not wait.
+func (r *router) successor(t target, asked engine.NodeID, refusal error) engine.NodeID {
+	var id engine.NodeID
+	if asked == r.self { // the engine may be calling, so it is not asked for its status
+		id = engine.AsError(refusal).Leader
+	} else {
+		r.updateHint(t, asked, refusal)
+		id = r.firstChoice(t, true)
+	}
+	if id == asked {
+		return ""
+	}
+	return id
+}
+
 func (r *router) leaderHint(id engine.UUID) engine.NodeID {
 	if h, ok := r.hints.Load(id); ok {
 		return h.(engine.NodeID)
@@ -110,6 +126,8 @@ func (r *router) leader(ctx context.Context, t *target, asked engine.NodeID, pau
 				search = r.searchLeader(t.info, true)
 			}
 			timer.Reset(r.tick / 4)
+		case <-r.ctx.Done():
+			return "", engine.ErrStopped
 		case <-ctx.Done():
 			return "", engine.ErrNotLeader.Because("group %q has no leader now; retry", t.info.Name)
 		}

@@ -65,6 +65,7 @@ func (n *Node) ProposeAsync(ctx context.Context, group string, cs []service.Comm
 
 // writes is how commands reach a replica.
 var writes = &requestKind[service.Command, service.Receipt]{
+	ordered:   true,
 	noForward: func(c *service.Command) bool { return c.NoForward },
 	here: func(ctx context.Context, g *replica.Group, b batch[service.Command, service.Receipt]) {
 		g.ProposeAsync(ctx, b.requests, b.done)

@@ -71,7 +71,9 @@ type readRun struct {
 
 // start starts the reads of one message. It returns false once the stream has ended.
 func (r *forwardedReads) start(m *peerpb.QueryBatch) bool {
-	for qs := range runs(m.Queries, func(a, b *peerpb.QueryRequest) bool { return !a.Cancel && !b.Cancel && bytes.Equal(a.Group, b.Group) }) {
+	for qs := range runs(m.Queries, func(a, b *peerpb.QueryRequest) bool {
+		return !a.Cancel && !b.Cancel && a.Consistency == b.Consistency && bytes.Equal(a.Group, b.Group)
+	}) {
 		switch {
 		case qs[0].Cancel:
 			if r.end(qs[0].Ref) {

@@ -2,7 +2,10 @@ package replica
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -277,7 +280,7 @@ func (q *question) ask() {
 	if m, ok := q.machine.Machine.(batchQuerier); ok {
 		m.QueryAsync(q.b.ctx, queries, q.answer)
 	} else if n > 0 {
-		w := &localQueries{ctx: q.b.ctx, machine: q.machine, queries: queries, done: q.answer}
+		w := &localQueries{ctx: q.b.ctx, log: q.b.g.cfg.Logger, machine: q.machine, queries: queries, done: q.answer}
 		if q.b.mayBlock {
 			w.run()
 		} else {
@@ -361,6 +364,7 @@ func (q *question) drop() {
 // quick. A second one is always ready to take over, so that a slow query delays no other.
 type localQueries struct {
 	ctx     context.Context
+	log     *slog.Logger
 	machine fsm.Machine
 	queries []fsm.Query
 	done    func(i int, answer []byte, err error)
@@ -381,7 +385,19 @@ func (w *localQueries) run() {
 		if i+1 < len(w.queries) && !w.ready.Swap(true) {
 			go w.run()
 		}
-		answer, err := w.machine.Query(w.ctx, w.queries[i])
+		answer, err := w.query(i)
 		w.done(i, answer, err)
 	}
+}
+
+// query turns a panic of the machine into an error. A query changes nothing, so the machine can go
+// on, and no caller could recover on this goroutine.
+func (w *localQueries) query(i int) (answer []byte, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("the machine has panicked: %v", p)
+			w.log.Error("a query has panicked", "panic", p, "stack", string(debug.Stack()))
+		}
+	}()
+	return w.machine.Query(w.ctx, w.queries[i])
 }

@@ -223,3 +223,22 @@ func TestEarlyAnswers(t *testing.T) {
 		t.Error("the next batch asks early again, although clients write")
 	}
 }
+
+type panicsInQuery struct{ fsm.Machine }
+
+func (panicsInQuery) Query(context.Context, fsm.Query) ([]byte, error) { panic("no such key") }
+
+func TestPanicInQueryFailsOnlyTheRead(t *testing.T) {
+	r := newRig(t, func(r *rig) {
+		r.cfg.Machine = func(ctx context.Context) (fsm.Machine, error) {
+			m, err := r.shared.factory(ctx)
+			return panicsInQuery{m}, err
+		}
+	})
+	for _, c := range []service.Consistency{service.Linearizable, service.FromLeader, service.Stale} {
+		r.mustAdd(1, service.Session{})
+		if _, err := r.g.Query(t.Context(), service.ReadQuery{Consistency: c}); !errors.Is(err, engine.ErrInvalid) {
+			t.Errorf("%v: %v", c, err)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -265,6 +266,7 @@ func (c *Client) QueryAsync(ctx context.Context, queries []fsm.Query, done func(
 		return
 	}
 	for i, q := range queries {
+		q.Data = bytes.Clone(q.Data) // the read may fail, and its caller reuse the bytes, before they are sent
 		go func() {
 			answer, err := c.Query(ctx, q)
 			done(i, answer, err)
