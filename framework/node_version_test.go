@@ -20,6 +20,12 @@ func TestRestoreOfNewerVersion(t *testing.T) {
 		if _, err := nodes[0].CreateGroup(ctx, service.GroupSpec{Name: name, Machine: "plugin:notes", Replicas: 3}); err != nil {
 			t.Fatal(err)
 		}
+		for _, n := range nodes {
+			r.eventually("the machine of "+name+" runs on "+n.name, func() bool {
+				s, err := n.LocalStatus(name)
+				return err == nil && s.Machine.State == "running" && s.Leader != ""
+			})
+		}
 	}
 	r.propose(nodes[0], "new", "saved")
 	r.propose(nodes[0], "old", "kept")
