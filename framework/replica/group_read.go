@@ -89,8 +89,13 @@ func (g *Group) sameHistory(h engine.UUID) error {
 	return nil
 }
 
+// awaitApplied calls a function that waits for progress. The replica also makes progress while its
+// machine replays and answers no queries, so awaitApplied then waits for the end of the replay.
 func (g *Group) awaitApplied(ctx context.Context, wait func() error) error {
 	err := wait()
+	if err == nil {
+		err = g.a.state.awaitLoaded(ctx)
+	}
 	if err == nil || errors.Is(err, engine.ErrStopped) || errors.Is(err, engine.ErrHalted) {
 		return err
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"time"
@@ -31,6 +32,7 @@ type machineState struct {
 	mu          sync.Mutex
 	now         phase
 	since       time.Time
+	nextPhase   chan struct{} // closed at the next change of the phase; nil unless a read waits for that
 	err         error
 	opened      fsm.Opened
 	active      activeMachine // the newest machine that was allowed to answer queries
@@ -81,6 +83,37 @@ func (s *machineState) set(p phase, err error) {
 	}
 	s.down = p == phaseDown || s.down && p != phaseRunning
 	s.now, s.since, s.err = p, now, err
+	if s.nextPhase != nil {
+		close(s.nextPhase)
+		s.nextPhase = nil
+	}
+}
+
+// loading returns nil unless the machine starts or replays, and will answer afterwards. Then it
+// returns a channel that is closed at the next change of the phase. A machine that follows a lost one
+// does not count, because it may be lost again.
+func (s *machineState) loading() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.down || s.now != phaseStarting && s.now != phaseReplaying {
+		return nil
+	}
+	if s.nextPhase == nil {
+		s.nextPhase = make(chan struct{})
+	}
+	return s.nextPhase
+}
+
+// awaitLoaded waits until the method "loading" returns nil.
+func (s *machineState) awaitLoaded(ctx context.Context) error {
+	for changed := s.loading(); changed != nil; changed = s.loading() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 // attach stores a new machine. Queries reach it only after serve was called.

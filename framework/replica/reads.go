@@ -120,7 +120,7 @@ func (b *readBatch) confirmed(early *question, at engine.Position, err error) {
 		early.drop()
 		g.earlyPause.Store(earlyPause)
 	}
-	if err == nil && g.a.progress.position() < at {
+	if err == nil && (g.a.progress.position() < at || g.a.state.loading() != nil) {
 		go func() {
 			b.askUnless(g.awaitApplied(b.ctx, func() error { return g.a.progress.waitAt(b.ctx, at) }))
 		}()

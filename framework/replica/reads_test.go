@@ -117,6 +117,35 @@ func TestTokenIsAwaitedUnlessTheMachineFails(t *testing.T) {
 	})
 }
 
+// A replica publishes its progress before its replay has ended. A read that has waited for this
+// progress must wait for the end too, and so must a linearizable read, which no other replica can answer.
+func TestReadsWaitForTheEndOfAReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.cfg.Dir = "" })
+		written := r.mustAdd(1, service.Session{}).Token
+		at, number, now, history := r.g.a.progress.get()
+		r.close()
+		entered, unblock := r.shared.block("apply", false)
+		r.open()
+		<-entered
+		answers := make(chan error, 3)
+		read := func(q service.ReadQuery) {
+			r.g.QueryAsync(t.Context(), []service.ReadQuery{q}, func(_ int, _ service.Answer, err error) { answers <- err })
+			synctest.Wait()
+		}
+		read(service.ReadQuery{Consistency: service.Stale, After: written})
+		read(service.ReadQuery{Consistency: service.Linearizable})
+		r.g.a.progress.set(at, number, now, history)
+		read(service.ReadQuery{Consistency: service.Linearizable})
+		unblock()
+		for range cap(answers) {
+			if err := <-answers; err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
 // inTurn is a machine that answers queries with data only after it has answered all queries without data.
 type inTurn struct {
 	fsm.Machine
