@@ -14,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/compare"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
 // fakeEngine is a contestant with a known speed and at most one fault. Its leader fails

@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
 // The node rarely asks the followers of a quiet group for their status. If one such call fails,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
 func newLifecycle(end func() error) *enginekit.Lifecycle {

@@ -17,7 +17,8 @@
 //
 // By default a case runs in a testing/synctest bubble over an in-memory network, where an
 // outage of minutes takes milliseconds. With Start.Real it runs over TCP in real time.
-// The Engine cases then run only if ENGINETEST_ALL=1 is in the environment.
+// The Engine cases then run only if ENGINETEST_ALL=1 is in the environment. Under the race
+// detector, tests that import this package run on one thread, because bubbles would crash it.
 //
 // Read cluster.go for the harness, then the cases_ files. bare.go and the engine_ files
 // are for engines alone. modes.go lists the cases that memory mode cannot run.
@@ -30,6 +31,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread" // for the bubbles
 )
 
 // Start selects the engine to test and how to run it.

@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
 func value(r service.Receipt) uint64 { return binary.LittleEndian.Uint64(r.Value) }

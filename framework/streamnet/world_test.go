@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 )

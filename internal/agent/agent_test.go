@@ -19,6 +19,7 @@ import (
 	"github.com/diarchy/diarchy/internal/config"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
 )

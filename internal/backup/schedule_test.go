@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
 // scheduled starts the schedule of one node.

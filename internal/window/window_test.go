@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"github.com/diarchy/diarchy/internal/window"
 )
 

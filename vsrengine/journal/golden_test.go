@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"

@@ -2,10 +2,9 @@ package enginerig
 
 import (
 	"flag"
-	"runtime"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/race"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread" // for the bubbles
 	"go.uber.org/goleak"
 )
 
@@ -16,11 +15,6 @@ const together = "6"
 // Main runs an engine's tests, for use in TestMain. It fails if a test leaves a goroutine
 // running.
 func Main(m *testing.M) {
-	if race.Enabled {
-		// In Go 1.26 the timers of a synctest bubble share one context of the race detector. If two
-		// threads run such timers at once, the detector itself crashes.
-		runtime.GOMAXPROCS(1)
-	}
 	flag.Parse()
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/nettest"
 
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
 // readingReplica is a replica whose rounds of reads the test begins and ends.

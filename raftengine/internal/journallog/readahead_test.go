@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
 )
 

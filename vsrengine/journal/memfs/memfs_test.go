@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"github.com/diarchy/diarchy/vsrengine/journal"
 	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
 )

@@ -1,0 +1,14 @@
+package onethread
+
+import (
+	"runtime"
+	"testing"
+
+	"github.com/diarchy/diarchy/internal/race"
+)
+
+func TestOneThreadUnderTheRaceDetector(t *testing.T) {
+	if n := runtime.GOMAXPROCS(0); race.Enabled && n != 1 {
+		t.Errorf("%d threads", n)
+	}
+}
