@@ -14,7 +14,7 @@ import (
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/metrics"
 )
@@ -106,7 +106,7 @@ func exists(path string) (bool, error) {
 }
 
 // storage holds the parameters for opening a log store.
-type storage struct {
+type logSource struct {
 	kind     string
 	fresh    bool // a new, empty log may be created
 	stock    bool // raft-boltdb gets bbolt's default settings
@@ -119,7 +119,7 @@ type storage struct {
 	fileBytes int
 }
 
-func (s *storage) open() (backend, error) {
+func (s *logSource) open() (backend, error) {
 	dir := s.conf.Dir
 	switch s.kind {
 	case storeMemory:
@@ -141,7 +141,7 @@ func (s *storage) open() (backend, error) {
 	return oldstore.OpenWAL(dir, oldstore.WALConfig{FileBytes: s.fileBytes, Log: s.log, Counters: s.counters})
 }
 
-func (s *storage) journalConfig() journal.Config {
+func (s *logSource) journalConfig() journal.Config {
 	return journallog.Config(s.conf, filepath.Join(s.conf.Dir, journallog.Dir), s.fs, s.log)
 }
 

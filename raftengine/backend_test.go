@@ -10,12 +10,12 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/files/durable"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // openLog opens or creates a replica's log, as an engine does.
 func openLog(kind string, c *engine.Config) (backend, error) {
-	from := storage{kind: kind, fresh: true, conf: c, fs: journal.OS, log: slog.New(slog.DiscardHandler), counters: oldstore.NewWALCounters()}
+	from := logSource{kind: kind, fresh: true, conf: c, fs: storage.OS, log: slog.New(slog.DiscardHandler), counters: oldstore.NewWALCounters()}
 	return from.open()
 }
 

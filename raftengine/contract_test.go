@@ -20,8 +20,8 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
-	"github.com/diarchy/diarchy/vsrengine/journal"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/hashicorp/raft"
 )
 

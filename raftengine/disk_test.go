@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/hashicorp/raft"
 )
 
@@ -388,7 +389,7 @@ func TestAFullDisk(t *testing.T) {
 		first := c.Leader()
 		full := c.Others(first)[0]
 		full.Stop()
-		disk := &limitedFS{FS: journal.OS}
+		disk := &limitedFS{FS: storage.OS}
 		full.hooks.fs = func(engine.NodeID) journal.FS { return disk }
 		full.Start()
 		full.Host.UntilThrough(first.Write("before"))

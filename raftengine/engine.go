@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/enginekit"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/metrics"

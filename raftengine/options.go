@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/raft-wal/metrics"
 )
 
@@ -180,8 +180,8 @@ func settingsOf(c *engine.Config) (settings, error) {
 }
 
 // storage determines which log store the replica uses.
-func (s *settings) storage(c *engine.Config, log *slog.Logger, counters metrics.Collector) (*storage, error) {
-	out := &storage{conf: c, stock: s.stock, fs: journal.OS, log: log, counters: counters}
+func (s *settings) storage(c *engine.Config, log *slog.Logger, counters metrics.Collector) (*logSource, error) {
+	out := &logSource{conf: c, stock: s.stock, fs: storage.OS, log: log, counters: counters}
 	var err error
 	out.kind, out.fresh, err = storeOf(s.logStore, defaultStore(c.Level), c.Dir)
 	return out, err

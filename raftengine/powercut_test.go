@@ -17,8 +17,8 @@ import (
 	"github.com/diarchy/diarchy/internal/race"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
-	"github.com/diarchy/diarchy/vsrengine/journal"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // harmedDisk is an in-memory disk with one fault, at the change with the number "at". Either
@@ -104,6 +104,7 @@ func withMemoryDisks(t *testing.T, voters int, f func(t *testing.T, w *witness))
 				t.Fatal(err)
 			}
 			w.disks[n] = newHarmedDisk(memfs.New(), 0, nil)
+			w.disks[n].fs.KeepDirs(true)
 			n.hooks.fs = func(engine.NodeID) journal.FS { return w.disks[n].fs }
 		}
 		f(t, w)

@@ -16,7 +16,7 @@ import (
 // to what raft can start with: the newest readable snapshot, and the entries that follow it without
 // a gap.
 type survivor struct {
-	from  *storage
+	from  *logSource
 	watch *stallWatch
 	store *store // nil while closed
 

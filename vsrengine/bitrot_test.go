@@ -11,7 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 

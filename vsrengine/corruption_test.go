@@ -13,7 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/race"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // region is a range of bytes in a file that have a common purpose.
@@ -57,6 +57,7 @@ func regionsOf(t *testing.T, fs *memfs.FS) (out []region) {
 				out = append(out, segmentRegions(file, b)...)
 			case strings.HasSuffix(name, ".snap"):
 				out = append(out, snapshotRegions(file, b)...)
+			case name == "lock": // it holds no data
 			case name == "executed":
 				out = append(out, region{file, "content", 0, len(b)})
 			default:

@@ -11,7 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/race"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // loadTest proposes commands to a group. At random times, it also takes snapshots and

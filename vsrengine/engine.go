@@ -13,8 +13,9 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
-	"github.com/diarchy/diarchy/vsrengine/journal"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -244,7 +245,7 @@ func (e *replica) open(s seams) error {
 
 func journalConfig(c *engine.Config, set *settings) journal.Config {
 	return journal.Config{
-		Dir: c.Dir, FS: journal.OS, Cluster: c.Cluster, Group: c.Group.ID, Replica: replicaID(c.Self), Node: string(c.Self), Memory: set.memory,
+		Dir: c.Dir, FS: storage.OS, Cluster: c.Cluster, Group: c.Group.ID, Replica: replicaID(c.Self), Node: string(c.Self), Memory: set.memory,
 		PipelineMax: set.pipeline, BatchBytesMax: set.batchBytes, SegmentBytes: set.segmentBytes, SegmentFirst: firstSegmentBytes, SmallBatch: smallBatchBytes, Logger: c.Logger, Synced: c.LogSynced,
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 func (n *node) warnsFull() bool { return strings.Contains(n.E.Status().Warning, "disk is full") }

@@ -12,8 +12,8 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/internal/testkit/testnet"
-	"github.com/diarchy/diarchy/vsrengine/journal"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 func TestMain(m *testing.M) { enginerig.Main(m) }

@@ -14,8 +14,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
-	"github.com/diarchy/diarchy/vsrengine/journal"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/diarchy/diarchy/internal/race"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 

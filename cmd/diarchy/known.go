@@ -12,8 +12,9 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/agent"
 	"github.com/diarchy/diarchy/raftengine"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/vsrengine"
-	"github.com/diarchy/diarchy/vsrengine/journal"
 )
 
 // engines are the consensus engines, by the name that configurations use. To add an
@@ -30,14 +31,14 @@ var inspectors = map[string]inspector{
 	"vsr": {
 		always: true,
 		holds:  func(dir string) bool { return hasAnyFile(dir, "format", "record", "boot", "log/*.seg") },
-		print:  func(dir string, w io.Writer) error { return journal.Inspect(journal.OS, dir, w) },
+		print:  func(dir string, w io.Writer) error { return journal.Inspect(storage.OS, dir, w) },
 	},
 	"raft": { // raft has these files only with its default log store
 		holds: func(dir string) bool {
 			return hasAnyFile(dir, "journal/format", "journal/record", "journal/boot", "journal/log/*.seg")
 		},
 		print: func(dir string, w io.Writer) error {
-			return journal.Inspect(journal.OS, filepath.Join(dir, "journal"), w)
+			return journal.Inspect(storage.OS, filepath.Join(dir, "journal"), w)
 		},
 	},
 }

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // NodeID identifies a node: a UUID in canonical text form, created once in the node's
@@ -313,8 +316,11 @@ type Config struct {
 	Group   GroupIdentity
 	Self    NodeID
 	// Dir is an existing directory for this replica alone. If Dir is "", nothing is kept on
-	// disk: engines use this in their own tests, and may refuse it.
+	// disk. An engine may refuse that.
 	Dir string
+	// FS is the file system that Dir is on; nil is the real one. Engines get both from
+	// [Config.Storage].
+	FS storage.FS
 	// Bootstrap is the first membership of a new group, the same on every member. It is
 	// nil for a replica that joins a group, and ignored if the replica has state already.
 	Bootstrap []Member
@@ -357,6 +363,18 @@ type Config struct {
 	Metrics prometheus.Registerer
 }
 
+// Storage returns the file system and the directory in which the replica keeps its files.
+// If Dir is "", each call returns an empty directory on a new file system in memory.
+func (c *Config) Storage() (storage.FS, string) {
+	switch {
+	case c.Dir == "":
+		return memfs.New(), "."
+	case c.FS == nil:
+		return storage.OS, c.Dir
+	}
+	return c.FS, c.Dir
+}
+
 // Driver is one kind of engine. Programs register drivers by name.
 type Driver struct {
 	New func(ctx context.Context, c Config) (Engine, error)
@@ -368,7 +386,7 @@ type Driver struct {
 	// have such nodes. It reads no other fields, and may be nil.
 	CheckConfig func(c Config) error
 	// Recover rewrites the membership of a stopped replica after its group has lost its
-	// quorum for ever. It reads only Cluster, Group, Self, Dir, Durability, Options,
+	// quorum for ever. It reads only Cluster, Group, Self, Dir, FS, Durability, Options,
 	// EntryBytesMax and Logger of c. It removes whatever would keep the replica from
 	// starting. If several survivors are recovered with the same members, the group must
 	// continue with the most complete of their logs.

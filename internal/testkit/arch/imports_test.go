@@ -101,7 +101,8 @@ func TestImportsFollowTheTable(t *testing.T) {
 		}
 		for path, way := range reach(all, r.pkg) {
 			for _, m := range r.forbidden {
-				if forbids(m, path) {
+				// A package that "here but" allows may bring what its own row allows.
+				if forbids(m, path) && (len(way) == 1 || !strings.HasPrefix(m, "here but ")) {
 					t.Errorf("%s must not import %s (%s): %s", r.pkg, path, m, strings.Join(way, " -> "))
 				}
 			}

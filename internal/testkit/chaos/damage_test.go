@@ -15,7 +15,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/journal"
 )
 
 // kinds lists the kinds of files of a VSR replica. For each kind it tells how the files' paths
@@ -105,7 +106,7 @@ func (c *agents) damage(l *load, rng *rand.Rand, victim *node, kind kind, nth in
 func damageIn(t *testing.T, dir string) string {
 	t.Helper()
 	var out strings.Builder
-	if err := journal.Inspect(journal.OS, dir, &out); err != nil {
+	if err := journal.Inspect(storage.OS, dir, &out); err != nil {
 		t.Fatalf("inspect %s: %v\n%s", dir, err, &out)
 	}
 	var found []string

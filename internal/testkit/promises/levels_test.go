@@ -78,7 +78,7 @@ func sharedFormats(t *testing.T) (out []string) {
 		{"handshake version", "framework/streamnet/handshake.go", "handshakeVersion"},
 		{"shared heartbeat version", "raftengine/internal/idle/heartbeat.go", "heartbeatVersion"},
 		{"VSR encoding version", "vsrengine/wire/encoder.go", "Version"},
-		{"journal version", "vsrengine/journal/layout.go", "Version"},
+		{"journal version", "storage/journal/layout.go", "Version"},
 		{"gossip metadata version", "discovery/meta.go", "metaVersion"},
 	} {
 		values := constants(t, c.file, func(_, name string) bool { return name == c.name })

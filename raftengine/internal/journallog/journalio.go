@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/hashicorp/raft"
 )

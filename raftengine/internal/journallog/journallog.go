@@ -18,12 +18,12 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/hashicorp/raft"
 )
 
-// Log keeps raft's log in a vsrengine/journal, with the few values that raft stores
+// Log keeps raft's log in a storage/journal, with the few values that raft stores
 // beside it. It never returns damaged data: a read returns the stored entry or an error.
 //
 // EntryOf converts raft's entries to the journal's. The journal only appends, so the method

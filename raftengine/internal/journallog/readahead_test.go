@@ -11,7 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
-	"github.com/diarchy/diarchy/vsrengine/journal/memfs"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // logInMemory returns a log with these entries, on a disk that counts its reads.

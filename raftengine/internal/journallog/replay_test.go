@@ -11,7 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/raft"
 )
 
@@ -31,7 +31,7 @@ func newJournalTest(t *testing.T) *journalTest {
 func (l *journalTest) open() {
 	l.t.Helper()
 	var err error
-	l.Log, err = Open(Config(&engine.Config{}, filepath.Join(l.dir, Dir), journal.OS, slog.New(slog.DiscardHandler)), true, nil)
+	l.Log, err = Open(Config(&engine.Config{}, filepath.Join(l.dir, Dir), storage.OS, slog.New(slog.DiscardHandler)), true, nil)
 	l.must(err)
 }
 

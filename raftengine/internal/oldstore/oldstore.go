@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
-	"github.com/diarchy/diarchy/vsrengine/journal"
+	"github.com/diarchy/diarchy/storage"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/hashicorp/raft-wal/metrics"
 	"go.etcd.io/bbolt"
@@ -63,7 +63,7 @@ func (l *Log) BoltBytes() (bytes uint64, isBolt bool) {
 // failed fsync the cache may hold data that never reached the disk.
 func forgetCached(paths ...string) error {
 	for _, path := range paths {
-		f, err := journal.OS.OpenFile(path, os.O_RDWR)
+		f, err := storage.OS.OpenFile(path, os.O_RDWR)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // a new store
 		}

@@ -1,0 +1,104 @@
+package journal
+
+import (
+	"github.com/diarchy/diarchy/storage/internal/optional"
+)
+
+// Faults simulates a failing disk. Store is called before each write that needs new
+// disk space, Sync before each sync. If one of them returns an error, the write or sync
+// fails with that error.
+type Faults interface {
+	Store() error
+	Sync() error
+}
+
+// WithFaults returns fsys with these faults.
+func WithFaults(fsys FS, faults Faults) FS { return &faultyFS{fsys, faults} }
+
+type faultyFS struct {
+	FS
+	faults Faults
+}
+
+func (f *faultyFS) OpenFile(name string, flag int) (File, error) {
+	file, err := f.FS.OpenFile(name, flag)
+	if err != nil {
+		return nil, err
+	}
+	return &faultyFile{File: file, faults: f.faults}, nil
+}
+
+func (f *faultyFS) SyncDir(dir string) error {
+	if err := f.faults.Sync(); err != nil {
+		return err
+	}
+	return f.FS.SyncDir(dir)
+}
+
+func (f *faultyFS) AvoidCopies(dir string) {
+	if a, ok := f.FS.(optional.CopyAvoider); ok {
+		a.AvoidCopies(dir)
+	}
+}
+
+func (f *faultyFS) Overwrites(name string) optional.Overwriting {
+	if a, ok := f.FS.(optional.CopyAvoider); ok {
+		return a.Overwrites(name)
+	}
+	return optional.InPlace
+}
+
+type faultyFile struct {
+	File
+	faults Faults
+}
+
+// WriteAt needs new disk space only if the file grows.
+func (f *faultyFile) WriteAt(p []byte, off int64) (int, error) {
+	if err := f.faults.Store(); err != nil {
+		if size, sizeErr := f.Size(); sizeErr != nil || off+int64(len(p)) > size {
+			return 0, err
+		}
+	}
+	return f.File.WriteAt(p, off)
+}
+
+// WritevAt always counts as a write that needs new disk space, because it writes the
+// log.
+func (f *faultyFile) WritevAt(bufs [][]byte, off int64) (int, error) {
+	if err := f.faults.Store(); err != nil {
+		return 0, err
+	}
+	return f.File.WritevAt(bufs, off)
+}
+
+func (f *faultyFile) Preallocate(n int64) error {
+	if err := f.faults.Store(); err != nil {
+		return err
+	}
+	return f.File.Preallocate(n)
+}
+
+func (f *faultyFile) Reserve(n int64) error {
+	r, ok := f.File.(optional.Reserver)
+	if !ok {
+		return optional.ErrCannotReserve
+	}
+	if err := f.faults.Store(); err != nil {
+		return err
+	}
+	return r.Reserve(n)
+}
+
+func (f *faultyFile) WriteZeros(off, n int64) error {
+	return f.File.(optional.Reserver).WriteZeros(off, n)
+}
+
+func (f *faultyFile) BypassCache() { bypassCache(f.File) }
+
+func (f *faultyFile) Sync() error {
+	if err := f.faults.Sync(); err != nil {
+		return err
+	}
+	return f.File.Sync()
+}
