@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // BootstrapPool is the part of Pool that a Bootstrapper uses.
@@ -27,6 +29,8 @@ type BootstrapConfig struct {
 	// Dir is an existing directory. The node stores its promise there: the set of nodes with
 	// which it will form a cluster.
 	Dir string
+	// FS is the file system that Dir is on; nil means storage.OS.
+	FS storage.FS
 	// Expect is bootstrap_expect; 0 means that the node only joins.
 	Expect int
 	// Cluster is the node's cluster if it already belongs to one. Then nothing is left
@@ -98,7 +102,7 @@ func StartBootstrap(c BootstrapConfig) (*Bootstrapper, error) {
 	if err != nil {
 		return nil, invalid("the node's id is %v", err)
 	}
-	b := &Bootstrapper{cfg: c, self: self, file: promiseIn(c.Dir), done: make(chan struct{})}
+	b := &Bootstrapper{cfg: c, self: self, file: promiseIn(cmp.Or(c.FS, storage.OS), c.Dir), done: make(chan struct{})}
 	if err := b.loadPromise(); err != nil {
 		return nil, err
 	}

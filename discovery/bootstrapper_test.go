@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // The type "acted" records the Form and Join calls of one node.
@@ -187,7 +188,7 @@ func TestBootstrapContinuesAfterARestart(t *testing.T) {
 	d1, d2 := t.TempDir(), t.TempDir()
 	set := uuids(t, sortedIDs(n1, n2))
 	promised := Agreement{Phase: PhaseReady, Set: set}
-	if err := promiseIn(d2).save(uuids(t, []engine.NodeID{n2.cfg.ID})[0], promised); err != nil {
+	if err := promiseIn(storage.OS, d2).save(uuids(t, []engine.NodeID{n2.cfg.ID})[0], promised); err != nil {
 		t.Fatal(err)
 	}
 	n2.Close()
@@ -298,7 +299,7 @@ func TestBootstrapPromisesAreDurableBeforeTheyArePublished(t *testing.T) {
 	f := newFakePool(1)
 	var published []Phase
 	f.onSet = func(m Meta) {
-		kept, err := promiseIn(dir).load(testID(1))
+		kept, err := promiseIn(storage.OS, dir).load(testID(1))
 		if err != nil || !kept.equal(m.Agreement) {
 			t.Errorf("published %+v while %+v, %v is on disk", m.Agreement, kept, err)
 		}
@@ -412,7 +413,7 @@ func TestBootstrapOfANodeThatHasACluster(t *testing.T) {
 
 func TestPromiseFile(t *testing.T) {
 	dir := t.TempDir()
-	f := promiseIn(dir)
+	f := promiseIn(storage.OS, dir)
 	if a, err := f.load(testID(1)); err != nil || a.Phase != PhaseNone {
 		t.Fatalf("no file: %+v, %v", a, err)
 	}

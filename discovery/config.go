@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -29,6 +30,8 @@ type Config struct {
 	Cluster engine.UUID
 	// DataDir is an existing directory for the rejoin file; empty keeps no file.
 	DataDir string
+	// FS is the file system that DataDir is on; nil means storage.OS.
+	FS storage.FS
 	// Bind is the "host:port" to listen on, for both UDP and TCP. Port 0 picks a free
 	// port.
 	Bind string

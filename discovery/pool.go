@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/hlog"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -99,7 +101,7 @@ func prepare(c Config) (*Pool, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	p := &Pool{cfg: c, log: c.Logger, rejoin: rejoinIn(c.DataDir)}
+	p := &Pool{cfg: c, log: c.Logger, rejoin: rejoinIn(cmp.Or(c.FS, storage.OS), c.DataDir)}
 	for _, s := range c.Join {
 		d, err := parseSource(s, c.Resolver)
 		if err != nil {

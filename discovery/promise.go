@@ -8,23 +8,27 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // promiseFile stores a node's Agreement. The safety argument in bootstrap.go depends on
 // it. So an unreadable file is an error and is never treated as empty.
-type promiseFile struct{ path string }
+type promiseFile struct {
+	fs   storage.FS
+	path string
+}
 
 const (
 	promiseName   = "bootstrap.json"
 	promiseFormat = 1
 )
 
-func promiseIn(dir string) promiseFile { return promiseFile{filepath.Join(dir, promiseName)} }
+func promiseIn(fsys storage.FS, dir string) promiseFile {
+	return promiseFile{fsys, filepath.Join(dir, promiseName)}
+}
 
 // promiseRecord is the content of the file. Check detects damage: it is a checksum of the
 // other fields.
@@ -56,7 +60,7 @@ func (f promiseFile) save(node engine.UUID, a Agreement) error {
 	if err != nil {
 		return err
 	}
-	if err := writeAtomically(f.path, append(b, '\n')); err != nil {
+	if err := storage.WriteFile(f.fs, f.path, append(b, '\n')); err != nil {
 		return fmt.Errorf("save the bootstrap promise in %s: %w", f.path, err)
 	}
 	return nil
@@ -64,7 +68,7 @@ func (f promiseFile) save(node engine.UUID, a Agreement) error {
 
 // load returns the promise that the given node has stored, or an empty one if there is no file.
 func (f promiseFile) load(node engine.UUID) (Agreement, error) {
-	text, err := readSmallFile(f.path, sourceBytesMax)
+	text, err := readSmallFile(f.fs, f.path, sourceBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Agreement{}, nil
 	}
@@ -109,9 +113,9 @@ func parsePromise(b []byte, node engine.UUID) (Agreement, error) {
 
 // remove deletes the promise, for --force-new.
 func (f promiseFile) remove() error {
-	err := os.Remove(f.path)
+	err := f.fs.Remove(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, durable.SyncDir(filepath.Dir(f.path)))
+	return errors.Join(err, f.fs.SyncDir(filepath.Dir(f.path)))
 }

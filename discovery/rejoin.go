@@ -6,12 +6,16 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // rejoinFile stores the gossip addresses of known members. So a restarted node finds
 // the other nodes even if its join addresses no longer work. The file is only a hint:
 // it is ignored if it is damaged or missing.
 type rejoinFile struct {
+	fs    storage.FS
 	path  string
 	saved string
 }
@@ -22,19 +26,16 @@ const (
 	rejoinHead = "# Gossip addresses of the members that this node knew last. Written by diarchy.\n"
 )
 
-func rejoinIn(dir string) rejoinFile {
+func rejoinIn(fsys storage.FS, dir string) rejoinFile {
 	if dir == "" {
-		return rejoinFile{}
+		fsys = memfs.New()
 	}
-	return rejoinFile{path: filepath.Join(dir, rejoinName)}
+	return rejoinFile{fs: fsys, path: filepath.Join(dir, rejoinName)}
 }
 
 // load returns the addresses saved by this process or an earlier one.
 func (f *rejoinFile) load() ([]string, error) {
-	if f.path == "" {
-		return nil, nil
-	}
-	text, err := readSmallFile(f.path, sourceBytesMax)
+	text, err := readSmallFile(f.fs, f.path, sourceBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -47,14 +48,14 @@ func (f *rejoinFile) load() ([]string, error) {
 // save writes addrs if they have changed. With no addresses it keeps the old file,
 // because a node that sees nobody still needs to find the other nodes.
 func (f *rejoinFile) save(addrs []string) error {
-	if f.path == "" || len(addrs) == 0 {
+	if len(addrs) == 0 {
 		return nil
 	}
 	text := rejoinHead + strings.Join(addrs, "\n") + "\n"
 	if text == f.saved {
 		return nil
 	}
-	if err := writeAtomically(f.path, []byte(text)); err != nil {
+	if err := storage.WriteFile(f.fs, f.path, []byte(text)); err != nil {
 		return err
 	}
 	f.saved = text

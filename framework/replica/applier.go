@@ -69,6 +69,7 @@ type shared struct {
 	ring      *ring
 	pending   *pending
 	tail      *tail
+	home      home
 	staged    *staging
 	ctx       context.Context
 	cancel    context.CancelFunc
@@ -123,12 +124,12 @@ type activeMachine struct {
 	since engine.Position // position of the upgrade entry, or of the command for which the group switched machines
 }
 
-func newShared(c *GroupConfig, origin uint64, st *staging, changed func()) *shared {
+func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func()) *shared {
 	s := &shared{
 		cfg: c, limits: c.Limits, log: c.Logger, origin: origin, openedAt: c.Now(),
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), tail: newTail(c.Queues.TailBytes),
-		staged: st, done: make(chan struct{}), loaded: make(chan struct{}), snapshotSlot: make(chan struct{}, 1),
-		changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{replica: c.Dir},
+		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}), snapshotSlot: make(chan struct{}, 1),
+		changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{home: h},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.progress.awaited = s.ring.endGathering

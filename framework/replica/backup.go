@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -75,7 +74,7 @@ func (g *Group) archive(ctx context.Context, w io.Writer, digests bool) (rep ser
 	if err != nil {
 		return rep, fmt.Errorf("backup: %w", err)
 	}
-	defer os.Remove(spool.Name())
+	defer g.staged.fs.Remove(spool.Name())
 	defer spool.Close()
 	sum := sha256.New()
 	err = g.a.captureNow(ctx, func(_ context.Context, pw *payloadWriter, at engine.Position) error {

@@ -17,8 +17,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/files/durable"
 	"github.com/diarchy/diarchy/internal/notify"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -30,6 +30,9 @@ type GroupConfig struct {
 	Self     engine.NodeID
 	// Dir is the replica's directory, made if absent; "" keeps nothing on disk.
 	Dir string
+	// FS is the file system that Dir is on; nil means storage.OS. On any other, machines get no
+	// directory of their own.
+	FS storage.FS
 	// Bootstrap lists the first members of a new group; nil for a replica that joins one.
 	Bootstrap []engine.Member
 	Engine    engine.Driver
@@ -148,29 +151,26 @@ func (c *GroupConfig) WithDefaults() {
 // still be starting or replaying (see Status).
 func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	c.WithDefaults()
-	if c.Dir != "" {
-		if err := durable.MkdirAll(EngineDir(c.Dir), 0o700); err != nil {
-			return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
-		}
-		if err := removeMachineDirs(c.Dir, trialDirPrefix); err != nil { // left by a crash
-			return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
-		}
+	h := newHome(&c)
+	if err := storage.MkdirAll(h.fs, EngineDir(h.dir), 0o700); err != nil {
+		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
-	staged, err := newStaging(c.Dir)
+	if err := removeMachineDirs(h, trialDirPrefix); err != nil { // left by a crash
+		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
+	}
+	staged, err := newStaging(h)
 	if err != nil {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
 	g := &Group{cfg: c, staged: staged, changes: notify.New(), closed: make(chan struct{}), ended: make(chan struct{}), leadWake: make(chan struct{}, 1)}
-	g.a = newShared(&g.cfg, drawOrigin(), staged, g.changes.Raise)
+	g.a = newShared(&g.cfg, drawOrigin(), h, staged, g.changes.Raise)
 	g.consensus, err = startConsensus(ctx, g.a)
 	if err != nil {
-		staged.close()
 		return nil, fmt.Errorf("group %s: start engine: %w", c.Identity.Name, err)
 	}
 	g.a.consensus = g.consensus
 	a := newApplier(g.a)
 	if g.unregister, err = g.registerMetrics(); err != nil {
-		staged.close()
 		return nil, errors.Join(fmt.Errorf("group %s: %w", c.Identity.Name, err), g.consensus.close(ctx))
 	}
 	loopCtx, stop := context.WithCancel(context.Background())

@@ -48,7 +48,6 @@ func (g *Group) Close(ctx context.Context) error {
 	err = errors.Join(err, g.endApplier(ctx))
 	g.a.pending.failAll(engine.ErrMaybe.Because("the replica was closed before the command's result was known"))
 	g.a.progress.end()
-	g.staged.close()
 	g.unregister()
 	g.changes.Raise()
 	return err

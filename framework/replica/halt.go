@@ -4,14 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // If every machine dies on the same command, the command is poison. The applier halts its
@@ -130,10 +128,7 @@ func (a *applier) haltAt(at engine.Position, cause error) {
 		h.Number, h.Tick, h.Bytes = entries[0].Index, false, int64(len(entries[0].Data))
 		h.File, err = a.saveCommand(&entries[0])
 	}
-	if a.cfg.Dir != "" {
-		err = errors.Join(err, durable.WriteJSON(filepath.Join(a.cfg.Dir, haltFile), h))
-	}
-	if err != nil {
+	if err = errors.Join(err, storage.WriteJSON(a.home.fs, a.home.path(haltFile), h)); err != nil {
 		a.log.Error("the command that the machine dies on could not be saved", "err", err)
 	}
 	a.setHalt(h)
@@ -148,38 +143,32 @@ func (a *applier) setHalt(h *halt) {
 }
 
 func (a *applier) saveCommand(e *fsm.Entry) (file string, err error) {
-	if a.cfg.Dir == "" {
-		return "", nil
-	}
 	file = a.commandFile(e.Index)
-	if err := durable.WriteFile(file, e.Data, 0o600); err != nil {
+	if err := storage.WriteFile(a.home.fs, file, e.Data); err != nil {
 		return "", err
 	}
-	return file, nil
+	return a.home.outside(file), nil
 }
 
 const haltFile = "halted.json"
 
 func (a *applier) commandFile(number uint64) string {
-	return filepath.Join(a.cfg.Dir, fmt.Sprintf("command-%d", number))
+	return a.home.path(fmt.Sprintf("command-%d", number))
 }
 
 // loadHalt loads the halt that was saved before a restart. It ignores the file after a
 // recovery from a lost quorum, because the saved position may then belong to another
 // command.
 func (a *applier) loadHalt() {
-	if a.cfg.Dir == "" {
-		return
-	}
 	h := &halt{}
-	err := durable.ReadJSON(filepath.Join(a.cfg.Dir, haltFile), h)
+	err := storage.ReadJSON(a.home.fs, a.home.path(haltFile), h)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		a.log.Warn("cannot read where the machine was halted; it will find out again", "err", err)
 	case h.Incarnation == a.cfg.Identity.Incarnation:
 		if h.File != "" {
-			h.File = a.commandFile(h.Number) // the directory may have been moved
+			h.File = a.home.outside(a.commandFile(h.Number)) // the directory may have been moved
 		}
 		a.setHalt(h)
 	}
@@ -190,10 +179,7 @@ func (a *applier) loadHalt() {
 func (a *applier) clearHalt() {
 	a.setHalt(nil)
 	a.changed()
-	if a.cfg.Dir == "" {
-		return
-	}
-	if err := os.Remove(filepath.Join(a.cfg.Dir, haltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := a.home.fs.Remove(a.home.path(haltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		a.log.Warn("remove the record of the halt", "err", err)
 	}
 }

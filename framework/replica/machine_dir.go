@@ -1,13 +1,14 @@
 package replica
 
 import (
+	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // Each machine keeps its own data in a directory inside the replica's directory. There are two
@@ -25,29 +26,28 @@ const (
 	trialDirPrefix   = "trial-"
 )
 
-// dirStore manages the machines' directories. Its field "replica" is the replica's
-// directory. If the replica keeps nothing on disk, this field is "", and the machines have no
-// directories.
+// dirStore manages the machines' directories.
 type dirStore struct {
-	replica   string
+	home      home
 	mu        sync.Mutex
 	abandoned map[string]bool // to be removed once their machines are closed
 }
 
-// create makes a directory whose name begins with prefix. It returns "" if the replica
-// keeps nothing on disk.
+// create makes a directory whose name begins with prefix.
 func (h *dirStore) create(prefix string) (string, error) {
-	if h.replica == "" {
-		return "", nil
-	}
-	dir, err := os.MkdirTemp(h.replica, prefix)
+	dir, err := storage.MkdirTemp(h.home.fs, h.home.dir, prefix)
 	if err == nil {
-		err = durable.SyncDir(h.replica)
+		err = h.home.fs.SyncDir(h.home.dir)
 	}
 	if err != nil {
 		return "", fmt.Errorf("make the machine's directory: %w", err)
 	}
 	return dir, nil
+}
+
+// give adds a machine's directory to the context of its Open.
+func (h *dirStore) give(ctx context.Context, dir string) context.Context {
+	return fsm.WithDir(ctx, h.home.outside(dir))
 }
 
 func dirPrefixOf(runs activeMachine) string {
@@ -57,10 +57,7 @@ func dirPrefixOf(runs activeMachine) string {
 // find returns the active machine's directory, and creates it if it does not exist yet. It
 // removes the directories of former machines.
 func (h *dirStore) find(runs activeMachine) (string, error) {
-	if h.replica == "" {
-		return "", nil
-	}
-	all, err := listMachineDirs(h.replica, machineDirPrefix)
+	all, err := listMachineDirs(h.home, machineDirPrefix)
 	if err != nil {
 		return "", err
 	}
@@ -71,7 +68,7 @@ func (h *dirStore) find(runs activeMachine) (string, error) {
 		case found == "" && strings.HasPrefix(filepath.Base(dir), dirPrefixOf(runs)):
 			found = dir
 		default:
-			if err := os.RemoveAll(dir); err != nil {
+			if err := h.home.fs.RemoveAll(dir); err != nil {
 				return "", fmt.Errorf("remove a former machine's data: %w", err)
 			}
 		}
@@ -91,7 +88,7 @@ func (h *dirStore) isAbandoned(dir string) bool {
 // abandon declares that no machine will be opened in a directory again. The caller must
 // call the returned function when the machine is closed.
 func (h *dirStore) abandon(dir string) (remove func()) {
-	if dir == "" {
+	if dir == "" { // it could not be created
 		return func() {}
 	}
 	h.mu.Lock()
@@ -101,7 +98,7 @@ func (h *dirStore) abandon(dir string) (remove func()) {
 	}
 	h.abandoned[dir] = true
 	return func() {
-		if os.RemoveAll(dir) != nil {
+		if h.home.fs.RemoveAll(dir) != nil {
 			return // the next start removes the directory
 		}
 		h.mu.Lock()
@@ -111,27 +108,27 @@ func (h *dirStore) abandon(dir string) (remove func()) {
 }
 
 // listMachineDirs returns the machines' directories whose names begin with prefix.
-func listMachineDirs(replica, prefix string) (dirs []string, err error) {
-	all, err := os.ReadDir(replica)
+func listMachineDirs(h home, prefix string) (dirs []string, err error) {
+	all, err := h.fs.List(h.dir)
 	if err != nil {
 		return nil, fmt.Errorf("look for machines' data: %w", err)
 	}
 	for _, d := range all {
 		if d.IsDir() && strings.HasPrefix(d.Name(), prefix) {
-			dirs = append(dirs, filepath.Join(replica, d.Name()))
+			dirs = append(dirs, h.path(d.Name()))
 		}
 	}
 	return dirs, nil
 }
 
 // removeMachineDirs removes the machines' directories whose names begin with prefix.
-func removeMachineDirs(replica, prefix string) error {
-	dirs, err := listMachineDirs(replica, prefix)
+func removeMachineDirs(h home, prefix string) error {
+	dirs, err := listMachineDirs(h, prefix)
 	if err != nil {
 		return err
 	}
 	for _, dir := range dirs {
-		if err := os.RemoveAll(dir); err != nil {
+		if err := h.fs.RemoveAll(dir); err != nil {
 			return fmt.Errorf("remove a machine's data: %w", err)
 		}
 	}
@@ -142,7 +139,9 @@ func removeMachineDirs(replica, prefix string) error {
 // machines restore the data from snapshot and log.
 //
 // Deprecated: a recovery keeps this data, and uses IsMachineData to leave it out of the new replica.
-func RemoveMachineData(replica string) error { return removeMachineDirs(replica, machineDirPrefix) }
+func RemoveMachineData(replica string) error {
+	return removeMachineDirs(home{storage.OS, replica}, machineDirPrefix)
+}
 
 // IsMachineData reports whether a name in a replica's directory is that of a machine's own data.
 func IsMachineData(name string) bool {

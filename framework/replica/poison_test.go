@@ -18,7 +18,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/storage"
 )
 
 const always = 1 << 30 // a number of times that no test reaches
@@ -195,7 +195,7 @@ func TestNewMachineVersionRetriesThePoisonCommand(t *testing.T) {
 		was := *r.g.a.halted.Load()
 		r.close()
 		was.Machine = "0"
-		if err := durable.WriteJSON(filepath.Join(r.cfg.Dir, haltFile), &was); err != nil {
+		if err := storage.WriteJSON(storage.OS, filepath.Join(r.cfg.Dir, haltFile), &was); err != nil {
 			t.Fatal(err)
 		}
 		r.shared.dieAt[3] = 0

@@ -1,16 +1,13 @@
 package replica
 
 import (
-	"encoding/json"
 	"errors"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // A quarantined replica still votes, stores entries and executes commands. But it hands
@@ -117,34 +114,21 @@ type quarantineRecord struct {
 }
 
 func (s *shared) saveQuarantine(quarantined bool, at engine.Position) error {
-	if s.cfg.Dir == "" {
-		return nil
-	}
-	path := filepath.Join(s.cfg.Dir, quarantineFile)
+	path := s.home.path(quarantineFile)
 	if !quarantined {
-		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		if err := s.home.fs.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
 	}
-	return durable.WriteJSON(path, quarantineRecord{at})
+	return storage.WriteJSON(s.home.fs, path, quarantineRecord{at})
 }
 
 // loadQuarantine returns the position of the quarantine that was in force when the
 // replica stopped, or 0 if there was none.
 func (s *shared) loadQuarantine() engine.Position {
-	if s.cfg.Dir == "" {
-		return 0
-	}
-	b, err := os.ReadFile(filepath.Join(s.cfg.Dir, quarantineFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0
-	}
 	var r quarantineRecord
-	if err == nil {
-		err = json.Unmarshal(b, &r)
-	}
-	if err != nil {
+	if err := storage.ReadJSON(s.home.fs, s.home.path(quarantineFile), &r); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("cannot read whether this replica was quarantined: it may briefly answer stale reads", "err", err)
 	}
 	return r.Position

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +72,7 @@ func (g *Group) takeState(ctx context.Context, fetch func(context.Context, io.Wr
 		return fmt.Errorf("open the state fetched: %w", err)
 	}
 	defer f.Close()
-	if err := g.consensus.storeSnapshot(ctx, at, f); err != nil {
+	if err := g.consensus.storeSnapshot(ctx, at, bufio.NewReaderSize(f, 32<<10)); err != nil {
 		return fmt.Errorf("keep the state fetched: %w", err)
 	}
 	renewed := make(chan struct{})

@@ -60,7 +60,7 @@ func (a *applier) open() error {
 	}
 	a.machine = m
 	a.state.attach(m)
-	if a.opened, err = m.Open(fsm.WithDir(a.ctx, a.machineDir)); err != nil {
+	if a.opened, err = m.Open(a.machineDirs.give(a.ctx, a.machineDir)); err != nil {
 		return fmt.Errorf("open machine: %w", err)
 	}
 	if a.opened.Capabilities.Ticks {

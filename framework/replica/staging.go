@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,35 +17,28 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // staging stores the payloads of restores, by their hash.
 type staging struct {
-	dir       string
-	mu        sync.Mutex
-	used      map[[32]byte]engine.Position // position of the newest restore entry with this payload
-	temporary bool                         // method close removes the directory
+	fs   storage.FS
+	dir  string
+	mu   sync.Mutex
+	used map[[32]byte]engine.Position // position of the newest restore entry with this payload
 }
 
 const stagingTemp = "tmp-"
 
-func newStaging(groupDir string) (*staging, error) {
-	s := &staging{used: map[[32]byte]engine.Position{}}
-	if groupDir == "" {
-		dir, err := os.MkdirTemp("", "diarchy-staged-")
-		s.dir, s.temporary = dir, true
+func newStaging(h home) (*staging, error) {
+	s := &staging{fs: h.fs, dir: h.path("staged"), used: map[[32]byte]engine.Position{}}
+	if err := storage.MkdirAll(s.fs, s.dir, 0o700); err != nil {
 		return s, err
 	}
-	s.dir = filepath.Join(groupDir, "staged")
-	if err := durable.MkdirAll(s.dir, 0o700); err != nil {
-		return s, err
-	}
-	files, err := os.ReadDir(s.dir)
+	files, err := s.fs.List(s.dir)
 	for _, f := range files {
 		if strings.HasPrefix(f.Name(), stagingTemp) {
-			_ = os.Remove(filepath.Join(s.dir, f.Name())) // an earlier process was still writing it
+			_ = s.fs.Remove(filepath.Join(s.dir, f.Name())) // an earlier process was still writing it
 		}
 	}
 	return s, err
@@ -56,13 +48,17 @@ func (s *staging) path(hash [32]byte) string {
 	return filepath.Join(s.dir, hex.EncodeToString(hash[:]))
 }
 
-func (s *staging) temp() (*os.File, error) { return os.CreateTemp(s.dir, stagingTemp) }
+func (s *staging) temp() (*storage.Stream, error) {
+	return storage.CreateTemp(s.fs, s.dir, stagingTemp)
+}
 
-func (s *staging) open(hash [32]byte) (*os.File, error) { return os.Open(s.path(hash)) }
+func (s *staging) open(hash [32]byte) (*storage.Stream, error) {
+	return storage.Open(s.fs, s.path(hash))
+}
 
 // openWhole opens a payload after checking all its bytes. A damaged file is removed
 // and reported as missing.
-func (s *staging) openWhole(hash [32]byte) (*os.File, error) {
+func (s *staging) openWhole(hash [32]byte) (*storage.Stream, error) {
 	f, err := s.open(hash)
 	if err != nil {
 		return nil, err
@@ -74,7 +70,7 @@ func (s *staging) openWhole(hash [32]byte) (*os.File, error) {
 	switch {
 	case err != nil:
 	case [32]byte(sum.Sum(nil)) != hash:
-		err = errors.Join(&DamagedError{"a staged payload"}, fs.ErrNotExist, os.Remove(f.Name()))
+		err = errors.Join(&DamagedError{"a staged payload"}, fs.ErrNotExist, s.fs.Remove(f.Name()))
 	default:
 		return f, nil
 	}
@@ -89,7 +85,7 @@ func (s *staging) put(fill func(io.Writer) ([32]byte, error), try func(io.Reader
 	if err != nil {
 		return hash, err
 	}
-	defer os.Remove(f.Name())
+	defer s.fs.Remove(f.Name())
 	defer f.Close()
 	disk := &diskWriter{w: f}
 	if hash, err = fill(disk); err != nil {
@@ -104,10 +100,10 @@ func (s *staging) put(fill func(io.Writer) ([32]byte, error), try func(io.Reader
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return hash, err
 	}
-	if err := os.Rename(f.Name(), s.path(hash)); err != nil {
+	if err := s.fs.Rename(f.Name(), s.path(hash)); err != nil {
 		return hash, err
 	}
-	return hash, durable.SyncDir(s.dir)
+	return hash, s.fs.SyncDir(s.dir)
 }
 
 // checked returns a function that can be the first argument of method put. The returned
@@ -141,17 +137,17 @@ const stagedKept = 2
 func (s *staging) prune(snapshot, first engine.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	files, err := os.ReadDir(s.dir)
+	files, err := s.fs.List(s.dir)
 	if err != nil {
 		return // harmless: old payloads stay on disk until the next call
 	}
-	age := func(e os.DirEntry) int64 {
+	age := func(e fs.DirEntry) int64 {
 		if i, err := e.Info(); err == nil {
 			return i.ModTime().UnixNano()
 		}
 		return 0
 	}
-	slices.SortFunc(files, func(a, b os.DirEntry) int { return cmp.Compare(age(b), age(a)) })
+	slices.SortFunc(files, func(a, b fs.DirEntry) int { return cmp.Compare(age(b), age(a)) })
 	kept := 0
 	for _, f := range files {
 		var hash [32]byte
@@ -162,15 +158,9 @@ func (s *staging) prune(snapshot, first engine.Position) {
 			continue
 		}
 		if kept++; kept > stagedKept && s.used[hash] <= snapshot && s.used[hash] < first {
-			_ = os.Remove(filepath.Join(s.dir, f.Name()))
+			_ = s.fs.Remove(filepath.Join(s.dir, f.Name()))
 			delete(s.used, hash)
 		}
-	}
-}
-
-func (s *staging) close() {
-	if s.temporary {
-		_ = os.RemoveAll(s.dir)
 	}
 }
 
@@ -262,7 +252,7 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, anyVersion bool) e
 		return fmt.Errorf("start a machine to try the backup on: %w", err)
 	}
 	defer m.Close()
-	if _, err := m.Open(fsm.WithDir(ctx, dir)); err != nil {
+	if _, err := m.Open(s.machineDirs.give(ctx, dir)); err != nil {
 		return fmt.Errorf("open a machine to try the backup on: %w", err)
 	}
 	if err := restoreFrom(ctx, m, &p.info, p, make([]byte, hostHeadSize)); err != nil {
@@ -273,7 +263,7 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, anyVersion bool) e
 
 // openOrFetch opens a payload that a restore entry names. If this replica has not stored
 // the payload, it fetches the payload from another member.
-func (s *shared) openOrFetch(hash [32]byte) (*os.File, error) {
+func (s *shared) openOrFetch(hash [32]byte) (*storage.Stream, error) {
 	f, err := s.staged.openWhole(hash)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return f, err

@@ -253,7 +253,7 @@ func (a *applier) prepareSuccessor(runs activeMachine) (*successor, error) {
 
 // startSuccessor starts a machine and restores a captured state into it. After an
 // error the machine is closed.
-func (s *shared) startSuccessor(ctx context.Context, name, home string, w *payloadWriter) (m fsm.Machine, opened fsm.Opened, err error) {
+func (s *shared) startSuccessor(ctx context.Context, name, dir string, w *payloadWriter) (m fsm.Machine, opened fsm.Opened, err error) {
 	if m, err = s.newMachine(ctx, name); err != nil {
 		return nil, opened, fmt.Errorf("start machine %s: %w", name, err)
 	}
@@ -263,13 +263,13 @@ func (s *shared) startSuccessor(ctx context.Context, name, home string, w *paylo
 			m = nil
 		}
 	}()
-	if opened, err = m.Open(fsm.WithDir(ctx, home)); err != nil {
+	if opened, err = m.Open(s.machineDirs.give(ctx, dir)); err != nil {
 		return m, opened, fmt.Errorf("open machine %s: %w", name, err)
 	}
 	switch {
 	case opened.Name != w.info.machineName:
 		return m, opened, engine.ErrInvalid.Because("%s is the machine %q, the group's machine is %q", name, opened.Name, w.info.machineName)
-	case opened.Capabilities.Durable && home == "":
+	case opened.Capabilities.Durable && s.home.outside(dir) == "":
 		return m, opened, engine.ErrUnsupported.Because("%s keeps its state on disk, and this replica has no directory for it", name)
 	}
 	return m, opened, copyState(ctx, w, m, opened.Capabilities.Durable)

@@ -1,0 +1,35 @@
+package replica
+
+import (
+	"cmp"
+	"path/filepath"
+
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/memfs"
+)
+
+// home is the directory of a replica. Besides the engine's directory it has the staged payloads, the
+// machines' directories, and the records of a halt and of a quarantine.
+type home struct {
+	fs  storage.FS
+	dir string
+}
+
+// newHome returns the directory that the configuration names, or one in memory if it names none.
+func newHome(c *GroupConfig) home {
+	if c.Dir == "" {
+		return home{memfs.New(), "."}
+	}
+	return home{cmp.Or(c.FS, storage.OS), c.Dir}
+}
+
+func (h home) path(name string) string { return filepath.Join(h.dir, name) }
+
+// outside returns a path for a machine or a person, who can reach only the real file system. It
+// returns "" if the replica is on another one.
+func (h home) outside(path string) string {
+	if h.fs != storage.OS {
+		return ""
+	}
+	return path
+}
