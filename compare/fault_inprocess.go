@@ -60,7 +60,7 @@ func (c *localCluster) Break(ctx context.Context, fault string, onFault func()) 
 	}
 	return func(context.Context) error {
 		for _, n := range c.nodes {
-			n.faults.Clear()
+			n.Faults.Clear()
 			n.disk.Set(engine.DiskFault{})
 		}
 		return nil
@@ -71,7 +71,7 @@ func (c *localCluster) Break(ctx context.Context, fault string, onFault func()) 
 func (c *localCluster) links(n *localNode, f streamnet.LinkFault) {
 	for _, o := range c.nodes {
 		if o != n {
-			n.faults.Set(o.Info.ID, f)
+			n.Faults.Set(o.Info.ID, f)
 		}
 	}
 }

@@ -60,7 +60,6 @@ type localNode struct {
 	metrics *prometheus.Registry
 	server  *server.Server
 	served  chan error
-	faults  *streamnet.Faults  // nil unless faults are possible
 	disk    *engine.DiskFaults // nil unless faults are possible
 }
 
@@ -70,26 +69,14 @@ const driverName = "contestant"
 func (p InProcess) start(ctx context.Context, dir string, w Work) (Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
-	all, err := inprocess.New(dir, w.Nodes)
-	if err != nil {
-		return nil, err
-	}
+	all := inprocess.New(inprocess.Config{Dir: dir})
 	c := &localCluster{}
 	if w.equalTimeouts {
 		c.election = dev.SameTimeout
 	}
-	for _, m := range all.Members {
-		n := &localNode{Member: m, served: make(chan error, 1)}
-		if w.injectable {
-			n.faults, n.disk = streamnet.NewFaults(), engine.NewDiskFaults()
-		}
-		c.nodes = append(c.nodes, n)
-	}
-	for i := 0; err == nil && i < len(c.nodes); i++ {
-		err = c.nodes[i].listen()
-	}
-	for i := 0; err == nil && i < len(c.nodes); i++ {
-		err = c.open(ctx, c.nodes[i], p)
+	var err error
+	for i := 0; err == nil && i < w.Nodes; i++ {
+		err = c.add(ctx, all, p, w.injectable)
 	}
 	if err == nil {
 		err = all.Form(ctx)
@@ -105,27 +92,29 @@ func (p InProcess) start(ctx context.Context, dir string, w Work) (Cluster, erro
 	return c, nil
 }
 
-// listen opens the node's port for clients. All ports must be open before any node starts,
-// because each node gets the addresses of all nodes.
-func (n *localNode) listen() (err error) {
-	if n.client, err = net.Listen("tcp", "127.0.0.1:0"); err == nil {
-		n.Info.ClientAddr = n.client.Addr().String()
+// add starts one more node. After an error, Close closes the parts that were opened.
+func (c *localCluster) add(ctx context.Context, all *inprocess.Cluster, p InProcess, injectable bool) (err error) {
+	n := &localNode{metrics: prometheus.NewRegistry(), served: make(chan error, 1)}
+	c.nodes = append(c.nodes, n)
+	name := fmt.Sprint("n", len(c.nodes))
+	if n.client, err = all.Listen(name); err != nil {
+		return err
 	}
-	return err
-}
-
-func (c *localCluster) open(ctx context.Context, n *localNode, p InProcess) error {
-	n.metrics = prometheus.NewRegistry()
+	var faults *streamnet.Faults
+	if injectable {
+		faults, n.disk = streamnet.NewFaults(), engine.NewDiskFaults()
+	}
 	n.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	machine := p.Machine
 	if machine == nil {
 		machine = func(context.Context) (fsm.Machine, error) { return kv.New(), nil }
 	}
-	err := n.Open(ctx, framework.NodeConfig{
+	n.Member, err = all.Start(ctx, framework.NodeConfig{
+		Name: name, ClientAddr: n.client.Addr().String(),
 		Metrics: n.metrics, Engines: map[string]engine.Driver{driverName: p.Driver}, SystemEngine: driverName,
-		Machines: func(string, string) (fsm.Factory, error) { return machine, nil },
-		Members:  n.List, DiskFaults: n.disk, Election: c.election,
-	}, n.faults)
+		Machines:   func(string, string) (fsm.Factory, error) { return machine, nil },
+		DiskFaults: n.disk, Election: c.election,
+	}, faults)
 	if err != nil {
 		return err
 	}
@@ -190,5 +179,8 @@ func (n *localNode) close(ctx context.Context) error {
 	} else if n.client != nil {
 		errs = append(errs, n.client.Close())
 	}
-	return errors.Join(append(errs, n.Member.Close(ctx))...)
+	if n.Member != nil {
+		errs = append(errs, n.Member.Close(ctx))
+	}
+	return errors.Join(errs...)
 }

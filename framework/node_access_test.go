@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -14,38 +15,40 @@ import (
 // TestAccessRulesReachEveryNode: every node gets the access rules, even a node without a replica
 // of the system group.
 func TestAccessRulesReachEveryNode(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	r.tune = func(c *NodeConfig) { c.ManualUpgrade, c.SystemReplicas = true, 3 }
-	nodes := r.form(4)
-	hash := sha256.Sum256([]byte("token"))
-	ann := service.Grant{Name: "ann", Token: hash[:], Rules: []service.AccessRule{{Right: service.MayRead, Groups: "notes"}}}
-	if err := nodes[0].SetAccess(r.ctx(15*time.Second), ann); err == nil || !strings.Contains(err.Error(), "diarchy upgrade status") {
-		t.Fatalf("an earlier release could not read the rules: %v", err)
-	}
-	if err := nodes[0].FinishUpgrade(r.ctx(15 * time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	r.atLevel(level.Max, nodes...)
-	if err := nodes[0].SetAccess(r.ctx(15*time.Second), ann); err != nil {
-		t.Fatal(err)
-	}
-	have := func(n *rigNode) int {
-		list, _ := n.AccessRules()
-		return len(list)
-	}
-	if have(nodes[0]) != 1 {
-		t.Error("the node that stored the rules does not know them")
-	}
-	for _, n := range nodes {
-		r.eventually(n.name+" knows the rules", func() bool { return have(n) == 1 })
-	}
-	if err := nodes[1].RemoveAccess(r.ctx(15*time.Second), "anna"); err == nil || !strings.Contains(err.Error(), "access list") {
-		t.Errorf("a name that does not exist: %v", err)
-	}
-	if err := nodes[1].RemoveAccess(r.ctx(15*time.Second), "ann"); err != nil || have(nodes[1]) != 0 {
-		t.Errorf("the removal: %v", err)
-	}
-	for _, n := range nodes {
-		r.eventually(n.name+" knows of the removal", func() bool { return have(n) == 0 })
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newOldRig(t, newSharedWorld().driver())
+		r.tune = func(c *NodeConfig) { c.ManualUpgrade, c.SystemReplicas = true, 3 }
+		nodes := r.form(4)
+		hash := sha256.Sum256([]byte("token"))
+		ann := service.Grant{Name: "ann", Token: hash[:], Rules: []service.AccessRule{{Right: service.MayRead, Groups: "notes"}}}
+		if err := nodes[0].SetAccess(r.ctx(15*time.Second), ann); err == nil || !strings.Contains(err.Error(), "diarchy upgrade status") {
+			t.Fatalf("an earlier release could not read the rules: %v", err)
+		}
+		if err := nodes[0].FinishUpgrade(r.ctx(15 * time.Second)); err != nil {
+			t.Fatal(err)
+		}
+		r.atLevel(level.Max, nodes...)
+		if err := nodes[0].SetAccess(r.ctx(15*time.Second), ann); err != nil {
+			t.Fatal(err)
+		}
+		have := func(n *rigNode) int {
+			list, _ := n.AccessRules()
+			return len(list)
+		}
+		if have(nodes[0]) != 1 {
+			t.Error("the node that stored the rules does not know them")
+		}
+		for _, n := range nodes {
+			r.eventually(n.name+" knows the rules", func() bool { return have(n) == 1 })
+		}
+		if err := nodes[1].RemoveAccess(r.ctx(15*time.Second), "anna"); err == nil || !strings.Contains(err.Error(), "access list") {
+			t.Errorf("a name that does not exist: %v", err)
+		}
+		if err := nodes[1].RemoveAccess(r.ctx(15*time.Second), "ann"); err != nil || have(nodes[1]) != 0 {
+			t.Errorf("the removal: %v", err)
+		}
+		for _, n := range nodes {
+			r.eventually(n.name+" knows of the removal", func() bool { return have(n) == 0 })
+		}
+	})
 }

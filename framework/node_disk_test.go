@@ -2,6 +2,7 @@ package framework_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -14,30 +15,32 @@ import (
 func TestNodeSurvivesDiskFailure(t *testing.T) {
 	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, driver)
-			disk := NewDiskFaults()
-			r.tune = func(c *NodeConfig) {
-				c.Heartbeat, c.Election = 250*time.Millisecond, 250*time.Millisecond
-				c.DiskFaults = disk
-			}
-			n := r.form(1)[0]
-			r.create(n, "notes", 1)
-			r.propose(n, "notes", "a")
-			disk.Set(DiskFault{Broken: true})
-			_, _ = n.Propose(r.ctx(time.Second), "notes", Command{Data: []byte("lost")})
-			_, _ = n.CreateGroup(r.ctx(time.Second), GroupSpec{Name: "lost", Machine: "builtin:notes", Replicas: 1})
-			for _, group := range []string{"notes", SystemGroup} {
-				r.eventually(group+" has stopped and reports that it will be reopened", func() bool {
-					gs, err := n.GroupStatus(r.ctx(time.Second), group)
-					return err == nil && len(gs.Replicas) == 1 && gs.Replicas[0].Retry != nil && gs.Replicas[0].Err != ""
-				})
-			}
-			disk.Set(DiskFault{})
-			r.propose(n, "notes", "b")
-			if got := r.read(n, "notes"); got != "a b" && got != "a lost b" { // the interrupted command may have been executed
-				t.Errorf("after the disk failure: %q", got)
-			}
-			r.create(n, "more", 1) // the system group works again, too
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t, driver)
+				disk := NewDiskFaults()
+				r.tune = func(c *NodeConfig) {
+					c.Heartbeat, c.Election = 250*time.Millisecond, 250*time.Millisecond
+					c.DiskFaults = disk
+				}
+				n := r.form(1)[0]
+				r.create(n, "notes", 1)
+				r.propose(n, "notes", "a")
+				disk.Set(DiskFault{Broken: true})
+				_, _ = n.Propose(r.ctx(time.Second), "notes", Command{Data: []byte("lost")})
+				_, _ = n.CreateGroup(r.ctx(time.Second), GroupSpec{Name: "lost", Machine: "builtin:notes", Replicas: 1})
+				for _, group := range []string{"notes", SystemGroup} {
+					r.eventually(group+" has stopped and reports that it will be reopened", func() bool {
+						gs, err := n.GroupStatus(r.ctx(time.Second), group)
+						return err == nil && len(gs.Replicas) == 1 && gs.Replicas[0].Retry != nil && gs.Replicas[0].Err != ""
+					})
+				}
+				disk.Set(DiskFault{})
+				r.propose(n, "notes", "b")
+				if got := r.read(n, "notes"); got != "a b" && got != "a lost b" { // the interrupted command may have been executed
+					t.Errorf("after the disk failure: %q", got)
+				}
+				r.create(n, "more", 1) // the system group works again, too
+			})
 		})
 	}
 }

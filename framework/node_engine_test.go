@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -50,43 +51,45 @@ func (s *configRecorder) forget() {
 // nodes have failed according to gossip. They must also get these values after a restart
 // and in a recovery.
 func TestEngineConfigHasClusterDurabilityAndGone(t *testing.T) {
-	s := &configRecorder{EngineDriver: newSharedWorld().driver()}
-	r := newRig(t, s.driver())
-	nodes := r.form(3)
-	spec := GroupSpec{Name: "notes", Machine: "builtin:notes", Durability: "memory"}
-	if _, err := nodes[0].CreateGroup(r.ctx(15*time.Second), spec); err != nil {
-		t.Fatal(err)
-	}
-	r.propose(nodes[0], "notes", "x")
-	check := func(n *rigNode, group, durability string) {
-		t.Helper()
-		r.eventually(n.name+" runs "+group, func() bool { return s.of(n, group).Gone != nil })
-		c := s.of(n, group)
-		if c.Cluster != n.Cluster() || c.Cluster == (UUID{}) || c.Durability != durability {
-			t.Errorf("group %s was started with cluster %s, durability %q", group, c.Cluster, c.Durability)
+	synctest.Test(t, func(t *testing.T) {
+		s := &configRecorder{EngineDriver: newSharedWorld().driver()}
+		r := newRig(t, s.driver())
+		nodes := r.form(3)
+		spec := GroupSpec{Name: "notes", Machine: "builtin:notes", Durability: "memory"}
+		if _, err := nodes[0].CreateGroup(r.ctx(15*time.Second), spec); err != nil {
+			t.Fatal(err)
 		}
-	}
-	check(nodes[0], "notes", "memory")
-	check(nodes[0], SystemGroup, "disk")
-	gone := s.of(nodes[0], "notes").Gone
-	if gone(nodes[2].id) || gone("nobody") {
-		t.Error("a live or unknown node counts as gone")
-	}
-	r.stop("n3")
-	r.eventually("n3 counts as gone", func() bool { return gone(nodes[2].id) })
-	r.start("n3")
-	r.eventually("n3 is back", func() bool { return !gone(nodes[2].id) })
-	r.stop("n1")
-	s.forget()
-	nodes[0] = r.start("n1")
-	check(nodes[0], "notes", "memory")
-	for _, n := range nodes {
-		r.stop(n.name)
-	}
-	err := RecoverGroup(context.Background(), RecoverConfig{
-		DataDir: nodes[0].dir, Group: "notes", Peers: []NodeID{"n1"}, AcceptLoss: true, Engines: map[string]EngineDriver{"raft": s.driver()},
+		r.propose(nodes[0], "notes", "x")
+		check := func(n *rigNode, group, durability string) {
+			t.Helper()
+			r.eventually(n.name+" runs "+group, func() bool { return s.of(n, group).Gone != nil })
+			c := s.of(n, group)
+			if c.Cluster != n.Cluster() || c.Cluster == (UUID{}) || c.Durability != durability {
+				t.Errorf("group %s was started with cluster %s, durability %q", group, c.Cluster, c.Durability)
+			}
+		}
+		check(nodes[0], "notes", "memory")
+		check(nodes[0], SystemGroup, "disk")
+		gone := s.of(nodes[0], "notes").Gone
+		if gone(nodes[2].id) || gone("nobody") {
+			t.Error("a live or unknown node counts as gone")
+		}
+		r.stop("n3")
+		r.eventually("n3 counts as gone", func() bool { return gone(nodes[2].id) })
+		r.start("n3")
+		r.eventually("n3 is back", func() bool { return !gone(nodes[2].id) })
+		r.stop("n1")
+		s.forget()
+		nodes[0] = r.start("n1")
+		check(nodes[0], "notes", "memory")
+		for _, n := range nodes {
+			r.stop(n.name)
+		}
+		err := RecoverGroup(context.Background(), RecoverConfig{
+			DataDir: nodes[0].dir, Group: "notes", Peers: []NodeID{"n1"}, AcceptLoss: true, Engines: map[string]EngineDriver{"raft": s.driver()},
+		})
+		if c := s.recovers["notes"]; err != nil || c.Durability != "memory" || c.Cluster != nodes[0].Cluster() {
+			t.Errorf("recovered with cluster %s, durability %q: %v", c.Cluster, c.Durability, err)
+		}
 	})
-	if c := s.recovers["notes"]; err != nil || c.Durability != "memory" || c.Cluster != nodes[0].Cluster() {
-		t.Errorf("recovered with cluster %s, durability %q: %v", c.Cluster, c.Durability, err)
-	}
 }

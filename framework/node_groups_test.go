@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -48,74 +49,78 @@ func checkDestroyAndCreateAnew(t *testing.T, r *rig) {
 }
 
 func TestEnsureWaitsForNodesAndNamesDifferences(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	nodes := r.form(1)
-	spec := GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 3}
-	short, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
-	defer cancel()
-	if _, err := nodes[0].Ensure(short, spec); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "3 replicas and the cluster has 1") {
-		t.Fatalf("with one node: %v", err)
-	}
-	type answer struct {
-		info GroupInfo
-		err  error
-	}
-	got := make(chan answer, 3)
-	ensure := func(n *rigNode) {
-		info, err := n.Ensure(r.ctx(20*time.Second), spec)
-		got <- answer{info, err}
-	}
-	go ensure(nodes[0])
-	for _, name := range []string{"n2", "n3"} {
-		n := r.start(name)
-		if err := n.Join(r.ctx(time.Second), nodes[0].Cluster()); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(1)
+		spec := GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 3}
+		short, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+		defer cancel()
+		if _, err := nodes[0].Ensure(short, spec); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "3 replicas and the cluster has 1") {
+			t.Fatalf("with one node: %v", err)
 		}
-		go ensure(n)
-		nodes = append(nodes, n)
-	}
-	ids := map[UUID]bool{}
-	for range 3 {
-		a := <-got
-		if a.err != nil {
-			t.Fatal(a.err)
+		type answer struct {
+			info GroupInfo
+			err  error
 		}
-		ids[a.info.ID] = true
-	}
-	if len(ids) != 1 {
-		t.Fatalf("%d groups of one name", len(ids))
-	}
-	other := spec
-	other.Options = map[string]string{"log_store": "boltdb"}
-	if _, err := nodes[1].Ensure(r.ctx(5*time.Second), other); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), `not set in the catalogue and "boltdb" in the configuration`) {
-		t.Fatalf("a configuration that differs: %v", err)
-	}
+		got := make(chan answer, 3)
+		ensure := func(n *rigNode) {
+			info, err := n.Ensure(r.ctx(20*time.Second), spec)
+			got <- answer{info, err}
+		}
+		go ensure(nodes[0])
+		for _, name := range []string{"n2", "n3"} {
+			n := r.start(name)
+			if err := n.Join(r.ctx(time.Second), nodes[0].Cluster()); err != nil {
+				t.Fatal(err)
+			}
+			go ensure(n)
+			nodes = append(nodes, n)
+		}
+		ids := map[UUID]bool{}
+		for range 3 {
+			a := <-got
+			if a.err != nil {
+				t.Fatal(a.err)
+			}
+			ids[a.info.ID] = true
+		}
+		if len(ids) != 1 {
+			t.Fatalf("%d groups of one name", len(ids))
+		}
+		other := spec
+		other.Options = map[string]string{"log_store": "boltdb"}
+		if _, err := nodes[1].Ensure(r.ctx(5*time.Second), other); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), `not set in the catalogue and "boltdb" in the configuration`) {
+			t.Fatalf("a configuration that differs: %v", err)
+		}
+	})
 }
 
 func TestInvalidSpecIsRefused(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	nodes := r.form(1)
-	for want, spec := range map[string]GroupSpec{
-		`engine "vsr" is not known here: expected one of raft`: {Name: "g", Engine: "vsr"},
-		`there is no machine "plugin:x"`:                       {Name: "g", Machine: "plugin:x"},
-		"unknown option bad":                                   {Name: "g", Options: map[string]string{"bad": "1"}},
-		`durability = "memory" is not offered`:                 {Name: "g", Durability: "memory"},
-		"5 replicas and the cluster has 1 live nodes":          {Name: "g", Replicas: 5},
-		"the catalogue's own":                                  {Name: SystemGroup, Replicas: 1},
-		"expected letters, digits":                             {Name: "a/b", Replicas: 1},
-		`no such node: "n7"`:                                   {Name: "g", Nodes: []NodeID{"n7"}},
-	} {
-		if spec.Machine == "" {
-			spec.Machine = "builtin:notes"
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(1)
+		for want, spec := range map[string]GroupSpec{
+			`engine "vsr" is not known here: expected one of raft`: {Name: "g", Engine: "vsr"},
+			`there is no machine "plugin:x"`:                       {Name: "g", Machine: "plugin:x"},
+			"unknown option bad":                                   {Name: "g", Options: map[string]string{"bad": "1"}},
+			`durability = "memory" is not offered`:                 {Name: "g", Durability: "memory"},
+			"5 replicas and the cluster has 1 live nodes":          {Name: "g", Replicas: 5},
+			"the catalogue's own":                                  {Name: SystemGroup, Replicas: 1},
+			"expected letters, digits":                             {Name: "a/b", Replicas: 1},
+			`no such node: "n7"`:                                   {Name: "g", Nodes: []NodeID{"n7"}},
+		} {
+			if spec.Machine == "" {
+				spec.Machine = "builtin:notes"
+			}
+			_, err := nodes[0].CreateGroup(r.ctx(5*time.Second), spec)
+			if err == nil || !strings.Contains(err.Error(), want) || HappenedOf(err) != No {
+				t.Errorf("%+v: %v", spec, err)
+			}
 		}
-		_, err := nodes[0].CreateGroup(r.ctx(5*time.Second), spec)
-		if err == nil || !strings.Contains(err.Error(), want) || HappenedOf(err) != No {
-			t.Errorf("%+v: %v", spec, err)
+		if _, err := nodes[0].Propose(r.ctx(5*time.Second), SystemGroup, Command{Data: []byte("{}")}); !errors.Is(err, ErrDenied) {
+			t.Errorf("a client's command to the system group: %v", err)
 		}
-	}
-	if _, err := nodes[0].Propose(r.ctx(5*time.Second), SystemGroup, Command{Data: []byte("{}")}); !errors.Is(err, ErrDenied) {
-		t.Errorf("a client's command to the system group: %v", err)
-	}
+	})
 }
 
 // A group has lost its quorum for ever. The state of a surviving replica is saved and
@@ -195,51 +200,47 @@ func checkBackupAndRestoreThroughAnyNode(t *testing.T, r *rig) {
 }
 
 func TestSessionTailAndWaitWithoutLocalReplica(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	nodes := r.form(4)
-	r.create(nodes[0], "notes", 3)
-	r.propose(nodes[0], "notes", "one")
-	_, _, others := hosts(t, r, nodes, "notes")
-	n := others[0]
-	id := SessionID{1, 2, 3}
-	if err := n.OpenSession(r.ctx(5*time.Second), "notes", id, SessionOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	c := Command{Data: []byte("two"), Session: Session{ID: id, Seq: 1}}
-	for try := range 2 {
-		got, err := n.Propose(r.ctx(5*time.Second), "notes", c)
-		if err != nil || string(got.Value) != "2" || got.Duplicate != (try == 1) {
-			t.Fatalf("try %d: %+v, %v", try, got, err)
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(4)
+		r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "one")
+		_, _, others := hosts(t, r, nodes, "notes")
+		n := others[0]
+		id := SessionID{1, 2, 3}
+		if err := n.OpenSession(r.ctx(5*time.Second), "notes", id, SessionOptions{}); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if err := n.CloseSession(r.ctx(5*time.Second), "notes", id); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := n.Propose(r.ctx(5*time.Second), "notes", c); !errors.Is(err, ErrSessionExpired) {
-		t.Fatalf("a closed session: %v", err)
-	}
-	enough := errors.New("enough")
-	var seen []string
-	err := n.Tail(r.ctx(10*time.Second), "notes", 1, func(e TailEntry) error {
-		if seen = append(seen, fmt.Sprintf("%d:%s", e.Number, e.Data)); len(seen) == 2 {
-			return enough
+		c := Command{Data: []byte("two"), Session: Session{ID: id, Seq: 1}}
+		for try := range 2 {
+			got, err := n.Propose(r.ctx(5*time.Second), "notes", c)
+			if err != nil || string(got.Value) != "2" || got.Duplicate != (try == 1) {
+				t.Fatalf("try %d: %+v, %v", try, got, err)
+			}
 		}
-		return nil
-	})
-	if !errors.Is(err, enough) || strings.Join(seen, " ") != "1:one 2:two" {
-		t.Fatalf("%q, %v", seen, err)
-	}
-	if number, err := n.WaitIndex(r.ctx(5*time.Second), "notes", 1); err != nil || number < 2 {
-		t.Fatalf("%d, %v", number, err)
-	}
-	eventually.NoError(t, "waiting for a command that never comes ends with the context", func() error {
-		short, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-		defer cancel()
-		number, err := n.WaitIndex(short, "notes", 99)
-		if err == nil && number > 2 {
-			t.Fatalf("command %d was executed", number)
+		if err := n.CloseSession(r.ctx(5*time.Second), "notes", id); err != nil {
+			t.Fatal(err)
 		}
-		return err // on a busy machine the other node may not answer in time
+		if _, err := n.Propose(r.ctx(5*time.Second), "notes", c); !errors.Is(err, ErrSessionExpired) {
+			t.Fatalf("a closed session: %v", err)
+		}
+		enough := errors.New("enough")
+		var seen []string
+		err := n.Tail(r.ctx(10*time.Second), "notes", 1, func(e TailEntry) error {
+			if seen = append(seen, fmt.Sprintf("%d:%s", e.Number, e.Data)); len(seen) == 2 {
+				return enough
+			}
+			return nil
+		})
+		if !errors.Is(err, enough) || strings.Join(seen, " ") != "1:one 2:two" {
+			t.Fatalf("%q, %v", seen, err)
+		}
+		if number, err := n.WaitIndex(r.ctx(5*time.Second), "notes", 1); err != nil || number < 2 {
+			t.Fatalf("%d, %v", number, err)
+		}
+		if number, err := n.WaitIndex(r.ctx(200*time.Millisecond), "notes", 99); err != nil || number != 2 {
+			t.Fatalf("a wait for a command that never comes: %d, %v", number, err)
+		}
 	})
 }
 
@@ -269,39 +270,40 @@ func slowToLead(d EngineDriver, opened <-chan struct{}) EngineDriver {
 }
 
 func TestBackupIsNotReadBeforeTheLeaderHasStarted(t *testing.T) {
-	opened := make(chan struct{})
-	r := newRig(t, slowToLead(newSharedWorld().driver(), opened))
-	open := sync.OnceFunc(func() { close(opened) })
-	t.Cleanup(open) // runs before the rig's cleanup, which waits for the nodes
-	nodes := r.form(4)
-	r.create(nodes[0], "old", 3)
-	r.propose(nodes[0], "old", "kept")
-	var archive bytes.Buffer
-	if _, err := nodes[0].Backup(r.ctx(10*time.Second), "old", &archive); err != nil {
-		t.Fatal(err)
-	}
-	r.create(nodes[0], "notes", 3)
-	var all sync.WaitGroup
-	for _, n := range nodes {
-		all.Go(func() {
-			unread := bytes.NewReader(archive.Bytes())
-			_, err := n.RestoreBackup(r.ctx(10*time.Second), "notes", unread)
-			if !errors.Is(err, ErrNotLeader) || HappenedOf(err) != No || unread.Len() != archive.Len() {
-				t.Errorf("through %s, %d of %d bytes unread: %v", n.name, unread.Len(), archive.Len(), err)
-			}
-		})
-	}
-	all.Wait()
-	open()
-	// On a busy computer the new leader may lose its leadership again.
-	eventually.NoError(t, "the backup is restored", func() error {
-		_, err := nodes[0].RestoreBackup(r.ctx(10*time.Second), "notes", bytes.NewReader(archive.Bytes()))
-		if err != nil && !errors.Is(err, ErrNotLeader) {
+	synctest.Test(t, func(t *testing.T) {
+		opened := make(chan struct{})
+		r := newRig(t, slowToLead(newSharedWorld().driver(), opened))
+		open := sync.OnceFunc(func() { close(opened) })
+		t.Cleanup(open) // runs before the rig's cleanup, which waits for the nodes
+		nodes := r.form(4)
+		r.create(nodes[0], "old", 3)
+		r.propose(nodes[0], "old", "kept")
+		var archive bytes.Buffer
+		if _, err := nodes[0].Backup(r.ctx(10*time.Second), "old", &archive); err != nil {
 			t.Fatal(err)
 		}
-		return err
+		r.create(nodes[0], "notes", 3)
+		var all sync.WaitGroup
+		for _, n := range nodes {
+			all.Go(func() {
+				unread := bytes.NewReader(archive.Bytes())
+				_, err := n.RestoreBackup(r.ctx(10*time.Second), "notes", unread)
+				if !errors.Is(err, ErrNotLeader) || HappenedOf(err) != No || unread.Len() != archive.Len() {
+					t.Errorf("through %s, %d of %d bytes unread: %v", n.name, unread.Len(), archive.Len(), err)
+				}
+			})
+		}
+		all.Wait()
+		open()
+		eventually.NoError(t, "the backup is restored", func() error {
+			_, err := nodes[0].RestoreBackup(r.ctx(10*time.Second), "notes", bytes.NewReader(archive.Bytes()))
+			if err != nil && !errors.Is(err, ErrNotLeader) {
+				t.Fatal(err)
+			}
+			return err
+		})
+		if got := r.read(nodes[0], "notes"); got != "kept" {
+			t.Errorf("%q", got)
+		}
 	})
-	if got := r.read(nodes[0], "notes"); got != "kept" {
-		t.Errorf("%q", got)
-	}
 }

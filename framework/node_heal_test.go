@@ -3,6 +3,7 @@ package framework_test
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -10,28 +11,30 @@ import (
 )
 
 func TestGoneNodeIsReplaced(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	r.tune = func(c *NodeConfig) { c.ReplaceAfter = time.Second }
-	nodes := r.form(4)
-	r.atLevel(level.Max, nodes...)
-	r.create(nodes[0], "notes", 3)
-	s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
-	if err != nil {
-		t.Fatal(err)
-	}
-	i := slices.IndexFunc(nodes, func(n *rigNode) bool { return slices.Contains(s.Placed, n.id) })
-	gone, alive := nodes[i], nodes[(i+1)%4]
-	r.stop(gone.name)
-	r.eventually("all groups have three voters that run", func() bool {
-		for _, g := range []string{"notes", SystemGroup} {
-			s, err := alive.GroupStatus(r.ctx(5*time.Second), g)
-			if _, member := s.Membership.Find(gone.id); err != nil || member || s.Membership.Voters() < 3 || len(s.Problems) > 0 {
-				return false
-			}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		r.tune = func(c *NodeConfig) { c.ReplaceAfter = time.Second }
+		nodes := r.form(4)
+		r.atLevel(level.Max, nodes...)
+		r.create(nodes[0], "notes", 3)
+		s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
+		if err != nil {
+			t.Fatal(err)
 		}
-		return true
+		i := slices.IndexFunc(nodes, func(n *rigNode) bool { return slices.Contains(s.Placed, n.id) })
+		gone, alive := nodes[i], nodes[(i+1)%4]
+		r.stop(gone.name)
+		r.eventually("all groups have three voters that run", func() bool {
+			for _, g := range []string{"notes", SystemGroup} {
+				s, err := alive.GroupStatus(r.ctx(5*time.Second), g)
+				if _, member := s.Membership.Find(gone.id); err != nil || member || s.Membership.Voters() < 3 || len(s.Problems) > 0 {
+					return false
+				}
+			}
+			return true
+		})
+		r.propose(alive, "notes", "after")
+		r.start(gone.name) // the returning node must not bring its old replicas back
+		r.propose(alive, "notes", "after its return")
 	})
-	r.propose(alive, "notes", "after")
-	r.start(gone.name) // the returning node must not bring its old replicas back
-	r.propose(alive, "notes", "after its return")
 }

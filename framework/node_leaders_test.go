@@ -3,6 +3,7 @@ package framework_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -20,42 +21,46 @@ func (r *rig) leaderOf(through *rigNode, group string) NodeID {
 }
 
 func TestLeaderReturnsToItsPlace(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	r.tune = func(c *NodeConfig) { c.Zone = map[string]string{"n3": "east"}[c.Name] }
-	nodes := r.form(3)
-	r.atLevel(level.Max, nodes...)
-	r.create(nodes[0], "notes", 3)
-	leads := func(n *rigNode) func() bool { return func() bool { return r.leaderOf(nodes[0], "notes") == n.id } }
-	if err := nodes[0].PlaceLeader(r.ctx(10*time.Second), "notes", service.LeaderPlace{Node: "n2"}); err != nil {
-		t.Fatal(err)
-	}
-	r.eventually("n2 leads", leads(nodes[1]))
-	r.stop("n2")
-	r.eventually("another node leads while n2 is down", func() bool { l := r.leaderOf(nodes[0], "notes"); return l != "" && l != nodes[1].id })
-	r.propose(nodes[0], "notes", "without n2")
-	r.start("n2")
-	r.eventually("n2 leads again", leads(nodes[1]))
-	r.eventually("the leader is in the zone", func() bool { // a node registers its zone after the feature level has reached level.Zones
-		_ = nodes[0].PlaceLeader(r.ctx(10*time.Second), "notes", service.LeaderPlace{Zone: "east"})
-		return leads(nodes[2])()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		r.tune = func(c *NodeConfig) { c.Zone = map[string]string{"n3": "east"}[c.Name] }
+		nodes := r.form(3)
+		r.atLevel(level.Max, nodes...)
+		r.create(nodes[0], "notes", 3)
+		leads := func(n *rigNode) func() bool { return func() bool { return r.leaderOf(nodes[0], "notes") == n.id } }
+		if err := nodes[0].PlaceLeader(r.ctx(10*time.Second), "notes", service.LeaderPlace{Node: "n2"}); err != nil {
+			t.Fatal(err)
+		}
+		r.eventually("n2 leads", leads(nodes[1]))
+		r.stop("n2")
+		r.eventually("another node leads while n2 is down", func() bool { l := r.leaderOf(nodes[0], "notes"); return l != "" && l != nodes[1].id })
+		r.propose(nodes[0], "notes", "without n2")
+		r.start("n2")
+		r.eventually("n2 leads again", leads(nodes[1]))
+		r.eventually("the leader is in the zone", func() bool { // a node registers its zone after the feature level has reached level.Zones
+			_ = nodes[0].PlaceLeader(r.ctx(10*time.Second), "notes", service.LeaderPlace{Zone: "east"})
+			return leads(nodes[2])()
+		})
 	})
 }
 
 func TestLeadersAreBalanced(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	r.tune = func(c *NodeConfig) { c.BalanceLeaders = true }
-	nodes := r.form(3)
-	const groups = 6
-	for i := range groups {
-		name := fmt.Sprintf("g%d", i)
-		r.create(nodes[0], name, 3)
-		r.eventually("n1 leads "+name, func() bool { return nodes[0].Transfer(r.ctx(5*time.Second), name, "n1") == nil })
-	}
-	r.eventually("no node leads many more groups than another", func() bool {
-		led := map[NodeID]int{}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		r.tune = func(c *NodeConfig) { c.BalanceLeaders = true }
+		nodes := r.form(3)
+		const groups = 6
 		for i := range groups {
-			led[r.leaderOf(nodes[0], fmt.Sprintf("g%d", i))]++
+			name := fmt.Sprintf("g%d", i)
+			r.create(nodes[0], name, 3)
+			r.eventually("n1 leads "+name, func() bool { return nodes[0].Transfer(r.ctx(5*time.Second), name, "n1") == nil })
 		}
-		return led[nodes[0].id] <= 3 && led[nodes[1].id] > 0 && led[nodes[2].id] > 0
+		r.eventually("no node leads many more groups than another", func() bool {
+			led := map[NodeID]int{}
+			for i := range groups {
+				led[r.leaderOf(nodes[0], fmt.Sprintf("g%d", i))]++
+			}
+			return led[nodes[0].id] <= 3 && led[nodes[1].id] > 0 && led[nodes[2].id] > 0
+		})
 	})
 }

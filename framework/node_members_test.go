@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -73,66 +74,72 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 }
 
 func TestTwoNodesWithTheSameName(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	nodes := r.form(3)
-	twin, err := r.tryStart("twin", "n2", filepath.Join(r.dir, "twin"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := twin.Join(r.ctx(time.Second), nodes[0].Cluster()); err != nil {
-		t.Fatal(err)
-	}
-	err = twin.AwaitRegistered(r.ctx(15 * time.Second))
-	if !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), string(nodes[1].id)) {
-		t.Fatalf("a second n2: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		twin, err := r.tryStart("n2", filepath.Join(r.dir, "twin"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := twin.Join(r.ctx(time.Second), nodes[0].Cluster()); err != nil {
+			t.Fatal(err)
+		}
+		err = twin.AwaitRegistered(r.ctx(15 * time.Second))
+		if !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), string(nodes[1].id)) {
+			t.Fatalf("a second n2: %v", err)
+		}
+	})
 }
 
 // Two new nodes may ask each other for the catalogue first. Neither has it, but both must
 // still join.
 func TestTwoNodesJoinAtOnce(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	first := r.form(1)[0]
-	second, third := r.start("n2"), r.start("n3")
-	for _, n := range []*rigNode{second, third} {
-		if err := n.Join(r.ctx(time.Second), first.Cluster()); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		first := r.form(1)[0]
+		second, third := r.start("n2"), r.start("n3")
+		for _, n := range []*rigNode{second, third} {
+			if err := n.Join(r.ctx(time.Second), first.Cluster()); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	r.registered(second)
-	r.registered(third)
+		r.registered(second)
+		r.registered(third)
+	})
 }
 
 func TestDataDirBelongsToOneNode(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	nodes := r.form(1)
-	if _, err := LoadNodeID(nodes[0].dir); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) {
-		t.Errorf("a second process: %v", err)
-	}
-	r.stop("n1")
-	if _, err := r.tryStart("x", "other", nodes[0].dir); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), `belongs to node "n1"`) {
-		t.Errorf("another name: %v", err)
-	}
-	c := NodeConfig{
-		ID: "00000000-0000-4000-8000-000000000000", Name: "n1", DataDir: nodes[0].dir, Streams: nodes[0].streams,
-		Engines: map[string]EngineDriver{"raft": r.driver},
-	}
-	if _, err := OpenNode(context.Background(), c); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "belongs to node "+string(nodes[0].id)) {
-		t.Errorf("another id: %v", err)
-	}
-	n := r.start("n1")
-	if n.id != nodes[0].id {
-		t.Errorf("the node's id has changed")
-	}
-	if err := n.Join(r.ctx(time.Second), UUID{1}); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "belongs to cluster "+n.Cluster().String()) {
-		t.Errorf("another cluster: %v", err)
-	}
-	if err := os.Chmod(n.dir, 0o777); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := LoadNodeID(n.dir); err == nil || !strings.Contains(err.Error(), "chmod 700") {
-		t.Errorf("a directory that everyone can write to: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(1)
+		if _, err := LoadNodeID(nodes[0].dir); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), fmt.Sprint(os.Getpid())) {
+			t.Errorf("a second process: %v", err)
+		}
+		r.stop("n1")
+		if _, err := r.tryStart("other", nodes[0].dir); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), `belongs to node "n1"`) {
+			t.Errorf("another name: %v", err)
+		}
+		c := NodeConfig{
+			ID: "00000000-0000-4000-8000-000000000000", Name: "n1", DataDir: nodes[0].dir, Streams: nodes[0].member.Streams,
+			Engines: map[string]EngineDriver{"raft": r.driver},
+		}
+		if _, err := OpenNode(context.Background(), c); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "belongs to node "+string(nodes[0].id)) {
+			t.Errorf("another id: %v", err)
+		}
+		n := r.start("n1")
+		if n.id != nodes[0].id {
+			t.Errorf("the node's id has changed")
+		}
+		if err := n.Join(r.ctx(time.Second), UUID{1}); !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "belongs to cluster "+n.Cluster().String()) {
+			t.Errorf("another cluster: %v", err)
+		}
+		if err := os.Chmod(n.dir, 0o777); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := LoadNodeID(n.dir); err == nil || !strings.Contains(err.Error(), "chmod 700") {
+			t.Errorf("a directory that everyone can write to: %v", err)
+		}
+	})
 }
 
 func checkMembershipByName(t *testing.T, r *rig) {
@@ -198,58 +205,62 @@ func checkMembershipByName(t *testing.T, r *rig) {
 }
 
 func TestGroupStatusNamesProblems(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	nodes := r.form(3)
-	r.create(nodes[0], "notes", 3)
-	r.propose(nodes[0], "notes", "x")
-	r.eventually("the status has no problems", func() bool {
-		s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
-		return err == nil && len(s.Problems) == 0 && len(s.Replicas) == 3
-	})
-	problems := func() string {
-		s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "x")
+		r.eventually("the status has no problems", func() bool {
+			s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
+			return err == nil && len(s.Problems) == 0 && len(s.Replicas) == 3
+		})
+		problems := func() string {
+			s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return strings.Join(s.Problems, "; ")
 		}
-		return strings.Join(s.Problems, "; ")
-	}
-	r.stop("n3")
-	if got := problems(); !strings.Contains(got, "n3 cannot be reached") || !strings.Contains(got, "quorum is at risk: 2 of 3") {
-		t.Errorf("one down: %s", got)
-	}
-	r.stop("n2")
-	if got := problems(); !strings.Contains(got, "no leader") || strings.Contains(got, "at risk") {
-		t.Errorf("two down: %s", got)
-	}
-	_, err := nodes[0].Propose(r.ctx(500*time.Millisecond), "notes", Command{Data: []byte("y")})
-	if err == nil || HappenedOf(err) != No {
-		t.Errorf("propose without a quorum: %v", err)
-	}
+		r.stop("n3")
+		if got := problems(); !strings.Contains(got, "n3 cannot be reached") || !strings.Contains(got, "quorum is at risk: 2 of 3") {
+			t.Errorf("one down: %s", got)
+		}
+		r.stop("n2")
+		if got := problems(); !strings.Contains(got, "no leader") || strings.Contains(got, "at risk") {
+			t.Errorf("two down: %s", got)
+		}
+		_, err := nodes[0].Propose(r.ctx(500*time.Millisecond), "notes", Command{Data: []byte("y")})
+		if err == nil || HappenedOf(err) != No {
+			t.Errorf("propose without a quorum: %v", err)
+		}
+	})
 }
 
 // A replica that has lost its data no longer knows how it has voted, so it must not start
 // empty.
 func TestReplicaWithLostDataDoesNotStart(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	nodes := r.form(3)
-	info := r.create(nodes[0], "notes", 3)
-	r.propose(nodes[0], "notes", "x")
-	r.eventually("n3 runs its replica", func() bool { // the command has needed only a majority
-		s, err := nodes[2].LocalStatus("notes")
-		return err == nil && s.Machine.State == "running"
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		info := r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "x")
+		r.eventually("n3 runs its replica", func() bool { // the command has needed only a majority
+			s, err := nodes[2].LocalStatus("notes")
+			return err == nil && s.Machine.State == "running"
+		})
+		r.stop("n3")
+		if err := os.RemoveAll(filepath.Join(nodes[2].dir, "groups", info.ID.String(), "replica")); err != nil {
+			t.Fatal(err)
+		}
+		nodes[2] = r.start("n3")
+		r.eventually("the replica reports why it does not run", func() bool {
+			s, err := nodes[2].LocalStatus("notes")
+			return err == nil && s.Role == "stopped" && strings.Contains(s.Err, "is gone: it cannot vote in its old place")
+		})
+		r.eventually("the other nodes say what to do", func() bool { // possible only after the other nodes have reached n3
+			s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
+			return err == nil && strings.Contains(strings.Join(s.Problems, "\n"), "diarchy group replace notes")
+		})
+		r.propose(nodes[2], "notes", "through n3")
 	})
-	r.stop("n3")
-	if err := os.RemoveAll(filepath.Join(nodes[2].dir, "groups", info.ID.String(), "replica")); err != nil {
-		t.Fatal(err)
-	}
-	nodes[2] = r.start("n3")
-	r.eventually("the replica reports why it does not run", func() bool {
-		s, err := nodes[2].LocalStatus("notes")
-		return err == nil && s.Role == "stopped" && strings.Contains(s.Err, "is gone: it cannot vote in its old place")
-	})
-	r.eventually("the other nodes say what to do", func() bool { // possible only after the other nodes have reached n3
-		s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
-		return err == nil && strings.Contains(strings.Join(s.Problems, "\n"), "diarchy group replace notes")
-	})
-	r.propose(nodes[2], "notes", "through n3")
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -23,8 +24,10 @@ func TestRestoreOfTheSystemGroup(t *testing.T) {
 	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			backup := checkRestoreKeepsTheCluster(t, newRig(t, driver))
-			checkRestoreIntoNewCluster(t, newRig(t, driver), backup)
+			synctest.Test(t, func(t *testing.T) {
+				backup := checkRestoreKeepsTheCluster(t, newRig(t, driver))
+				checkRestoreIntoNewCluster(t, newRig(t, driver), backup)
+			})
 		})
 	}
 }

@@ -2,14 +2,12 @@ package framework_test
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +17,9 @@ import (
 
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/lab/inprocess"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/noderig"
 )
 
 // notes is a machine that stores every command. Its answer is how many it has stored
@@ -83,45 +84,31 @@ func (m *notes) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) erro
 	return nil
 }
 
-// rig runs several nodes in this process, with real connections on loopback.
+// rig is a cluster in a bubble, whose groups run the machine "notes". A test may change
+// driver, tune and log before it starts a node.
 type rig struct {
-	t      *testing.T
-	driver EngineDriver
-	dir    string
-	tune   func(*NodeConfig)
-	log    *slog.Logger
-
-	mu      sync.Mutex
-	nodes   map[string]*rigNode // by name, including stopped ones
-	changed chan struct{}
+	t       *testing.T
+	cluster *noderig.Cluster
+	dir     string
+	driver  EngineDriver
+	tune    func(*NodeConfig)
+	log     *slog.Logger
 }
 
 type rigNode struct {
 	*Node
-	name    string
-	dir     string
-	id      NodeID
-	addr    string
-	streams *StreamNet
-	faults  *Faults
-	running bool
-	missed  bool // gossip reports the node as failed
+	member *inprocess.Member
+	name   string
+	dir    string
+	id     NodeID
 }
 
 func newRig(t *testing.T, driver EngineDriver) *rig {
-	r := &rig{t: t, driver: driver, dir: t.TempDir(), nodes: map[string]*rigNode{}, changed: make(chan struct{})}
+	c := noderig.New(t)
+	r := &rig{t: t, cluster: c, dir: c.Dir, driver: driver}
 	if os.Getenv("DIARCHY_TEST_LOG") != "" {
-		r.log = slog.New(slog.NewTextHandler(os.Stderr, nil))
+		r.log = slog.New(slog.NewTextHandler(t.Output(), nil))
 	}
-	t.Cleanup(func() {
-		var wg sync.WaitGroup
-		for name, n := range r.nodes {
-			if n.running {
-				wg.Go(func() { r.stop(name) })
-			}
-		}
-		wg.Wait()
-	})
 	return r
 }
 
@@ -131,155 +118,58 @@ func (r *rig) ctx(d time.Duration) context.Context {
 	return ctx
 }
 
-// members returns what gossip would report, sorted by name in descending order.
-func (r *rig) members() []NodeInfo {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var out []NodeInfo
-	for _, n := range r.nodes {
-		info := NodeInfo{ID: n.id, Name: n.name, Status: "failed", Version: "test", PeerAddr: n.addr, ClientAddr: "client-of-" + n.name}
-		if n.running && !n.missed {
-			info.Status = "alive"
-		}
-		if n.Node != nil {
-			info.Cluster = n.Cluster()
-		}
-		out = append(out, info)
-	}
-	slices.SortFunc(out, func(a, b NodeInfo) int { return cmp.Compare(b.Name, a.Name) })
-	return out
-}
-
-func (r *rig) membersChanged() <-chan struct{} {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.changed
-}
-
-func (r *rig) raise() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	close(r.changed)
-	r.changed = make(chan struct{})
-}
-
 // miss makes gossip report a node as failed.
 func (r *rig) miss(n *rigNode) {
-	r.mu.Lock()
-	n.missed = true
-	r.mu.Unlock()
-	r.raise()
-}
-
-func (r *rig) resolve(id NodeID) (string, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, n := range r.nodes {
-		if n.id == id && n.running {
-			return n.addr, true
-		}
+	for _, m := range r.cluster.Running() {
+		m.Miss(n.member)
 	}
-	return "", false
 }
 
 // start starts a node from its directory, at a new address each time.
 func (r *rig) start(name string) *rigNode {
 	r.t.Helper()
-	n, err := r.tryStart(name, name, filepath.Join(r.dir, name))
+	n, err := r.tryStart(name, filepath.Join(r.dir, name))
 	if err != nil {
 		r.t.Fatalf("start %s: %v", name, err)
 	}
 	return n
 }
 
-// tryStart starts a node with the given name. The rig lists it under key.
-func (r *rig) tryStart(key, name, dir string) (*rigNode, error) {
-	id, err := LoadNodeID(dir)
-	if err != nil {
-		return nil, err
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
-	n := &rigNode{name: name, dir: dir, id: id, addr: l.Addr().String(), faults: NewFaults()}
-	var node *Node
-	var nodeMu sync.Mutex
-	n.streams, err = NewStreams(StreamsConfig{Self: id, Name: name, Listener: l, Resolve: r.resolve, Faults: n.faults, Cluster: func() UUID {
-		nodeMu.Lock()
-		defer nodeMu.Unlock()
-		if node == nil {
-			return UUID{}
-		}
-		return node.Cluster()
-	}})
-	if err != nil {
-		return nil, err
-	}
+func (r *rig) tryStart(name, dir string) (*rigNode, error) {
 	c := NodeConfig{
-		ID: id, Name: name, DataDir: dir, Streams: n.streams, Engines: map[string]EngineDriver{"raft": r.driver},
+		Name: name, DataDir: dir, Engines: map[string]EngineDriver{"raft": r.driver},
 		Machines: func(_, m string) (fsm.Factory, error) {
 			if m != "builtin:notes" {
 				return nil, fmt.Errorf("there is no machine %q", m)
 			}
 			return func(context.Context) (fsm.Machine, error) { return &notes{}, nil }, nil
 		},
-		Members: r.members, MembersChanged: r.membersChanged,
-		PeerAddr: n.addr, ClientAddr: "client-of-" + name, Version: "test",
+		ClientAddr: "client-of-" + name, Version: "test",
 		Tick: 100 * time.Millisecond, CallTimeout: time.Second, LeaderWait: 2 * time.Second, Logger: r.log,
 	}
 	if r.tune != nil {
 		r.tune(&c)
 	}
-	nodeMu.Lock()
-	node, err = OpenNode(context.Background(), c)
-	nodeMu.Unlock()
+	m, err := r.cluster.Start(r.t.Context(), c, NewFaults())
 	if err != nil {
-		_ = n.streams.Close()
 		return nil, err
 	}
-	n.Node, n.running = node, true
-	r.mu.Lock()
-	r.nodes[key] = n
-	r.mu.Unlock()
-	r.raise()
-	return n, nil
+	return &rigNode{Node: m.Node, member: m, name: name, dir: dir, id: m.Info.ID}, nil
 }
 
-func (r *rig) stop(key string) {
+func (r *rig) stop(name string) {
 	r.t.Helper()
-	r.mu.Lock()
-	n := r.nodes[key]
-	n.running = false
-	r.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	if err := n.Close(ctx); err != nil {
-		r.t.Errorf("close %s: %v", key, err)
-	}
-	if err := n.streams.Close(); err != nil {
-		r.t.Errorf("close the streams of %s: %v", key, err)
-	}
-	r.raise()
+	running := r.cluster.Running()
+	r.cluster.Stop(running[slices.IndexFunc(running, func(m *inprocess.Member) bool { return m.Info.Name == name })])
 }
 
 // form starts nodes n1 to nN and forms a cluster of them.
-func (r *rig) form(count int) []*rigNode {
+func (r *rig) form(count int) (nodes []*rigNode) {
 	r.t.Helper()
-	var nodes []*rigNode
-	var ids []NodeID
 	for i := range count {
-		n := r.start(fmt.Sprintf("n%d", i+1))
-		nodes, ids = append(nodes, n), append(ids, n.id)
+		nodes = append(nodes, r.start(fmt.Sprintf("n%d", i+1)))
 	}
-	for _, n := range nodes {
-		if err := n.Form(r.ctx(5*time.Second), ClusterID(ids), ids); err != nil {
-			r.t.Fatalf("form: %v", err)
-		}
-	}
-	for _, n := range nodes {
-		r.registered(n)
-	}
+	r.cluster.Form()
 	return nodes
 }
 
@@ -290,15 +180,9 @@ func (r *rig) registered(n *rigNode) {
 	}
 }
 
-// eventually polls until the condition is true, or fails the test after 20 s.
 func (r *rig) eventually(what string, ok func() bool) {
 	r.t.Helper()
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if ok() {
-			return
-		}
-	}
-	r.t.Fatalf("timeout: %s", what)
+	eventually.True(r.t, what, ok)
 }
 
 func (r *rig) create(n *rigNode, name string, replicas int) GroupInfo {
@@ -310,8 +194,8 @@ func (r *rig) create(n *rigNode, name string, replicas int) GroupInfo {
 	return info
 }
 
-// propose executes a command exactly once. It retries, because on a slow computer the
-// group may lose its leader.
+// propose executes a command exactly once. It retries, because the group may be between
+// two leaders.
 func (r *rig) propose(n *rigNode, group, data string) Receipt {
 	r.t.Helper()
 	ctx := r.ctx(20 * time.Second)

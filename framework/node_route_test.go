@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	. "github.com/diarchy/diarchy/framework"
 )
@@ -30,59 +31,61 @@ func (e refusing) Propose(batch []Proposal) {
 // On every node, each request of a batch gets its own answer, although some of them
 // are refused and some must not be forwarded. A command that may have happened is sent once.
 func TestRequestsOfOneBatchAreRoutedEachByTheRule(t *testing.T) {
-	var again, maybe atomic.Int64 // how often the leader's engine got these commands
-	d := newSharedWorld().driver()
-	open := d.New
-	d.New = func(ctx context.Context, c EngineConfig) (Engine, error) {
-		e, err := open(ctx, c)
-		return refusing{e, c.Host, func(p Proposal) error {
-			switch last := p.Data[len(p.Data)-1]; {
-			case c.Group.Name != "notes" || p.Kind != KindCommand:
-			case last == 'a' && again.Add(1) <= 2:
-				return ErrNotLeader
-			case last == 'm':
-				maybe.Add(1)
-				return ErrMaybe
-			}
-			return nil
-		}}, err
-	}
-	r := newRig(t, d)
-	nodes := r.form(4)
-	r.create(nodes[0], "notes", 3)
-	r.propose(nodes[0], "notes", "x")
-	leader, followers, others := hosts(t, r, nodes, "notes")
-	for _, n := range []*rigNode{leader, followers[0], others[0]} {
-		r.propose(n, "notes", "x")
-		var elsewhere error
-		if n != leader {
-			elsewhere = ErrNotLeader
-		}
-		var answers sync.WaitGroup
-		check := func(what string, want ...error) func(int, error) {
-			answers.Add(len(want))
-			return func(i int, err error) {
-				if !errors.Is(err, want[i]) || want[i] != nil && HappenedOf(err) != HappenedOf(want[i]) {
-					t.Errorf("%s %d on %s: %v, not %v", what, i, n.name, err, want[i])
+	synctest.Test(t, func(t *testing.T) {
+		var again, maybe atomic.Int64 // how often the leader's engine got these commands
+		d := newSharedWorld().driver()
+		open := d.New
+		d.New = func(ctx context.Context, c EngineConfig) (Engine, error) {
+			e, err := open(ctx, c)
+			return refusing{e, c.Host, func(p Proposal) error {
+				switch last := p.Data[len(p.Data)-1]; {
+				case c.Group.Name != "notes" || p.Kind != KindCommand:
+				case last == 'a' && again.Add(1) <= 2:
+					return ErrNotLeader
+				case last == 'm':
+					maybe.Add(1)
+					return ErrMaybe
 				}
-				answers.Done()
+				return nil
+			}}, err
+		}
+		r := newRig(t, d)
+		nodes := r.form(4)
+		r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "x")
+		leader, followers, others := hosts(t, r, nodes, "notes")
+		for _, n := range []*rigNode{leader, followers[0], others[0]} {
+			r.propose(n, "notes", "x")
+			var elsewhere error
+			if n != leader {
+				elsewhere = ErrNotLeader
+			}
+			var answers sync.WaitGroup
+			check := func(what string, want ...error) func(int, error) {
+				answers.Add(len(want))
+				return func(i int, err error) {
+					if !errors.Is(err, want[i]) || want[i] != nil && HappenedOf(err) != HappenedOf(want[i]) {
+						t.Errorf("%s %d on %s: %v, not %v", what, i, n.name, err, want[i])
+					}
+					answers.Done()
+				}
+			}
+			again.Store(1)
+			maybe.Store(0)
+			write := check("command", elsewhere, ErrMaybe, ErrNotLeader, nil) // a stream's command that waited would be overtaken
+			n.ProposeAsync(r.ctx(beforeGivenUp), "notes", []Command{{Data: []byte("n"), NoForward: true}, {Data: []byte("m")}, {Data: []byte("a")}, {Data: []byte("x")}},
+				func(i int, _ Receipt, err error) { write(i, err) })
+			read := check("read", nil, elsewhere, nil, nil)
+			n.QueryAsync(r.ctx(beforeGivenUp), "notes", []ReadQuery{{Consistency: Stale}, {NoForward: true}, {}, {Consistency: FromLeader}},
+				func(i int, _ Answer, err error) { read(i, err) })
+			answers.Wait()
+			if again.Load() != 2 || maybe.Load() != 1 {
+				t.Errorf("on %s, the refused command was sent %d times, and the unknown one %d times", n.name, again.Load()-1, maybe.Load())
+			}
+			again.Store(0) // the command of a caller that waits is sent again
+			if _, err := n.Propose(r.ctx(beforeGivenUp), "notes", Command{Data: []byte("a")}); err != nil || again.Load() != 3 {
+				t.Errorf("on %s, after %d attempts: %v", n.name, again.Load(), err)
 			}
 		}
-		again.Store(1)
-		maybe.Store(0)
-		write := check("command", elsewhere, ErrMaybe, ErrNotLeader, nil) // a stream's command that waited would be overtaken
-		n.ProposeAsync(r.ctx(beforeGivenUp), "notes", []Command{{Data: []byte("n"), NoForward: true}, {Data: []byte("m")}, {Data: []byte("a")}, {Data: []byte("x")}},
-			func(i int, _ Receipt, err error) { write(i, err) })
-		read := check("read", nil, elsewhere, nil, nil)
-		n.QueryAsync(r.ctx(beforeGivenUp), "notes", []ReadQuery{{Consistency: Stale}, {NoForward: true}, {}, {Consistency: FromLeader}},
-			func(i int, _ Answer, err error) { read(i, err) })
-		answers.Wait()
-		if again.Load() != 2 || maybe.Load() != 1 {
-			t.Errorf("on %s, the refused command was sent %d times, and the unknown one %d times", n.name, again.Load()-1, maybe.Load())
-		}
-		again.Store(0) // the command of a caller that waits is sent again
-		if _, err := n.Propose(r.ctx(beforeGivenUp), "notes", Command{Data: []byte("a")}); err != nil || again.Load() != 3 {
-			t.Errorf("on %s, after %d attempts: %v", n.name, again.Load(), err)
-		}
-	}
+	})
 }

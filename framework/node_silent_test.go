@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -25,91 +26,99 @@ func formWithOutsider(t *testing.T, tune func(*NodeConfig)) (r *rig, outsider, l
 	r.create(nodes[0], "notes", 3)
 	r.propose(nodes[0], "notes", "x")
 	leader, followers, others := hosts(t, r, nodes, "notes")
-	r.propose(others[0], "notes", "y") // the outsider now has connections and knows the leader
-	t.Cleanup(others[0].faults.Clear)  // otherwise the nodes wait for each other when they close
+	r.propose(others[0], "notes", "y")       // the outsider now has connections and knows the leader
+	t.Cleanup(others[0].member.Faults.Clear) // otherwise the nodes wait for each other when they close
 	return r, others[0], leader, followers
 }
 
 // Any replica can answer a stale read, but only the replica that is asked last is
 // reachable.
 func TestReadsSkipSilentReplicas(t *testing.T) {
-	r, outsider, leader, followers := formWithOutsider(t, nil)
-	replicas := append(followers, leader)
-	slices.SortFunc(replicas, func(a, b *rigNode) int { return cmp.Compare(a.id, b.id) }) // the order in which they are asked
-	for _, silent := range replicas[:2] {
-		outsider.faults.Cut(silent.id, BothWays)
-	}
-	if a, err := outsider.Query(r.ctx(beforeGivenUp), "notes", ReadQuery{Consistency: Stale}); err != nil || len(a.Value) == 0 {
-		t.Errorf("a stale read: %q, %v", a.Value, err)
-	}
-	if number, err := outsider.WaitIndex(r.ctx(beforeGivenUp), "notes", 0); err != nil || number == 0 {
-		t.Errorf("wait for a command: %d, %v", number, err)
-	}
-	enough := errors.New("enough")
-	if err := outsider.Tail(r.ctx(beforeGivenUp), "notes", 1, func(TailEntry) error { return enough }); !errors.Is(err, enough) {
-		t.Errorf("tail: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r, outsider, leader, followers := formWithOutsider(t, nil)
+		replicas := append(followers, leader)
+		slices.SortFunc(replicas, func(a, b *rigNode) int { return cmp.Compare(a.id, b.id) }) // the order in which they are asked
+		for _, silent := range replicas[:2] {
+			outsider.member.Faults.Cut(silent.id, BothWays)
+		}
+		if a, err := outsider.Query(r.ctx(beforeGivenUp), "notes", ReadQuery{Consistency: Stale}); err != nil || len(a.Value) == 0 {
+			t.Errorf("a stale read: %q, %v", a.Value, err)
+		}
+		if number, err := outsider.WaitIndex(r.ctx(beforeGivenUp), "notes", 0); err != nil || number == 0 {
+			t.Errorf("wait for a command: %d, %v", number, err)
+		}
+		enough := errors.New("enough")
+		if err := outsider.Tail(r.ctx(beforeGivenUp), "notes", 1, func(TailEntry) error { return enough }); !errors.Is(err, enough) {
+			t.Errorf("tail: %v", err)
+		}
+	})
 }
 
 // A Tail continues on another replica when the followed replica falls silent.
 func TestTailLeavesSilentReplica(t *testing.T) {
-	r, outsider, leader, followers := formWithOutsider(t, nil)
-	heard := make(chan string, 10)
-	ctx, cancel := context.WithCancel(r.ctx(time.Minute))
-	ended := make(chan error, 1)
-	go func() {
-		ended <- outsider.Tail(ctx, "notes", 1, func(e TailEntry) error { heard <- string(e.Data); return nil })
-	}()
-	for _, want := range []string{"x", "y"} {
-		if got := <-heard; got != want {
-			t.Fatalf("heard %q, expected %q", got, want)
+	synctest.Test(t, func(t *testing.T) {
+		r, outsider, leader, followers := formWithOutsider(t, nil)
+		heard := make(chan string, 10)
+		ctx, cancel := context.WithCancel(r.ctx(time.Minute))
+		ended := make(chan error, 1)
+		go func() {
+			ended <- outsider.Tail(ctx, "notes", 1, func(e TailEntry) error { heard <- string(e.Data); return nil })
+		}()
+		for _, want := range []string{"x", "y"} {
+			if got := <-heard; got != want {
+				t.Fatalf("heard %q, expected %q", got, want)
+			}
 		}
-	}
-	for _, silent := range followers {
-		outsider.faults.Cut(silent.id, BothWays)
-		r.miss(silent)
-	}
-	r.propose(leader, "notes", "z")
-	select {
-	case got := <-heard:
-		if got != "z" {
-			t.Errorf("heard %q", got)
+		for _, silent := range followers {
+			outsider.member.Faults.Cut(silent.id, BothWays)
+			r.miss(silent)
 		}
-	case <-time.After(beforeGivenUp):
-		t.Error("the next command did not arrive")
-	}
-	cancel()
-	<-ended
+		r.propose(leader, "notes", "z")
+		select {
+		case got := <-heard:
+			if got != "z" {
+				t.Errorf("heard %q", got)
+			}
+		case <-time.After(beforeGivenUp):
+			t.Error("the next command did not arrive")
+		}
+		cancel()
+		<-ended
+	})
 }
 
 // A node without a replica asks the group's other nodes for the new leader.
 func TestSilentLeaderIsReplacedWithoutLocalReplica(t *testing.T) {
-	r, outsider, leader, followers := formWithOutsider(t, nil)
-	outsider.faults.Cut(leader.id, BothWays)
-	ctx := r.ctx(beforeGivenUp)
-	ended := make(chan error, 2)
-	go func() { _, err := outsider.Query(ctx, "notes", ReadQuery{}); ended <- err }()
-	go func() { ended <- outsider.OpenSession(ctx, "notes", SessionID{1}, SessionOptions{}) }()
-	handOver(ctx, r, followers)
-	for range 2 {
-		if err := <-ended; err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		r, outsider, leader, followers := formWithOutsider(t, nil)
+		outsider.member.Faults.Cut(leader.id, BothWays)
+		ctx := r.ctx(beforeGivenUp)
+		ended := make(chan error, 2)
+		go func() { _, err := outsider.Query(ctx, "notes", ReadQuery{}); ended <- err }()
+		go func() { ended <- outsider.OpenSession(ctx, "notes", SessionID{1}, SessionOptions{}) }()
+		handOver(ctx, r, followers)
+		for range 2 {
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		}
+		if _, err := outsider.Propose(ctx, "notes", Command{Data: []byte("z"), Session: Session{ID: SessionID{1}, Seq: 1}}); err != nil {
 			t.Error(err)
 		}
-	}
-	if _, err := outsider.Propose(ctx, "notes", Command{Data: []byte("z"), Session: Session{ID: SessionID{1}, Seq: 1}}); err != nil {
-		t.Error(err)
-	}
+	})
 }
 
 // A node that gossip reports as failed must not delay the status.
 func TestStatusSkipsSilentNode(t *testing.T) {
-	r, outsider, leader, followers := formWithOutsider(t, func(c *NodeConfig) { c.CallTimeout = time.Minute })
-	outsider.faults.Cut(followers[0].id, BothWays)
-	r.miss(followers[0])
-	r.eventually("a status without the silent node", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-		defer cancel()
-		s, err := outsider.GroupStatus(ctx, "notes")
-		return ctx.Err() == nil && err == nil && s.Leader == leader.id
+	synctest.Test(t, func(t *testing.T) {
+		r, outsider, leader, followers := formWithOutsider(t, func(c *NodeConfig) { c.CallTimeout = time.Minute })
+		outsider.member.Faults.Cut(followers[0].id, BothWays)
+		r.miss(followers[0])
+		r.eventually("a status without the silent node", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+			defer cancel()
+			s, err := outsider.GroupStatus(ctx, "notes")
+			return ctx.Err() == nil && err == nil && s.Leader == leader.id
+		})
 	})
 }

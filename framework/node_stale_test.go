@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -37,12 +38,12 @@ func (m *blockingNotes) Query(ctx context.Context, q fsm.Query) ([]byte, error) 
 // the leader blocks.
 func formBlocking(t *testing.T) (r *rig, leader *rigNode, followers []*rigNode, asked, ended chan struct{}) {
 	r = newRig(t, newSharedWorld().driver())
-	silent := map[NodeID]*atomic.Bool{}
+	silent := map[string]*atomic.Bool{}
 	asked, ended = make(chan struct{}, 10), make(chan struct{}, 10)
 	release := make(chan struct{})
 	r.tune = func(c *NodeConfig) {
 		flag := new(atomic.Bool)
-		silent[c.ID] = flag
+		silent[c.Name] = flag
 		c.Machines = func(string, string) (fsm.Factory, error) {
 			return func(context.Context) (fsm.Machine, error) {
 				return &blockingNotes{silent: flag, asked: asked, release: release, ended: ended}, nil
@@ -54,7 +55,7 @@ func formBlocking(t *testing.T) (r *rig, leader *rigNode, followers []*rigNode, 
 	r.create(nodes[0], "notes", 3)
 	r.propose(nodes[0], "notes", "x")
 	leader, followers, _ = hosts(t, r, nodes, "notes")
-	silent[leader.id].Store(true)
+	silent[leader.name].Store(true)
 	return r, leader, followers, asked, ended
 }
 
@@ -75,48 +76,52 @@ func handOver(ctx context.Context, r *rig, followers []*rigNode) {
 // A read waits for a leader that does not answer. As soon as there is a new leader, that
 // leader answers the read, and the old one stops working on it.
 func TestReadMovesToNewLeader(t *testing.T) {
-	r, _, followers, asked, ended := formBlocking(t)
-	type reply struct {
-		a   Answer
-		err error
-	}
-	answered := make(chan reply, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	go func() {
-		a, err := followers[0].Query(ctx, "notes", ReadQuery{})
-		answered <- reply{a, err}
-	}()
-	<-asked
-	handOver(ctx, r, followers)
-	if got := <-answered; got.err != nil || string(got.a.Value) != "x" {
-		t.Fatalf("%q, %v", got.a.Value, got.err)
-	}
-	<-ended
+	synctest.Test(t, func(t *testing.T) {
+		r, _, followers, asked, ended := formBlocking(t)
+		type reply struct {
+			a   Answer
+			err error
+		}
+		answered := make(chan reply, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		go func() {
+			a, err := followers[0].Query(ctx, "notes", ReadQuery{})
+			answered <- reply{a, err}
+		}()
+		<-asked
+		handOver(ctx, r, followers)
+		if got := <-answered; got.err != nil || string(got.a.Value) != "x" {
+			t.Fatalf("%q, %v", got.a.Value, got.err)
+		}
+		<-ended
+	})
 }
 
 // OpenSession must move to a new leader, like a read.
 func TestOpenSessionMovesToNewLeader(t *testing.T) {
-	r, leader, followers, asked, _ := formBlocking(t)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	go func() { _, _ = leader.Propose(ctx, "notes", Command{Data: []byte("y")}) }()
-	<-asked // the old leader's machine is blocked now
-	last := func() Position {
-		s, err := leader.LocalStatus("notes")
-		if err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		r, leader, followers, asked, _ := formBlocking(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		go func() { _, _ = leader.Propose(ctx, "notes", Command{Data: []byte("y")}) }()
+		<-asked // the old leader's machine is blocked now
+		last := func() Position {
+			s, err := leader.LocalStatus("notes")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return s.Last
+		}
+		before := last()
+		opened := make(chan error, 1)
+		go func() { opened <- followers[0].OpenSession(ctx, "notes", SessionID{1}, SessionOptions{}) }()
+		r.eventually("the leader has the session in its log", func() bool { return last() > before })
+		handOver(ctx, r, followers)
+		if err := <-opened; err != nil {
 			t.Fatal(err)
 		}
-		return s.Last
-	}
-	before := last()
-	opened := make(chan error, 1)
-	go func() { opened <- followers[0].OpenSession(ctx, "notes", SessionID{1}, SessionOptions{}) }()
-	r.eventually("the leader has the session in its log", func() bool { return last() > before })
-	handOver(ctx, r, followers)
-	if err := <-opened; err != nil {
-		t.Fatal(err)
-	}
+	})
 }
 
 // Apply blocks while the field "silent" is true.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -42,50 +43,52 @@ func TestStuckFollowerIsReported(t *testing.T) {
 	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r, lines := newRig(t, driver), &stuckLines{}
-			var ahead atomic.Int64 // of all clocks
-			r.log = slog.New(slog.NewTextHandler(lines, nil))
-			disks, metrics := map[string]*engine.DiskFaults{}, map[string]*prometheus.Registry{}
-			r.tune = func(c *NodeConfig) {
-				disks[c.Name], metrics[c.Name] = engine.NewDiskFaults(), prometheus.NewRegistry()
-				c.DiskFaults, c.Metrics = disks[c.Name], metrics[c.Name]
-				c.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-			}
-			nodes := r.form(3)
-			r.create(nodes[0], "notes", 3)
-			status := func(n *rigNode) GroupStatus {
-				s, _ := n.GroupStatus(r.ctx(5*time.Second), "notes")
-				return s
-			}
-			var stuck, other *rigNode
-			r.eventually("the group has a leader", func() bool {
-				leader := status(nodes[0]).Leader
-				followers := slices.DeleteFunc(slices.Clone(nodes), func(n *rigNode) bool { return n.id == leader })
-				stuck, other = followers[0], followers[1]
-				return len(followers) == 2
-			})
-			reported := func() bool {
-				return strings.Contains(strings.Join(status(other).Problems, "\n"), "replica "+stuck.name+": it makes no progress: it stores none")
-			}
-			disks[other.name].Set(engine.DiskFault{Slow: time.Hour})
-			r.propose(stuck, "notes", "before") // needs this follower's confirmation, so the leader knows where it is
-			disks[other.name].Set(engine.DiskFault{})
-			disks[stuck.name].Set(engine.DiskFault{Slow: time.Hour})
-			defer disks[stuck.name].Set(engine.DiskFault{})
-			r.propose(other, "notes", "after")
-			r.eventually("the status has the problem", func() bool {
-				ahead.Add(int64(400 * time.Millisecond))
-				return reported()
-			})
-			r.eventually("the metrics have the problem", func() bool { return stuckMembers(t, metrics) == stuck.name })
-			disks[stuck.name].Set(engine.DiskFault{})
-			r.eventually("the problem ends", func() bool { return !reported() && stuckMembers(t, metrics) == "" })
-			if lines.count("WARN", "makes no progress", "group=notes replica="+stuck.name) != 1 || lines.count("group=notes") != 2 {
-				for line := range lines.Range {
-					t.Log(line)
+			synctest.Test(t, func(t *testing.T) {
+				r, lines := newRig(t, driver), &stuckLines{}
+				var ahead atomic.Int64 // of all clocks
+				r.log = slog.New(slog.NewTextHandler(lines, nil))
+				disks, metrics := map[string]*engine.DiskFaults{}, map[string]*prometheus.Registry{}
+				r.tune = func(c *NodeConfig) {
+					disks[c.Name], metrics[c.Name] = engine.NewDiskFaults(), prometheus.NewRegistry()
+					c.DiskFaults, c.Metrics = disks[c.Name], metrics[c.Name]
+					c.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 				}
-				t.Error("expected one warning in the log, and its end")
-			}
+				nodes := r.form(3)
+				r.create(nodes[0], "notes", 3)
+				status := func(n *rigNode) GroupStatus {
+					s, _ := n.GroupStatus(r.ctx(5*time.Second), "notes")
+					return s
+				}
+				var stuck, other *rigNode
+				r.eventually("the group has a leader", func() bool {
+					leader := status(nodes[0]).Leader
+					followers := slices.DeleteFunc(slices.Clone(nodes), func(n *rigNode) bool { return n.id == leader })
+					stuck, other = followers[0], followers[1]
+					return len(followers) == 2
+				})
+				reported := func() bool {
+					return strings.Contains(strings.Join(status(other).Problems, "\n"), "replica "+stuck.name+": it makes no progress: it stores none")
+				}
+				disks[other.name].Set(engine.DiskFault{Slow: time.Hour})
+				r.propose(stuck, "notes", "before") // needs this follower's confirmation, so the leader knows where it is
+				disks[other.name].Set(engine.DiskFault{})
+				disks[stuck.name].Set(engine.DiskFault{Slow: time.Hour})
+				defer disks[stuck.name].Set(engine.DiskFault{})
+				r.propose(other, "notes", "after")
+				r.eventually("the status has the problem", func() bool {
+					ahead.Add(int64(400 * time.Millisecond))
+					return reported()
+				})
+				r.eventually("the metrics have the problem", func() bool { return stuckMembers(t, metrics) == stuck.name })
+				disks[stuck.name].Set(engine.DiskFault{})
+				r.eventually("the problem ends", func() bool { return !reported() && stuckMembers(t, metrics) == "" })
+				if lines.count("WARN", "makes no progress", "group=notes replica="+stuck.name) != 1 || lines.count("group=notes") != 2 {
+					for line := range lines.Range {
+						t.Log(line)
+					}
+					t.Error("expected one warning in the log, and its end")
+				}
+			})
 		})
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/goleak"
 
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/raftengine"
@@ -38,7 +38,9 @@ func TestNodes(t *testing.T) {
 	for name, check := range checks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			check(t, newRig(t, newSharedWorld().driver()))
+			synctest.Test(t, func(t *testing.T) {
+				check(t, newRig(t, newSharedWorld().driver()))
+			})
 		})
 	}
 }
@@ -51,9 +53,11 @@ func TestNodesOnRaft(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newRig(t, raftengine.Driver())
-			r.tune = func(c *NodeConfig) { c.Heartbeat, c.Election = 250*time.Millisecond, 250*time.Millisecond }
-			check(t, r)
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t, raftengine.Driver())
+				r.tune = func(c *NodeConfig) { c.Heartbeat, c.Election = 250*time.Millisecond, 250*time.Millisecond }
+				check(t, r)
+			})
 		})
 	}
 }
@@ -111,19 +115,21 @@ func hosts(t *testing.T, r *rig, nodes []*rigNode, group string) (leader *rigNod
 }
 
 func TestNoForwardNamesTheLeadersClientAddress(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	nodes := r.form(4)
-	r.create(nodes[0], "notes", 3)
-	r.propose(nodes[0], "notes", "x")
-	leader, followers, others := hosts(t, r, nodes, "notes")
-	for _, n := range append(followers, others...) {
-		r.propose(n, "notes", "so that the node knows the leader")
-		_, err := n.Propose(r.ctx(5*time.Second), "notes", Command{Data: []byte("y"), NoForward: true})
-		var e *Error
-		if !errors.As(err, &e) || e.Code != CodeNotLeader || e.Happened != No || e.LeaderAddr != "client-of-"+leader.name {
-			t.Errorf("through %s: %+v", n.name, e)
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(4)
+		r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "x")
+		leader, followers, others := hosts(t, r, nodes, "notes")
+		for _, n := range append(followers, others...) {
+			r.propose(n, "notes", "so that the node knows the leader")
+			_, err := n.Propose(r.ctx(5*time.Second), "notes", Command{Data: []byte("y"), NoForward: true})
+			var e *Error
+			if !errors.As(err, &e) || e.Code != CodeNotLeader || e.Happened != No || e.LeaderAddr != "client-of-"+leader.name {
+				t.Errorf("through %s: %+v", n.name, e)
+			}
 		}
-	}
+	})
 }
 
 func checkEachAsyncProposalIsAnsweredOnce(t *testing.T, r *rig) {
@@ -131,7 +137,6 @@ func checkEachAsyncProposalIsAnsweredOnce(t *testing.T, r *rig) {
 	r.create(nodes[0], "notes", 3)
 	r.propose(nodes[0], "notes", "first")
 	const count = 2000
-	done := 0 // commands that were acknowledged as executed
 	for _, n := range nodes {
 		var mu sync.Mutex
 		told := map[int]int{}
@@ -144,11 +149,8 @@ func checkEachAsyncProposalIsAnsweredOnce(t *testing.T, r *rig) {
 		n.ProposeAsync(r.ctx(20*time.Second), "notes", cs, func(i int, _ Receipt, err error) {
 			mu.Lock()
 			told[i]++
-			if err == nil {
-				done++
-			}
 			mu.Unlock()
-			if err != nil && HappenedOf(err) != Maybe { // on a slow computer the group may lose its leader
+			if err != nil {
 				t.Errorf("%s %d: %v", n.name, i, err)
 			}
 			wg.Done() // panics if a command is answered twice
@@ -160,8 +162,8 @@ func checkEachAsyncProposalIsAnsweredOnce(t *testing.T, r *rig) {
 	}
 	got := strings.Fields(r.read(nodes[0], "notes"))
 	slices.Sort(got)
-	if twice := len(got) - len(slices.Compact(got)); done == 0 || len(got) < 1+done || len(got) > 1+4*count || twice > 0 {
-		t.Errorf("of %d commands %d were acknowledged, %d were executed, %d of them twice", 1+4*count, 1+done, len(got), twice)
+	if twice := len(got) - len(slices.Compact(got)); len(got) != 1+4*count || twice > 0 {
+		t.Errorf("of %d commands %d were executed, %d of them twice", 1+4*count, len(got), twice)
 	}
 }
 
@@ -232,36 +234,37 @@ func checkGroupsServeWithoutTheSystemGroup(t *testing.T, r *rig) {
 	}
 }
 
+// A bubble fails its test if a goroutine remains.
 func TestCloseLeavesNothing(t *testing.T) {
-	before := goleak.IgnoreCurrent()
-	t.Cleanup(func() { goleak.VerifyNone(t, before) }) // after the rig's cleanup
-	r := newRig(t, raftengine.Driver())
-	r.tune = func(c *NodeConfig) {
-		c.Heartbeat, c.Election = 250*time.Millisecond, 250*time.Millisecond
-		c.Metrics = prometheus.NewRegistry()
-	}
-	nodes := r.form(4)
-	r.create(nodes[0], "notes", 3)
-	for _, n := range nodes {
-		r.propose(n, "notes", "x")
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	for _, n := range nodes {
-		wg.Go(func() {
-			err := n.Tail(ctx, "notes", 0, func(TailEntry) error { return nil })
-			if err == nil {
-				t.Error("a tail ended without an error")
-			}
-		})
-		wg.Go(func() { _, _ = n.WaitIndex(ctx, "notes", 1000) })
-	}
-	for _, n := range nodes {
-		r.stop(n.name)
-	}
-	cancel()
-	wg.Wait()
-	if _, err := nodes[0].Propose(context.Background(), "notes", Command{Data: []byte("x")}); err == nil {
-		t.Error("a closed node accepted a command")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, raftengine.Driver())
+		r.tune = func(c *NodeConfig) {
+			c.Heartbeat, c.Election = 250*time.Millisecond, 250*time.Millisecond
+			c.Metrics = prometheus.NewRegistry()
+		}
+		nodes := r.form(4)
+		r.create(nodes[0], "notes", 3)
+		for _, n := range nodes {
+			r.propose(n, "notes", "x")
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		var wg sync.WaitGroup
+		for _, n := range nodes {
+			wg.Go(func() {
+				err := n.Tail(ctx, "notes", 0, func(TailEntry) error { return nil })
+				if err == nil {
+					t.Error("a tail ended without an error")
+				}
+			})
+			wg.Go(func() { _, _ = n.WaitIndex(ctx, "notes", 1000) })
+		}
+		for _, n := range nodes {
+			r.stop(n.name)
+		}
+		cancel()
+		wg.Wait()
+		if _, err := nodes[0].Propose(context.Background(), "notes", Command{Data: []byte("x")}); err == nil {
+			t.Error("a closed node accepted a command")
+		}
+	})
 }

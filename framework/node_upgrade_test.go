@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -54,56 +55,58 @@ func (o *offers) tune(c *NodeConfig) {
 // that was down and on a new replica. A node whose configuration still names the old
 // version must accept the upgraded group.
 func TestUpgradeReachesEveryNode(t *testing.T) {
-	r := newRig(t, newSharedWorld().driver())
-	o := &offers{}
-	r.tune = o.tune
-	nodes := r.form(4)
-	spec := GroupSpec{Name: "notes", Machine: "plugin:notes", Replicas: 3}
-	info, err := nodes[0].CreateGroup(r.ctx(15*time.Second), spec)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.propose(nodes[0], "notes", "old")
-	_, followers, others := hosts(t, r, nodes, "notes")
-	runs := func(n *rigNode, version, state string) {
-		t.Helper()
-		r.eventually(n.name+" is "+state+" with version "+version, func() bool {
-			s, err := n.LocalStatus("notes")
-			return err == nil && s.Machine.Version == version && s.Machine.State == state
-		})
-	}
-	for _, f := range followers {
-		runs(f, "1", "running") // the upgrade tries the new machine only on nodes whose old machine runs
-	}
-	o.lack(followers[0].name, "plugin:notes@2")
-	_, err = others[0].Upgrade(r.ctx(20*time.Second), "notes", "plugin:notes@2")
-	if !errors.Is(err, ErrInvalid) || HappenedOf(err) != No || !strings.Contains(err.Error(), followers[0].name) || !strings.Contains(err.Error(), "there is no machine plugin:notes@2") {
-		t.Errorf("one replica lacks it: %v", err)
-	}
-	away := followers[1]
-	r.stop(away.name)
-	o.lack("", "")
-	rep, err := others[0].Upgrade(r.ctx(20*time.Second), "notes", "plugin:notes@2")
-	if err != nil || rep.Version != "2" || rep.Number != 1 || !slices.Equal(rep.Untried, []NodeID{away.id}) {
-		t.Fatalf("%+v, %v", rep, err)
-	}
-	if again, err := nodes[0].Upgrade(r.ctx(20*time.Second), "notes", "plugin:notes@2"); err != nil || again.Version != "2" || again.Number != 0 {
-		t.Errorf("asked again: %+v, %v", again, err)
-	}
-	r.propose(others[0], "notes", "new")
-	o.lack(away.name, "plugin:notes@2")
-	back := r.start(away.name)
-	runs(back, "1", "down")
-	o.lack("", "")
-	runs(back, "2", "running")
-	if got, err := back.Ensure(r.ctx(20*time.Second), spec); err != nil || got.Machine != "plugin:notes@2" || got.FirstMachine != "plugin:notes" || got.ID != info.ID {
-		t.Errorf("a configuration with the old version: %+v, %v", got, err)
-	}
-	if err := others[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: AddLearner, Node: others[0].name}); err != nil {
-		t.Fatal(err)
-	}
-	runs(others[0], "2", "running")
-	if got := r.read(others[0], "notes"); got != "old new" {
-		t.Errorf("%q", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		o := &offers{}
+		r.tune = o.tune
+		nodes := r.form(4)
+		spec := GroupSpec{Name: "notes", Machine: "plugin:notes", Replicas: 3}
+		info, err := nodes[0].CreateGroup(r.ctx(15*time.Second), spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.propose(nodes[0], "notes", "old")
+		_, followers, others := hosts(t, r, nodes, "notes")
+		runs := func(n *rigNode, version, state string) {
+			t.Helper()
+			r.eventually(n.name+" is "+state+" with version "+version, func() bool {
+				s, err := n.LocalStatus("notes")
+				return err == nil && s.Machine.Version == version && s.Machine.State == state
+			})
+		}
+		for _, f := range followers {
+			runs(f, "1", "running") // the upgrade tries the new machine only on nodes whose old machine runs
+		}
+		o.lack(followers[0].name, "plugin:notes@2")
+		_, err = others[0].Upgrade(r.ctx(20*time.Second), "notes", "plugin:notes@2")
+		if !errors.Is(err, ErrInvalid) || HappenedOf(err) != No || !strings.Contains(err.Error(), followers[0].name) || !strings.Contains(err.Error(), "there is no machine plugin:notes@2") {
+			t.Errorf("one replica lacks it: %v", err)
+		}
+		away := followers[1]
+		r.stop(away.name)
+		o.lack("", "")
+		rep, err := others[0].Upgrade(r.ctx(20*time.Second), "notes", "plugin:notes@2")
+		if err != nil || rep.Version != "2" || rep.Number != 1 || !slices.Equal(rep.Untried, []NodeID{away.id}) {
+			t.Fatalf("%+v, %v", rep, err)
+		}
+		if again, err := nodes[0].Upgrade(r.ctx(20*time.Second), "notes", "plugin:notes@2"); err != nil || again.Version != "2" || again.Number != 0 {
+			t.Errorf("asked again: %+v, %v", again, err)
+		}
+		r.propose(others[0], "notes", "new")
+		o.lack(away.name, "plugin:notes@2")
+		back := r.start(away.name)
+		runs(back, "1", "down")
+		o.lack("", "")
+		runs(back, "2", "running")
+		if got, err := back.Ensure(r.ctx(20*time.Second), spec); err != nil || got.Machine != "plugin:notes@2" || got.FirstMachine != "plugin:notes" || got.ID != info.ID {
+			t.Errorf("a configuration with the old version: %+v, %v", got, err)
+		}
+		if err := others[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: AddLearner, Node: others[0].name}); err != nil {
+			t.Fatal(err)
+		}
+		runs(others[0], "2", "running")
+		if got := r.read(others[0], "notes"); got != "old new" {
+			t.Errorf("%q", got)
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -94,28 +95,30 @@ func checkRecoverAfterTheQuorumIsLost(t *testing.T, r *rig) {
 }
 
 func TestRecoverRefuses(t *testing.T) {
-	w := newSharedWorld()
-	r := newRig(t, w.driver())
-	nodes := r.form(1)
-	r.create(nodes[0], "notes", 1)
-	r.propose(nodes[0], "notes", "x")
-	c := RecoverConfig{DataDir: nodes[0].dir, Group: "notes", Peers: []NodeID{nodes[0].id}, Engines: map[string]EngineDriver{"raft": w.driver()}}
-	check := func(want string, c RecoverConfig) {
-		t.Helper()
-		if err := RecoverGroup(context.Background(), c); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("expected %q: %v", want, err)
+	synctest.Test(t, func(t *testing.T) {
+		w := newSharedWorld()
+		r := newRig(t, w.driver())
+		nodes := r.form(1)
+		r.create(nodes[0], "notes", 1)
+		r.propose(nodes[0], "notes", "x")
+		c := RecoverConfig{DataDir: nodes[0].dir, Group: "notes", Peers: []NodeID{nodes[0].id}, Engines: map[string]EngineDriver{"raft": w.driver()}}
+		check := func(want string, c RecoverConfig) {
+			t.Helper()
+			if err := RecoverGroup(context.Background(), c); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("expected %q: %v", want, err)
+			}
 		}
-	}
-	check("is in use by process", c) // the node runs
-	r.stop("n1")
-	with := func(change func(*RecoverConfig)) RecoverConfig {
-		c := c
-		change(&c)
-		return c
-	}
-	check("there are: ", with(func(c *RecoverConfig) { c.Group = "nothing" }))
-	check("must be one of the given peers", with(func(c *RecoverConfig) { c.Peers = []NodeID{"00000000-0000-4000-8000-000000000000"} }))
-	check("neither a node id nor", with(func(c *RecoverConfig) { c.Peers = []NodeID{"n7"} }))
-	check("not a node's data directory", with(func(c *RecoverConfig) { c.DataDir = t.TempDir() }))
-	check("cannot recover", with(func(c *RecoverConfig) { c.Engines = nil }))
+		check("is in use by process", c) // the node runs
+		r.stop("n1")
+		with := func(change func(*RecoverConfig)) RecoverConfig {
+			c := c
+			change(&c)
+			return c
+		}
+		check("there are: ", with(func(c *RecoverConfig) { c.Group = "nothing" }))
+		check("must be one of the given peers", with(func(c *RecoverConfig) { c.Peers = []NodeID{"00000000-0000-4000-8000-000000000000"} }))
+		check("neither a node id nor", with(func(c *RecoverConfig) { c.Peers = []NodeID{"n7"} }))
+		check("not a node's data directory", with(func(c *RecoverConfig) { c.DataDir = t.TempDir() }))
+		check("cannot recover", with(func(c *RecoverConfig) { c.Engines = nil }))
+	})
 }

@@ -6,22 +6,38 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/nodetest"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/lab/inprocess"
+	"github.com/diarchy/diarchy/internal/testkit/noderig"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/server"
 	"github.com/diarchy/diarchy/vsrengine"
 )
+
+// serveKV forms a cluster of real nodes in a bubble, whose machines are key-value machines.
+func serveKV(t *testing.T, driver engine.Driver, nodes int) (*noderig.Cluster, []*inprocess.Member) {
+	c := noderig.New(t)
+	for i := range nodes {
+		c.Serve(framework.NodeConfig{
+			Name: fmt.Sprint("n", i+1), Engines: map[string]engine.Driver{"raft": driver},
+			Machines: func(string, string) (fsm.Factory, error) {
+				return func(context.Context) (fsm.Machine, error) { return kv.New(), nil }, nil
+			},
+		}, server.Config{Version: "test"})
+	}
+	c.Form()
+	return c, c.Running()
+}
 
 // TestWatchWhenTheLeaderStops starts a watch on each node, and then stops the leader. The
 // leader's watch continues on another node. All watches must report the same changes.
@@ -29,38 +45,30 @@ func TestWatchWhenTheLeaderStops(t *testing.T) {
 	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			nodes := nodetest.Start(t, 3, map[string]engine.Driver{"raft": driver}, func(context.Context) (fsm.Machine, error) { return kv.New(), nil })
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			if _, err := nodes[0].Ensure(ctx, service.GroupSpec{Name: "kv", Machine: "builtin:kv", Replicas: 3}); err != nil {
-				t.Fatal(err)
-			}
-			var urls []string
-			for _, n := range nodes {
-				s, err := server.New(server.Config{Service: n, Version: "test"})
-				if err != nil {
+			synctest.Test(t, func(t *testing.T) {
+				c, members := serveKV(t, driver, 3)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				var nodes []*framework.Node
+				var urls []string
+				for _, m := range members {
+					nodes, urls = append(nodes, m.Node), append(urls, "http://"+m.Info.ClientAddr)
+				}
+				if _, err := nodes[0].Ensure(ctx, service.GroupSpec{Name: "kv", Machine: "builtin:kv", Replicas: 3}); err != nil {
 					t.Fatal(err)
 				}
-				web := httptest.NewServer(s)
-				t.Cleanup(func() {
-					web.Close()
-					if err := s.Close(context.Background()); err != nil {
-						t.Error(err)
-					}
-				})
-				urls = append(urls, web.URL)
-			}
-			watchWhileTheLeaderStops(ctx, t, nodes, urls)
+				watchWhileTheLeaderStops(ctx, t, c.HTTP, nodes, urls)
+			})
 		})
 	}
 }
 
-func watchWhileTheLeaderStops(ctx context.Context, t *testing.T, nodes []*framework.Node, urls []string) {
+func watchWhileTheLeaderStops(ctx context.Context, t *testing.T, web *http.Client, nodes []*framework.Node, urls []string) {
 	seen := make([][]string, len(nodes))
 	var wg, started sync.WaitGroup
 	started.Add(len(nodes))
 	for i := range nodes {
-		wg.Go(func() { seen[i] = watchAnywhere(ctx, t, urls, i, sync.OnceFunc(started.Done)) })
+		wg.Go(func() { seen[i] = watchAnywhere(ctx, t, web, urls, i, sync.OnceFunc(started.Done)) })
 	}
 	started.Wait()
 	writer, at := nodes[0], 0
@@ -103,7 +111,7 @@ func watchWhileTheLeaderStops(ctx context.Context, t *testing.T, nodes []*framew
 
 // watchAnywhere watches all keys until the key "last" is written, and returns the changes. When
 // a node ends the watch, watchAnywhere continues it on the next node.
-func watchAnywhere(ctx context.Context, t *testing.T, urls []string, node int, started func()) (changes []string) {
+func watchAnywhere(ctx context.Context, t *testing.T, web *http.Client, urls []string, node int, started func()) (changes []string) {
 	defer started()
 	position := ""
 	for ; ctx.Err() == nil; node++ {
@@ -112,7 +120,7 @@ func watchAnywhere(ctx context.Context, t *testing.T, urls []string, node int, s
 			t.Error(err)
 			return nil
 		}
-		resp, err := http.DefaultClient.Do(req)
+		resp, err := web.Do(req)
 		if err != nil {
 			continue
 		}

@@ -4,6 +4,7 @@ package nodetest
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"time"
 
@@ -21,24 +22,20 @@ const closeWithin = 10 * time.Second
 // group runs on the engine called raft.
 func Start(t testing.TB, n int, engines map[string]engine.Driver, machine fsm.Factory) []*framework.Node {
 	t.Helper()
-	c, err := inprocess.New(t.TempDir(), n)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range c.Members {
-		t.Cleanup(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
-			defer cancel()
-			if err := m.Close(ctx); err != nil {
-				t.Errorf("close a node: %v", err)
-			}
-		})
-	}
+	c := inprocess.New(inprocess.Config{Dir: t.TempDir(), NoGossip: true})
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
+		defer cancel()
+		if err := c.Close(ctx); err != nil {
+			t.Errorf("close a node: %v", err)
+		}
+	})
 	var nodes []*framework.Node
-	for _, m := range c.Members {
-		if err := m.Open(t.Context(), framework.NodeConfig{
-			Engines: engines, Machines: func(string, string) (fsm.Factory, error) { return machine, nil },
-		}, nil); err != nil {
+	for i := range n {
+		m, err := c.Start(t.Context(), framework.NodeConfig{
+			Name: "n" + strconv.Itoa(i+1), Engines: engines, Machines: func(string, string) (fsm.Factory, error) { return machine, nil },
+		}, nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 		nodes = append(nodes, m.Node)

@@ -1,131 +1,171 @@
-// Package inprocess runs all nodes of a cluster in this process. Like real nodes, they use
-// TCP and the disk. They need no gossip, because each node knows the addresses of all
-// others from the start. Package nodetest and the comparisons of engines use this package.
+// Package inprocess runs all nodes of a cluster in this process. The nodes are real ones,
+// over TCP or over a network in memory. They can be stopped and started again. Only gossip
+// is replaced, by a list that the Cluster keeps (gossip.go).
+//
+// Package nodetest and the comparisons of engines use this package. Our own tests use it
+// through internal/testkit/noderig.
 package inprocess
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"path/filepath"
-	"strconv"
+	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/notify"
 )
 
-// Cluster is a fixed set of nodes.
-type Cluster struct{ Members []*Member }
+// Config configures a Cluster.
+type Config struct {
+	// Dir has a subdirectory for each node, with the node's name.
+	Dir string
+	// Network connects the nodes; nil is TCP on the loopback interface.
+	Network Network
+	// NoGossip tells the nodes only each other's addresses, and not which nodes are alive.
+	NoGossip bool
+}
 
-// Member is one node of a Cluster.
+// Network is a network in which each node is a host with the node's name.
+type Network interface {
+	Listen(addr string) (net.Listener, error)
+	Dialer(from string) func(ctx context.Context, addr string) (net.Conn, error)
+}
+
+// loopback is the Network in which all hosts are this machine.
+type loopback struct{}
+
+func (loopback) Listen(string) (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") }
+
+// Dialer returns nil, so streamnet uses TCP.
+func (loopback) Dialer(string) func(context.Context, string) (net.Conn, error) { return nil }
+
+// Cluster is a set of nodes. It is safe for concurrent use.
+type Cluster struct {
+	c       Config
+	changed *notify.Signal // raised when gossip has news
+
+	mu      sync.Mutex
+	members []*Member // the latest of each data directory, in the order of their starts
+	level   int       // the feature level that gossip reports
+}
+
+// Member is a node from one start until it is closed.
 type Member struct {
-	// Info has the node's ID, Name and PeerAddr. ClientAddr may be set before Open.
-	Info service.NodeInfo
-	// Node is nil before Open.
 	Node *framework.Node
+	// Info has the node's id, name, addresses and version.
+	Info    service.NodeInfo
+	Dir     string
+	Streams *streamnet.Net
+	Faults  *streamnet.Faults // as given to Start
 
-	cluster  *Cluster
-	dir      string
-	listener net.Listener   // after Open, closing the streams closes it too
-	streams  *streamnet.Net // nil before Open
+	cluster *Cluster
+	// Cluster.mu guards the fields below.
+	closed bool
+	misses map[*Member]bool // the others that this node's gossip reports as failed
 }
 
-// New creates the nodes, but does not open them. Each node gets an id, a port and a name
-// (n1, n2 and so on). Its data is in the subdirectory of dir with the node's name.
-func New(dir string, nodes int) (*Cluster, error) {
-	c := &Cluster{}
-	for i := range nodes {
-		m := &Member{cluster: c, Info: service.NodeInfo{Name: "n" + strconv.Itoa(i+1), Status: "alive"}}
-		m.dir = filepath.Join(dir, m.Info.Name)
-		var err error
-		if m.Info.ID, err = framework.LoadNodeID(m.dir); err == nil {
-			m.listener, err = net.Listen("tcp", "127.0.0.1:0")
-		}
-		if err != nil {
-			return nil, errors.Join(err, c.Close(context.Background()))
-		}
-		m.Info.PeerAddr = m.listener.Addr().String()
-		c.Members = append(c.Members, m)
+// New returns a cluster without nodes.
+func New(c Config) *Cluster {
+	if c.Network == nil {
+		c.Network = loopback{}
 	}
-	return c, nil
+	return &Cluster{c: c, changed: notify.New(), level: level.Max}
 }
 
-// Open starts the node with the configuration conf. It overwrites DataDir, Streams and the
-// fields that are also in Info. The last argument has the faults for the node's connections, and
-// may be nil.
-func (m *Member) Open(ctx context.Context, conf framework.NodeConfig, faults *streamnet.Faults) (err error) {
-	m.streams, err = streamnet.New(streamnet.Config{
-		Self: m.Info.ID, Name: m.Info.Name, Listener: m.listener, Resolve: m.cluster.resolve,
-		Cluster: func() engine.UUID { return catalogue.ClusterID(m.cluster.ids()) }, Metrics: conf.Metrics, Faults: faults,
+// Listen opens a free port on the host of a node, which need not run yet.
+func (c *Cluster) Listen(name string) (net.Listener, error) { return c.c.Network.Listen(name + ":0") }
+
+// Start starts the node conf.Name at a new address, with the data that it had before. It
+// sets the fields ID, Streams, PeerAddr, Members and MembersChanged of conf, and DataDir if
+// that is empty. The faults are for the node's connections, and may be nil.
+func (c *Cluster) Start(ctx context.Context, conf framework.NodeConfig, faults *streamnet.Faults) (_ *Member, err error) {
+	conf.DataDir = cmp.Or(conf.DataDir, filepath.Join(c.c.Dir, conf.Name))
+	if conf.ID, err = framework.LoadNodeID(conf.DataDir); err != nil {
+		return nil, err
+	}
+	l, err := c.Listen(conf.Name)
+	if err != nil {
+		return nil, err
+	}
+	conf.PeerAddr = l.Addr().String()
+	m := &Member{
+		cluster: c, Dir: conf.DataDir, Faults: faults, misses: map[*Member]bool{},
+		Info: service.NodeInfo{ID: conf.ID, Name: conf.Name, PeerAddr: conf.PeerAddr, ClientAddr: conf.ClientAddr, Version: conf.Version},
+	}
+	var opened atomic.Pointer[framework.Node] // handshakes begin before OpenNode returns
+	m.Streams, err = streamnet.New(streamnet.Config{
+		Self: conf.ID, Name: conf.Name, Listener: l, Dial: c.c.Network.Dialer(conf.Name), Resolve: c.resolve,
+		Metrics: conf.Metrics, Faults: faults,
+		Cluster: func() (id engine.UUID) {
+			if n := opened.Load(); n != nil {
+				id = n.Cluster()
+			}
+			return id
+		},
 	})
 	if err != nil {
-		return err
+		return nil, errors.Join(err, l.Close())
 	}
-	conf.ID, conf.Name, conf.PeerAddr, conf.ClientAddr = m.Info.ID, m.Info.Name, m.Info.PeerAddr, m.Info.ClientAddr
-	conf.DataDir, conf.Streams = m.dir, m.streams
-	m.Node, err = framework.OpenNode(ctx, conf)
-	return err
+	if conf.Streams = m.Streams; !c.c.NoGossip {
+		conf.Members, conf.MembersChanged = m.gossip, c.changed.Wait
+	}
+	if m.Node, err = framework.OpenNode(ctx, conf); err != nil {
+		return nil, errors.Join(err, m.Streams.Close())
+	}
+	opened.Store(m.Node)
+	c.change(func() {
+		c.members = append(slices.DeleteFunc(c.members, func(old *Member) bool { return old.Dir == m.Dir }), m)
+	})
+	return m, nil
 }
 
-// Form makes the nodes one cluster. All nodes must be open.
+// Running returns the nodes that have not been closed, in the order of their starts.
+func (c *Cluster) Running() []*Member {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(c.members), func(m *Member) bool { return m.closed })
+}
+
+// Form makes the running nodes the founders of a cluster.
 func (c *Cluster) Form(ctx context.Context) error {
-	ids := c.ids()
-	for _, m := range c.Members {
+	founders := c.Running()
+	var ids []engine.NodeID
+	for _, m := range founders {
+		ids = append(ids, m.Info.ID)
+	}
+	for _, m := range founders {
 		if err := m.Node.Form(ctx, catalogue.ClusterID(ids), ids); err != nil {
 			return err
 		}
 	}
+	c.changed.Raise() // gossip tells each node's cluster
 	return nil
 }
 
-func (c *Cluster) ids() []engine.NodeID {
-	ids := make([]engine.NodeID, len(c.Members))
-	for i, m := range c.Members {
-		ids[i] = m.Info.ID
-	}
-	return ids
-}
-
-func (c *Cluster) resolve(id engine.NodeID) (string, bool) {
-	for _, m := range c.Members {
-		if m.Info.ID == id {
-			return m.Info.PeerAddr, true
-		}
-	}
-	return "", false
-}
-
-// List returns all nodes, for framework.NodeConfig.Members.
-func (m *Member) List() []service.NodeInfo {
-	out := make([]service.NodeInfo, 0, len(m.cluster.Members))
-	for _, other := range m.cluster.Members {
-		info := other.Info
-		info.Self = other == m
-		out = append(out, info)
-	}
-	return out
-}
-
-// Close closes all nodes, one after the other.
+// Close closes all running nodes at once.
 func (c *Cluster) Close(ctx context.Context) error {
-	var errs []error
-	for _, m := range c.Members {
-		errs = append(errs, m.Close(ctx))
+	running := c.Running()
+	errs := make([]error, len(running))
+	var all sync.WaitGroup
+	for i, m := range running {
+		all.Go(func() { errs[i] = m.Close(ctx) })
 	}
+	all.Wait()
 	return errors.Join(errs...)
 }
 
-// Close closes the node. It also works for a node that was never opened.
+// Close closes the node and its connections. Gossip then reports the node as failed.
 func (m *Member) Close(ctx context.Context) error {
-	if m.streams == nil {
-		return m.listener.Close()
-	}
-	var err error
-	if m.Node != nil {
-		err = m.Node.Close(ctx)
-	}
-	return errors.Join(err, m.streams.Close())
+	defer m.cluster.change(func() { m.closed = true })
+	return errors.Join(m.Node.Close(ctx), m.Streams.Close())
 }

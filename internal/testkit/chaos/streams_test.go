@@ -4,8 +4,8 @@ package chaos
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -32,56 +32,41 @@ var drivers = map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsren
 // inside engine.Streams, which both engines use.
 type streams struct {
 	cluster
-	of map[*node]*localNode
-}
-
-type localNode struct {
-	*inprocess.Member
-	client net.Listener
-	faults *streamnet.Faults
+	of map[*node]*inprocess.Member
 }
 
 func startStreams(t *testing.T, engineName string) *streams {
 	t.Helper()
 	dir := keptDir(t)
-	all, err := inprocess.New(dir, size)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &streams{cluster: cluster{t: t}, of: map[*node]*localNode{}}
-	for _, m := range all.Members {
-		h := &localNode{Member: m, faults: streamnet.NewFaults()}
-		if h.client, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-			t.Fatal(err)
-		}
-		m.Info.ClientAddr = h.client.Addr().String()
+	all := inprocess.New(inprocess.Config{Dir: dir})
+	c := &streams{cluster: cluster{t: t}, of: map[*node]*inprocess.Member{}}
+	for i := range size {
+		m := startLocal(t, all, dir, fmt.Sprint("n", i+1))
 		n := newNode(t, m.Info.Name, m.Info.ClientAddr)
-		c.nodes, c.of[n] = append(c.nodes, n), h
-	}
-	for _, n := range c.nodes {
-		c.of[n].open(t, filepath.Join(dir, n.name))
+		c.nodes, c.of[n] = append(c.nodes, n), m
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	if err := all.Form(ctx); err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range all.Members {
+	for _, m := range all.Running() {
 		if err := m.Node.AwaitRegistered(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := all.Members[0].Node.Ensure(ctx, service.GroupSpec{Name: group, Engine: engineName, Machine: "plugin:kv", Replicas: size}); err != nil {
+	if _, err := all.Running()[0].Node.Ensure(ctx, service.GroupSpec{Name: group, Engine: engineName, Machine: "plugin:kv", Replicas: size}); err != nil {
 		t.Fatal(err)
 	}
 	c.settled()
 	return c
 }
 
-// open starts the node's parts in the same order as an agent. When the test ends, they are
+// startLocal starts the node's parts in the same order as an agent. When the test ends, they are
 // closed in reverse order.
-func (h *localNode) open(t *testing.T, dir string) {
+func startLocal(t *testing.T, all *inprocess.Cluster, dir, name string) *inprocess.Member {
 	t.Helper()
+	dir = filepath.Join(dir, name)
 	file, err := os.Create(dir + ".log")
 	if err != nil {
 		t.Fatal(err)
@@ -103,31 +88,38 @@ func (h *localNode) open(t *testing.T, dir string) {
 			_ = close(ctx)
 		})
 	}
-	onCleanup(h.Close)
-	if err := h.Open(t.Context(), framework.NodeConfig{
-		Engines: drivers, Members: h.List, Version: "test", Snapshots: replica.SnapshotPolicy{Entries: 1000}, Logger: log,
-		Machines: func(group, machine string) (fsm.Factory, error) {
-			return host.FactoryFor(strings.TrimPrefix(machine, "plugin:"), group)
-		},
-	}, h.faults); err != nil {
-		t.Fatal(err)
-	}
-	s, err := server.New(server.Config{Service: h.Node, Version: "test", Logger: log})
+	port, err := all.Listen(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { _ = s.Serve(h.client) }()
+	m, err := all.Start(t.Context(), framework.NodeConfig{
+		Name: name, ClientAddr: port.Addr().String(),
+		Engines: drivers, Version: "test", Snapshots: replica.SnapshotPolicy{Entries: 1000}, Logger: log,
+		Machines: func(group, machine string) (fsm.Factory, error) {
+			return host.FactoryFor(strings.TrimPrefix(machine, "plugin:"), group)
+		},
+	}, streamnet.NewFaults())
+	if err != nil {
+		t.Fatal(err)
+	}
+	onCleanup(m.Close)
+	s, err := server.New(server.Config{Service: m.Node, Version: "test", Logger: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { _ = s.Serve(port) }()
 	onCleanup(s.Close)
+	return m
 }
 
 func (c *streams) cut(from, to *node) {
-	c.of[from].faults.Cut(c.of[to].Info.ID, streamnet.ToNode)
-	c.of[to].faults.Cut(c.of[from].Info.ID, streamnet.FromNode)
+	c.of[from].Faults.Cut(c.of[to].Info.ID, streamnet.ToNode)
+	c.of[to].Faults.Cut(c.of[from].Info.ID, streamnet.FromNode)
 }
 
 func (c *streams) heal() {
 	for _, h := range c.of {
-		h.faults.Clear()
+		h.Faults.Clear()
 	}
 }
 
