@@ -42,8 +42,8 @@ func (n *Node) RemoveAccess(ctx context.Context, name string) error {
 func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func(*catalogue.State) error) error {
 	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
-	n.renewView(ctx)
-	if err := n.needsLevel("access rules", level.AccessRules); err != nil {
+	n.catalogue.renew(ctx)
+	if err := n.views.get().needsLevel("access rules", level.AccessRules); err != nil {
 		return err
 	}
 	if check != nil {
@@ -51,8 +51,8 @@ func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func
 			return err
 		}
 	}
-	if known, err := n.changeCatalogue(ctx, c); err != nil {
-		return n.clientError(err)
+	if known, err := n.catalogue.change(ctx, c); err != nil {
+		return n.router.clientError(err)
 	} else if !known {
 		return engine.ErrMaybe.Because("the change is stored, but this node does not know it yet")
 	}

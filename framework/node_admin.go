@@ -3,21 +3,11 @@ package framework
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
-
-// unknownEngine is the error for an engine that this node does not have. The error lists
-// the engines that the node has.
-func (n *Node) unknownEngine(group, name string) error {
-	return engine.ErrInvalid.Because("group %q: engine %q is not known here: expected one of %s", group, name,
-		strings.Join(slices.Sorted(maps.Keys(n.cfg.Engines)), ", "))
-}
 
 // CheckSpec validates a group before anything starts: names, ranges, engine, durability,
 // options and machine.
@@ -28,7 +18,7 @@ func (n *Node) CheckSpec(spec service.GroupSpec) error {
 	}
 	driver, ok := n.cfg.Engines[spec.Engine]
 	if !ok {
-		return n.unknownEngine(spec.Name, spec.Engine)
+		return n.cfg.unknownEngine(spec.Name, spec.Engine)
 	}
 	if err := spec.CheckEngine(driver, n.cfg.Heartbeat, n.cfg.Election); err != nil {
 		return err
@@ -46,12 +36,12 @@ func (n *Node) CheckSpec(spec service.GroupSpec) error {
 // as if just created. If the existing group differs, the error names the setting and
 // both values.
 func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service.GroupInfo, error) {
-	spec, err := n.resolveNodes(ctx, n.keepResultBytes(spec).WithDefaults())
+	spec, err := n.resolveNodes(ctx, n.views.get().keepResultBytes(spec).WithDefaults())
 	if err != nil {
-		return service.GroupInfo{}, n.clientError(err)
+		return service.GroupInfo{}, n.router.clientError(err)
 	}
 	if err := n.CheckSpec(spec); err != nil {
-		return service.GroupInfo{}, n.clientError(err)
+		return service.GroupInfo{}, n.router.clientError(err)
 	}
 	if n.Cluster() == (engine.UUID{}) {
 		return service.GroupInfo{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")
@@ -59,22 +49,22 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 	if spec.Replicas%2 == 0 {
 		n.log.Warn("an even number of replicas tolerates no more failures than one fewer", "group", spec.Name, "replicas", spec.Replicas)
 	}
-	n.renewView(ctx) // the candidates come from the newest catalogue
+	n.catalogue.renew(ctx) // the candidates come from the newest catalogue
 	if g := n.views.get().byName[spec.Name]; g != nil {
 		if what, h, w := catalogue.Difference(g.GroupSpec, spec); what != "" {
-			return service.GroupInfo{}, n.clientError(engine.ErrConflict.Because("there is a group %q already, where %s is %v and not %v: choose another name, or destroy that group first", spec.Name, what, h, w))
+			return service.GroupInfo{}, n.router.clientError(engine.ErrConflict.Because("there is a group %q already, where %s is %v and not %v: choose another name, or destroy that group first", spec.Name, what, h, w))
 		}
 	}
 	if err := n.checkLevelOf(spec); err != nil {
-		return service.GroupInfo{}, n.clientError(err)
+		return service.GroupInfo{}, n.router.clientError(err)
 	}
 	var info service.GroupInfo
-	cmd := catalogue.Command{Op: catalogue.OpCreate, ID: newUUID(), Spec: &spec, Nodes: n.candidates()}
-	r, err := n.proposeCatalogue(ctx, cmd, &info)
+	cmd := catalogue.Command{Op: catalogue.OpCreate, ID: newUUID(), Spec: &spec, Nodes: n.gossip.roster(n.views.get()).candidates()}
+	r, err := n.catalogue.propose(ctx, cmd, &info)
 	if err != nil {
-		return service.GroupInfo{}, n.clientError(err)
+		return service.GroupInfo{}, n.router.clientError(err)
 	}
-	n.awaitView(ctx, func(v *catalogueView) bool { return v.byID[info.ID] != nil || v.state.Number >= r.Token.Number })
+	n.catalogue.await(ctx, func(v *catalogueView) bool { return v.byID[info.ID] != nil || v.state.Number >= r.Token.Number })
 	return info, nil
 }
 
@@ -94,15 +84,6 @@ func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 	return nil
 }
 
-// keepResultBytes fills in result_bytes from the existing group if the spec leaves it out.
-// The group may have been created by an earlier release, with another default.
-func (n *Node) keepResultBytes(spec service.GroupSpec) service.GroupSpec {
-	if g := n.views.get().byName[spec.Name]; g != nil && spec.Limits.ResultBytes == 0 {
-		spec.Limits.ResultBytes = g.Limits.ResultBytes
-	}
-	return spec
-}
-
 // CommandBytes is a group's limits.command_bytes, 0 if this node does not know the group.
 func (n *Node) CommandBytes(group string) int {
 	if g := n.views.get().byName[group]; g != nil {
@@ -115,7 +96,7 @@ func (n *Node) CommandBytes(group string) int {
 func (n *Node) resolveNodes(ctx context.Context, spec service.GroupSpec) (service.GroupSpec, error) {
 	ids := make([]engine.NodeID, 0, len(spec.Nodes))
 	for _, name := range spec.Nodes {
-		id, err := n.nodeNamed(ctx, string(name))
+		id, err := n.catalogue.nodeNamed(ctx, string(name))
 		if err != nil {
 			return spec, err
 		}
@@ -123,75 +104,6 @@ func (n *Node) resolveNodes(ctx context.Context, spec service.GroupSpec) (servic
 	}
 	spec.Nodes = ids
 	return spec.WithDefaults(), nil
-}
-
-// nodeNamed finds a node by name or id. An unknown node may just have joined, so the
-// newest catalogue is fetched. If gossip knows the node and the catalogue does not,
-// nodeNamed waits for its registration.
-func (n *Node) nodeNamed(ctx context.Context, name string) (engine.NodeID, error) {
-	wait, cancel := context.WithTimeout(ctx, returnTimeout)
-	defer cancel()
-	for looked := false; ; looked = true {
-		id, ok := n.views.get().nodeNamed(name)
-		joining := n.isJoining(name)
-		switch {
-		case ok && !joining:
-			return id, nil
-		case looked && !joining:
-			return "", engine.ErrNoSuchNode.Because("no such node: %q; see 'diarchy members'", name)
-		case looked:
-			n.sleep(wait, n.cfg.Tick/4)
-		}
-		if wait.Err() != nil {
-			if ok {
-				return id, nil
-			}
-			return "", engine.ErrNoSuchNode.Because("node %q is known to gossip but not registered in the catalogue yet: retry in a moment", name)
-		}
-		n.refreshView(wait)
-	}
-}
-
-// isJoining reports whether a live node has this name or id but is not in the catalogue
-// yet.
-func (n *Node) isJoining(name string) bool {
-	v := n.views.get()
-	return slices.ContainsFunc(n.members(), func(m service.NodeInfo) bool {
-		return m.Status == "alive" && (m.Name == name || string(m.ID) == name) && v.nodes[m.ID] == nil
-	})
-}
-
-func (v *catalogueView) nodeNamed(name string) (engine.NodeID, bool) {
-	if v.nodes[engine.NodeID(name)] != nil {
-		return engine.NodeID(name), true
-	}
-	if c := v.state.NodeNamed(name); c != nil {
-		return c.ID, true
-	}
-	return "", false
-}
-
-// candidates are the nodes that a group may be placed on: all nodes of the catalogue except
-// those that are being drained, have been replaced, or count as gone in gossip.
-func (n *Node) candidates() []engine.NodeID {
-	gone := map[engine.NodeID]bool{}
-	if n.cfg.Members != nil {
-		for id := range n.views.get().nodes {
-			gone[id] = id != n.cfg.ID
-		}
-		for _, m := range n.members() {
-			if m.Status == "alive" || m.Status == "suspect" || m.Status == "unknown" {
-				gone[m.ID] = false
-			}
-		}
-	}
-	ids := []engine.NodeID{}
-	for id, c := range n.views.get().nodes {
-		if !gone[id] && c.Former == "" && !c.Draining {
-			ids = append(ids, id)
-		}
-	}
-	return service.SortedIDs(ids)
 }
 
 // Ensure creates a group from the configuration, unless the group exists. It waits until
@@ -205,10 +117,10 @@ func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.Grou
 	}
 	var last error = engine.ErrNoQuorum.Because("group %q: this node has not formed or joined a cluster yet", spec.Name)
 	for {
-		views, own, members := n.views.wait(), n.changed.Wait(), n.membersChanged()
+		views, own, members := n.views.wait(), n.changed.Wait(), n.gossip.changed()
 		v := n.views.get()
 		if g := v.byName[spec.Name]; g != nil {
-			want, err := n.resolveNodes(ctx, n.keepResultBytes(given).WithDefaults())
+			want, err := n.resolveNodes(ctx, n.views.get().keepResultBytes(given).WithDefaults())
 			if err == nil {
 				if g.Machine != want.Machine && catalogue.SameButVersion(g.Machine, want.Machine) {
 					n.log.Warn("a group runs another version of its machine than the configuration says: 'diarchy group upgrade' changes it",
@@ -246,7 +158,7 @@ func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.Grou
 // tryEnsure creates the group if there are enough nodes. The result "done" is false if
 // another try may succeed.
 func (n *Node) tryEnsure(ctx context.Context, v *catalogueView, spec service.GroupSpec) (info service.GroupInfo, done bool, err error) {
-	have := len(n.candidates())
+	have := len(n.gossip.roster(n.views.get()).candidates())
 	if len(spec.Nodes) > 0 {
 		if spec, err = n.resolveNodes(ctx, spec); err != nil {
 			return info, false, err // a node named in the spec may still join
@@ -268,7 +180,7 @@ func (n *Node) tryEnsure(ctx context.Context, v *catalogueView, spec service.Gro
 
 // DestroyGroup implements Service.
 func (n *Node) DestroyGroup(ctx context.Context, group, confirm string) error {
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return err
 	}
@@ -278,8 +190,8 @@ func (n *Node) DestroyGroup(ctx context.Context, group, confirm string) error {
 	if t.info.System {
 		return engine.ErrDenied.Because("the system group cannot be destroyed")
 	}
-	if _, err := n.changeCatalogue(ctx, catalogue.Command{Op: catalogue.OpDestroy, ID: t.info.ID}); err != nil {
-		return n.clientError(fmt.Errorf("destroy group %q: %w", group, err))
+	if _, err := n.catalogue.change(ctx, catalogue.Command{Op: catalogue.OpDestroy, ID: t.info.ID}); err != nil {
+		return n.router.clientError(fmt.Errorf("destroy group %q: %w", group, err))
 	}
 	return nil
 }

@@ -15,29 +15,29 @@ import (
 func (n *Node) TakeSnapshot(ctx context.Context, group string) (service.SnapshotReport, error) {
 	g, err := n.localGroup(ctx, group)
 	if err != nil {
-		return service.SnapshotReport{}, n.clientError(err)
+		return service.SnapshotReport{}, n.router.clientError(err)
 	}
 	rep, err := g.Snapshot(ctx)
-	return rep, n.clientError(err)
+	return rep, n.router.clientError(err)
 }
 
 // Checksum implements Service.
 func (n *Node) Checksum(ctx context.Context, group string) (service.Checksum, error) {
 	g, err := n.localGroup(ctx, group)
 	if err != nil {
-		return service.Checksum{}, n.clientError(err)
+		return service.Checksum{}, n.router.clientError(err)
 	}
 	sum, err := g.Checksum(ctx)
-	return sum, n.clientError(err)
+	return sum, n.router.clientError(err)
 }
 
 // localGroup returns this node's replica, for requests that concern only this replica.
 func (n *Node) localGroup(ctx context.Context, group string) (*replica.Group, error) {
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return nil, err
 	}
-	if r := n.replica(t.info.ID); r != nil {
+	if r := n.replicas.get(t.info.ID); r != nil {
 		return r.running()
 	}
 	return nil, engine.ErrNoSuchGroup.Because("node %q has no replica of group %q: ask one that has, see 'diarchy group status %s'", n.cfg.Name, group, group)
@@ -46,7 +46,7 @@ func (n *Node) localGroup(ctx context.Context, group string) (*replica.Group, er
 // Backup implements Service. It saves the leader's state, which includes every command that
 // was answered before the call.
 func (n *Node) Backup(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error) {
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return service.SnapshotReport{}, err
 	}
@@ -62,18 +62,18 @@ func (n *Node) Backup(ctx context.Context, group string, w io.Writer) (service.S
 		func(p *peer.Peer) (service.SnapshotReport, error) {
 			return p.FetchBackup(ctx, &peerpb.BackupRequest{Group: t.info.ID[:]}, count)
 		})
-	return rep, n.clientError(err)
+	return rep, n.router.clientError(err)
 }
 
 // BackupHere implements Service.
 func (n *Node) BackupHere(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error) {
 	g, err := n.localGroup(ctx, group)
 	if err != nil {
-		return service.SnapshotReport{}, n.clientError(err)
+		return service.SnapshotReport{}, n.router.clientError(err)
 	}
 	count := &peer.ArchiveWriter{W: w}
 	rep, err := g.BackupHere(ctx, count)
-	return rep, n.clientError(count.BrokeOff(err))
+	return rep, n.router.clientError(count.BrokeOff(err))
 }
 
 // RestoreBackup implements Service.
@@ -90,22 +90,22 @@ func (n *Node) RestoreEmpty(ctx context.Context, group string, r io.Reader) (ser
 // be read only once, so the leader must confirm that it leads before the first byte is read. A
 // follower cannot confirm this: the leader that it names may still be starting.
 func (n *Node) Restore(ctx context.Context, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return service.SnapshotReport{}, err
 	}
 	if t.info.System {
 		rep, err := n.restoreCatalogue(ctx, r)
-		return rep, n.clientError(err)
+		return rep, n.router.clientError(err)
 	}
 	id := t.info.ID
 	type restorer func() (service.SnapshotReport, error)
 	restore, err := route(ctx, n.router, t,
 		func(g *replica.Group) (restorer, error) {
-			return func() (service.SnapshotReport, error) { return n.restoreHere(ctx, id, g, r, o) }, g.MustLead()
+			return func() (service.SnapshotReport, error) { return n.coordinator.restore(ctx, id, g, r, o) }, g.MustLead()
 		},
 		func(p *peer.Peer) (restorer, error) {
-			if said := n.askAll(ctx, id, []engine.NodeID{p.Node})[p.Node]; said.Status.Role != engine.RoleLeader.String() {
+			if said := n.survey.askAll(ctx, id, []engine.NodeID{p.Node})[p.Node]; said.Status.Role != engine.RoleLeader.String() {
 				return nil, engine.ErrNotLeader.Because("group %q has no leader now; retry", group)
 			}
 			return func() (service.SnapshotReport, error) { return p.SendRestore(ctx, id, r, o) }, nil
@@ -114,16 +114,13 @@ func (n *Node) Restore(ctx context.Context, group string, r io.Reader, o service
 		return service.SnapshotReport{}, err
 	}
 	rep, err := restore()
-	return rep, n.clientError(err)
+	return rep, n.router.clientError(err)
 }
 
-// restoreHere restores a backup on the leader. The backup is checked and stored (staged)
+// restore restores a backup on the leader. The backup is checked and stored (staged)
 // on this node, then on every member that can be reached. Only then does the group
 // commit the restore.
-func (n *Node) restoreHere(ctx context.Context, id engine.UUID, g *replica.Group, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
-	if id == n.systemID() { // only nodes of earlier releases forward this request
-		return n.restoreCatalogue(ctx, r)
-	}
+func (co *coordinator) restore(ctx context.Context, id engine.UUID, g *replica.Group, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
 	s := g.EngineStatus()
 	if s.Role != engine.RoleLeader {
 		return service.SnapshotReport{}, replica.NotLeader(s)
@@ -136,7 +133,7 @@ func (n *Node) restoreHere(ctx context.Context, id engine.UUID, g *replica.Group
 	if err != nil {
 		return rep, err
 	}
-	if err := n.stageOnMembers(ctx, id, hash, s.Membership); err != nil {
+	if err := co.stageOnMembers(ctx, id, hash, s.Membership); err != nil {
 		return rep, err
 	}
 	commit := g.CommitRestore
@@ -153,69 +150,19 @@ func (n *Node) restoreHere(ctx context.Context, id engine.UUID, g *replica.Group
 
 // stageOnMembers makes every member fetch and check the payload. A member that cannot be
 // reached fetches it later. A member that refuses the payload ends the restore.
-func (n *Node) stageOnMembers(ctx context.Context, id engine.UUID, hash [32]byte, members engine.Membership) error {
-	_, refusal := n.everyMember(ctx, id, members, func(m engine.NodeID) error { return n.stageOn(ctx, m, id, hash) })
+func (co *coordinator) stageOnMembers(ctx context.Context, id engine.UUID, hash [32]byte, members engine.Membership) error {
+	_, refusal := co.everyMember(ctx, id, members, func(m engine.NodeID) error { return co.stageOn(ctx, m, id, hash) })
 	if refusal != nil {
 		return engine.ErrInvalid.Because("node %s refuses the backup: %s; nothing was changed", refusal.node, refusal.error)
 	}
 	return nil
 }
 
-func memberIDs(m engine.Membership) []engine.NodeID {
-	ids := make([]engine.NodeID, len(m.Members))
-	for i := range m.Members {
-		ids[i] = m.Members[i].ID
-	}
-	return ids
-}
-
-func (n *Node) stageOn(ctx context.Context, member engine.NodeID, group engine.UUID, hash [32]byte) error {
-	p, err := n.peers.Get(member)
+func (co *coordinator) stageOn(ctx context.Context, member engine.NodeID, group engine.UUID, hash [32]byte) error {
+	p, err := co.others.peers.Get(member)
 	if err != nil {
 		return err
 	}
 	_, err = p.Stage(ctx, &peerpb.StageRequest{Group: group[:], Hash: hash[:]})
 	return peer.CallError(member, err, false, false)
-}
-
-// fetcher returns the function for GroupConfig.FetchPayload.
-func (n *Node) fetcher(group engine.UUID) func(context.Context, engine.NodeID, [32]byte) (io.ReadCloser, error) {
-	return func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
-		return n.fetchPayload(ctx, group, from, hash)
-	}
-}
-
-// fetchPayload opens a payload that is staged on another node. The caller must check the
-// hash of what it reads.
-func (n *Node) fetchPayload(ctx context.Context, group engine.UUID, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
-	p, err := n.peers.Get(from)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	stream, err := p.Bulk.Payload(ctx, &peerpb.PayloadRequest{Group: group[:], Hash: hash[:]})
-	if err != nil {
-		cancel()
-		return nil, peer.CallError(from, err, false, false)
-	}
-	return &payloadFetch{
-		ChunkReader: peer.ChunkReader{Next: func() (*peerpb.Chunk, error) {
-			c, err := stream.Recv()
-			if err != nil && !peer.IsEnd(err) {
-				err = peer.CallError(from, err, false, false)
-			}
-			return c, err
-		}},
-		cancel: cancel,
-	}, nil
-}
-
-type payloadFetch struct {
-	peer.ChunkReader
-	cancel context.CancelFunc
-}
-
-func (f *payloadFetch) Close() error {
-	f.cancel()
-	return nil
 }

@@ -1,8 +1,8 @@
 package framework
 
 import (
+	"log/slog"
 	"strings"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/prometheus/client_golang/prometheus"
@@ -13,8 +13,11 @@ import (
 // metrics are collected. A replica's own metrics, which exist only while it runs, are in
 // package replica.
 type nodeMetrics struct {
-	n    *Node
-	disk diskUse
+	self     engine.NodeID
+	views    *views
+	polled   *polled
+	replicas *replicaSet
+	disk     *diskUse
 
 	info, running, problem, hasLeader, changes                series
 	last, commit, first, snapshot                             series
@@ -27,12 +30,13 @@ type series struct {
 	kind prometheus.ValueType
 }
 
-func newNodeMetrics(n *Node) *nodeMetrics {
+func newNodeMetrics(replicas *replicaSet, disk *diskUse) *nodeMetrics {
 	gauge := func(name, help string, labels ...string) series {
 		return series{prometheus.NewDesc("diarchy_"+name, help, labels, nil), prometheus.GaugeValue}
 	}
 	return &nodeMetrics{
-		n:         n,
+		self: replicas.cfg.ID, views: replicas.views, polled: replicas.others.polled, replicas: replicas, disk: disk,
+
 		info:      gauge("replica_info", "Always 1; the labels describe the group that this node has a replica of.", "group", "engine", "machine"),
 		running:   gauge("replica_running", "1 while this node's replica runs, 0 while it is stopped.", "group"),
 		problem:   gauge("replica_problem", "1 while this node's replica reports a problem; 'diarchy group status' describes it.", "group"),
@@ -73,17 +77,17 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 	send := func(s series, value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(s.desc, s.kind, value, labels...)
 	}
-	use := m.disk.get(m.n)
+	use := m.disk.get()
 	if use.known {
 		send(m.diskFree, float64(use.free))
 		send(m.diskSize, float64(use.size))
 	}
-	view := m.n.views.get()
+	view := m.views.get()
 	send(m.level, float64(view.state.FeatureLevel()))
-	for id, ahead := range m.n.polled.clocks() {
+	for id, ahead := range m.polled.clocks() {
 		send(m.clock, ahead.Seconds(), view.nodeName(id))
 	}
-	table := m.n.table.Load()
+	table := m.replicas.all()
 	for id, r := range table.byID {
 		info := r.info()
 		if table.byName[info.Name] != r {
@@ -118,19 +122,19 @@ func (m *nodeMetrics) collectReplica(r *hosted, group string, send func(series, 
 	if es.Role != engine.RoleLeader {
 		return
 	}
-	view := m.n.views.get()
+	view := m.views.get()
 	progress := map[engine.NodeID]engine.PeerProgress{}
 	for _, p := range es.Peers {
 		progress[p.Node] = p
 	}
 	for _, member := range es.Membership.Members {
-		if member.ID == m.n.cfg.ID {
+		if member.ID == m.self {
 			continue
 		}
 		name := view.nodeName(member.ID)
-		report, answers := m.n.polled.get(r.id, member.ID)
+		report, answers := m.polled.get(r.id, member.ID)
 		send(m.memberUp, oneIf(answers && report.Err == ""), group, name)
-		send(m.memberStuck, oneIf(m.n.followers.stuckIn(r.id)[member.ID] != ""), group, name)
+		send(m.memberStuck, oneIf(r.stuckFollowers()[member.ID] != ""), group, name)
 		p := progress[member.ID]
 		stored := p.Match
 		if stored == 0 { // the member has not acknowledged anything in this leader's term yet
@@ -152,30 +156,14 @@ func oneIf(condition bool) float64 {
 	return 0
 }
 
-// clocks returns, for each node that answered lately, how far its clock is ahead of this
-// node's clock.
-func (p *polled) clocks() map[engine.NodeID]time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	out, newest := map[engine.NodeID]time.Duration{}, map[engine.NodeID]time.Time{}
-	for k, r := range p.replicas {
-		if r.status.ClockAhead != nil && r.at.After(newest[k.node]) && time.Since(r.at) <= polledFor {
-			out[k.node], newest[k.node] = *r.status.ClockAhead, r.at
-		}
-	}
-	return out
-}
-
-// registerMetrics registers the node's metrics and returns the function that unregisters
+// register registers the node's metrics and returns the function that unregisters
 // them. Each node needs a registerer of its own, or one with a distinct label.
-func (n *Node) registerMetrics() (unregister func()) {
-	r := n.cfg.Metrics
+func (m *nodeMetrics) register(r prometheus.Registerer, log *slog.Logger) (unregister func()) {
 	if r == nil {
 		return func() {}
 	}
-	m := newNodeMetrics(n)
 	if err := r.Register(m); err != nil {
-		n.log.Warn("this node has no metrics of its own: another node uses the same registerer", "err", err)
+		log.Warn("this node has no metrics of its own: another node uses the same registerer", "err", err)
 		return func() {}
 	}
 	return func() { r.Unregister(m) }

@@ -12,15 +12,13 @@ import (
 // side by side for a while. Two series with the same labels would make the whole page of metrics
 // fail. So the node must report only one of the two groups.
 func TestMetricsOfGroupsWithOneName(t *testing.T) {
-	n := &Node{views: newViews(), polled: newPolled()}
-	table := &replicaTable{}
+	n := unopenedNode(t)
 	for i, name := range []string{"orders", "orders", "users"} {
 		g := service.GroupInfo{GroupSpec: service.GroupSpec{Name: name}, ID: engine.UUID{byte(i + 1)}}
-		table = table.with(n.newReplica(groupRecord{Group: g}), true)
+		n.replicas.put(n.replicas.newReplica(groupRecord{Group: g}))
 	}
-	n.table.Store(table)
 	r := prometheus.NewRegistry()
-	r.MustRegister(newNodeMetrics(n))
+	r.MustRegister(newNodeMetrics(n.replicas, &diskUse{dir: n.dir}))
 	families, err := r.Gather()
 	if err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // A replica is contradicted if its group has lost an entry that the replica knows to be committed
@@ -25,19 +25,24 @@ type contradiction struct {
 	Cause       string `json:"cause"`
 }
 
-func (r *hosted) contradictedPath() string {
-	return filepath.Join(groupPath(r.n.cfg.DataDir, r.id), contradictedFile)
+func (d *dataDir) writeContradiction(id engine.UUID, c contradiction) error {
+	return storage.WriteJSON(d.fs, filepath.Join(d.groupPath(id), contradictedFile), c)
+}
+
+func (d *dataDir) readContradiction(id engine.UUID) (c contradiction, err error) {
+	err = storage.ReadJSON(d.fs, filepath.Join(d.groupPath(id), contradictedFile), &c)
+	return c, err
 }
 
 // storeContradiction writes contradictedFile if the replica's failure is a contradiction, unless the
 // file is written already. It returns false if the write has failed.
 func (r *hosted) storeContradiction(failure error) bool {
-	if !engine.IsContradicted(failure) || r.contradictionStored || r.n.cfg.DataDir == "" {
+	if !engine.IsContradicted(failure) || r.contradictionStored {
 		return true
 	}
 	g := r.info()
-	if err := durable.WriteJSON(r.contradictedPath(), contradiction{g.Incarnation, failure.Error()}); err != nil {
-		r.n.log.Error("it could not be stored that a replica must stay closed: copy its directory before this node restarts", "group", g.Name, "err", err)
+	if err := r.dir.writeContradiction(r.id, contradiction{g.Incarnation, failure.Error()}); err != nil {
+		r.log.Error("it could not be stored that a replica must stay closed: copy its directory before this node restarts", "group", g.Name, "err", err)
 		return false
 	}
 	r.contradictionStored = true
@@ -46,11 +51,8 @@ func (r *hosted) storeContradiction(failure error) bool {
 
 // checkContradiction returns an error if contradictedFile forbids opening the replica.
 func (r *hosted) checkContradiction(incarnation uint32) error {
-	if r.n.cfg.DataDir == "" {
-		return nil
-	}
-	var c contradiction
-	switch err := durable.ReadJSON(r.contradictedPath(), &c); {
+	c, err := r.dir.readContradiction(r.id)
+	switch {
 	case errors.Is(err, fs.ErrNotExist), err == nil && c.Incarnation != incarnation:
 		return nil
 	case err != nil:

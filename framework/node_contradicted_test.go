@@ -43,7 +43,7 @@ func TestContradictedReplicaStaysClosedAfterRestart(t *testing.T) {
 					e.state.refuse = errContradicted
 				}
 				host(n, 1, "notes", "other")
-				obstacle := filepath.Join(groupPath(dir, engine.UUID{1}), contradictedFile+".tmp")
+				obstacle := filepath.Join(n.dir.groupPath(engine.UUID{1}), contradictedFile+".tmp")
 				if when == "while the file cannot be written" {
 					if err := os.MkdirAll(filepath.Join(obstacle, "in the way"), 0o700); err != nil {
 						t.Fatal(err)
@@ -57,7 +57,7 @@ func TestContradictedReplicaStaysClosedAfterRestart(t *testing.T) {
 					t.Fatal(err)
 				}
 				wantContradicted(t, n, e, 1)
-				if !exists(strings.TrimSuffix(obstacle, ".tmp")) {
+				if !n.dir.exists(strings.TrimSuffix(obstacle, ".tmp")) {
 					t.Error("a crash of the node would now open the replica again")
 				}
 				closeNode(t, n)
@@ -109,9 +109,9 @@ func TestReplacedContradictedReplicaIsSetAside(t *testing.T) {
 		host(n, 1, "notes", "other")
 		e.fail(errContradicted)
 		synctest.Wait()
-		r := n.replica(engine.UUID{1})
-		n.retire(t.Context(), r, r.record)
-		if path := groupPath(dir, r.id); exists(path) || !exists(filepath.Join(path+".contradicted", contradictedFile)) {
+		r := n.replicas.get(engine.UUID{1})
+		n.reconciler.retire(t.Context(), r, r.record)
+		if path := n.dir.groupPath(r.id); n.dir.exists(path) || !n.dir.exists(filepath.Join(path+".contradicted", contradictedFile)) {
 			t.Errorf("%s was not set aside", path)
 		}
 	})

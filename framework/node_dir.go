@@ -1,20 +1,22 @@
 package framework
 
 import (
-	"crypto/rand"
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
 	"strconv"
-	"syscall"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/files/durable"
-	"github.com/diarchy/diarchy/internal/files/filelock"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // The layout of a data directory:
@@ -43,222 +45,184 @@ const (
 	lockFile      = "lock"
 )
 
-// nodeRecord says which node a data directory belongs to.
-type nodeRecord struct {
-	// Format is also the node's feature level. All releases that support this level can
-	// read the directory; older releases refuse to start with it.
-	Format int           `json:"format"`
-	ID     engine.NodeID `json:"id"`
-	// Name is set at the node's first start. Cluster is set when the node forms or joins a
-	// cluster.
-	Name    string      `json:"name,omitempty"`
-	Cluster engine.UUID `json:"cluster,omitzero"`
-	// System lists the first members of the system group, on founding nodes only.
-	System []engine.NodeID `json:"system,omitempty"`
+// dataDir is the part of a node that knows the paths and files of its data directory. No other
+// part uses the file system. Its methods are in this file, and in node_records.go,
+// node_contradicted.go, node_disk.go and recover_dir.go. They may run concurrently for different
+// files.
+type dataDir struct {
+	fs   storage.FS
+	path string
+	// volatile: the node was given no directory, and this one is in memory. Its replicas get none,
+	// because an engine or a machine may open a directory with package os.
+	volatile bool
+	log      *slog.Logger
+	held     io.Closer // the lock; nil while this process does not have it
 }
 
-// groupRecord describes a replica that this node hosts or used to host.
-type groupRecord struct {
-	Format int               `json:"format"`
-	Group  service.GroupInfo `json:"group"`
-	// Created is copied from catalogue.Group.Created.
-	Created uint64 `json:"created,omitempty"`
-	// Founders are the first members of the group; empty for a replica that joins later.
-	Founders []engine.NodeID `json:"founders,omitempty"`
-	// Started: the replica has run, so its directory must not be empty.
-	Started bool `json:"started,omitempty"`
-	// Removed: the replica is no longer a member. Its data is kept, but it is not
-	// started.
-	Removed bool `json:"removed,omitempty"`
-	// Recovered lists the members that the group has after 'diarchy group recover'.
-	// Recovered is cleared once the catalogue has the same list.
-	Recovered []engine.NodeID `json:"recovered,omitempty"`
-	// unreadable: neither group.json nor its copy can be used. The field Group then has at
-	// least the group's ID, and more if the stored catalogue knows the group.
-	unreadable bool
+// dataDirAt returns a data directory on a file system, nil for the real one.
+func dataDirAt(fsys storage.FS, path string, log *slog.Logger) *dataDir {
+	return &dataDir{fs: cmp.Or(fsys, storage.OS), path: path, log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 }
 
-// LoadNodeID returns the id of the node that a data directory belongs to. In a new directory
-// it chooses a random id and stores it. While another process uses the directory, the error
-// names that process.
-func LoadNodeID(dir string) (engine.NodeID, error) {
-	lock, err := lockDataDir(dir)
-	if err != nil {
-		return "", err
+// dataDirOf returns the data directory of a node.
+func dataDirOf(c *NodeConfig, log *slog.Logger) *dataDir {
+	if c.DataDir == "" {
+		return &dataDir{fs: memfs.New(), path: "memory", volatile: true, log: log}
 	}
-	defer lock.release()
-	r, err := loadNodeRecord(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		r = nodeRecord{Format: dirFormat, ID: engine.NodeID(newUUID().String())}
-		err = writeWithCopy(filepath.Join(dir, nodeFile), r)
-	}
-	return r.ID, err
+	return dataDirAt(c.FS, c.DataDir, log)
 }
 
-// CheckDataDir returns an error if a node with the given name could not start in a data
-// directory. It changes nothing. The directory need not exist yet, and the node may be
-// running.
-func CheckDataDir(dir, name string) error {
-	above := dir // dir, or else its nearest parent that exists
-	for !exists(above) && filepath.Dir(above) != above {
+func (d *dataDir) join(names ...string) string { return filepath.Join(d.path, filepath.Join(names...)) }
+
+func (d *dataDir) groupPath(id engine.UUID) string { return d.join(groupsDir, id.String()) }
+
+func (d *dataDir) groupFilePath(id engine.UUID) string {
+	return filepath.Join(d.groupPath(id), groupFile)
+}
+
+// lock creates the directory if needed and locks it.
+func (d *dataDir) lock() error {
+	if err := storage.MkdirAll(d.fs, d.path, 0o700); err != nil {
+		return fmt.Errorf("make the data directory: %w", err)
+	}
+	if err := d.checkMode(); err != nil {
+		return err
+	}
+	held, err := d.fs.Lock(d.join(lockFile), strconv.Itoa(os.Getpid()))
+	var locked *storage.LockedError
+	switch {
+	case errors.As(err, &locked):
+		return engine.ErrConflict.Because("data directory %s is in use by process %s: stop that one first, or give this node a directory of its own", d.path, locked.Holder)
+	case err != nil:
+		return fmt.Errorf("lock the data directory %s: %w", d.path, err)
+	}
+	d.held = held
+	return nil
+}
+
+// unlock does nothing if this process does not have the lock.
+func (d *dataDir) unlock() {
+	if d.held != nil {
+		_ = d.held.Close() // closing gives the lock back
+		d.held = nil
+	}
+}
+
+func (d *dataDir) checkMode() error {
+	info, err := d.fs.Stat(d.path)
+	switch {
+	case err != nil:
+		return fmt.Errorf("look at the data directory: %w", err)
+	case !info.IsDir():
+		return fmt.Errorf("data directory %s is not a directory", d.path)
+	case info.Mode().Perm()&0o002 != 0 && runtime.GOOS != "windows": // on Windows, the mode says nothing about other users
+		return fmt.Errorf("data directory %s may be written by everyone (mode %04o): 'chmod 700 %s'", d.path, info.Mode().Perm(), d.path)
+	}
+	return nil
+}
+
+// checkWritable returns an error if this process could not create the directory, or write to it.
+func (d *dataDir) checkWritable() error {
+	above := d.path // the directory, or else its nearest parent that exists
+	for !d.exists(above) && filepath.Dir(above) != above {
 		above = filepath.Dir(above)
 	}
 	verb := "make"
-	if above == dir {
-		if err := checkDataDir(dir); err != nil {
+	if above == d.path {
+		if err := d.checkMode(); err != nil {
 			return err
 		}
 		verb = "write to"
 	}
-	probe, err := os.MkdirTemp(above, ".diarchy-check-")
+	probe, err := storage.MkdirTemp(d.fs, above, ".diarchy-check-")
 	if err == nil {
-		err = os.Remove(probe)
+		err = d.fs.Remove(probe)
 	}
 	var pe *fs.PathError
 	if errors.As(err, &pe) {
 		return fmt.Errorf("%s the data directory: %s: %w", verb, above, pe.Err)
 	}
-	r, err := loadNodeRecord(dir)
-	if errors.Is(err, fs.ErrNotExist) {
+	return nil
+}
+
+// prepareReplica creates a replica's directory, and returns GroupConfig.FS and GroupConfig.Dir. If
+// the replica has run before and its data is gone, it must not start empty under the same id: it no
+// longer knows how it has voted.
+func (d *dataDir) prepareReplica(record groupRecord) (storage.FS, string, error) {
+	if d.volatile {
+		return nil, "", nil
+	}
+	dir := filepath.Join(d.groupPath(record.Group.ID), replicaDir)
+	if record.Started {
+		_, err := d.fs.List(replica.EngineDir(dir))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, "", fmt.Errorf("read the engine's directory: %w", err)
+		}
+		if err != nil {
+			return nil, "", fmt.Errorf("its data in %s is gone: it cannot vote in its old place", dir)
+		}
+	}
+	if err := d.mkdirTraversable(dir); err != nil {
+		return nil, "", fmt.Errorf("make the replica's directory: %w", err)
+	}
+	return d.fs, dir, nil
+}
+
+// setAside renames the directory of a replica that can never run again, and logs the
+// reason. The given suffix becomes part of the new name. If the group is placed on this
+// node again, its new replica starts empty.
+func (d *dataDir) setAside(g service.GroupInfo, as string, why error) error {
+	from := d.groupPath(g.ID)
+	if !d.exists(from) {
 		return nil
 	}
-	return errors.Join(err, r.checkName(dir, name))
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
-}
-
-// checkName returns an error if the data directory belongs to a node of another name.
-func (r nodeRecord) checkName(dir, name string) error {
-	if r.Name == "" || r.Name == name {
-		return nil
-	}
-	return engine.ErrConflict.Because("data directory %s belongs to node %q, and this node is configured as %q: set name = %q, or give this node a directory of its own",
-		dir, r.Name, name, r.Name)
-}
-
-// newUUID returns a random UUID (version 4).
-func newUUID() engine.UUID {
-	var u engine.UUID
-	rand.Read(u[:]) // never fails
-	u[6], u[8] = u[6]&0x0f|0x40, u[8]&0x3f|0x80
-	return u
-}
-
-// dataLock is held by the one process that uses a data directory.
-type dataLock struct{ f *filelock.Lock }
-
-// lockDataDir creates the directory if needed and locks it.
-func lockDataDir(dir string) (*dataLock, error) {
-	if err := durable.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the data directory: %w", err)
-	}
-	if err := checkDataDir(dir); err != nil {
-		return nil, err
-	}
-	f, err := filelock.Take(filepath.Join(dir, lockFile), strconv.Itoa(os.Getpid()))
-	var held *filelock.HeldError
-	switch {
-	case errors.As(err, &held):
-		return nil, engine.ErrConflict.Because("data directory %s is in use by process %s: stop that one first, or give this node a directory of its own", dir, held.Holder)
-	case err != nil:
-		return nil, fmt.Errorf("lock the data directory %s: %w", dir, err)
-	}
-	return &dataLock{f}, nil
-}
-
-func checkDataDir(dir string) error {
-	info, err := os.Stat(dir)
-	switch {
-	case err != nil:
-		return fmt.Errorf("look at the data directory: %w", err)
-	case !info.IsDir():
-		return fmt.Errorf("data directory %s is not a directory", dir)
-	case info.Mode().Perm()&0o002 != 0 && runtime.GOOS != "windows": // on Windows, the mode says nothing about other users
-		return fmt.Errorf("data directory %s may be written by everyone (mode %04o): 'chmod 700 %s'", dir, info.Mode().Perm(), dir)
+	to := d.unusedName(from + "." + as)
+	d.log.Warn("a replica's data is set aside", "group", g.Name, "in", to, "why", why)
+	if err := d.renameDurably(from, to); err != nil {
+		return fmt.Errorf("set the old data aside: %w", err)
 	}
 	return nil
 }
 
-// release may be called twice, and on nil.
-func (l *dataLock) release() {
-	if l != nil && l.f != nil {
-		_ = l.f.Close() // closing gives the lock back
-		l.f = nil
-	}
-}
-
-func groupPath(dataDir string, id engine.UUID) string {
-	return filepath.Join(dataDir, groupsDir, id.String())
+// removeGroup removes a replica's directory, if there is one.
+func (d *dataDir) removeGroup(id engine.UUID) error {
+	return d.fs.RemoveAll(d.groupPath(id))
 }
 
 // mkdirTraversable creates a directory that other users may pass through but not list,
 // whatever the umask. Plugin processes, which may run as other users, reach their data through
 // this directory.
-func mkdirTraversable(dir string) error {
-	if err := durable.MkdirAll(dir, 0o711); err != nil {
+func (d *dataDir) mkdirTraversable(dir string) error {
+	if err := storage.MkdirAll(d.fs, dir, 0o711); err != nil {
 		return err
 	}
-	return os.Chmod(dir, 0o711)
+	return d.fs.Chmod(dir, 0o711)
 }
 
-// LocalReplica is a replica found in a data directory.
-type LocalReplica struct {
-	Group service.GroupInfo
-	// EngineDir is the engine's own directory.
-	EngineDir string
-	// Removed: the replica is no longer a member. Its data is kept, but it does not run.
-	Removed bool
+// renameDurably renames within one directory.
+func (d *dataDir) renameDurably(from, to string) error {
+	if err := d.fs.Rename(from, to); err != nil {
+		return err
+	}
+	return d.fs.SyncDir(filepath.Dir(to))
 }
 
-// LocalReplicas lists the replicas in a data directory. It takes no lock and changes
-// nothing, so the node may be running. Replicas with a damaged group.json are left out.
-// If all are damaged, it returns an error.
-func LocalReplicas(dataDir string) ([]LocalReplica, error) {
-	if _, err := loadNodeRecord(dataDir); err != nil {
-		return nil, fmt.Errorf("%s is not a node's data directory: %w", dataDir, err)
+// unusedName returns path, with a number at its end if it exists.
+func (d *dataDir) unusedName(path string) string {
+	name := path
+	for i := 2; d.exists(name); i++ {
+		name = fmt.Sprintf("%s.%d", path, i)
 	}
-	records, err := loadGroupRecords(dataDir)
-	if err != nil {
-		return nil, err
-	}
-	var out []LocalReplica
-	for _, r := range records {
-		if r.unreadable {
-			_, err = loadGroupRecord(dataDir, r.Group.ID)
-			continue
-		}
-		out = append(out, r.local(groupPath(dataDir, r.Group.ID)))
-	}
-	if len(out) == 0 {
-		return nil, err
-	}
-	return out, nil
+	return name
 }
 
-// LocalReplicaAt returns the replica whose directory contains path, at any depth. It
-// changes nothing. Outside any replica's directory the error is fs.ErrNotExist.
-func LocalReplicaAt(path string) (LocalReplica, error) {
-	path, err := filepath.Abs(path)
-	if err != nil {
-		return LocalReplica{}, err
-	}
-	for dir := path; ; dir = filepath.Dir(dir) {
-		var r groupRecord
-		err := durable.ReadJSON(filepath.Join(dir, groupFile), &r)
-		switch {
-		case err == nil && r.Format == dirFormat && r.Group.ID != (engine.UUID{}):
-			return r.local(dir), nil
-		case dir == filepath.Dir(dir):
-			return LocalReplica{}, fmt.Errorf("%s belongs to no replica of a data directory: %w", path, fs.ErrNotExist)
-		case err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
-			return LocalReplica{}, err
-		}
-	}
+func (d *dataDir) exists(path string) bool {
+	_, err := d.fs.Lstat(path)
+	return err == nil
 }
 
-func (r groupRecord) local(groupDir string) LocalReplica {
-	return LocalReplica{Group: r.Group, EngineDir: filepath.Join(groupDir, replicaDir, "engine"), Removed: r.Removed}
+// isEmpty reports whether a directory is empty or does not exist.
+func (d *dataDir) isEmpty(dir string) bool {
+	entries, err := d.fs.List(dir)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0
 }

@@ -11,12 +11,16 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
-	"github.com/diarchy/diarchy/internal/files/diskspace"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // diskUse measures how much space the node's files need. It measures only when asked,
 // and in the background, because a disk that hangs must not delay the caller.
 type diskUse struct {
+	dir      *dataDir
+	replicas *replicaSet
+	faults   *engine.DiskFaults
+
 	mu      sync.Mutex
 	running chan struct{} // closed when the present measurement has ended; nil if there is none
 	last    diskReport
@@ -38,24 +42,24 @@ const (
 
 // get returns the newest measurement. If that one is old, get first starts another
 // measurement and waits for it briefly.
-func (d *diskUse) get(n *Node) diskReport {
-	if n.cfg.DataDir == "" {
+func (u *diskUse) get() diskReport {
+	if u.dir.volatile {
 		return diskReport{}
 	}
-	d.mu.Lock()
-	if d.running == nil && time.Since(d.last.at) >= measureEvery {
-		d.running = make(chan struct{})
+	u.mu.Lock()
+	if u.running == nil && time.Since(u.last.at) >= measureEvery {
+		u.running = make(chan struct{})
 		go func() {
-			r := n.measureDisk()
-			d.mu.Lock()
-			d.last = r
-			close(d.running)
-			d.running = nil
-			d.mu.Unlock()
+			r := u.measure()
+			u.mu.Lock()
+			u.last = r
+			close(u.running)
+			u.running = nil
+			u.mu.Unlock()
 		}()
 	}
-	running := d.running
-	d.mu.Unlock()
+	running := u.running
+	u.mu.Unlock()
 	if running != nil {
 		timer := time.NewTimer(measureWait)
 		defer timer.Stop()
@@ -64,29 +68,33 @@ func (d *diskUse) get(n *Node) diskReport {
 		case <-timer.C:
 		}
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.last
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.last
 }
 
-func (n *Node) measureDisk() diskReport {
+func (u *diskUse) measure() diskReport {
 	r := diskReport{replicas: map[engine.UUID]replicaBytes{}}
-	r.free, r.size, r.known = diskspace.Of(n.cfg.DataDir)
-	if f := n.cfg.DiskFaults; f != nil && errors.Is(f.Store(), syscall.ENOSPC) {
+	r.free, r.size, r.known = u.dir.space()
+	if u.faults != nil && errors.Is(u.faults.Store(), syscall.ENOSPC) {
 		r.free = 0
 	}
-	for id := range n.table.Load().byID {
-		r.replicas[id] = sizeOf(replica.EngineDir(filepath.Join(groupPath(n.cfg.DataDir, id), replicaDir)))
+	for id := range u.replicas.all().byID {
+		r.replicas[id] = u.dir.sizeOf(id)
 	}
 	r.at = time.Now()
 	return r
 }
 
+// space returns the free space and the size of the directory's disk, if they are known.
+func (d *dataDir) space() (free, size uint64, known bool) { return d.fs.Free(d.path) }
+
 // sizeOf adds up an engine's files. Files in a directory whose name begins with "snap"
 // count as snapshots, because both engines keep their snapshots there. sizeOf ignores
 // files that the engine removes in the meantime.
-func sizeOf(dir string) (b replicaBytes) {
-	_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+func (d *dataDir) sizeOf(id engine.UUID) (b replicaBytes) {
+	dir := replica.EngineDir(filepath.Join(d.groupPath(id), replicaDir))
+	_ = storage.WalkDir(d.fs, dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return nil
 		}

@@ -21,7 +21,7 @@ func (n *Node) Tail(ctx context.Context, group string, from uint64, each func(se
 
 // TailFrom implements service.Follower.
 func (n *Node) TailFrom(ctx context.Context, group string, from service.Token, each func(service.TailEntry) error) error {
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (n *Node) WaitIndex(ctx context.Context, group string, after uint64) (uint6
 
 // WaitAfter implements service.Follower.
 func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token) (service.Token, error) {
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return service.Token{}, err
 	}
@@ -86,7 +86,7 @@ func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token)
 			return peer.CallError(p.Node, err, false, false)
 		}
 		// The answer names no history, so ask for the replica's state again.
-		then, err := n.replicaState(ctx, p.Node, t.info.ID)
+		then, err := n.others.replicaState(ctx, p.Node, t.info.ID)
 		if err != nil {
 			return err
 		}
@@ -111,13 +111,13 @@ func (n *Node) followRemote(ctx context.Context, t target, history engine.UUID, 
 		p, now, err := n.pickReplica(ctx, &left, history)
 		if errors.Is(err, engine.ErrNoQuorum) {
 			limited, cancel := context.WithTimeout(ctx, n.cfg.CallTimeout/2)
-			n.fetchView(limited) // the group may have been destroyed: see followError
+			n.catalogue.fetch(limited) // the group may have been destroyed: see followError
 			cancel()
 		}
 		if err != nil {
 			return err
 		}
-		waiting, end := peer.WaitUnless(ctx, func() bool { return n.gone(p.Node) })
+		waiting, end := peer.WaitUnless(ctx, func() bool { return n.gossip.gone(p.Node) })
 		began := time.Now()
 		err = follow(waiting, p, now)
 		if err != nil && errors.Is(context.Cause(waiting), peer.ErrStale) {
@@ -145,8 +145,8 @@ func (n *Node) pickReplica(ctx context.Context, info *service.GroupInfo, history
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.cfg.CallTimeout)
 	defer cancel()
-	f, err := anyReplica(ctx, n, target{info: info}, func(ctx context.Context, p *peer.Peer) (found, error) {
-		s, err := n.replicaState(ctx, p.Node, info.ID)
+	f, err := anyReplica(ctx, n.router, target{info: info}, func(ctx context.Context, p *peer.Peer) (found, error) {
+		s, err := n.others.replicaState(ctx, p.Node, info.ID)
 		switch {
 		case err != nil || history == (engine.UUID{}) || history == s.History:
 		case s.Leader == p.Node:
@@ -162,24 +162,14 @@ func (n *Node) pickReplica(ctx context.Context, info *service.GroupInfo, history
 	return f.p, f.now, err
 }
 
-// replicaState returns the status of another node's replica, or ErrStopped if it has no state.
-func (n *Node) replicaState(ctx context.Context, id engine.NodeID, group engine.UUID) (service.ReplicaStatus, error) {
-	reports, err := n.askStatus(ctx, id, []engine.UUID{group})
-	s := reports[group].Status
-	if err == nil && (s.History == (engine.UUID{}) || s.Role == engine.RoleStopped.String() || s.Machine.State == "starting") {
-		err = engine.ErrStopped.Because("no replica runs on node %s", id)
-	}
-	return s, err
-}
-
 // followError is the error for a caller that has followed a group. A replica that stops because its
 // group was destroyed must not say ErrStopped: clients would continue on another node, and perhaps
 // in a new group of the same name.
 func (n *Node) followError(t target, err error) error {
 	v, id := n.views.get(), t.info.ID
 	// A tombstone lasts only until all replicas of the group are removed.
-	if err != nil && v.byID[id] == nil && (v.state.Tombstone(id) != nil || n.replica(id) == nil) {
+	if err != nil && v.byID[id] == nil && (v.state.Tombstone(id) != nil || n.replicas.get(id) == nil) {
 		return engine.ErrNoSuchGroup.Because("group %q was destroyed", t.info.Name)
 	}
-	return n.clientError(err)
+	return n.router.clientError(err)
 }

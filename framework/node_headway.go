@@ -1,8 +1,6 @@
 package framework
 
 import (
-	"cmp"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -68,65 +66,4 @@ func (h headway) next(now standing) (_ headway, stuck string) {
 		stuck = "it is behind, and stores entries no faster than they are written"
 	}
 	return h, stuck
-}
-
-// followers watches the headway of the followers in the groups that this node leads. Only pollPeers
-// uses the fields "known" and "disk".
-type followers struct {
-	known map[polledKey]headway
-	disk  diskUse
-	stuck atomic.Pointer[map[engine.UUID]map[engine.NodeID]string] // never modified
-}
-
-// stuckIn returns the stuck followers of a group, each with the reason.
-func (f *followers) stuckIn(group engine.UUID) map[engine.NodeID]string {
-	if stuck := f.stuck.Load(); stuck != nil {
-		return (*stuck)[group]
-	}
-	return nil
-}
-
-// judgeFollowers finds the followers that are stuck, and logs the changes. It leaves out those that
-// have stopped or do not answer, because that is reported by itself.
-func (n *Node) judgeFollowers(led map[engine.UUID]engine.Status) {
-	f := &n.followers
-	known, stuck := map[polledKey]headway{}, map[engine.UUID]map[engine.NodeID]string{}
-	for id, s := range led {
-		for _, p := range s.Peers {
-			report, answers := n.polled.get(id, p.Node)
-			if !answers || report.Err != "" {
-				continue
-			}
-			// Match is 0 until the follower has confirmed an entry to this leader. Its own Last could
-			// count entries that the leader does not have.
-			now := standing{at: n.cfg.Now(), stored: cmp.Or(p.Match, report.Applied), first: s.First, commit: s.Commit}
-			if now.needsSnapshot() {
-				now.snapshotBytes = f.disk.get(n).replicas[id].largestSnapshot
-			}
-			key := polledKey{id, p.Node}
-			h, why := f.known[key].next(now)
-			if known[key] = h; why != "" {
-				if stuck[id] == nil {
-					stuck[id] = map[engine.NodeID]string{}
-				}
-				stuck[id][p.Node] = why
-			}
-			n.logHeadway(key, f.stuckIn(id)[p.Node], why)
-		}
-	}
-	f.known = known
-	f.stuck.Store(&stuck)
-}
-
-func (n *Node) logHeadway(follower polledKey, was, why string) {
-	r := n.replica(follower.group)
-	if r == nil || (was == "") == (why == "") {
-		return
-	}
-	log := n.log.With("group", r.info().Name, "replica", n.views.get().nodeName(follower.node))
-	if why == "" {
-		log.Info("a replica makes progress again")
-		return
-	}
-	log.Warn("a replica makes no progress", "why", why)
 }

@@ -1,11 +1,8 @@
 package framework
 
 import (
-	"context"
 	"fmt"
-	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
@@ -18,165 +15,71 @@ type target struct {
 	local *replica.Group
 }
 
-// resolve finds a group by name: in the catalogue, or among this node's replicas while
-// the node has no catalogue yet. For an unknown name it first fetches the newest
-// catalogue, because the group may have just been created.
-func (n *Node) resolve(ctx context.Context, name string) (target, error) {
-	if t, ok := n.lookup(name); ok {
-		return t, nil
+func (r *router) lookup(name string) (target, bool) {
+	if g := r.views.get().byName[name]; g != nil {
+		return r.targetOf(&g.GroupInfo), true
 	}
-	n.fetchView(ctx)
-	if t, ok := n.lookup(name); ok {
-		return t, nil
-	}
-	switch {
-	case n.Cluster() == (engine.UUID{}):
-		return target{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet, so it does not know whether group %q exists", name)
-	case n.views.get().state.Cluster == (engine.UUID{}):
-		return target{}, engine.ErrNoQuorum.Because("this node has not seen the catalogue yet, so it does not know whether group %q exists", name)
-	}
-	return target{}, engine.ErrNoSuchGroup.Because("no such group: %q; see 'diarchy group list'", name)
-}
-
-func (n *Node) lookup(name string) (target, bool) {
-	if g := n.views.get().byName[name]; g != nil {
-		return n.targetOf(&g.GroupInfo), true
-	}
-	r := n.table.Load().byName[name]
-	if r == nil || n.views.get().state.Tombstone(r.id) != nil {
+	h := r.replicas.all().byName[name]
+	if h == nil || r.views.get().state.Tombstone(h.id) != nil {
 		return target{}, false
 	}
-	info := r.info()
-	return n.targetOf(&info), true
+	info := h.info()
+	return r.targetOf(&info), true
 }
 
-func (n *Node) targetOf(info *service.GroupInfo) target {
+func (r *router) targetOf(info *service.GroupInfo) target {
 	t := target{info: info}
-	if r := n.replica(info.ID); r != nil {
-		t.local = r.live.Load() // nil while the replica does not run: then other replicas are asked
+	if h := r.replicas.get(info.ID); h != nil {
+		t.local = h.live.Load() // nil while the replica does not run: then other replicas are asked
 	}
 	return t
 }
 
 // target finds a group by id. The given name is only for the error message.
-func (n *Node) target(id engine.UUID, name string) (target, error) {
-	if g := n.views.get().byID[id]; g != nil {
-		return n.targetOf(&g.GroupInfo), nil
+func (r *router) target(id engine.UUID, name string) (target, error) {
+	if g := r.views.get().byID[id]; g != nil {
+		return r.targetOf(&g.GroupInfo), nil
 	}
-	if r := n.replica(id); r != nil {
-		info := r.info()
-		return n.targetOf(&info), nil
+	if h := r.replicas.get(id); h != nil {
+		info := h.info()
+		return r.targetOf(&info), nil
 	}
-	if id == n.systemID() && n.Cluster() != (engine.UUID{}) {
+	if id == r.identity.systemID() && r.identity.cluster() != (engine.UUID{}) {
 		return target{}, engine.ErrNoQuorum.Because("no node of the system group has been reached yet")
 	}
 	return target{}, engine.ErrNoSuchGroup.Because("no such group: %q", name)
 }
 
-const refreshEvery = 200 * time.Millisecond
-
-// refreshView fetches the newest catalogue, unless it was fetched within the last
-// refreshEvery. Concurrent callers share one fetch. The fetch does not depend on any
-// caller's ctx, so a caller waits no longer than its own deadline and cannot make the fetch
-// fail for other callers.
-func (n *Node) refreshView(ctx context.Context) {
-	fetched := n.lookups.DoChan("catalogue", func() (any, error) {
-		if time.Since(n.refreshed) >= refreshEvery {
-			return n.fetchNow(), nil
-		}
-		return time.Time{}, nil
-	})
-	select {
-	case <-fetched:
-	case <-ctx.Done():
-	}
-}
-
-// fetchView is like refreshView, but it returns only after a fetch that began after the call. If the
-// catalogue was fetched within the last refreshEvery, it waits until this time has passed.
-func (n *Node) fetchView(ctx context.Context) {
-	called := time.Now()
-	for n.ctx.Err() == nil {
-		fetched := n.lookups.DoChan("catalogue", func() (any, error) {
-			n.sleep(n.ctx, refreshEvery-time.Since(n.refreshed))
-			return n.fetchNow(), nil
-		})
-		select {
-		case f := <-fetched:
-			if began, _ := f.Val.(time.Time); !began.Before(called) {
-				return
-			}
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// fetchNow fetches the newest catalogue, and returns when it began to do so.
-func (n *Node) fetchNow() (began time.Time) {
-	began = time.Now()
-	n.renewView(n.ctx)
-	n.refreshed = time.Now()
-	return began
-}
-
-// renewView fetches the newest catalogue from the system group's leader, within
-// CallTimeout.
-func (n *Node) renewView(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.CallTimeout)
-	defer cancel()
-	t, err := n.target(n.systemID(), service.SystemGroup)
-	if err != nil {
-		return
-	}
-	a, err := n.query(ctx, t, service.ReadQuery{Consistency: service.Linearizable})
-	if err != nil {
-		return
-	}
-	if s, err := catalogue.Decode(a.Value); err == nil {
-		n.views.offer(n.systemIncarnation(), s)
-	}
-}
-
-// systemIncarnation returns the incarnation of the system group: from this node's
-// replica, or else from the newest catalogue.
-func (n *Node) systemIncarnation() uint32 {
-	if r := n.replica(n.systemID()); r != nil {
-		return r.info().Incarnation
-	}
-	return n.views.get().incarnation
-}
-
 // currentLeader returns the leader of a group, or "" if this node does not know it. If no
 // replica of the group runs on this node, currentLeader returns the result of the last search
 // for the leader, and starts a new search without waiting for it.
-func (n *Node) currentLeader(group engine.UUID) engine.NodeID {
-	if r := n.replica(group); r != nil {
-		if g := r.live.Load(); g != nil {
+func (r *router) currentLeader(group engine.UUID) engine.NodeID {
+	if h := r.replicas.get(group); h != nil {
+		if g := h.live.Load(); g != nil {
 			return g.EngineStatus().Leader
 		}
 	}
-	if g := n.views.get().byID[group]; g != nil {
-		n.router.searchLeader(&g.GroupInfo, false)
+	if g := r.views.get().byID[group]; g != nil {
+		r.searchLeader(&g.GroupInfo, false)
 	}
-	return n.router.leaderHint(group)
+	return r.leaderHint(group)
 }
 
 // notHereError is the error for a request that must not be forwarded, although another node leads.
-func (n *Node) notHereError(t target, leader engine.NodeID) error {
+func (r *router) notHereError(t target, leader engine.NodeID) error {
 	if t.local != nil {
 		return replica.NotLeader(engine.Status{Leader: leader})
 	}
 	info := t.info
 	known := map[engine.NodeID]replicaReport{}
 	for _, id := range info.Placed {
-		if r := n.replica(info.ID); r != nil && id == n.cfg.ID {
-			known[id] = r.report()
-		} else if s, ok := n.polled.get(info.ID, id); ok {
+		if h := r.replicas.get(info.ID); h != nil && id == r.cfg.ID {
+			known[id] = h.report()
+		} else if s, ok := r.others.polled.get(info.ID, id); ok {
 			known[id] = replicaReport{Status: s}
 		}
 	}
-	if err := n.allDown(info, known); err != nil {
+	if err := r.allDown(info, known); err != nil {
 		return err
 	}
 	return &engine.Error{Code: engine.CodeNotLeader, Message: "no replica of the group runs on this node", Leader: leader}
@@ -184,7 +87,7 @@ func (n *Node) notHereError(t target, leader engine.NodeID) error {
 
 // allDown returns an error if none of the group's replicas can start. Then it is useless to
 // wait for a leader.
-func (n *Node) allDown(info *service.GroupInfo, reports map[engine.NodeID]replicaReport) error {
+func (r *router) allDown(info *service.GroupInfo, reports map[engine.NodeID]replicaReport) error {
 	if len(info.Placed) == 0 || len(reports) < len(info.Placed) {
 		return nil
 	}
@@ -195,7 +98,7 @@ func (n *Node) allDown(info *service.GroupInfo, reports map[engine.NodeID]replic
 			return nil
 		}
 		if why == "" {
-			why = fmt.Sprintf("%s: %s", n.views.get().nodeName(id), s.Err)
+			why = fmt.Sprintf("%s: %s", r.views.get().nodeName(id), s.Err)
 		}
 	}
 	return engine.ErrGroupDown.Because("group %q cannot serve: none of its replicas starts (%s)", info.Name, why)
@@ -203,7 +106,7 @@ func (n *Node) allDown(info *service.GroupInfo, reports map[engine.NodeID]replic
 
 // clientError adds the address at which the leader serves clients, and makes every error an
 // *Error.
-func (n *Node) clientError(err error) error {
+func (r *router) clientError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -212,19 +115,6 @@ func (n *Node) clientError(err error) error {
 		return e
 	}
 	c := *e
-	c.LeaderAddr = n.clientAddr(e.Leader)
+	c.LeaderAddr = r.others.clientAddr(e.Leader)
 	return &c
-}
-
-// clientAddr is the address at which a node serves clients, "" if unknown.
-func (n *Node) clientAddr(id engine.NodeID) string {
-	if id == n.cfg.ID {
-		return n.cfg.ClientAddr
-	}
-	for _, m := range n.members() {
-		if m.ID == id && m.ClientAddr != "" {
-			return m.ClientAddr
-		}
-	}
-	return n.polled.node(id).ClientAddr
 }

@@ -27,10 +27,10 @@ var reads = &requestKind[service.ReadQuery, service.Answer]{
 
 // Query implements Service.
 func (n *Node) Query(ctx context.Context, group string, q service.ReadQuery) (a service.Answer, err error) {
-	ended := n.watch(ctx, group, "read")
-	t, err := n.resolve(ctx, group)
+	ended := n.watcher.watch(ctx, group, "read")
+	t, err := n.catalogue.resolve(ctx, group)
 	if err == nil {
-		a, err = n.query(ctx, t, q)
+		a, err = n.router.query(ctx, t, q)
 	}
 	if ended != nil {
 		ended(service.Stages{}, err)
@@ -39,68 +39,68 @@ func (n *Node) Query(ctx context.Context, group string, q service.ReadQuery) (a 
 }
 
 // query executes a read on the group's leader, or a stale one on any replica.
-func (n *Node) query(ctx context.Context, t target, q service.ReadQuery) (service.Answer, error) {
+func (r *router) query(ctx context.Context, t target, q service.ReadQuery) (service.Answer, error) {
 	switch {
 	case q.Consistency != service.Stale:
-		return routeOne(ctx, n.router, t, reads, q)
+		return routeOne(ctx, r, t, reads, q)
 	case t.local != nil:
 		a, err := t.local.Query(ctx, q)
-		return a, n.clientError(err)
+		return a, r.clientError(err)
 	case q.NoForward:
-		return service.Answer{}, n.clientError(&engine.Error{Code: engine.CodeNotLeader, Message: "this node has no replica of the group", Leader: n.router.leaderHint(t.info.ID)})
+		return service.Answer{}, r.clientError(&engine.Error{Code: engine.CodeNotLeader, Message: "this node has no replica of the group", Leader: r.leaderHint(t.info.ID)})
 	}
-	return anyReplica(ctx, n, t, func(ctx context.Context, p *peer.Peer) (service.Answer, error) {
+	return anyReplica(ctx, r, t, func(ctx context.Context, p *peer.Peer) (service.Answer, error) {
 		return p.QueryGroup(ctx, t.info.ID, q)
 	})
 }
 
 // QueryAsync implements service.AsyncReader.
 func (n *Node) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(i int, a service.Answer, err error)) {
-	b := readBatch{queries, n.watchReads(ctx, group, len(queries), done)}
-	if t, ok := n.lookup(group); ok {
-		n.queryAll(ctx, t, b)
+	b := readBatch{queries, n.watcher.watchReads(ctx, group, len(queries), done)}
+	if t, ok := n.router.lookup(group); ok {
+		n.router.queryAll(ctx, t, b)
 		return
 	}
 	go func() { // rare: the node may have to ask other nodes about the group
-		t, err := n.resolve(ctx, group)
+		t, err := n.catalogue.resolve(ctx, group)
 		if err != nil {
 			b.fail(err)
 			return
 		}
-		n.queryAll(ctx, t, b)
+		n.router.queryAll(ctx, t, b)
 	}()
 }
 
 // queryAll is like query, for the reads of a stream. It does not block.
-func (n *Node) queryAll(ctx context.Context, t target, b readBatch) {
+func (r *router) queryAll(ctx context.Context, t target, b readBatch) {
 	stale, others := b.split(func(q *service.ReadQuery) bool { return q.Consistency == service.Stale })
-	routeStream(ctx, n.router, t, reads, others)
+	routeStream(ctx, r, t, reads, others)
 	switch {
 	case len(stale.requests) == 0:
 	case t.local != nil:
-		t.local.QueryAsync(ctx, stale.requests, func(i int, a service.Answer, err error) { stale.done(i, a, n.clientError(err)) })
+		t.local.QueryAsync(ctx, stale.requests, func(i int, a service.Answer, err error) { stale.done(i, a, r.clientError(err)) })
 	default:
-		stale.goEach(func(q service.ReadQuery) (service.Answer, error) { return n.query(ctx, t, q) })
+		stale.goEach(func(q service.ReadQuery) (service.Answer, error) { return r.query(ctx, t, q) })
 	}
 }
 
 // anyReplica asks the nodes of a group that has no replica on this node, and returns the first
 // answer. Nodes that gossip counts as gone come last. If a node cannot answer, or takes longer than
 // askNextAfter, the next node is asked too. So several calls of the given function may run at once.
-func anyReplica[T any](ctx context.Context, n *Node, t target, ask func(context.Context, *peer.Peer) (T, error)) (out T, err error) {
+func anyReplica[T any](ctx context.Context, r *router, t target, ask func(context.Context, *peer.Peer) (T, error)) (out T, err error) {
 	type reply struct {
 		out T
 		err error
 	}
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	nodes := n.presentFirst(t.info.Placed)
+	nodes := r.others.gossip.presentFirst(t.info.Placed)
 	replies := make(chan reply, len(nodes))
 	err = engine.ErrNoQuorum.Because("no node of group %q can be reached", t.info.Name)
 	for asked := 0; len(nodes) > 0 || asked > 0; {
 		var late <-chan time.Time
 		if len(nodes) > 0 {
-			p, perr := n.peers.Get(nodes[0])
+			p, perr := r.others.peers.Get(nodes[0])
 			if perr != nil {
 				return out, perr
 			}
@@ -115,29 +115,13 @@ func anyReplica[T any](ctx context.Context, n *Node, t target, ask func(context.
 		}
 		select {
 		case <-late:
-		case r := <-replies:
+		case got := <-replies:
 			asked--
-			if r.err == nil || ctx.Err() != nil || !(failure{err: r.err, forwarded: true}).mayRetry() {
-				return r.out, n.clientError(r.err)
+			if got.err == nil || ctx.Err() != nil || !(failure{err: got.err, forwarded: true}).mayRetry() {
+				return got.out, r.clientError(got.err)
 			}
-			err = r.err
+			err = got.err
 		}
 	}
-	return out, n.clientError(err)
-}
-
-// presentFirst returns the ids of the other nodes. Those that gossip counts as gone come
-// last.
-func (n *Node) presentFirst(ids []engine.NodeID) []engine.NodeID {
-	var here, gone []engine.NodeID
-	for _, id := range ids {
-		switch {
-		case id == n.cfg.ID:
-		case n.gone(id):
-			gone = append(gone, id)
-		default:
-			here = append(here, id)
-		}
-	}
-	return append(here, gone...)
+	return out, r.clientError(err)
 }

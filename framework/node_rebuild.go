@@ -12,16 +12,18 @@ import (
 
 // Rebuild implements Service.
 func (n *Node) Rebuild(ctx context.Context, group, node string) error {
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return err
 	}
-	id, err := n.nodeNamed(ctx, node)
+	id, err := n.catalogue.nodeNamed(ctx, node)
 	if err != nil {
-		return n.clientError(err)
+		return n.router.clientError(err)
 	}
 	_, err = route(ctx, n.router, t,
-		func(g *replica.Group) (struct{}, error) { return struct{}{}, n.rebuild(ctx, t.info.ID, g, id) },
+		func(g *replica.Group) (struct{}, error) {
+			return struct{}{}, n.coordinator.rebuild(ctx, t.info.ID, g, id)
+		},
 		func(p *peer.Peer) (struct{}, error) {
 			_, err := p.Bulk.Rebuild(ctx, &peerpb.RebuildRequest{Group: t.info.ID[:], Node: string(id)})
 			return struct{}{}, peer.CallError(p.Node, err, false, false)
@@ -31,9 +33,9 @@ func (n *Node) Rebuild(ctx context.Context, group, node string) error {
 
 // rebuild runs on the leader. It makes another node replace its replica's state by the
 // leader's.
-func (n *Node) rebuild(ctx context.Context, group engine.UUID, g *replica.Group, id engine.NodeID) error {
+func (co *coordinator) rebuild(ctx context.Context, group engine.UUID, g *replica.Group, id engine.NodeID) error {
 	return g.Rebuild(ctx, id, func(ctx context.Context) error {
-		p, err := n.peers.Get(id)
+		p, err := co.others.peers.Get(id)
 		if err != nil {
 			return err
 		}
@@ -43,16 +45,16 @@ func (n *Node) rebuild(ctx context.Context, group engine.UUID, g *replica.Group,
 }
 
 // Rebuild implements peerpb.PeerServer.
-func (s peerService) Rebuild(ctx context.Context, q *peerpb.RebuildRequest) (*peerpb.Empty, error) {
+func (s *peerService) Rebuild(ctx context.Context, q *peerpb.RebuildRequest) (*peerpb.Empty, error) {
 	g, err := s.group(q.Group)
 	if err == nil {
-		err = s.n.rebuild(ctx, engine.UUID(q.Group), g, engine.NodeID(q.Node))
+		err = s.coordinator.rebuild(ctx, engine.UUID(q.Group), g, engine.NodeID(q.Node))
 	}
 	return &peerpb.Empty{}, peer.WireStatus(err)
 }
 
 // TakeState implements peerpb.PeerServer.
-func (s peerService) TakeState(ctx context.Context, q *peerpb.TakeStateRequest) (*peerpb.Empty, error) {
+func (s *peerService) TakeState(ctx context.Context, q *peerpb.TakeStateRequest) (*peerpb.Empty, error) {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return nil, peer.WireStatus(err)
@@ -61,7 +63,7 @@ func (s peerService) TakeState(ctx context.Context, q *peerpb.TakeStateRequest) 
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	p, err := s.n.peers.Get(from)
+	p, err := s.others.peers.Get(from)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}

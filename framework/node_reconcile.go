@@ -4,51 +4,61 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/files/durable"
 )
 
-// reconcile makes this node run the replicas that the catalogue places on it. It runs at
+// reconciler is the part of a node that compares the node's replicas with the catalogue, and acts on
+// the difference. Only its method "run" is called from outside.
+type reconciler struct {
+	nodeEnv
+	dir          *dataDir
+	identity     *identity
+	views        *views
+	gossip       *gossip
+	replicas     *replicaSet
+	catalogue    *catalogueClient
+	registration *registration
+	levels       *levels
+}
+
+// run makes this node run the replicas that the catalogue places on it. It runs at
 // each tick, and after each change of the catalogue or of gossip. It always compares the
 // whole state, so a missed event does no harm.
-func (n *Node) reconcile(ctx context.Context) {
-	tick := time.NewTicker(n.cfg.Tick)
+func (rc *reconciler) run(ctx context.Context) {
+	tick := time.NewTicker(rc.cfg.Tick)
 	defer tick.Stop()
-	var silent time.Time
 	var kept *catalogueView
 	for {
-		views, own, members := n.views.wait(), n.changed.Wait(), n.membersChanged()
-		v := n.views.get()
-		if err := n.prepareLevel(v.state.FeatureLevel()); err != nil {
-			n.log.Error("no replica can start before the cluster's feature level is stored", "err", err)
-			n.sleep(ctx, n.cfg.Tick)
+		views, own, members := rc.views.wait(), rc.changed.Wait(), rc.gossip.changed()
+		v := rc.views.get()
+		if err := rc.identity.prepareLevel(v.state.FeatureLevel()); err != nil {
+			rc.log.Error("no replica can start before the cluster's feature level is stored", "err", err)
+			sleep(ctx, rc.cfg.Tick)
 			continue
 		}
 		// Store the catalogue only if each replica that it places on this node has a
 		// group.json (see viewRecord.Hosted).
-		if started := n.startReplicas(v); started && v != kept {
-			if err := n.storeView(v); err != nil {
-				n.log.Error("the catalogue could not be stored", "err", err)
+		if started := rc.startReplicas(v); started && v != kept {
+			if err := rc.dir.storeView(v); err != nil {
+				rc.log.Error("the catalogue could not be stored", "err", err)
 			} else {
 				kept = v
 			}
 		}
-		n.stopReplicas(ctx, v)
-		n.initCatalogue(ctx, v)
-		n.register(ctx, &silent)
+		rc.stopReplicas(ctx, v)
+		rc.initCatalogue(ctx, v)
+		rc.registration.register(ctx)
 		select {
 		case <-views:
 		case <-own:
-			// reconcile itself may have caused the change. The pause limits how often it
+			// This loop itself may have caused the change. The pause limits how often it
 			// runs.
-			n.sleep(ctx, n.cfg.Tick/20)
+			sleep(ctx, rc.cfg.Tick/20)
 		case <-members:
 		case <-tick.C:
 		case <-ctx.Done():
@@ -57,72 +67,65 @@ func (n *Node) reconcile(ctx context.Context) {
 	}
 }
 
-func (n *Node) membersChanged() <-chan struct{} {
-	if n.cfg.MembersChanged == nil {
-		return nil
-	}
-	return n.cfg.MembersChanged()
-}
-
 // startReplicas starts the replicas placed on this node. It returns false if a replica's
 // record could not be written.
-func (n *Node) startReplicas(v *catalogueView) bool {
-	n.startSystem(v)
+func (rc *reconciler) startReplicas(v *catalogueView) bool {
+	rc.startSystem(v)
 	all := true
 	for i := range v.state.Groups {
-		all = n.startPlaced(&v.state.Groups[i]) && all
+		all = rc.startPlaced(&v.state.Groups[i]) && all
 	}
 	return all
 }
 
 // stopReplicas calls reconcileReplica for each replica that runs on this node. Then it removes the
 // data of destroyed groups.
-func (n *Node) stopReplicas(ctx context.Context, v *catalogueView) {
-	for _, r := range n.table.Load().byID {
-		n.reconcileReplica(ctx, v, r)
+func (rc *reconciler) stopReplicas(ctx context.Context, v *catalogueView) {
+	for _, r := range rc.replicas.all().byID {
+		rc.reconcileReplica(ctx, v, r)
 	}
-	n.removeDestroyed(ctx, v)
+	rc.removeDestroyed(ctx, v)
 }
 
 // startSystem starts this node's first replica of the system group. No catalogue exists
 // yet that could place it.
-func (n *Node) startSystem(v *catalogueView) {
-	record, ok := n.systemRecord()
-	if !ok || n.replica(record.Group.ID) != nil || v.state.Cluster != (engine.UUID{}) {
+func (rc *reconciler) startSystem(v *catalogueView) {
+	record, ok := rc.identity.systemRecord()
+	if !ok || rc.replicas.get(record.Group.ID) != nil || v.state.Cluster != (engine.UUID{}) {
 		return
 	}
-	if old, err := n.groupRecord(record.Group.ID); old != nil || err != nil {
+	if old, err := rc.dir.loadGroupRecord(record.Group.ID); old != nil || err != nil {
 		return // the replica was removed from this node: otherwise OpenNode would have started it
 	}
-	n.createReplica(record)
+	rc.createReplica(record)
 }
 
 // startPlaced starts a group's replica if the catalogue places one on this node. It
 // returns false if the replica's record could not be written.
-func (n *Node) startPlaced(g *catalogue.Group) bool {
-	if !slices.Contains(g.Placed, n.cfg.ID) || n.replica(g.ID) != nil {
+func (rc *reconciler) startPlaced(g *catalogue.Group) bool {
+	if !slices.Contains(g.Placed, rc.cfg.ID) || rc.replicas.get(g.ID) != nil {
 		return true
 	}
-	old, err := n.groupRecord(g.ID)
+	old, err := rc.dir.loadGroupRecord(g.ID)
 	record := groupRecord{Group: g.GroupInfo, Created: g.Created}
 	switch {
 	case err != nil:
 		// OpenNode starts a replica even if its record cannot be read. This replica is not
 		// running. So this node was removed from the group earlier, and the data is from
 		// before the removal.
-		if err := n.setAside(g.GroupInfo, "unreadable", err); err != nil {
-			n.log.Error("a replica cannot start", "group", g.Name, "err", err)
+		if err := rc.dir.setAside(g.GroupInfo, "unreadable", err); err != nil {
+			rc.log.Error("a replica cannot start", "group", g.Name, "err", err)
 			return false
 		}
 	case old == nil:
-		if slices.Contains(g.Founders, n.cfg.ID) {
+		if slices.Contains(g.Founders, rc.cfg.ID) {
 			record.Founders = g.Founders
 		}
 	case old.Group.Incarnation < g.Incarnation:
 		// The group was recovered without this node, and this data is from before that
 		// recovery.
-		if err := n.setAside(old.Group, fmt.Sprintf("incarnation-%d", old.Group.Incarnation), errLeftByRecovery); err != nil {
-			n.log.Error("a replica cannot start", "group", g.Name, "err", err)
+		if err := rc.dir.setAside(old.Group, fmt.Sprintf("incarnation-%d", old.Group.Incarnation), errLeftByRecovery); err != nil {
+			rc.log.Error("a replica cannot start", "group", g.Name, "err", err)
 			return false
 		}
 	case old.Group.Incarnation > g.Incarnation:
@@ -131,51 +134,22 @@ func (n *Node) startPlaced(g *catalogue.Group) bool {
 		record = *old
 		record.Group, record.Created, record.Removed = g.GroupInfo, g.Created, false
 	}
-	return n.createReplica(record)
+	return rc.createReplica(record)
 }
 
 // createReplica stores a replica's record and starts the replica. It returns false if the
 // record could not be written.
-func (n *Node) createReplica(record groupRecord) bool {
-	if n.cfg.DataDir != "" {
-		if err := writeGroupRecord(n.cfg.DataDir, record); err != nil {
-			n.log.Error("a replica cannot start", "group", record.Group.Name, "err", err)
-			return false
-		}
+func (rc *reconciler) createReplica(record groupRecord) bool {
+	if err := rc.dir.writeGroupRecord(record); err != nil {
+		rc.log.Error("a replica cannot start", "group", record.Group.Name, "err", err)
+		return false
 	}
-	n.log.Info("starting replica", "group", record.Group.Name, "id", record.Group.ID, "founds", len(record.Founders) > 0)
-	n.start(record)
+	rc.log.Info("starting replica", "group", record.Group.Name, "id", record.Group.ID, "founds", len(record.Founders) > 0)
+	rc.replicas.start(record)
 	return true
 }
 
-// groupRecord reads the record of a group's replica; nil if there is none.
-func (n *Node) groupRecord(id engine.UUID) (*groupRecord, error) {
-	if n.cfg.DataDir == "" {
-		return nil, nil
-	}
-	return loadGroupRecord(n.cfg.DataDir, id)
-}
-
 var errLeftByRecovery = errors.New("the group was recovered without this replica")
-
-// setAside renames the directory of a replica that can never run again, and logs the
-// reason. The given suffix becomes part of the new name. If the group is placed on this
-// node again, its new replica starts empty.
-func (n *Node) setAside(g service.GroupInfo, as string, why error) error {
-	from := groupPath(n.cfg.DataDir, g.ID)
-	if !exists(from) {
-		return nil
-	}
-	to := from + "." + as
-	for i := 2; exists(to); i++ {
-		to = fmt.Sprintf("%s.%s.%d", from, as, i)
-	}
-	n.log.Warn("a replica's data is set aside", "group", g.Name, "in", to, "why", why)
-	if err := os.Rename(from, to); err != nil {
-		return fmt.Errorf("set the old data aside: %w", err)
-	}
-	return durable.SyncDir(filepath.Join(n.cfg.DataDir, groupsDir))
-}
 
 // reconcileReplica stops a replica that should not run, and tells the catalogue of a
 // recovery. A tombstone is the catalogue's record of a destroyed group: if the group has one,
@@ -183,83 +157,68 @@ func (n *Node) setAside(g service.GroupInfo, as string, why error) error {
 // cases. Normally the replica keeps running, and the group is added to the catalogue again. But
 // if the group is so old that its tombstone may have been dropped, the replica is stopped and its
 // data is kept.
-func (n *Node) reconcileReplica(ctx context.Context, v *catalogueView, r *hosted) {
+func (rc *reconciler) reconcileReplica(ctx context.Context, v *catalogueView, r *hosted) {
 	if t := v.state.Tombstone(r.id); t != nil {
-		n.log.Info("the group was destroyed: its replica is removed", "group", t.Name)
-		n.stopReplica(ctx, r)
+		rc.log.Info("the group was destroyed: its replica is removed", "group", t.Name)
+		rc.replicas.stop(ctx, r)
 		return
 	}
-	r.mu.Lock()
-	record := r.record
-	r.mu.Unlock()
+	record := r.currentRecord()
 	g := v.byID[r.id]
 	if g == nil && v.state.MayBeDestroyed(record.Created) {
-		n.log.Warn("the catalogue does not have this group: it was probably destroyed while this node was away, so its replica is stopped and its data kept",
-			"group", record.Group.Name, "in", groupPath(n.cfg.DataDir, r.id))
-		n.retire(ctx, r, record)
+		rc.log.Warn("the catalogue does not have this group: it was probably destroyed while this node was away, so its replica is stopped and its data kept",
+			"group", record.Group.Name, "in", rc.dir.groupPath(r.id))
+		rc.retire(ctx, r, record)
 		return
 	}
 	if g == nil {
-		n.announceGroup(ctx, v, r)
+		rc.announceGroup(ctx, v, r)
 		return
 	}
 	switch {
 	case record.Group.Incarnation > g.Incarnation:
-		n.announceRecovery(ctx, r, record)
-	case record.Group.Incarnation < g.Incarnation || !slices.Contains(g.Placed, n.cfg.ID):
-		n.log.Info("this node's replica is no longer a member: it is stopped and its data kept", "group", g.Name)
-		n.retire(ctx, r, record)
+		rc.announceRecovery(ctx, r, record)
+	case record.Group.Incarnation < g.Incarnation || !slices.Contains(g.Placed, rc.cfg.ID):
+		rc.log.Info("this node's replica is no longer a member: it is stopped and its data kept", "group", g.Name)
+		rc.retire(ctx, r, record)
 	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt:
 		record.Group, record.Created = g.GroupInfo, g.Created
 		if err := r.writeRecord(record); err != nil {
-			n.log.Error("a change of a group could not be stored", "group", g.Name, "err", err)
+			rc.log.Error("a change of a group could not be stored", "group", g.Name, "err", err)
 		}
-		if n.table.Load().byName[g.Name] != r { // this replica was added to the table before its group's name was known
-			n.table.Store(n.table.Load().with(r, true))
+		if rc.replicas.all().byName[g.Name] != r { // this replica was added to the table before its group's name was known
+			rc.replicas.put(r)
 		}
 	}
 	if !g.System {
-		n.announceUpgrade(ctx, r, g)
+		rc.announceUpgrade(ctx, r, g)
 	}
 }
 
 // retire stops a replica that is no longer a member. A failed replica would fail again
 // with the same data, so its data is set aside: if the node is added again, the next
 // replica starts empty.
-func (n *Node) retire(ctx context.Context, r *hosted, record groupRecord) {
+func (rc *reconciler) retire(ctx context.Context, r *hosted, record groupRecord) {
 	why := r.failure()
-	n.stopReplica(ctx, r)
+	rc.replicas.stop(ctx, r)
 	var err error
 	switch {
-	case n.cfg.DataDir != "" && engine.IsContradicted(why):
-		err = n.setAside(record.Group, "contradicted", why) // unlike unfit data, this may be the only copy of a command
-	case n.cfg.DataDir != "" && why != nil:
-		err = n.setAside(record.Group, "unfit", why)
+	case engine.IsContradicted(why):
+		err = rc.dir.setAside(record.Group, "contradicted", why) // unlike unfit data, this may be the only copy of a command
+	case why != nil:
+		err = rc.dir.setAside(record.Group, "unfit", why)
 	default:
 		record.Removed = true
 		err = r.writeRecord(record)
 	}
 	if err != nil {
-		n.log.Error("a removed replica could not be marked", "group", record.Group.Name, "err", err)
+		rc.log.Error("a removed replica could not be marked", "group", record.Group.Name, "err", err)
 	}
-}
-
-// dropTimeout is the time limit of the context with which stopReplica stops a replica.
-const dropTimeout = 3 * time.Second
-
-// stopReplica takes a replica out of the table, stops it and waits until it has ended.
-func (n *Node) stopReplica(ctx context.Context, r *hosted) {
-	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
-	defer cancel()
-	n.table.Store(n.table.Load().with(r, false))
-	r.halt(ctx)
-	<-r.done
-	n.changed.Raise()
 }
 
 // announceRecovery tells the catalogue which members a group has after a recovery. Only
 // the group's leader does this, because a group without a leader has not recovered yet.
-func (n *Node) announceRecovery(ctx context.Context, r *hosted, record groupRecord) {
+func (rc *reconciler) announceRecovery(ctx context.Context, r *hosted, record groupRecord) {
 	g, err := r.running()
 	if err != nil || g.EngineStatus().Role != engine.RoleLeader {
 		return
@@ -269,39 +228,80 @@ func (n *Node) announceRecovery(ctx context.Context, r *hosted, record groupReco
 		members = record.Group.Placed
 	}
 	cmd := catalogue.Command{Op: catalogue.OpIncarnation, ID: r.id, Incarnation: record.Group.Incarnation, Nodes: members}
-	if _, err := n.proposeCatalogue(ctx, cmd, nil); err != nil {
-		n.log.Warn("the catalogue could not be told of the recovery yet", "group", record.Group.Name, "err", err)
+	if _, err := rc.catalogue.propose(ctx, cmd, nil); err != nil {
+		rc.log.Warn("the catalogue could not be told of the recovery yet", "group", record.Group.Name, "err", err)
 	}
 }
 
 // removeDestroyed removes the data of destroyed groups and tells the catalogue.
-func (n *Node) removeDestroyed(ctx context.Context, v *catalogueView) {
+func (rc *reconciler) removeDestroyed(ctx context.Context, v *catalogueView) {
 	for _, t := range v.state.Destroyed {
-		if !slices.Contains(t.Nodes, n.cfg.ID) || n.replica(t.ID) != nil {
+		if !slices.Contains(t.Nodes, rc.cfg.ID) || rc.replicas.get(t.ID) != nil {
 			continue
 		}
-		if n.cfg.DataDir != "" {
-			if err := os.RemoveAll(groupPath(n.cfg.DataDir, t.ID)); err != nil {
-				n.log.Error("the data of a destroyed group could not be removed", "group", t.Name, "err", err)
-				continue
-			}
+		if err := rc.dir.removeGroup(t.ID); err != nil {
+			rc.log.Error("the data of a destroyed group could not be removed", "group", t.Name, "err", err)
+			continue
 		}
-		if _, err := n.proposeCatalogue(ctx, catalogue.Command{Op: catalogue.OpCleaned, ID: t.ID, Target: n.cfg.ID}, nil); err != nil {
-			n.log.Debug("the catalogue could not be told of the removal yet", "group", t.Name, "err", err)
+		if _, err := rc.catalogue.propose(ctx, catalogue.Command{Op: catalogue.OpCleaned, ID: t.ID, Target: rc.cfg.ID}, nil); err != nil {
+			rc.log.Debug("the catalogue could not be told of the removal yet", "group", t.Name, "err", err)
 		}
 	}
 }
 
 // initCatalogue writes the cluster's id into a new catalogue. Each node of the system
 // group tries, and the first one succeeds.
-func (n *Node) initCatalogue(ctx context.Context, v *catalogueView) {
-	record, ok := n.systemRecord()
-	if !ok || v.state.Cluster != (engine.UUID{}) || !n.systemIsLive() {
+func (rc *reconciler) initCatalogue(ctx context.Context, v *catalogueView) {
+	record, ok := rc.identity.systemRecord()
+	if !ok || v.state.Cluster != (engine.UUID{}) || !rc.replicas.systemIsLive() {
 		return
 	}
-	cmd := catalogue.Command{Op: catalogue.OpInit, Cluster: n.Cluster(), ID: record.Group.ID, Spec: &record.Group.GroupSpec,
-		Nodes: record.Group.Placed, Level: n.firstLevel(ctx, record.Group.Placed)}
-	if _, err := n.proposeCatalogue(ctx, cmd, nil); err != nil {
-		n.log.Warn("the catalogue could not be initialized", "err", err)
+	cmd := catalogue.Command{Op: catalogue.OpInit, Cluster: rc.identity.cluster(), ID: record.Group.ID, Spec: &record.Group.GroupSpec,
+		Nodes: record.Group.Placed, Level: rc.levels.first(ctx, record.Group.Placed)}
+	if _, err := rc.catalogue.propose(ctx, cmd, nil); err != nil {
+		rc.log.Warn("the catalogue could not be initialized", "err", err)
+	}
+}
+
+// announceGroup adds a running group to a catalogue that has lost it. That happens when the
+// system group is recovered without its last commands, or when an earlier release has replaced
+// the catalogue by a backup. Only the group's leader does this. The new entry must have the same
+// members and feature level as the group, because the nodes change a group that differs from its
+// entry. If such an entry is impossible, announceGroup only logs a warning.
+func (rc *reconciler) announceGroup(ctx context.Context, v *catalogueView, r *hosted) {
+	g := r.live.Load()
+	if g == nil || r.id == rc.identity.systemID() || v.state.Cluster == (engine.UUID{}) {
+		return
+	}
+	status, info := g.EngineStatus(), r.info()
+	if status.Role != engine.RoleLeader {
+		return
+	}
+	spec, members := info.GroupSpec, service.SortedIDs(memberIDs(status.Membership))
+	spec.Machine, spec.Nodes = info.OriginalMachine(), nil
+	gone := slices.ContainsFunc(members, func(id engine.NodeID) bool {
+		return v.nodes[id] == nil || v.nodes[id].Draining || v.nodes[id].Former != ""
+	})
+	if gone || len(members) != spec.Replicas || max(1, info.Level) != v.state.FeatureLevel() || v.byName[spec.Name] != nil {
+		r.unlisted.Do(func() {
+			rc.log.Warn("the catalogue does not have this group, and it cannot be added as it is: save a backup of it, and restore that into a new group", "group", spec.Name, "id", r.id)
+		})
+		return
+	}
+	cmd := catalogue.Command{Op: catalogue.OpCreate, ID: r.id, Spec: &spec, Nodes: members}
+	if _, err := rc.catalogue.propose(ctx, cmd, nil); err != nil {
+		rc.log.Warn("the catalogue could not be told of a group that it lacks yet", "group", spec.Name, "err", err)
+	}
+}
+
+// announceUpgrade records a group's latest upgrade in the catalogue, if this node leads the
+// group.
+func (rc *reconciler) announceUpgrade(ctx context.Context, r *hosted, g *catalogue.Group) {
+	live := r.live.Load()
+	if live == nil || live.Status().Machine.UpgradedAt <= g.UpgradedAt {
+		return // the usual case: the catalogue already has the newest upgrade
+	}
+	if live.EngineStatus().Role == engine.RoleLeader {
+		rc.catalogue.tellUpgrade(ctx, &g.GroupInfo, live.Status().Machine)
 	}
 }

@@ -2,29 +2,74 @@ package framework
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/files/durable"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/storage"
 )
+
+// nodeRecord says which node a data directory belongs to.
+type nodeRecord struct {
+	// Format is also the node's feature level. All releases that support this level can
+	// read the directory; older releases refuse to start with it.
+	Format int           `json:"format"`
+	ID     engine.NodeID `json:"id"`
+	// Name is set at the node's first start. Cluster is set when the node forms or joins a
+	// cluster.
+	Name    string      `json:"name,omitempty"`
+	Cluster engine.UUID `json:"cluster,omitzero"`
+	// System lists the first members of the system group, on founding nodes only.
+	System []engine.NodeID `json:"system,omitempty"`
+}
+
+// checkName returns an error if the data directory belongs to a node of another name.
+func (r nodeRecord) checkName(dir, name string) error {
+	if r.Name == "" || r.Name == name {
+		return nil
+	}
+	return engine.ErrConflict.Because("data directory %s belongs to node %q, and this node is configured as %q: set name = %q, or give this node a directory of its own",
+		dir, r.Name, name, r.Name)
+}
+
+// groupRecord describes a replica that this node hosts or used to host.
+type groupRecord struct {
+	Format int               `json:"format"`
+	Group  service.GroupInfo `json:"group"`
+	// Created is copied from catalogue.Group.Created.
+	Created uint64 `json:"created,omitempty"`
+	// Founders are the first members of the group; empty for a replica that joins later.
+	Founders []engine.NodeID `json:"founders,omitempty"`
+	// Started: the replica has run, so its directory must not be empty.
+	Started bool `json:"started,omitempty"`
+	// Removed: the replica is no longer a member. Its data is kept, but it is not
+	// started.
+	Removed bool `json:"removed,omitempty"`
+	// Recovered lists the members that the group has after 'diarchy group recover'.
+	// Recovered is cleared once the catalogue has the same list.
+	Recovered []engine.NodeID `json:"recovered,omitempty"`
+	// unreadable: neither group.json nor its copy can be used. The field Group then has at
+	// least the group's ID, and more if the stored catalogue knows the group.
+	unreadable bool
+}
 
 const copySuffix = ".copy"
 
 // writeWithCopy writes a file and its copy. The copy is written first, so it is never older
 // than the file.
-func writeWithCopy(path string, v any) error {
+func (d *dataDir) writeWithCopy(path string, v any) error {
 	for _, p := range []string{path + copySuffix, path} {
-		if info, err := os.Lstat(p); err == nil && info.IsDir() {
-			_ = os.Remove(p) // remove an empty directory that is in the file's place; if it is not empty, the write fails
+		if info, err := d.fs.Lstat(p); err == nil && info.IsDir() {
+			_ = d.fs.Remove(p) // remove an empty directory that is in the file's place; if it is not empty, the write fails
 		}
-		if err := durable.WriteJSON(p, v); err != nil {
+		if err := storage.WriteJSON(d.fs, p, v); err != nil {
 			return err
 		}
 	}
@@ -45,9 +90,9 @@ func readWithCopy[T any](path string, read func(path string) (T, error)) (T, err
 	return v, err
 }
 
-func copyIsEqual(path string) bool {
-	a, err := os.ReadFile(path)
-	b, copyErr := os.ReadFile(path + copySuffix)
+func (d *dataDir) copyIsEqual(path string) bool {
+	a, err := storage.ReadFile(d.fs, path)
+	b, copyErr := storage.ReadFile(d.fs, path+copySuffix)
 	return err == nil && copyErr == nil && bytes.Equal(a, b)
 }
 
@@ -76,15 +121,42 @@ func checkFormat(path string, format int) error {
 const nodeFileLostHelp = "without it the node has lost its id: restore the file, or move the data directory away, start the node with an empty one, " +
 	"and give the new node its old places with 'diarchy group replace GROUP NAME NAME'"
 
+// claim returns the content of node.json, and an error if the directory belongs to another node. It
+// writes the file at the node's first start, and repairs it from its copy.
+func (d *dataDir) claim(id engine.NodeID, name string) (nodeRecord, error) {
+	r, err := d.loadNodeRecord()
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		r = nodeRecord{Format: dirFormat, ID: id}
+	case err != nil:
+		return r, err
+	case r.ID != id:
+		return r, engine.ErrConflict.Because("data directory %s belongs to node %s, and this is node %s: give each node a directory of its own", d.path, r.ID, id)
+	}
+	if err := r.checkName(d.path, name); err != nil {
+		return r, err
+	}
+	named := r.Name != ""
+	r.Name = name
+	if !named || !d.copyIsEqual(d.join(nodeFile)) {
+		if err := d.writeNodeRecord(r); err != nil && !named {
+			return r, err
+		}
+	}
+	return r, nil
+}
+
+func (d *dataDir) writeNodeRecord(r nodeRecord) error { return d.writeWithCopy(d.join(nodeFile), r) }
+
 // loadNodeRecord reads node.json. In a new directory the error is fs.ErrNotExist.
-func loadNodeRecord(dir string) (nodeRecord, error) {
-	path := filepath.Join(dir, nodeFile)
-	r, err := readWithCopy(path, readNodeRecord)
+func (d *dataDir) loadNodeRecord() (nodeRecord, error) {
+	path := d.join(nodeFile)
+	r, err := readWithCopy(path, d.readNodeRecord)
 	var newer *releaseError
 	switch {
 	case err == nil || errors.As(err, &newer):
 		return r, err
-	case errors.Is(err, fs.ErrNotExist) && isEmpty(filepath.Join(dir, groupsDir)):
+	case errors.Is(err, fs.ErrNotExist) && d.isEmpty(d.join(groupsDir)):
 		return r, err
 	case errors.Is(err, fs.ErrNotExist):
 		return r, fmt.Errorf("%s is gone, but there are replicas beside it; %s", path, nodeFileLostHelp)
@@ -92,8 +164,8 @@ func loadNodeRecord(dir string) (nodeRecord, error) {
 	return r, fmt.Errorf("%w; %s", err, nodeFileLostHelp)
 }
 
-func readNodeRecord(path string) (r nodeRecord, err error) {
-	if err := durable.ReadJSON(path, &r); err != nil {
+func (d *dataDir) readNodeRecord(path string) (r nodeRecord, err error) {
+	if err := storage.ReadJSON(d.fs, path, &r); err != nil {
 		return r, err
 	}
 	if r.Format > level.Max {
@@ -108,41 +180,39 @@ func readNodeRecord(path string) (r nodeRecord, err error) {
 	return r, nil
 }
 
-// isEmpty reports whether a directory is empty or does not exist.
-func isEmpty(dir string) bool {
-	entries, err := os.ReadDir(dir)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0
-}
-
-func writeGroupRecord(dataDir string, r groupRecord) error {
-	dir := groupPath(dataDir, r.Group.ID)
-	if err := errors.Join(mkdirTraversable(filepath.Dir(dir)), mkdirTraversable(dir)); err != nil {
+func (d *dataDir) writeGroupRecord(r groupRecord) error {
+	dir := d.groupPath(r.Group.ID)
+	if err := errors.Join(d.mkdirTraversable(filepath.Dir(dir)), d.mkdirTraversable(dir)); err != nil {
 		return fmt.Errorf("make the group's directory: %w", err)
 	}
 	r.Format = dirFormat
-	return writeWithCopy(filepath.Join(dir, groupFile), r)
+	return d.writeWithCopy(filepath.Join(dir, groupFile), r)
 }
 
 // loadGroupRecord reads the record of a group's replica from a data directory; nil if
 // there is none.
-func loadGroupRecord(dataDir string, id engine.UUID) (*groupRecord, error) {
-	dir := groupPath(dataDir, id)
-	path := filepath.Join(dir, groupFile)
-	r, err := readWithCopy(path, func(path string) (groupRecord, error) { return readGroupRecord(path, id) })
+func (d *dataDir) loadGroupRecord(id engine.UUID) (*groupRecord, error) {
+	dir := d.groupPath(id)
+	r, err := d.readGroupRecordIn(dir, id)
 	switch {
 	case err == nil:
 		return &r, nil
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
-	case isEmpty(filepath.Join(dir, replicaDir)):
+	case d.isEmpty(filepath.Join(dir, replicaDir)):
 		return nil, nil // the group's creation was interrupted
 	}
-	return nil, fmt.Errorf("%s is gone, but the replica's data is still there", path)
+	return nil, fmt.Errorf("%s is gone, but the replica's data is still there", d.groupFilePath(id))
+}
+
+// readGroupRecordIn reads the group.json in a directory, or its copy.
+func (d *dataDir) readGroupRecordIn(dir string, id engine.UUID) (groupRecord, error) {
+	return readWithCopy(filepath.Join(dir, groupFile), func(path string) (groupRecord, error) { return d.readGroupRecord(path, id) })
 }
 
 // readGroupRecord reads one group.json. A zero id accepts the file of any group.
-func readGroupRecord(path string, id engine.UUID) (r groupRecord, err error) {
-	if err := durable.ReadJSON(path, &r); err != nil {
+func (d *dataDir) readGroupRecord(path string, id engine.UUID) (r groupRecord, err error) {
+	if err := storage.ReadJSON(d.fs, path, &r); err != nil {
 		return r, err
 	}
 	if err := checkFormat(path, r.Format); err != nil {
@@ -159,8 +229,8 @@ func readGroupRecord(path string, id engine.UUID) (r groupRecord, err error) {
 
 // loadGroupRecords reads all group records of a data directory. A record that cannot be
 // read is marked as unreadable and does not affect the others.
-func loadGroupRecords(dataDir string) ([]groupRecord, error) {
-	entries, err := os.ReadDir(filepath.Join(dataDir, groupsDir))
+func (d *dataDir) loadGroupRecords() ([]groupRecord, error) {
+	entries, err := d.fs.List(d.join(groupsDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -173,7 +243,7 @@ func loadGroupRecords(dataDir string) ([]groupRecord, error) {
 		if err != nil {
 			continue
 		}
-		r, err := loadGroupRecord(dataDir, id)
+		r, err := d.loadGroupRecord(id)
 		switch {
 		case err != nil:
 			out = append(out, unreadableRecord(id))
@@ -193,11 +263,11 @@ func unreadableRecord(id engine.UUID) groupRecord {
 // openRecords reads the records of this node's replicas, and repairs a damaged or missing
 // file from its copy. The parameter "hosted" is the value of viewRecord.Hosted: if it is
 // true, a replica without a record has lost its data.
-func (n *Node) openRecords(hosted bool) ([]groupRecord, error) {
-	if err := settleRecoveries(n.cfg.DataDir, n.log); err != nil {
+func (d *dataDir) openRecords(self engine.NodeID, v *catalogueView, hosted bool) ([]groupRecord, error) {
+	if err := d.settleRecoveries(); err != nil {
 		return nil, err
 	}
-	records, err := loadGroupRecords(n.cfg.DataDir)
+	records, err := d.loadGroupRecords()
 	if err != nil {
 		return nil, err
 	}
@@ -205,40 +275,64 @@ func (n *Node) openRecords(hosted bool) ([]groupRecord, error) {
 	for i := range records {
 		r := &records[i]
 		known[r.Group.ID] = true
-		path := filepath.Join(groupPath(n.cfg.DataDir, r.Group.ID), groupFile)
+		path := d.groupFilePath(r.Group.ID)
 		switch {
 		case r.unreadable:
-			if g := n.views.get().byID[r.Group.ID]; g != nil {
+			if g := v.byID[r.Group.ID]; g != nil {
 				r.Group, r.Created = g.GroupInfo, g.Created
 			}
-		case !copyIsEqual(path):
-			if _, err := readGroupRecord(path, r.Group.ID); err != nil {
-				n.log.Warn("a damaged file is restored from its copy", "group", r.Group.Name, "err", err)
+		case !d.copyIsEqual(path):
+			if _, err := d.readGroupRecord(path, r.Group.ID); err != nil {
+				d.log.Warn("a damaged file is restored from its copy", "group", r.Group.Name, "err", err)
 			}
-			if err := writeGroupRecord(n.cfg.DataDir, *r); err != nil {
-				n.log.Warn("a replica's file and its copy differ, and could not be rewritten", "group", r.Group.Name, "err", err)
+			if err := d.writeGroupRecord(*r); err != nil {
+				d.log.Warn("a replica's file and its copy differ, and could not be rewritten", "group", r.Group.Name, "err", err)
 			}
 		}
 	}
-	for _, g := range n.views.get().state.Groups {
-		if hosted && !known[g.ID] && slices.Contains(g.Placed, n.cfg.ID) {
+	for _, g := range v.state.Groups {
+		if hosted && !known[g.ID] && slices.Contains(g.Placed, self) {
 			records = append(records, groupRecord{Group: g.GroupInfo, Created: g.Created, Started: true})
 		}
 	}
 	return records, nil
 }
 
-// rereadRecord tries again to read a record that was unreadable.
-func (r *hosted) rereadRecord() (groupRecord, error) {
-	found, err := loadGroupRecord(r.n.cfg.DataDir, r.id)
-	if err == nil && found == nil {
-		err = fmt.Errorf("%s is gone", filepath.Join(groupPath(r.n.cfg.DataDir, r.id), groupFile))
+// viewRecord is the content of catalogue.json.
+type viewRecord struct {
+	Format      int    `json:"format"`
+	Incarnation uint32 `json:"incarnation"`
+	// Hosted: when this file was written, each replica that State places on this node had a
+	// group.json. If a replica's group.json is missing now, the replica has lost its data
+	// and must not start empty.
+	Hosted bool            `json:"hosted,omitempty"`
+	State  json.RawMessage `json:"state"`
+}
+
+// loadView reads the stored catalogue. It is only a cache, so an unreadable file counts as a
+// missing one, for which the view is nil. The second result is viewRecord.Hosted.
+func (d *dataDir) loadView(cluster engine.UUID) (v *catalogueView, hosted bool) {
+	r, err := d.readViewRecord()
+	if err != nil || r.Format != dirFormat {
+		return nil, false
 	}
+	s, err := catalogue.Decode(r.State)
+	if err != nil || s.Cluster != (engine.UUID{}) && s.Cluster != cluster {
+		d.log.Warn("the stored catalogue cannot be used", "err", err)
+		return nil, false
+	}
+	return newCatalogueView(r.Incarnation, s), r.Hosted
+}
+
+func (d *dataDir) readViewRecord() (r viewRecord, err error) {
+	err = storage.ReadJSON(d.fs, d.join(catalogueFile), &r)
+	return r, err
+}
+
+func (d *dataDir) storeView(v *catalogueView) error {
+	b, err := json.Marshal(v.state)
 	if err != nil {
-		return groupRecord{}, err
+		return fmt.Errorf("encode the catalogue: %w", err)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.record = *found
-	return *found, nil
+	return storage.WriteJSON(d.fs, d.join(catalogueFile), viewRecord{Format: dirFormat, Incarnation: v.incarnation, Hosted: true, State: b})
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
@@ -16,12 +15,12 @@ var _ service.Releases = (*Node)(nil)
 
 // ReleaseStatus implements service.Releases.
 func (n *Node) ReleaseStatus(ctx context.Context) (service.ReleaseStatus, error) {
-	n.renewView(ctx)
+	n.catalogue.renew(ctx)
 	s := n.views.get().state
 	if s.Cluster == (engine.UUID{}) {
 		return service.ReleaseStatus{}, engine.ErrNoQuorum.Because("this node does not know the cluster's nodes yet")
 	}
-	nodes := n.askNodes(ctx, s, func(id engine.NodeID) (groups []engine.UUID) {
+	nodes := n.survey.askNodes(ctx, s, func(id engine.NodeID) (groups []engine.UUID) {
 		for _, g := range s.GroupsOn(id) {
 			groups = append(groups, g.ID)
 		}
@@ -44,7 +43,7 @@ func (n *Node) ReleaseStatus(ctx context.Context) (service.ReleaseStatus, error)
 		if max(1, bestReport(reports).Status.Level) < out.Level {
 			out.Behind = append(out.Behind, g.Name)
 		}
-		for _, id := range n.neededBy(g, reports) {
+		for _, id := range n.views.get().neededBy(g, reports) {
 			needed[id] = append(needed[id], g.Name)
 		}
 	}
@@ -69,34 +68,4 @@ func reportsOf(id engine.UUID, nodes map[engine.NodeID]nodeAnswer) map[engine.No
 		}
 	}
 	return out
-}
-
-// neededBy returns the nodes without which a group has no quorum of working replicas.
-// Only the leader knows how far behind a replica is. Without the leader's report,
-// neededBy returns every node whose replica works. Without any report, it returns all nodes that
-// have a replica.
-func (n *Node) neededBy(g *catalogue.Group, reports map[engine.NodeID]replicaReport) []engine.NodeID {
-	leader := bestReport(reports)
-	voters := leader.Membership
-	var live []engine.NodeID
-	for _, m := range voters.Members {
-		if _, ok := reports[m.ID]; !ok || m.Suffrage != engine.Voter {
-			continue
-		}
-		if s := n.replicaStatus(m.ID, reports, leader); works(&s) {
-			live = append(live, m.ID)
-		}
-	}
-	switch {
-	case len(voters.Members) == 0:
-		return g.Placed
-	case len(live) > voters.Voters()/2+1 && leader.Status.Role == engine.RoleLeader.String():
-		return nil
-	}
-	return live
-}
-
-// works reports whether a replica's machine runs and is nearly up to date.
-func works(r *service.ReplicaStatus) bool {
-	return r.Err == "" && r.Lag <= lagWarnMin && (r.Machine.State == "running" || r.Machine.State == "slow")
 }

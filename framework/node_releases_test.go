@@ -23,7 +23,7 @@ func TestNodesNeededWhileAReplicaIsBehind(t *testing.T) {
 			"c": {Status: service.ReplicaStatus{Node: "c", Machine: running}},
 		}
 	}
-	n := &Node{views: newViews()}
+	v := newViews().get()
 	for _, x := range []struct {
 		name string
 		c    engine.Position
@@ -34,7 +34,7 @@ func TestNodesNeededWhileAReplicaIsBehind(t *testing.T) {
 		{"c is behind", 100, engine.RoleLeader, []engine.NodeID{"a", "b"}},
 		{"there is no leader", 50_000, engine.RoleFollower, []engine.NodeID{"a", "b", "c"}},
 	} {
-		if got := n.neededBy(&catalogue.Group{}, reports(x.c, x.role)); !slices.Equal(got, x.want) {
+		if got := v.neededBy(&catalogue.Group{}, reports(x.c, x.role)); !slices.Equal(got, x.want) {
 			t.Errorf("%s: %v are needed, expected %v", x.name, got, x.want)
 		}
 	}

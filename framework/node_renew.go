@@ -14,9 +14,9 @@ import (
 // step is chosen from the group's status at that time, so a second call continues an
 // interrupted one. A replica that runs without an error needs no replacement: it keeps its
 // data, and only becomes a voter.
-func (n *Node) replaceInPlace(ctx context.Context, t target, id engine.NodeID, force bool) error {
+func (mv *mover) replaceInPlace(ctx context.Context, t target, id engine.NodeID, force bool) error {
 	for {
-		gs, err := n.awaitStableStatus(ctx, t)
+		gs, err := mv.awaitStableStatus(ctx, t)
 		if err != nil {
 			return err
 		}
@@ -31,11 +31,11 @@ func (n *Node) replaceInPlace(ctx context.Context, t target, id engine.NodeID, f
 		case member && !own.Reachable:
 			return peer.Unreachable(id, "its replica cannot be replaced before the node answers")
 		case own.Err != "":
-			err = n.removeFailed(ctx, t, id, force)
+			err = mv.removeFailed(ctx, t, id, force)
 		case !member:
-			err = n.addLearner(ctx, t, engine.Change{Op: engine.AddLearner, Node: id}, service.ChangeRequest{Force: force})
+			err = mv.addLearner(ctx, t, engine.Change{Op: engine.AddLearner, Node: id}, service.ChangeRequest{Force: force})
 		case m.Suffrage == engine.Learner:
-			err = n.changeAtLeader(ctx, t, engine.Change{Op: engine.Promote, Node: id}, 0, force)
+			err = mv.changeAtLeader(ctx, t, engine.Change{Op: engine.Promote, Node: id}, 0, force)
 		default:
 			return nil
 		}
@@ -47,22 +47,22 @@ func (n *Node) replaceInPlace(ctx context.Context, t target, id engine.NodeID, f
 
 // removeFailed removes a failed replica from the group and waits until the node has stopped
 // the replica.
-func (n *Node) removeFailed(ctx context.Context, t target, id engine.NodeID, force bool) error {
-	n.log.Info("removing a failed replica, to start it again without data", "group", t.info.Name, "node", id)
-	if err := n.remove(ctx, t, engine.Change{Op: engine.Remove, Node: id}, service.ChangeRequest{Force: force}); err != nil {
+func (mv *mover) removeFailed(ctx context.Context, t target, id engine.NodeID, force bool) error {
+	mv.log.Info("removing a failed replica, to start it again without data", "group", t.info.Name, "node", id)
+	if err := mv.remove(ctx, t, engine.Change{Op: engine.Remove, Node: id}, service.ChangeRequest{Force: force}); err != nil {
 		return err
 	}
 	for {
-		if id == n.cfg.ID {
-			if n.replica(t.info.ID) == nil {
+		if id == mv.cfg.ID {
+			if mv.replicas.get(t.info.ID) == nil {
 				return nil
 			}
-		} else if reports, err := n.askStatus(ctx, id, []engine.UUID{t.info.ID}); err == nil && len(reports) == 0 {
+		} else if reports, err := mv.others.askStatus(ctx, id, []engine.UUID{t.info.ID}); err == nil && len(reports) == 0 {
 			return nil
 		}
-		n.sleep(ctx, n.cfg.Tick/4)
+		sleep(ctx, mv.cfg.Tick/4)
 		if ctx.Err() != nil {
-			return engine.ErrDeadline.Because("group %q: node %s has not stopped its removed replica yet; the step can be repeated", t.info.Name, n.views.get().nodeName(id))
+			return engine.ErrDeadline.Because("group %q: node %s has not stopped its removed replica yet; the step can be repeated", t.info.Name, mv.views.get().nodeName(id))
 		}
 	}
 }

@@ -36,7 +36,7 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 		tried()
 		if err == nil {
 			what = "replica has stopped"
-			r.n.changed.Raise()
+			r.changed.Raise()
 			opened := time.Now()
 			if err = r.awaitFailure(g); err == nil {
 				r.close(g)
@@ -74,7 +74,7 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 			return s.Err
 		case s.Err != nil && !told:
 			told = true
-			r.n.log.Error("replica has stopped, and is not opened again", "group", r.info().Name, "err", failureText(r.info().Name, s.Err))
+			r.log.Error("replica has stopped, and is not opened again", "group", r.info().Name, "err", failureText(r.info().Name, s.Err))
 		}
 		select {
 		case <-changed:
@@ -88,7 +88,7 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 // canReopen reports whether the engine has failed and the replica can be opened again. A
 // replica without a disk cannot be reopened: it would have lost everything.
 func (r *hosted) canReopen(s *engine.Status) bool {
-	return s.Role == engine.RoleStopped && s.Err != nil && !s.Forgot && !engine.IsContradicted(s.Err) && r.n.cfg.DataDir != ""
+	return s.Role == engine.RoleStopped && s.Err != nil && !s.Forgot && !engine.IsContradicted(s.Err) && !r.dir.volatile
 }
 
 // closeFailed closes a group whose engine has failed, and keeps its last report for other
@@ -99,7 +99,7 @@ func (r *hosted) closeFailed(g *replica.Group, why error) {
 	r.group, r.err, r.lastReport, r.nextTry = nil, why, last, time.Time{}
 	r.live.Store(nil)
 	r.mu.Unlock()
-	r.n.changed.Raise()
+	r.changed.Raise()
 	r.closeFully(g)
 	r.metrics.unregister()
 }
@@ -122,7 +122,7 @@ func (r *hosted) closeFully(g *replica.Group) {
 	ctx := r.closeCtx
 	r.mu.Unlock()
 	if !replica.AwaitEnd(ctx, ended) {
-		r.n.log.Warn("close replica: a call into its storage or machine has not returned", "group", r.info().Name)
+		r.log.Warn("close replica: a call into its storage or machine has not returned", "group", r.info().Name)
 	}
 }
 
@@ -130,17 +130,17 @@ func (r *hosted) closeFully(g *replica.Group) {
 // returns false once the replica is halted.
 func (r *hosted) awaitRetry(what string, why error) bool {
 	r.mu.Lock()
-	pause := min(r.n.cfg.Tick/2<<min(r.tries, 16), reopenMax)
+	pause := min(r.cfg.Tick/2<<min(r.tries, 16), reopenMax)
 	r.tries++
 	r.nextTry = time.Now().Add(pause)
 	final := r.noRetry
 	r.mu.Unlock()
 	if final {
-		r.n.log.Error(what+"; it is not opened again before the node is restarted", "group", r.info().Name, "err", why)
+		r.log.Error(what+"; it is not opened again before the node is restarted", "group", r.info().Name, "err", why)
 		<-r.stop
 		return false
 	}
-	r.n.log.Error(what+"; it will be tried again", "group", r.info().Name, "err", why, "pause", pause)
+	r.log.Error(what+"; it will be tried again", "group", r.info().Name, "err", why, "pause", pause)
 	t := time.NewTimer(pause)
 	defer t.Stop()
 	select {
@@ -154,7 +154,7 @@ func (r *hosted) awaitRetry(what string, why error) bool {
 // stayClosed waits until a contradicted replica is halted.
 func (r *hosted) stayClosed(why error) {
 	name := r.info().Name
-	r.n.log.Error("replica is not opened", "group", name, "err", failureText(name, why))
+	r.log.Error("replica is not opened", "group", name, "err", failureText(name, why))
 	for !r.storeContradiction(why) {
 		select {
 		case <-time.After(reopenMax):
@@ -179,7 +179,7 @@ func (r *hosted) openSafely(ctx context.Context) (g *replica.Group, err error) {
 		if p == nil {
 			return
 		}
-		r.n.log.Error("a replica's start panicked", "group", r.info().Name, "panic", p, "stack", string(debug.Stack()))
+		r.log.Error("a replica's start panicked", "group", r.info().Name, "panic", p, "stack", string(debug.Stack()))
 		r.mu.Lock()
 		r.noRetry = true
 		r.mu.Unlock()
@@ -227,8 +227,8 @@ func (r *hosted) reportOf(g *replica.Group) replicaReport {
 	r.mu.Unlock()
 	es := g.EngineStatus()
 	rep.Status, rep.Membership, rep.Peers = g.Status(), es.Membership, es.Peers
-	rep.Status.Latency, rep.Stuck = g.Latency(), r.n.followers.stuckIn(r.id)
-	rep.Status.Name = r.n.cfg.Name
+	rep.Status.Latency, rep.Stuck = g.Latency(), r.stuckFollowers()
+	rep.Status.Name = r.cfg.Name
 	if es.Err != nil {
 		rep.Status.Err = failureText(group, es.Err)
 	}
@@ -246,7 +246,7 @@ func (r *hosted) reportDown() replicaReport {
 	rep := replicaReport{Incarnation: r.record.Group.Incarnation, Membership: r.lastReport.Membership}
 	s := &rep.Status
 	*s = r.lastReport.Status
-	s.Node, s.Name, s.Reachable, s.Role, s.Leader = r.n.cfg.ID, r.n.cfg.Name, true, engine.RoleStopped.String(), ""
+	s.Node, s.Name, s.Reachable, s.Role, s.Leader = r.cfg.ID, r.cfg.Name, true, engine.RoleStopped.String(), ""
 	s.Lag, s.LagAge, s.SnapshotProgress, s.Warning, s.Clock = -1, 0, -1, "", time.Time{}
 	if s.Suffrage == "" {
 		s.Suffrage = "none"

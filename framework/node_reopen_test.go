@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -203,6 +204,13 @@ func loneNode(t *testing.T, dir string, engines map[string]*failingEngine) *Node
 	return n
 }
 
+// unopenedNode has all parts of a node, but nothing runs in it.
+func unopenedNode(t *testing.T) *Node {
+	n := newNode(t.Context(), &NodeConfig{Name: "n1", Streams: offline{}, Logger: slog.New(slog.DiscardHandler)})
+	t.Cleanup(n.others.peers.Close)
+	return n
+}
+
 func closeNode(t *testing.T, n *Node) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -215,7 +223,7 @@ func closeNode(t *testing.T, n *Node) {
 // host creates a group on the node. The group and its engine have the same name.
 func host(n *Node, id byte, name string, others ...engine.NodeID) {
 	spec := service.GroupSpec{Name: name, Engine: name, Machine: "builtin:sum", Replicas: 1}
-	n.createReplica(groupRecord{
+	n.reconciler.createReplica(groupRecord{
 		Group:    service.GroupInfo{GroupSpec: spec.WithDefaults(), ID: engine.UUID{id}, Placed: append(others, n.cfg.ID)},
 		Founders: []engine.NodeID{n.cfg.ID},
 	})
@@ -418,7 +426,7 @@ func TestDroppedReplicaStaysClosed(t *testing.T) {
 		host(n, 1, "notes")
 		e.fail(errNoSpace)
 		synctest.Wait()
-		n.stopReplica(t.Context(), n.replica(engine.UUID{1}))
+		n.replicas.stop(t.Context(), n.replicas.get(engine.UUID{1}))
 		time.Sleep(time.Hour)
 		if got := len(e.starts()); got != 1 {
 			t.Errorf("started %d times", got)

@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,13 +13,24 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/storage"
 )
+
+// replicaHost is what all replicas of a node get from its other parts.
+type replicaHost struct {
+	nodeEnv
+	dir      *dataDir
+	identity *identity
+	views    *views
+	gossip   *gossip
+	others   *others
+}
 
 // hosted is this node's replica of one group. It exists from the time when the group is
 // placed on this node until its method "halt" is called. The loop that keeps it running is
 // in node_reopen.go.
 type hosted struct {
-	n    *Node
+	*replicaHost
 	id   engine.UUID
 	stop chan struct{} // closed by the method "halt"
 	done chan struct{} // closed when the method "run" has returned
@@ -34,11 +42,12 @@ type hosted struct {
 	mu         sync.Mutex
 	record     groupRecord
 	group      *replica.Group
-	err        error         // why the group is not running
-	lastReport replicaReport // the last report before the engine failed; other nodes still get parts of it
-	tries      int           // failures in a row; the count restarts after the replica has run for a minute (reopenResetAfter)
-	nextTry    time.Time     // when the replica is opened again after a failure
-	noRetry    bool          // the replica stays closed until the node restarts
+	err        error                    // why the group is not running
+	lastReport replicaReport            // the last report before the engine failed; other nodes still get parts of it
+	tries      int                      // failures in a row; the count restarts after the replica has run for a minute (reopenResetAfter)
+	nextTry    time.Time                // when the replica is opened again after a failure
+	noRetry    bool                     // the replica stays closed until the node restarts
+	stuck      map[engine.NodeID]string // on a leader: the followers that make no progress, each with the reason; never modified
 	halted     bool
 	closeCtx   context.Context // limits how long closing may take
 	metrics    *scopedMetrics  // the group's metrics; accessed only by the method "run"
@@ -48,8 +57,8 @@ type hosted struct {
 	unlisted sync.Once // for the message that the catalogue lacks the group, which is logged once
 }
 
-func (n *Node) newReplica(record groupRecord) *hosted {
-	return &hosted{n: n, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{})}
+func (rs *replicaSet) newReplica(record groupRecord) *hosted {
+	return &hosted{replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{})}
 }
 
 // running returns the open group, or an error that says why there is none.
@@ -68,10 +77,28 @@ func (r *hosted) running() (*replica.Group, error) {
 	return nil, engine.ErrStopped.Because("this node's replica of group %q is starting", r.record.Group.Name)
 }
 
+func (r *hosted) currentRecord() groupRecord {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.record
+}
+
 func (r *hosted) info() service.GroupInfo {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.record.Group
+}
+
+func (r *hosted) stuckFollowers() map[engine.NodeID]string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.stuck
+}
+
+func (r *hosted) setStuckFollowers(stuck map[engine.NodeID]string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.stuck = stuck
 }
 
 func (r *hosted) open(ctx context.Context) (*replica.Group, error) {
@@ -98,10 +125,7 @@ func (r *hosted) open(ctx context.Context) (*replica.Group, error) {
 }
 
 func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
-	n := r.n
-	r.mu.Lock()
-	record := r.record
-	r.mu.Unlock()
+	record := r.currentRecord()
 	if record.unreadable {
 		var err error
 		if record, err = r.rereadRecord(); err != nil {
@@ -111,15 +135,15 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 	if err := r.checkContradiction(record.Group.Incarnation); err != nil {
 		return nil, err
 	}
-	dir, err := r.prepare(record)
+	fsys, dir, err := r.dir.prepareReplica(record)
 	if err != nil {
 		return nil, err
 	}
-	c, err := r.config(record, dir)
+	c, err := r.config(record, fsys, dir)
 	if err != nil {
 		return nil, err
 	}
-	r.metrics = newScopedMetrics(n.cfg.Metrics, record.Group.Name)
+	r.metrics = newScopedMetrics(r.cfg.Metrics, record.Group.Name)
 	c.Metrics = r.metrics.registerer()
 	g, err := replica.OpenGroup(ctx, c)
 	if err != nil {
@@ -135,35 +159,13 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 	return g, nil
 }
 
-// prepare creates the replica's directory. If the replica has run before and its data is
-// gone, it must not start empty under the same id: it no longer knows how it has voted.
-func (r *hosted) prepare(record groupRecord) (string, error) {
-	if r.n.cfg.DataDir == "" {
-		return "", nil
-	}
-	dir := filepath.Join(groupPath(r.n.cfg.DataDir, r.id), replicaDir)
-	if record.Started {
-		_, err := os.ReadDir(replica.EngineDir(dir))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return "", fmt.Errorf("read the engine's directory: %w", err)
-		}
-		if err != nil {
-			return "", fmt.Errorf("its data in %s is gone: it cannot vote in its old place", dir)
-		}
-	}
-	if err := mkdirTraversable(dir); err != nil {
-		return "", fmt.Errorf("make the replica's directory: %w", err)
-	}
-	return dir, nil
-}
-
-func (r *hosted) config(record groupRecord, dir string) (replica.GroupConfig, error) {
-	n, info := r.n, record.Group
-	driver, ok := n.cfg.Engines[info.Engine]
+func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replica.GroupConfig, error) {
+	info := record.Group
+	driver, ok := r.cfg.Engines[info.Engine]
 	if !ok {
-		return replica.GroupConfig{}, n.unknownEngine(info.Name, info.Engine)
+		return replica.GroupConfig{}, r.cfg.unknownEngine(info.Name, info.Engine)
 	}
-	machine, err := n.machine(info)
+	machine, err := r.machine(info)
 	if err != nil {
 		return replica.GroupConfig{}, fmt.Errorf("machine %s: %w", info.Machine, err)
 	}
@@ -175,24 +177,24 @@ func (r *hosted) config(record groupRecord, dir string) (replica.GroupConfig, er
 	}
 	id := r.id
 	return replica.GroupConfig{
-		Cluster: n.Cluster(), Durability: info.Durability, Gone: n.gone,
+		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
-		Self:     n.cfg.ID, Dir: dir, Bootstrap: bootstrap,
-		CreatedLevel: info.Level, NodeLevel: n.level(), ClusterLevel: func() int { return n.views.get().state.FeatureLevel() },
+		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap,
+		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.get().state.FeatureLevel() },
 		Engine: driver, EngineOptions: info.Options,
-		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, Streams: n.cfg.Streams,
-		Heartbeat: n.cfg.Heartbeat, Election: n.cfg.Election, Snapshots: n.cfg.Snapshots, Queues: n.cfg.Queues,
-		StallAfter: n.cfg.StallAfter, MachineStallAfter: n.cfg.MachineStallAfter, DiskFaults: n.cfg.DiskFaults, Now: n.cfg.Now,
-		Machines:  func(name string) (fsm.Factory, error) { return n.cfg.Machines(info.Name, name) },
-		PeerState: func(peer engine.NodeID) (service.ReplicaStatus, bool) { return n.polled.get(id, peer) },
+		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, Streams: r.cfg.Streams,
+		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues,
+		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
+		Machines:  func(name string) (fsm.Factory, error) { return r.cfg.Machines(info.Name, name) },
+		PeerState: func(peer engine.NodeID) (service.ReplicaStatus, bool) { return r.others.polled.get(id, peer) },
 		MayLead: func(node engine.NodeID) bool {
-			v := n.views.get()
+			v := r.views.get()
 			g := v.byID[id]
 			return g == nil || v.state.MayLead(g, node)
 		},
-		AskPeer:      func(ctx context.Context, peer engine.NodeID) { n.askReplica(ctx, id, peer) },
-		FetchPayload: n.fetcher(id),
-		Logger:       n.log,
+		AskPeer:      func(ctx context.Context, peer engine.NodeID) { r.others.askReplica(ctx, id, peer) },
+		FetchPayload: r.others.fetcher(id),
+		Logger:       r.log,
 	}, nil
 }
 
@@ -200,14 +202,14 @@ func (r *hosted) config(record groupRecord, dir string) (replica.GroupConfig, er
 // looks the machine up at each start. If this node does not have the machine, the
 // replica still stores entries and votes, and the machine starts once it has been
 // configured.
-func (n *Node) machine(info service.GroupInfo) (fsm.Factory, error) {
+func (h *replicaHost) machine(info service.GroupInfo) (fsm.Factory, error) {
 	if !info.System {
 		name := info.OriginalMachine()
 		if name == catalogue.MachineName {
 			return nil, errors.New("it is reserved for the system group")
 		}
 		return func(ctx context.Context) (fsm.Machine, error) {
-			factory, err := n.cfg.Machines(info.Name, name)
+			factory, err := h.cfg.Machines(info.Name, name)
 			if err != nil {
 				return nil, err
 			}
@@ -216,7 +218,7 @@ func (n *Node) machine(info service.GroupInfo) (fsm.Factory, error) {
 	}
 	incarnation := info.Incarnation
 	return func(context.Context) (fsm.Machine, error) {
-		return catalogue.New(func(s *catalogue.State) { n.views.offer(incarnation, s) }), nil
+		return catalogue.New(func(s *catalogue.State) { h.views.offer(incarnation, s) }), nil
 	}, nil
 }
 
@@ -231,10 +233,8 @@ func (r *hosted) writeRecord(record groupRecord) error {
 		}
 		return nil
 	}
-	if r.n.cfg.DataDir != "" {
-		if err := writeGroupRecord(r.n.cfg.DataDir, record); err != nil {
-			return err
-		}
+	if err := r.dir.writeGroupRecord(record); err != nil {
+		return err
 	}
 	r.mu.Lock()
 	r.record = record
@@ -247,7 +247,7 @@ func (r *hosted) close(g *replica.Group) {
 	ctx := r.closeCtx
 	r.mu.Unlock()
 	if err := g.Close(ctx); err != nil {
-		r.n.log.Warn("close replica", "group", r.info().Name, "err", err)
+		r.log.Warn("close replica", "group", r.info().Name, "err", err)
 	}
 	r.metrics.unregister()
 }
@@ -262,4 +262,19 @@ func (r *hosted) halt(ctx context.Context) {
 		r.mu.Unlock()
 		close(r.stop)
 	})
+}
+
+// rereadRecord tries again to read a record that was unreadable.
+func (r *hosted) rereadRecord() (groupRecord, error) {
+	found, err := r.dir.loadGroupRecord(r.id)
+	if err == nil && found == nil {
+		err = fmt.Errorf("%s is gone", r.dir.groupFilePath(r.id))
+	}
+	if err != nil {
+		return groupRecord{}, err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.record = *found
+	return *found, nil
 }

@@ -18,29 +18,31 @@ func (n *Node) Resolve(ctx context.Context, group string, r service.Resolution) 
 	}
 	ctx, cancel := withDefaultTimeout(ctx, limit)
 	defer cancel()
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return err
 	}
 	_, err = route(ctx, n.router, t,
-		func(g *replica.Group) (struct{}, error) { return struct{}{}, n.resolveHere(ctx, t.info.ID, g, r) },
+		func(g *replica.Group) (struct{}, error) {
+			return struct{}{}, n.coordinator.resolve(ctx, t.info.ID, g, r)
+		},
 		func(p *peer.Peer) (struct{}, error) {
 			ctx, sent := peer.WatchSent(ctx)
 			_, err := p.Resolve(ctx, &peerpb.ResolveRequest{Group: t.info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade})
 			return struct{}{}, peer.CallError(p.Node, err, true, sent.Load())
 		})
-	return n.clientError(err)
+	return n.router.clientError(err)
 }
 
-// resolveHere runs on the leader. If the group is to continue with another version of its state
+// resolve runs on the leader. If the group is to continue with another version of its state
 // machine, this node and every other reachable member try that version first. If one of them
 // refuses it, nothing is committed.
-func (n *Node) resolveHere(ctx context.Context, id engine.UUID, g *replica.Group, r service.Resolution) error {
+func (co *coordinator) resolve(ctx context.Context, id engine.UUID, g *replica.Group, r service.Resolution) error {
 	if _, err := g.CheckResolution(r); err != nil {
 		return err
 	}
 	if r.Upgrade != "" {
-		if _, _, err := n.tryMachine(ctx, g, &peerpb.MachineRequest{Group: id[:], Machine: r.Upgrade, At: r.At}); err != nil {
+		if _, _, err := co.tryMachine(ctx, g, &peerpb.MachineRequest{Group: id[:], Machine: r.Upgrade, At: r.At}); err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.S
 	if n.Cluster() == (engine.UUID{}) {
 		return rep, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")
 	}
-	n.renewView(ctx)
+	n.catalogue.renew(ctx)
 	v := n.views.get()
 	if was, is := old.FeatureLevel(), v.state.FeatureLevel(); was > is {
 		return rep, engine.ErrInvalid.Because("the backup is at feature level %d and the cluster at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", was, is)
@@ -62,7 +62,7 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.S
 // specsHere returns the settings with which groups of a backup can be created in this
 // cluster. It checks them all, so that a restore that cannot succeed changes nothing.
 func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group) ([]service.GroupSpec, error) {
-	v, live := n.views.get(), len(n.candidates())
+	v, live := n.views.get(), len(n.gossip.roster(n.views.get()).candidates())
 	specs := make([]service.GroupSpec, 0, len(missing))
 	for _, g := range missing {
 		spec := g.GroupSpec
@@ -144,35 +144,4 @@ func (n *Node) restoreAccess(ctx context.Context, old *catalogue.State) (names [
 		names = append(names, g.Name)
 	}
 	return names, nil
-}
-
-// announceGroup adds a running group to a catalogue that has lost it. That happens when the
-// system group is recovered without its last commands, or when an earlier release has replaced
-// the catalogue by a backup. Only the group's leader does this. The new entry must have the same
-// members and feature level as the group, because the nodes change a group that differs from its
-// entry. If such an entry is impossible, announceGroup only logs a warning.
-func (n *Node) announceGroup(ctx context.Context, v *catalogueView, r *hosted) {
-	g := r.live.Load()
-	if g == nil || r.id == n.systemID() || v.state.Cluster == (engine.UUID{}) {
-		return
-	}
-	status, info := g.EngineStatus(), r.info()
-	if status.Role != engine.RoleLeader {
-		return
-	}
-	spec, members := info.GroupSpec, service.SortedIDs(memberIDs(status.Membership))
-	spec.Machine, spec.Nodes = info.OriginalMachine(), nil
-	gone := slices.ContainsFunc(members, func(id engine.NodeID) bool {
-		return v.nodes[id] == nil || v.nodes[id].Draining || v.nodes[id].Former != ""
-	})
-	if gone || len(members) != spec.Replicas || max(1, info.Level) != v.state.FeatureLevel() || v.byName[spec.Name] != nil {
-		r.unlisted.Do(func() {
-			n.log.Warn("the catalogue does not have this group, and it cannot be added as it is: save a backup of it, and restore that into a new group", "group", spec.Name, "id", r.id)
-		})
-		return
-	}
-	cmd := catalogue.Command{Op: catalogue.OpCreate, ID: r.id, Spec: &spec, Nodes: members}
-	if _, err := n.proposeCatalogue(ctx, cmd, nil); err != nil {
-		n.log.Warn("the catalogue could not be told of a group that it lacks yet", "group", spec.Name, "err", err)
-	}
 }

@@ -76,7 +76,7 @@ func (j journey[Q, A]) start(b batch[Q, A]) {
 	if !j.inOrder() {
 		var kept batch[Q, A]
 		if kept, b = b.split(j.kind.noForward); len(kept.requests) > 0 {
-			kept.fail(j.node.clientError(j.node.notHereError(j.t, "")))
+			kept.fail(j.clientError(j.notHereError(j.t, "")))
 		}
 		if len(b.requests) == 0 {
 			return
@@ -94,7 +94,7 @@ func (j *journey[Q, A]) inOrder() bool { return j.stream && j.kind.ordered }
 // known already is returned even after that.
 func (j *journey[Q, A]) awaitLeader(asked engine.NodeID, pause time.Duration) (engine.NodeID, error) {
 	if j.until.IsZero() {
-		j.until = time.Now().Add(j.leaderWait)
+		j.until = time.Now().Add(j.cfg.LeaderWait)
 	}
 	ctx, cancel := context.WithDeadline(j.ctx, j.until)
 	defer cancel()
@@ -104,25 +104,25 @@ func (j *journey[Q, A]) awaitLeader(asked engine.NodeID, pause time.Duration) (e
 // send makes one attempt on a node. If err says why there is no node to ask, the requests get err.
 func (j journey[Q, A]) send(b batch[Q, A], to engine.NodeID, err error) {
 	var p *peer.Peer
-	if err == nil && to != j.self {
+	if err == nil && to != j.cfg.ID {
 		var kept batch[Q, A]
 		if kept, b = b.split(j.kind.noForward); len(kept.requests) > 0 {
-			kept.fail(j.node.clientError(j.node.notHereError(j.t, to)))
+			kept.fail(j.clientError(j.notHereError(j.t, to)))
 		}
 		if len(b.requests) == 0 {
 			return
 		}
-		p, err = j.peers.Get(to)
+		p, err = j.others.peers.Get(to)
 	}
 	if err != nil {
-		b.fail(j.node.clientError(err))
+		b.fail(j.clientError(err))
 		return
 	}
 	a := &attempt[Q, A]{journey: j, sent: b, to: to}
 	if p == nil {
 		j.kind.here(j.ctx, j.t.local, batch[Q, A]{b.requests, a.answer})
 	} else {
-		j.kind.there(j.ctx, j.peers, p, j.t.info.ID, batch[Q, A]{b.requests, a.answer})
+		j.kind.there(j.ctx, j.others.peers, p, j.t.info.ID, batch[Q, A]{b.requests, a.answer})
 	}
 }
 
@@ -146,9 +146,9 @@ func (a *attempt[Q, A]) answer(i int, v A, err error) {
 		return
 	}
 	j := &a.journey
-	f := failure{err: err, forwarded: a.to != j.self, noForward: j.kind.noForward(&a.sent.requests[i]), inOrder: j.inOrder(), retries: j.retries}
+	f := failure{err: err, forwarded: a.to != j.cfg.ID, noForward: j.kind.noForward(&a.sent.requests[i]), inOrder: j.inOrder(), retries: j.retries}
 	if !f.mayRetry() {
-		a.sent.done(i, v, j.node.clientError(err))
+		a.sent.done(i, v, j.clientError(err))
 		return
 	}
 	if f.inOrder {
@@ -157,7 +157,7 @@ func (a *attempt[Q, A]) answer(i int, v A, err error) {
 		if to := j.successor(j.t, a.to, err); to != "" {
 			next.send(a.sent.only([]int{i}), to, nil)
 		} else {
-			a.sent.done(i, v, j.node.clientError(err))
+			a.sent.done(i, v, j.clientError(err))
 		}
 		return
 	}
@@ -174,7 +174,7 @@ func (a *attempt[Q, A]) retry(f failure) {
 	j := a.journey
 	j.retries++
 	j.updateHint(j.t, a.to, f.err)
-	pause := f.pause(j.tick)
+	pause := f.pause(j.cfg.Tick)
 	to, err := j.awaitLeader(a.to, pause)
 	if err != nil && pause > 0 {
 		err = f.err // the refusal of a supposed leader says more than "no leader"

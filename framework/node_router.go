@@ -9,32 +9,22 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/service"
 	"golang.org/x/sync/singleflight"
 )
 
-// router is the part of a node that takes requests to the leaders of their groups. This file finds
-// the leaders, and node_route.go sends the requests.
+// router is the part of a node that takes requests to the leaders of their groups. node_lookup.go
+// finds the groups, this file finds their leaders, and node_route.go sends the requests.
 type router struct {
-	node             routerNode
-	self             engine.NodeID
-	peers            *peer.Pool
-	tick, leaderWait time.Duration   // as in NodeConfig
-	ctx              context.Context // ends the searches when the node closes
+	nodeEnv
+	identity *identity
+	views    *views
+	others   *others
+	replicas *replicaSet
+	survey   *survey
 
 	hints    sync.Map           // UUID -> NodeID: the last known leader of a group that has no replica on this node
 	searches singleflight.Group // callers that look for the same leader share one search
-}
-
-// routerNode is what the router needs from the rest of the node.
-type routerNode interface {
-	targetOf(*service.GroupInfo) target
-	Changed() <-chan struct{}
-	askUntil(ctx context.Context, group engine.UUID, nodes []engine.NodeID, enough func(map[engine.NodeID]replicaReport) bool) map[engine.NodeID]replicaReport
-	allDown(*service.GroupInfo, map[engine.NodeID]replicaReport) error
-	notHereError(t target, leader engine.NodeID) error
-	clientError(error) error
 }
 
 // firstChoice returns the node that gets a request first, or "" if the leader must be searched.
@@ -44,20 +34,20 @@ type routerNode interface {
 func (r *router) firstChoice(t target, stream bool) engine.NodeID {
 	switch {
 	case t.local != nil && stream:
-		return cmp.Or(t.local.EngineStatus().Leader, r.self)
+		return cmp.Or(t.local.EngineStatus().Leader, r.cfg.ID)
 	case t.local != nil:
-		return r.self
+		return r.cfg.ID
 	}
-	if id := r.leaderHint(t.info.ID); id != r.self {
+	if id := r.leaderHint(t.info.ID); id != r.cfg.ID {
 		return id
 	}
 	return ""
 }
 
-// forgetUnless removes the hints for groups that do not exist any more.
-func (r *router) forgetUnless(exists func(group engine.UUID) bool) {
+// forgetDestroyed removes the hints for groups that do not exist any more.
+func (r *router) forgetDestroyed(v *catalogueView) {
 	r.hints.Range(func(id, _ any) bool {
-		if !exists(id.(engine.UUID)) {
+		if v.byID[id.(engine.UUID)] == nil {
 			r.hints.Delete(id)
 		}
 		return true
@@ -77,7 +67,7 @@ func (r *router) updateHint(t target, asked engine.NodeID, err error) {
 // one is known. It does not wait.
 func (r *router) successor(t target, asked engine.NodeID, refusal error) engine.NodeID {
 	var id engine.NodeID
-	if asked == r.self { // the engine may be calling, so it is not asked for its status
+	if asked == r.cfg.ID { // the engine may be calling, so it is not asked for its status
 		id = engine.AsError(refusal).Leader
 	} else {
 		r.updateHint(t, asked, refusal)
@@ -103,7 +93,7 @@ func (r *router) leaderHint(id engine.UUID) engine.NodeID {
 // whose disk is full or hangs does not hear of a new leader.
 func (r *router) leader(ctx context.Context, t *target, asked engine.NodeID, pause time.Duration) (engine.NodeID, error) {
 	if pause == 0 {
-		asked, pause = "", r.tick/16
+		asked, pause = "", r.cfg.Tick/16
 	}
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
@@ -125,7 +115,7 @@ func (r *router) leader(ctx context.Context, t *target, asked engine.NodeID, pau
 			if search == nil && t.local != nil {
 				search = r.searchLeader(t.info, true)
 			}
-			timer.Reset(r.tick / 4)
+			timer.Reset(r.cfg.Tick / 4)
 		case <-r.ctx.Done():
 			return "", engine.ErrStopped
 		case <-ctx.Done():
@@ -139,8 +129,8 @@ func (r *router) leader(ctx context.Context, t *target, asked engine.NodeID, pau
 // runs, when this node's replicas change. ErrGroupDown means that waiting will not help.
 func (r *router) knownLeader(ctx context.Context, t *target) (changed <-chan struct{}, id engine.NodeID, err error) {
 	if t.local == nil { // the replica may have started in the meantime
-		changed = r.node.Changed()
-		*t = r.node.targetOf(t.info)
+		changed = r.changed.Wait()
+		*t = r.targetOf(t.info)
 	}
 	if t.local != nil {
 		changed = t.local.Changed()
@@ -151,7 +141,7 @@ func (r *router) knownLeader(ctx context.Context, t *target) (changed <-chan str
 	if r.willHearLeader(*t) {
 		return changed, "", nil
 	}
-	if id := r.leaderHint(t.info.ID); id != "" && id != r.self {
+	if id := r.leaderHint(t.info.ID); id != "" && id != r.cfg.ID {
 		return changed, id, nil
 	}
 	id, err = r.findLeader(ctx, t.info)
@@ -165,7 +155,7 @@ func (r *router) willHearLeader(t target) bool {
 		return false
 	}
 	s := t.local.EngineStatus()
-	_, member := s.Membership.Find(r.self)
+	_, member := s.Membership.Find(r.cfg.ID)
 	return member && s.Err == nil
 }
 
@@ -201,14 +191,14 @@ func (r *router) searchLeader(info *service.GroupInfo, confirmed bool) <-chan si
 		return newest.Leader
 	}
 	return r.searches.DoChan(fmt.Sprintf("%s, confirmed %t", info.ID, confirmed), func() (any, error) {
-		said := r.node.askUntil(r.ctx, info.ID, info.Placed, func(said map[engine.NodeID]replicaReport) bool {
+		said := r.survey.askUntil(r.ctx, info.ID, info.Placed, func(said map[engine.NodeID]replicaReport) bool {
 			return (confirmed || len(said) > len(info.Placed)/2) && leader(said) != ""
 		})
-		if err := r.node.allDown(info, said); err != nil {
+		if err := r.allDown(info, said); err != nil {
 			return engine.NodeID(""), err
 		}
 		id := leader(said)
-		if id == "" || id == r.self {
+		if id == "" || id == r.cfg.ID {
 			return engine.NodeID(""), nil
 		}
 		r.hints.Store(info.ID, id)

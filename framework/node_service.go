@@ -13,7 +13,7 @@ import (
 // resolveForCommand finds the group for a client's command. It refuses the system group, to which
 // only the framework itself may send commands.
 func (n *Node) resolveForCommand(ctx context.Context, group string) (target, error) {
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err == nil && t.info.System {
 		return t, engine.ErrDenied.Because("the system group takes no commands from clients")
 	}
@@ -22,7 +22,7 @@ func (n *Node) resolveForCommand(ctx context.Context, group string) (target, err
 
 // Propose implements Service.
 func (n *Node) Propose(ctx context.Context, group string, c service.Command) (service.Receipt, error) {
-	ended := n.watch(ctx, group, "write")
+	ended := n.watcher.watch(ctx, group, "write")
 	if ended == nil {
 		return n.proposeIn(ctx, group, c)
 	}
@@ -37,19 +37,19 @@ func (n *Node) proposeIn(ctx context.Context, group string, c service.Command) (
 	if err != nil {
 		return service.Receipt{}, err
 	}
-	return n.propose(ctx, t, c)
+	return n.router.propose(ctx, t, c)
 }
 
 // propose executes a command on the group's leader.
-func (n *Node) propose(ctx context.Context, t target, c service.Command) (service.Receipt, error) {
-	return routeOne(ctx, n.router, t, writes, c)
+func (r *router) propose(ctx context.Context, t target, c service.Command) (service.Receipt, error) {
+	return routeOne(ctx, r, t, writes, c)
 }
 
 // ProposeAsync implements Service.
 func (n *Node) ProposeAsync(ctx context.Context, group string, cs []service.Command, done func(i int, r service.Receipt, err error)) {
-	watched, ended := n.watchAll(ctx, group, cs, done)
+	watched, ended := n.watcher.watchAll(ctx, group, cs, done)
 	b := batch[service.Command, service.Receipt]{watched, ended}
-	if t, ok := n.lookup(group); ok && !t.info.System {
+	if t, ok := n.router.lookup(group); ok && !t.info.System {
 		routeStream(ctx, n.router, t, writes, b)
 		return
 	}
@@ -94,7 +94,7 @@ func (n *Node) session(ctx context.Context, group string, q *peerpb.SessionReque
 	_, err = route(ctx, n.router, t,
 		func(g *replica.Group) (struct{}, error) { return struct{}{}, local(g) },
 		func(p *peer.Peer) (struct{}, error) {
-			return peer.AskLeader(ctx, n.peers, t.info.ID, p.Node, true, func(ctx context.Context) (struct{}, error) {
+			return peer.AskLeader(ctx, n.others.peers, t.info.ID, p.Node, true, func(ctx context.Context) (struct{}, error) {
 				ctx, sent := peer.WatchSent(ctx)
 				_, err := p.Session(ctx, q)
 				return struct{}{}, peer.CallError(p.Node, err, true, sent.Load())
@@ -105,7 +105,7 @@ func (n *Node) session(ctx context.Context, group string, q *peerpb.SessionReque
 
 // LocalStatus implements Service.
 func (n *Node) LocalStatus(group string) (service.ReplicaStatus, error) {
-	r := n.table.Load().byName[group]
+	r := n.replicas.all().byName[group]
 	if r == nil {
 		return service.ReplicaStatus{}, engine.ErrNoSuchGroup.Because("this node has no replica of group %q", group)
 	}

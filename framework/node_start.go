@@ -20,26 +20,26 @@ const (
 )
 
 // startStored starts the replicas that the data directory holds. The system group is the first.
-func (n *Node) startStored(records []groupRecord) {
+func (rs *replicaSet) startStored(records []groupRecord) {
 	var all []*hosted
-	system := n.systemID()
+	system := rs.identity.systemID()
 	for _, record := range records {
 		switch {
 		case record.Removed:
 		case record.Group.ID == system:
-			all = slices.Insert(all, 0, n.newReplica(record))
+			all = slices.Insert(all, 0, rs.newReplica(record))
 		default:
-			all = append(all, n.newReplica(record))
+			all = append(all, rs.newReplica(record))
 		}
 	}
-	n.table.Store(newReplicaTable(all))
+	rs.table.Store(newReplicaTable(all))
 	var last [opensAtOnce]chan struct{}
 	for i, r := range all {
 		previous, opened := last[i%opensAtOnce], make(chan struct{})
 		last[i%opensAtOnce] = opened
 		go r.runAfter(previous, sync.OnceFunc(func() { close(opened) }))
 	}
-	n.changed.Raise()
+	rs.changed.Raise()
 }
 
 // runAfter runs the replica once "previous" is closed, or at once if that is nil. It calls "next"
@@ -55,10 +55,10 @@ func (r *hosted) runAfter(previous <-chan struct{}, next func()) {
 	r.mu.Lock()
 	halted := r.halted
 	r.mu.Unlock()
-	if halted || r.n.ctx.Err() != nil {
+	if halted || r.ctx.Err() != nil {
 		close(r.done)
 		return
 	}
 	defer time.AfterFunc(slowOpen, next).Stop()
-	r.run(r.n.ctx, next)
+	r.run(r.ctx, next)
 }

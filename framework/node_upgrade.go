@@ -4,10 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
@@ -22,29 +20,31 @@ import (
 func (n *Node) Upgrade(ctx context.Context, group, machine string) (service.UpgradeReport, error) {
 	ctx, cancel := withDefaultTimeout(ctx, replaceTimeout)
 	defer cancel()
-	t, err := n.resolve(ctx, group)
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return service.UpgradeReport{}, err
 	}
 	for {
 		rep, err := route(ctx, n.router, t,
-			func(g *replica.Group) (service.UpgradeReport, error) { return n.upgradeHere(ctx, t.info, g, machine) },
+			func(g *replica.Group) (service.UpgradeReport, error) {
+				return n.coordinator.upgrade(ctx, t.info, g, machine)
+			},
 			func(p *peer.Peer) (service.UpgradeReport, error) {
-				return peer.AskLeader(ctx, n.peers, t.info.ID, p.Node, false, func(ctx context.Context) (service.UpgradeReport, error) {
+				return peer.AskLeader(ctx, n.others.peers, t.info.ID, p.Node, false, func(ctx context.Context) (service.UpgradeReport, error) {
 					return p.UpgradeGroup(ctx, t.info.ID, machine)
 				})
 			})
 		if err == nil || engine.HappenedOf(err) != engine.Maybe || ctx.Err() != nil {
-			return rep, n.clientError(err)
+			return rep, n.router.clientError(err)
 		}
 		n.log.Info("the outcome of an upgrade is unknown: asking again", "group", group, "err", err)
-		n.sleep(ctx, n.cfg.Tick/4)
+		sleep(ctx, n.cfg.Tick/4)
 	}
 }
 
-// upgradeHere runs on the leader. The machine is tried on the leader, then on every
+// upgrade runs on the leader. The machine is tried on the leader, then on every
 // member that can be reached, and only then is the upgrade committed.
-func (n *Node) upgradeHere(ctx context.Context, info *service.GroupInfo, g *replica.Group, machine string) (rep service.UpgradeReport, err error) {
+func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *replica.Group, machine string) (rep service.UpgradeReport, err error) {
 	s := g.EngineStatus()
 	switch {
 	case info.System:
@@ -56,7 +56,7 @@ func (n *Node) upgradeHere(ctx context.Context, info *service.GroupInfo, g *repl
 	rep.Machine, rep.Name, rep.Version = machine, m.Name, m.Version
 	if m.Machine != machine || m.Upgrade != nil {
 		began := time.Now()
-		opened, untried, err := n.tryMachine(ctx, g, &peerpb.MachineRequest{Group: info.ID[:], Machine: machine})
+		opened, untried, err := co.tryMachine(ctx, g, &peerpb.MachineRequest{Group: info.ID[:], Machine: machine})
 		if err != nil {
 			return rep, err
 		}
@@ -65,18 +65,18 @@ func (n *Node) upgradeHere(ctx context.Context, info *service.GroupInfo, g *repl
 			return rep, err
 		}
 	}
-	n.tellUpgrade(ctx, info, g.Status().Machine)
+	co.catalogue.tellUpgrade(ctx, info, g.Status().Machine)
 	return rep, nil
 }
 
 // tryMachine tries a machine on the leader, then on every member that can be reached (see
 // tryOnMembers).
-func (n *Node) tryMachine(ctx context.Context, g *replica.Group, q *peerpb.MachineRequest) (opened fsm.Opened, untried []engine.NodeID, err error) {
+func (co *coordinator) tryMachine(ctx context.Context, g *replica.Group, q *peerpb.MachineRequest) (opened fsm.Opened, untried []engine.NodeID, err error) {
 	if opened, err = g.TryMachine(ctx, q.Machine, q.At); err != nil {
-		return opened, nil, refusedUpgrade(n.cfg.Name, err)
+		return opened, nil, refusedUpgrade(co.cfg.Name, err)
 	}
 	want := peerpb.MachineReply{Name: opened.Name, Version: opened.Version}
-	untried, err = n.tryOnMembers(ctx, q, &want, g.EngineStatus().Membership)
+	untried, err = co.tryOnMembers(ctx, q, &want, g.EngineStatus().Membership)
 	return opened, untried, err
 }
 
@@ -95,9 +95,9 @@ func refusedUpgrade(node string, err error) error {
 // version everywhere. At least a majority of the voters must have tried it. The result
 // lists the members that could not try the machine, because they, or the machines that they
 // run now, are down.
-func (n *Node) tryOnMembers(ctx context.Context, q *peerpb.MachineRequest, want *peerpb.MachineReply, members engine.Membership) ([]engine.NodeID, error) {
-	untried, err := n.everyMember(ctx, engine.UUID(q.Group), members, func(m engine.NodeID) error {
-		p, err := n.peers.Get(m)
+func (co *coordinator) tryOnMembers(ctx context.Context, q *peerpb.MachineRequest, want *peerpb.MachineReply, members engine.Membership) ([]engine.NodeID, error) {
+	untried, err := co.everyMember(ctx, engine.UUID(q.Group), members, func(m engine.NodeID) error {
+		p, err := co.others.peers.Get(m)
 		if err != nil {
 			return err
 		}
@@ -125,86 +125,17 @@ func (n *Node) tryOnMembers(ctx context.Context, q *peerpb.MachineRequest, want 
 	return untried, nil
 }
 
-// memberError is the refusal of one member.
-type memberError struct {
-	node string
-	error
-}
-
-// everyMember calls f for every other member, in parallel. The result "late" lists the
-// members that cannot be reached, or on which f cannot succeed now. The result "refusal" is
-// the error of a member that refuses.
-func (n *Node) everyMember(ctx context.Context, id engine.UUID, members engine.Membership, f func(engine.NodeID) error) (late []engine.NodeID, refusal *memberError) {
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	reached := n.askAll(ctx, id, memberIDs(members))
-	for _, m := range members.Members {
-		if m.ID == n.cfg.ID {
-			continue
-		}
-		wg.Go(func() {
-			err := error(engine.ErrStopped.Because("it cannot be reached"))
-			if _, ok := reached[m.ID]; ok {
-				err = f(m.ID)
-			}
-			if err == nil {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if code := engine.AsError(err).Code; peer.IsUnreachable(err) || code == engine.CodeStopped || code == engine.CodeMachineDown {
-				n.log.Warn("a member is not available now and will catch up later", "member", m.ID, "err", err)
-				late = append(late, m.ID)
-				return
-			}
-			refusal = &memberError{n.views.get().nodeName(m.ID), err}
-		})
-	}
-	wg.Wait()
-	return late, refusal
-}
-
-// announceUpgrade records a group's latest upgrade in the catalogue, if this node leads the
-// group.
-func (n *Node) announceUpgrade(ctx context.Context, r *hosted, g *catalogue.Group) {
-	live := r.live.Load()
-	if live == nil || live.Status().Machine.UpgradedAt <= g.UpgradedAt {
-		return // the usual case: the catalogue already has the newest upgrade
-	}
-	if live.EngineStatus().Role == engine.RoleLeader {
-		n.tellUpgrade(ctx, &g.GroupInfo, live.Status().Machine)
-	}
-}
-
-func (n *Node) tellUpgrade(ctx context.Context, info *service.GroupInfo, m service.MachineStatus) {
-	if m.UpgradedAt <= info.UpgradedAt {
-		return
-	}
-	cmd := catalogue.Command{Op: catalogue.OpUpgrade, ID: info.ID, Machine: m.Machine, At: m.UpgradedAt}
-	if _, err := n.changeCatalogue(ctx, cmd); err != nil {
-		n.log.Warn("the catalogue could not be told of an upgrade yet", "group", info.Name, "err", err)
-	}
-}
-
-// askReplica fetches the status of a group's replica on another node. It implements
-// GroupConfig.AskPeer.
-func (n *Node) askReplica(ctx context.Context, group engine.UUID, node engine.NodeID) {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.CallTimeout)
-	defer cancel()
-	_, _ = n.askStatus(ctx, node, []engine.UUID{group}) // without an answer, the last status is used until it expires
-}
-
 // Upgrade implements peerpb.PeerServer.
-func (s peerService) Upgrade(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.ReportReply, error) {
+func (s *peerService) Upgrade(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.ReportReply, error) {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	t, err := s.n.target(engine.UUID(q.Group), "")
+	t, err := s.router.target(engine.UUID(q.Group), "")
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	rep, err := s.n.upgradeHere(ctx, t.info, g, q.Machine)
+	rep, err := s.coordinator.upgrade(ctx, t.info, g, q.Machine)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
@@ -216,7 +147,7 @@ func (s peerService) Upgrade(ctx context.Context, q *peerpb.MachineRequest) (*pe
 }
 
 // TryMachine implements peerpb.PeerServer.
-func (s peerService) TryMachine(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.MachineReply, error) {
+func (s *peerService) TryMachine(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.MachineReply, error) {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return nil, peer.WireStatus(err)

@@ -39,12 +39,12 @@ func TestCatalogueFetchOutlivesImpatientCaller(t *testing.T) {
 		short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		began := time.Now()
-		n.refreshView(short)
+		n.catalogue.refresh(short)
 		if waited := time.Since(began); waited != time.Millisecond {
 			t.Errorf("the first caller waited for %v", waited)
 		}
 		done := make(chan struct{})
-		go func() { n.refreshView(t.Context()); close(done) }()
+		go func() { n.catalogue.refresh(t.Context()); close(done) }()
 		synctest.Wait()
 		select {
 		case <-done:
@@ -70,7 +70,7 @@ func TestUnknownGroupNeedsNewCatalogue(t *testing.T) {
 		formAlone(t, n)
 		time.Sleep(time.Minute) // until the node itself has stopped fetching
 		ask := func() {
-			if _, err := n.resolve(t.Context(), "absent"); engine.AsError(err).Code != engine.CodeNoSuchGroup {
+			if _, err := n.catalogue.resolve(t.Context(), "absent"); engine.AsError(err).Code != engine.CodeNoSuchGroup {
 				t.Errorf("an unknown group: %v", err)
 			}
 		}
@@ -108,22 +108,22 @@ func TestGroupWhoseTombstoneWasDropped(t *testing.T) {
 		formAlone(t, n)
 		s := *n.views.get().state
 		s.Number, s.Forgotten = s.Number+1, 5
-		n.views.offer(n.systemIncarnation(), &s)
+		n.views.offer(n.replicas.systemIncarnation(), &s)
 		for i, name := range []string{"old", "lost"} {
 			spec := service.GroupSpec{Name: name, Engine: name, Machine: "builtin:sum", Replicas: 1}
-			n.createReplica(groupRecord{
+			n.reconciler.createReplica(groupRecord{
 				Group:    service.GroupInfo{GroupSpec: spec.WithDefaults(), ID: engine.UUID{byte(8 + i)}, Placed: []engine.NodeID{loneID}, Level: s.Level},
 				Founders: []engine.NodeID{loneID}, Created: uint64(5 + i),
 			})
 		}
 		time.Sleep(time.Minute)
-		if n.replica(engine.UUID{8}) != nil {
+		if n.replicas.get(engine.UUID{8}) != nil {
 			t.Error("the destroyed group runs")
 		}
-		if r, err := n.groupRecord(engine.UUID{8}); err != nil || !r.Removed {
+		if r, err := n.dir.loadGroupRecord(engine.UUID{8}); err != nil || !r.Removed {
 			t.Errorf("the data of the destroyed group should be kept: %+v, %v", r, err)
 		}
-		n.renewView(t.Context())
+		n.catalogue.renew(t.Context())
 		if v := n.views.get(); v.byName["old"] != nil || v.byName["lost"] == nil {
 			t.Errorf("the catalogue has %+v", v.state.Groups)
 		}
@@ -132,15 +132,14 @@ func TestGroupWhoseTombstoneWasDropped(t *testing.T) {
 
 func TestCatalogueFromUnregisteredNodeIsIgnored(t *testing.T) {
 	s := &catalogue.State{Format: catalogue.Format, Cluster: engine.UUID{1}, Nodes: []catalogue.Node{{ID: "a", Name: "n1"}}}
-	n := &Node{record: nodeRecord{Cluster: s.Cluster}}
 	b, err := json.Marshal(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.readCatalogue(b, "a"); err != nil {
+	if _, err := readCatalogue(b, "a", s.Cluster); err != nil {
 		t.Errorf("from a registered node: %v", err)
 	}
-	if _, err := n.readCatalogue(b, "refused"); err == nil {
+	if _, err := readCatalogue(b, "refused", s.Cluster); err == nil {
 		t.Error("taken from a node that the cluster has refused")
 	}
 }

@@ -33,24 +33,31 @@ func (r *CommandReport) Forwarding() time.Duration {
 	return max(0, r.Total-r.Replicating-r.Waiting-r.Executing)
 }
 
+// watcher is the part of a node that reports its clients' commands and reads: to NodeConfig.Trace, and
+// the slow ones to the log.
+type watcher struct {
+	nodeEnv
+	slow slowCommands
+}
+
 // watch returns the function to call when a client's command or read has ended. The
 // function is nil if nobody needs a report.
-func (n *Node) watch(ctx context.Context, group, kind string) func(service.Stages, error) {
-	if n.cfg.SlowCommand == 0 && n.cfg.Trace == nil {
+func (w *watcher) watch(ctx context.Context, group, kind string) func(service.Stages, error) {
+	if w.cfg.SlowCommand == 0 && w.cfg.Trace == nil {
 		return nil
 	}
 	var traced func(CommandReport)
-	if n.cfg.Trace != nil {
-		traced = n.cfg.Trace(ctx)
+	if w.cfg.Trace != nil {
+		traced = w.cfg.Trace(ctx)
 	}
-	if n.cfg.SlowCommand == 0 && traced == nil {
+	if w.cfg.SlowCommand == 0 && traced == nil {
 		return nil
 	}
 	start := time.Now()
 	return func(s service.Stages, err error) {
 		r := CommandReport{Group: group, Kind: kind, Start: start, Total: time.Since(start), Stages: s, Err: err}
-		if n.cfg.SlowCommand != 0 && r.Total >= n.cfg.SlowCommand {
-			n.slow.report(n.log, &r)
+		if w.cfg.SlowCommand != 0 && r.Total >= w.cfg.SlowCommand {
+			w.slow.report(w.log, &r)
 		}
 		if traced != nil {
 			traced(r)
@@ -59,13 +66,13 @@ func (n *Node) watch(ctx context.Context, group, kind string) func(service.Stage
 }
 
 // watchAll works like watch, for each command of one ProposeAsync call.
-func (n *Node) watchAll(ctx context.Context, group string, cs []service.Command, done func(int, service.Receipt, error)) ([]service.Command, func(int, service.Receipt, error)) {
-	if n.cfg.SlowCommand == 0 && n.cfg.Trace == nil {
+func (w *watcher) watchAll(ctx context.Context, group string, cs []service.Command, done func(int, service.Receipt, error)) ([]service.Command, func(int, service.Receipt, error)) {
+	if w.cfg.SlowCommand == 0 && w.cfg.Trace == nil {
 		return cs, done
 	}
 	watched, ended := slices.Clone(cs), make([]func(service.Stages, error), len(cs))
 	for i := range watched {
-		ended[i] = n.watch(ctx, group, "write")
+		ended[i] = w.watch(ctx, group, "write")
 		watched[i].Measure = ended[i] != nil
 	}
 	return watched, func(i int, r service.Receipt, err error) {
@@ -78,13 +85,13 @@ func (n *Node) watchAll(ctx context.Context, group string, cs []service.Command,
 
 // watchReads calls watch for each query of one QueryAsync. It returns a function that reports the
 // end of query i, and then calls done.
-func (n *Node) watchReads(ctx context.Context, group string, count int, done func(i int, a service.Answer, err error)) func(i int, a service.Answer, err error) {
-	if n.cfg.SlowCommand == 0 && n.cfg.Trace == nil {
+func (w *watcher) watchReads(ctx context.Context, group string, count int, done func(i int, a service.Answer, err error)) func(i int, a service.Answer, err error) {
+	if w.cfg.SlowCommand == 0 && w.cfg.Trace == nil {
 		return done
 	}
 	ended := make([]func(service.Stages, error), count)
 	for i := range ended {
-		ended[i] = n.watch(ctx, group, "read")
+		ended[i] = w.watch(ctx, group, "read")
 	}
 	return func(i int, a service.Answer, err error) {
 		if ended[i] != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -19,7 +20,22 @@ import (
 // request is never forwarded again.
 type peerService struct {
 	peerpb.UnimplementedPeerServer
-	n *Node
+	nodeEnv
+	// serving ends when every replica has been closed. Until then, answers to accepted
+	// requests still go out.
+	serving context.Context
+
+	identity         *identity
+	views            *views
+	gossip           *gossip
+	others           *others
+	replicas         *replicaSet
+	survey           *survey
+	followers        *followers
+	router           *router
+	registration     *registration
+	coordinator      *coordinator
+	restoreCatalogue func(context.Context, io.Reader) (service.SnapshotReport, error)
 }
 
 // catalogueWaitMax bounds how long one call for the catalogue may wait.
@@ -33,20 +49,20 @@ func wireUUID(b []byte) (u engine.UUID, err error) {
 }
 
 // group finds this node's running replica of a group.
-func (s peerService) group(id []byte) (*replica.Group, error) {
+func (s *peerService) group(id []byte) (*replica.Group, error) {
 	u, err := wireUUID(id)
 	if err != nil {
 		return nil, err
 	}
-	r := s.n.replica(u)
+	r := s.replicas.get(u)
 	if r == nil {
-		return nil, engine.ErrNoSuchGroup.Because("node %q has no replica of group %s", s.n.cfg.Name, u)
+		return nil, engine.ErrNoSuchGroup.Because("node %q has no replica of group %s", s.cfg.Name, u)
 	}
 	return r.running()
 }
 
 // Session implements peerpb.PeerServer.
-func (s peerService) Session(ctx context.Context, q *peerpb.SessionRequest) (*peerpb.Empty, error) {
+func (s *peerService) Session(ctx context.Context, q *peerpb.SessionRequest) (*peerpb.Empty, error) {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return nil, peer.WireStatus(err)
@@ -63,7 +79,7 @@ func (s peerService) Session(ctx context.Context, q *peerpb.SessionRequest) (*pe
 }
 
 // WaitIndex implements peerpb.PeerServer.
-func (s peerService) WaitIndex(ctx context.Context, q *peerpb.WaitRequest) (*peerpb.WaitReply, error) {
+func (s *peerService) WaitIndex(ctx context.Context, q *peerpb.WaitRequest) (*peerpb.WaitReply, error) {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return nil, peer.WireStatus(err)
@@ -77,7 +93,7 @@ func (s peerService) WaitIndex(ctx context.Context, q *peerpb.WaitRequest) (*pee
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(s.n.ctx, cancel)()
+	defer context.AfterFunc(s.ctx, cancel)()
 	number, err := g.WaitIndex(ctx, q.After)
 	if err != nil {
 		return nil, peer.WireStatus(err)
@@ -86,7 +102,7 @@ func (s peerService) WaitIndex(ctx context.Context, q *peerpb.WaitRequest) (*pee
 }
 
 // Status implements peerpb.PeerServer.
-func (s peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerpb.StatusReply, error) {
+func (s *peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerpb.StatusReply, error) {
 	if len(q.Groups) > catalogue.GroupsMax {
 		return nil, peer.WireStatus(engine.ErrTooLarge)
 	}
@@ -96,7 +112,7 @@ func (s peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerpb
 		if err != nil {
 			return nil, peer.WireStatus(err)
 		}
-		r := s.n.replica(u)
+		r := s.replicas.get(u)
 		if r == nil {
 			continue
 		}
@@ -106,8 +122,8 @@ func (s peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerpb
 		}
 		reply.Replicas = append(reply.Replicas, &peerpb.Replica{Group: id, Json: b})
 	}
-	info := s.n.Self()
-	info.Unseen, info.Leads = s.n.unseen(), int(s.n.leads.Load())
+	info := s.survey.self()
+	info.Unseen, info.Leads = s.gossip.roster(s.views.get()).unseen(), int(s.followers.leads.Load())
 	var err error
 	if reply.Node, err = json.Marshal(info); err != nil {
 		return nil, peer.WireStatus(err)
@@ -118,18 +134,18 @@ func (s peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerpb
 // Catalogue implements peerpb.PeerServer. While this node hears from the system group's leader,
 // Catalogue waits for a newer catalogue. Without a leader it returns an error at once, because two
 // new nodes could wait for each other for ever.
-func (s peerService) Catalogue(ctx context.Context, q *peerpb.CatalogueRequest) (*peerpb.CatalogueReply, error) {
+func (s *peerService) Catalogue(ctx context.Context, q *peerpb.CatalogueRequest) (*peerpb.CatalogueReply, error) {
 	wait := min(max(0, time.Duration(q.WaitNs)), catalogueWaitMax)
 	if d, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(d)*19/20)
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	tick := time.NewTicker(s.n.cfg.Tick)
+	tick := time.NewTicker(s.cfg.Tick)
 	defer tick.Stop()
 	for {
-		changed := s.n.views.wait()
-		v := s.n.views.get()
+		changed := s.views.wait()
+		v := s.views.get()
 		if v.newerThan(q.Incarnation, q.Number) {
 			b, err := json.Marshal(v.state)
 			if err != nil {
@@ -137,7 +153,7 @@ func (s peerService) Catalogue(ctx context.Context, q *peerpb.CatalogueRequest) 
 			}
 			return &peerpb.CatalogueReply{Incarnation: v.incarnation, Number: v.state.Number, State: b}, nil
 		}
-		if !s.n.systemIsLive() {
+		if !s.replicas.systemIsLive() {
 			return nil, peer.WireStatus(engine.ErrNoQuorum.Because("this node does not hear from the system group's leader: ask another"))
 		}
 		select {
@@ -147,14 +163,14 @@ func (s peerService) Catalogue(ctx context.Context, q *peerpb.CatalogueRequest) 
 			return &peerpb.CatalogueReply{}, nil
 		case <-ctx.Done():
 			return nil, peer.WireStatus(engine.ErrDeadline)
-		case <-s.n.ctx.Done():
+		case <-s.ctx.Done():
 			return nil, peer.WireStatus(engine.ErrStopped)
 		}
 	}
 }
 
 // Member implements peerpb.PeerServer.
-func (s peerService) Member(ctx context.Context, q *peerpb.MemberRequest) (*peerpb.Empty, error) {
+func (s *peerService) Member(ctx context.Context, q *peerpb.MemberRequest) (*peerpb.Empty, error) {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return nil, peer.WireStatus(err)
@@ -170,16 +186,16 @@ func (s peerService) Member(ctx context.Context, q *peerpb.MemberRequest) (*peer
 }
 
 // Resolve implements peerpb.PeerServer.
-func (s peerService) Resolve(ctx context.Context, q *peerpb.ResolveRequest) (*peerpb.Empty, error) {
+func (s *peerService) Resolve(ctx context.Context, q *peerpb.ResolveRequest) (*peerpb.Empty, error) {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	return &peerpb.Empty{}, peer.WireStatus(s.n.resolveHere(ctx, engine.UUID(q.Group), g, service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade}))
+	return &peerpb.Empty{}, peer.WireStatus(s.coordinator.resolve(ctx, engine.UUID(q.Group), g, service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade}))
 }
 
 // Stage implements peerpb.PeerServer: the caller has a backup, which this node fetches.
-func (s peerService) Stage(ctx context.Context, q *peerpb.StageRequest) (*peerpb.Empty, error) {
+func (s *peerService) Stage(ctx context.Context, q *peerpb.StageRequest) (*peerpb.Empty, error) {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return nil, peer.WireStatus(err)
@@ -192,7 +208,7 @@ func (s peerService) Stage(ctx context.Context, q *peerpb.StageRequest) (*peerpb
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	r, err := s.n.fetchPayload(ctx, engine.UUID(q.Group), from, hash)
+	r, err := s.others.fetchPayload(ctx, engine.UUID(q.Group), from, hash)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}

@@ -13,7 +13,7 @@ import (
 // serveBatches serves a stream of requests from another node. One goroutine receives
 // messages and passes them to the function "start", which returns false once the outbox is
 // finished. The calling goroutine sends the answers that arrive in the outbox.
-func serveBatches[In, Out any, A answer](s peerService, stream grpc.BidiStreamingServer[In, Out], o *outbox[A], start func(*In) bool, pack func([]A) *Out) error {
+func serveBatches[In, Out any, A answer](s *peerService, stream grpc.BidiStreamingServer[In, Out], o *outbox[A], start func(*In) bool, pack func([]A) *Out) error {
 	ended := make(chan error, 1)
 	go func() {
 		for {
@@ -37,7 +37,7 @@ func serveBatches[In, Out any, A answer](s peerService, stream grpc.BidiStreamin
 				return nil
 			}
 			return err
-		case <-s.n.serving.Done():
+		case <-s.serving.Done():
 			stopping = true
 		}
 		for batch := o.take(); len(batch) > 0; batch = o.take() {

@@ -14,13 +14,13 @@ import (
 )
 
 // Query implements peerpb.PeerServer.
-func (s peerService) Query(ctx context.Context, q *peerpb.QueryRequest) (*peerpb.QueryReply, error) {
+func (s *peerService) Query(ctx context.Context, q *peerpb.QueryRequest) (*peerpb.QueryReply, error) {
 	reply, err := notify.Await(q, func(qs []*peerpb.QueryRequest, done func(int, *peerpb.QueryReply, error)) { s.read(ctx, qs, done) })
 	return reply, peer.WireStatus(err)
 }
 
 // read passes reads of one group to this node's replica as one batch. It does not block.
-func (s peerService) read(ctx context.Context, qs []*peerpb.QueryRequest, done func(int, *peerpb.QueryReply, error)) {
+func (s *peerService) read(ctx context.Context, qs []*peerpb.QueryRequest, done func(int, *peerpb.QueryReply, error)) {
 	g, err := s.group(qs[0].Group)
 	queries := make([]service.ReadQuery, len(qs))
 	for i, q := range qs {
@@ -47,7 +47,7 @@ func (s peerService) read(ctx context.Context, qs []*peerpb.QueryRequest, done f
 }
 
 // Queries implements peerpb.PeerServer.
-func (s peerService) Queries(stream grpc.BidiStreamingServer[peerpb.QueryBatch, peerpb.QueryReplies]) error {
+func (s *peerService) Queries(stream grpc.BidiStreamingServer[peerpb.QueryBatch, peerpb.QueryReplies]) error {
 	r := &forwardedReads{s: s, ctx: stream.Context(), out: newOutbox[*peerpb.QueryReply](), running: map[uint64]*readRun{}}
 	return serveBatches(s, stream, r.out, r.start,
 		func(batch []*peerpb.QueryReply) *peerpb.QueryReplies { return &peerpb.QueryReplies{Replies: batch} })
@@ -55,7 +55,7 @@ func (s peerService) Queries(stream grpc.BidiStreamingServer[peerpb.QueryBatch, 
 
 // forwardedReads runs the reads of one stream.
 type forwardedReads struct {
-	s   peerService
+	s   *peerService
 	ctx context.Context
 	out *outbox[*peerpb.QueryReply]
 

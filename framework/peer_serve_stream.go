@@ -16,7 +16,7 @@ import (
 )
 
 // Propose implements peerpb.PeerServer.
-func (s peerService) Propose(stream grpc.BidiStreamingServer[peerpb.Ops, peerpb.Outcomes]) error {
+func (s *peerService) Propose(stream grpc.BidiStreamingServer[peerpb.Ops, peerpb.Outcomes]) error {
 	o := newOutbox[*peerpb.Outcome]()
 	return serveBatches(s, stream, o,
 		func(m *peerpb.Ops) bool {
@@ -30,13 +30,13 @@ func (s peerService) Propose(stream grpc.BidiStreamingServer[peerpb.Ops, peerpb.
 }
 
 // proposeAll proposes consecutive commands of the same group as one batch.
-func (s peerService) proposeAll(ctx context.Context, ops []*peerpb.Op, o *outbox[*peerpb.Outcome]) {
+func (s *peerService) proposeAll(ctx context.Context, ops []*peerpb.Op, o *outbox[*peerpb.Outcome]) {
 	for run := range runs(ops, func(a, b *peerpb.Op) bool { return bytes.Equal(a.Group, b.Group) }) {
 		s.proposeRun(ctx, run, o)
 	}
 }
 
-func (s peerService) proposeRun(ctx context.Context, ops []*peerpb.Op, o *outbox[*peerpb.Outcome]) {
+func (s *peerService) proposeRun(ctx context.Context, ops []*peerpb.Op, o *outbox[*peerpb.Outcome]) {
 	fail := func(err error) {
 		for _, op := range ops {
 			o.put(&peerpb.Outcome{Ref: op.Ref, Error: peer.ErrorToWire(err)})
@@ -88,7 +88,7 @@ func (s peerService) proposeRun(ctx context.Context, ops []*peerpb.Op, o *outbox
 }
 
 // Tail implements peerpb.PeerServer.
-func (s peerService) Tail(q *peerpb.TailRequest, stream grpc.ServerStreamingServer[peerpb.TailBatch]) error {
+func (s *peerService) Tail(q *peerpb.TailRequest, stream grpc.ServerStreamingServer[peerpb.TailBatch]) error {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return peer.WireStatus(err)
@@ -100,7 +100,7 @@ func (s peerService) Tail(q *peerpb.TailRequest, stream grpc.ServerStreamingServ
 }
 
 // Payload implements peerpb.PeerServer.
-func (s peerService) Payload(q *peerpb.PayloadRequest, stream grpc.ServerStreamingServer[peerpb.Chunk]) error {
+func (s *peerService) Payload(q *peerpb.PayloadRequest, stream grpc.ServerStreamingServer[peerpb.Chunk]) error {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return peer.WireStatus(err)
@@ -119,7 +119,7 @@ func (s peerService) Payload(q *peerpb.PayloadRequest, stream grpc.ServerStreami
 }
 
 // Backup implements peerpb.PeerServer.
-func (s peerService) Backup(q *peerpb.BackupRequest, stream grpc.ServerStreamingServer[peerpb.Chunk]) error {
+func (s *peerService) Backup(q *peerpb.BackupRequest, stream grpc.ServerStreamingServer[peerpb.Chunk]) error {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return peer.WireStatus(err)
@@ -143,7 +143,7 @@ func (s peerService) Backup(q *peerpb.BackupRequest, stream grpc.ServerStreaming
 }
 
 // Restore implements peerpb.PeerServer.
-func (s peerService) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.ReportReply]) error {
+func (s *peerService) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.ReportReply]) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -153,7 +153,12 @@ func (s peerService) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, pee
 		return peer.WireStatus(err)
 	}
 	r := &peer.ChunkReader{Next: stream.Recv, Rest: first.Data}
-	rep, err := s.n.restoreHere(stream.Context(), engine.UUID(first.Group), g, r, service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion})
+	var rep service.SnapshotReport
+	if id := engine.UUID(first.Group); id == s.identity.systemID() { // only nodes of earlier releases forward this request
+		rep, err = s.restoreCatalogue(stream.Context(), r)
+	} else {
+		rep, err = s.coordinator.restore(stream.Context(), id, g, r, service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion})
+	}
 	if err != nil {
 		return peer.WireStatus(err)
 	}

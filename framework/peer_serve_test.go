@@ -10,19 +10,15 @@ import (
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/notify"
 )
 
 // Invalid requests from other nodes get an error that says that nothing happened.
 func TestPeerServiceRefusesWhatItCannotRead(t *testing.T) {
-	n := &Node{views: newViews(), changed: notify.New(), cfg: NodeConfig{Name: "n1"}}
-	n.table.Store(&replicaTable{})
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	defer n.cancel()
-	s, ctx := peerService{n: n}, context.Background()
-	known := &hosted{n: n, id: engine.UUID{1}, record: groupRecord{Group: service.GroupInfo{GroupSpec: service.GroupSpec{Name: "g"}}}}
+	n := unopenedNode(t)
+	s, ctx := &peerService{nodeEnv: n.nodeEnv, replicas: n.replicas}, context.Background()
+	known := n.replicas.newReplica(groupRecord{Group: service.GroupInfo{ID: engine.UUID{1}, GroupSpec: service.GroupSpec{Name: "g"}}})
 	known.live.Store(&replica.Group{}) // its methods are never called
-	n.table.Store(&replicaTable{byID: map[engine.UUID]*hosted{known.id: known}})
+	n.replicas.put(known)
 	here, nowhere := known.id[:], make([]byte, 16)
 
 	for what, call := range map[string]func(group []byte) error{
@@ -74,12 +70,11 @@ func TestPeerServiceRefusesWhatItCannotRead(t *testing.T) {
 // A cancelled read may hang for ever. It must not count as in flight: many such reads would block
 // the reads of all groups.
 func TestCancelledForwardedRead(t *testing.T) {
-	n := &Node{views: newViews(), changed: notify.New(), cfg: NodeConfig{Name: "n1"}}
-	n.table.Store(&replicaTable{})
+	n := unopenedNode(t)
 	hung, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	run := &readRun{waiting: 2, cancel: cancel}
-	r := &forwardedReads{s: peerService{n: n}, out: newOutbox[*peerpb.QueryReply](), running: map[uint64]*readRun{7: run, 8: run}}
+	r := &forwardedReads{s: &peerService{nodeEnv: n.nodeEnv, replicas: n.replicas}, out: newOutbox[*peerpb.QueryReply](), running: map[uint64]*readRun{7: run, 8: run}}
 	r.out.accept(2)
 	if !r.start(&peerpb.QueryBatch{Queries: []*peerpb.QueryRequest{{Ref: 7, Cancel: true}, {Ref: 7, Cancel: true}}}) || hung.Err() != nil {
 		t.Error("one read has cancelled the other read of its batch")

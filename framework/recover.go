@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,12 +14,14 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // RecoverConfig configures RecoverGroup.
 type RecoverConfig struct {
 	DataDir string
+	// FS is the file system of DataDir, as in NodeConfig.
+	FS storage.FS
 	// Group is a name or an id; "system" means the system group.
 	Group string
 	// Peers are the surviving members, by id or name, including this node. Use the same
@@ -64,15 +65,15 @@ func RecoverGroup(ctx context.Context, c RecoverConfig) error {
 	if c.Out == nil {
 		c.Out = io.Discard
 	}
-	if _, err := os.Stat(filepath.Join(c.DataDir, nodeFile)); err != nil {
+	dir := dataDirAt(c.FS, c.DataDir, c.Logger)
+	if err := dir.checkNodeFile(); err != nil {
 		return fmt.Errorf("recover: %s is not a node's data directory: %w", c.DataDir, err)
 	}
-	lock, err := lockDataDir(c.DataDir)
-	if err != nil {
+	if err := dir.lock(); err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
-	defer lock.release()
-	r, err := openRecovery(c)
+	defer dir.unlock()
+	r, err := openRecovery(c, dir)
 	if err == nil {
 		err = r.run(ctx)
 	}
@@ -90,6 +91,7 @@ func (c *RecoverConfig) mayChange() bool { return c.AcceptLoss && !c.DryRun }
 // recovery is the state of one RecoverGroup call.
 type recovery struct {
 	c      RecoverConfig
+	dir    *dataDir
 	node   nodeRecord
 	record groupRecord
 	source string // the directory that has the record and the replica to recover
@@ -98,14 +100,14 @@ type recovery struct {
 	name   func(engine.NodeID) string
 }
 
-func openRecovery(c RecoverConfig) (*recovery, error) {
-	r := &recovery{c: c}
+func openRecovery(c RecoverConfig, dir *dataDir) (*recovery, error) {
+	r := &recovery{c: c, dir: dir}
 	var err error
-	if r.node, err = loadNodeRecord(c.DataDir); err != nil {
+	if r.node, err = r.dir.loadNodeRecord(); err != nil {
 		return nil, err
 	}
 	if c.mayChange() {
-		if err = settleRecoveries(c.DataDir, c.Logger); err != nil {
+		if err = r.dir.settleRecoveries(); err != nil {
 			return nil, err
 		}
 	}
@@ -123,12 +125,12 @@ func openRecovery(c RecoverConfig) (*recovery, error) {
 }
 
 func (r *recovery) findGroup() error {
-	records, err := loadGroupRecords(r.c.DataDir)
+	records, err := r.dir.loadGroupRecords()
 	if err != nil {
 		return err
 	}
-	for _, id := range unfinishedRecoveries(r.c.DataDir) { // only in a dry run
-		if g, err := readGroupRecord(filepath.Join(draftPath(r.c.DataDir, id), groupFile), id); err == nil && isSwitching(r.c.DataDir, id) {
+	for _, id := range r.dir.unfinishedRecoveries() { // only in a dry run
+		if g, err := r.dir.readGroupRecord(filepath.Join(r.dir.draftPath(id), groupFile), id); err == nil && r.dir.isSwitching(id) {
 			records = append(records, g)
 		}
 	}
@@ -136,7 +138,7 @@ func (r *recovery) findGroup() error {
 	var names []string
 	for _, g := range records {
 		if g.unreadable {
-			_, err := loadGroupRecord(r.c.DataDir, g.Group.ID)
+			_, err := r.dir.loadGroupRecord(g.Group.ID)
 			if g.Group.ID.String() == r.c.Group {
 				return err
 			}
@@ -153,7 +155,7 @@ func (r *recovery) findGroup() error {
 	}
 	switch len(found) {
 	case 1:
-		r.record, r.source = found[0], groupPath(r.c.DataDir, found[0].Group.ID)
+		r.record, r.source = found[0], r.dir.groupPath(found[0].Group.ID)
 	case 0:
 		return engine.ErrNoSuchGroup.Because("no replica of group %q is in %s; there are: %s", r.c.Group, r.c.DataDir, strings.Join(names, ", "))
 	default:
@@ -168,8 +170,7 @@ func (r *recovery) findGroup() error {
 // findPeers turns names into ids, using the catalogue that the node last stored.
 func (r *recovery) findPeers() error {
 	state := &catalogue.State{}
-	var kept viewRecord
-	if err := durable.ReadJSON(filepath.Join(r.c.DataDir, catalogueFile), &kept); err == nil {
+	if kept, err := r.dir.readViewRecord(); err == nil {
 		if s, err := catalogue.Decode(kept.State); err == nil {
 			state = s
 		}
@@ -211,11 +212,11 @@ func (r *recovery) run(ctx context.Context) error {
 		r.useOriginal()
 	}
 	id := r.record.Group.ID
-	if isSwitching(r.c.DataDir, id) {
+	if r.dir.isSwitching(id) {
 		return engine.ErrConflict.Because("a recovery with other peers was interrupted: repeat that one with --i-accept-loss first")
 	}
-	draft := draftPath(r.c.DataDir, id)
-	defer discardDraft(r.c.DataDir, id, r.c.Logger)
+	draft := r.dir.draftPath(id)
+	defer r.dir.discardDraft(id)
 	record, err := r.prepare(ctx, draft)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
@@ -223,8 +224,8 @@ func (r *recovery) run(ctx context.Context) error {
 	if !r.c.mayChange() {
 		return nil
 	}
-	kept := unusedName(groupPath(r.c.DataDir, id) + keptInfix + r.c.Now().UTC().Format("20060102T150405Z"))
-	if err := switchToDraft(r.c.DataDir, record, kept); err != nil {
+	kept := r.dir.unusedName(r.dir.groupPath(id) + keptInfix + r.c.Now().UTC().Format("20060102T150405Z"))
+	if err := r.dir.switchToDraft(record, kept); err != nil {
 		return fmt.Errorf("%w; no data is lost, but the recovery may not have happened: repeat the command", err)
 	}
 	r.printf("")
@@ -237,8 +238,8 @@ func (r *recovery) run(ctx context.Context) error {
 // this survivor would be one incarnation ahead of those that are recovered for the first time.
 func (r *recovery) useOriginal() {
 	g := r.record.Group
-	for _, dir := range slices.Backward(keptReplicas(r.c.DataDir, g.ID)) {
-		old, err := readWithCopy(filepath.Join(dir, groupFile), func(path string) (groupRecord, error) { return readGroupRecord(path, g.ID) })
+	for _, dir := range slices.Backward(r.dir.keptReplicas(g.ID)) {
+		old, err := r.dir.readGroupRecordIn(dir, g.ID)
 		if err == nil && old.Started && catalogue.NextIncarnation(old.Group.Incarnation, r.record.Recovered) == g.Incarnation {
 			r.printf("This replica was recovered with other peers and has not run since. This recovery replaces that one.")
 			r.record, r.source = old, dir
@@ -250,7 +251,7 @@ func (r *recovery) useOriginal() {
 // prepare recovers a copy of the replica in the directory "draft", and writes the report. It
 // returns the record of the recovered replica.
 func (r *recovery) prepare(ctx context.Context, draft string) (groupRecord, error) {
-	unreadable, err := copyReplica(ctx, r.source, draft)
+	unreadable, err := r.dir.copyReplica(ctx, r.source, draft)
 	if err != nil {
 		return groupRecord{}, fmt.Errorf("copy the replica, which needs room for its log and snapshots: %w", err)
 	}
@@ -262,7 +263,7 @@ func (r *recovery) prepare(ctx context.Context, draft string) (groupRecord, erro
 	report, err := r.driver.Recover(ctx, engine.Config{
 		Cluster: r.node.Cluster, Durability: g.Durability,
 		Group: engine.GroupIdentity{ID: g.ID, Incarnation: g.Incarnation, Name: g.Name},
-		Self:  r.node.ID, Dir: replica.EngineDir(filepath.Join(draft, replicaDir)), Options: g.Options, Logger: r.c.Logger,
+		Self:  r.node.ID, FS: r.dir.fs, Dir: replica.EngineDir(filepath.Join(draft, replicaDir)), Options: g.Options, Logger: r.c.Logger,
 		EntryBytesMax: g.Limits.WithDefaults().EntryBytesMax(),
 	}, members)
 	if err != nil {

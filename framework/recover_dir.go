@@ -6,15 +6,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // How a recovery replaces a replica's directory, so that a crash leaves the old replica or the new.
@@ -30,12 +28,18 @@ const (
 	keptInfix   = ".before-recovery-"
 )
 
-func draftPath(dataDir string, id engine.UUID) string { return groupPath(dataDir, id) + draftSuffix }
+// checkNodeFile returns an error if the directory has no node.json. Unlike lock, it creates nothing.
+func (d *dataDir) checkNodeFile() error {
+	_, err := d.fs.Stat(d.join(nodeFile))
+	return err
+}
+
+func (d *dataDir) draftPath(id engine.UUID) string { return d.groupPath(id) + draftSuffix }
 
 // groupDirNames returns the sorted names in the directory of the groups. Whoever reads the groups'
 // records reports if that directory cannot be read.
-func groupDirNames(dataDir string) (names []string) {
-	entries, _ := os.ReadDir(filepath.Join(dataDir, groupsDir))
+func (d *dataDir) groupDirNames() (names []string) {
+	entries, _ := d.fs.List(d.join(groupsDir))
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
@@ -43,18 +47,18 @@ func groupDirNames(dataDir string) (names []string) {
 }
 
 // keptReplicas returns the directories in which recoveries have kept a group's replica, oldest first.
-func keptReplicas(dataDir string, id engine.UUID) (dirs []string) {
-	for _, name := range groupDirNames(dataDir) {
+func (d *dataDir) keptReplicas(id engine.UUID) (dirs []string) {
+	for _, name := range d.groupDirNames() {
 		if strings.HasPrefix(name, id.String()+keptInfix) {
-			dirs = append(dirs, filepath.Join(dataDir, groupsDir, name))
+			dirs = append(dirs, d.join(groupsDir, name))
 		}
 	}
 	return dirs
 }
 
 // unfinishedRecoveries returns the groups that have a draft.
-func unfinishedRecoveries(dataDir string) (ids []engine.UUID) {
-	for _, name := range groupDirNames(dataDir) {
+func (d *dataDir) unfinishedRecoveries() (ids []engine.UUID) {
+	for _, name := range d.groupDirNames() {
 		name, isDraft := strings.CutSuffix(name, draftSuffix)
 		if id, err := engine.ParseUUID(name); isDraft && err == nil {
 			ids = append(ids, id)
@@ -64,18 +68,18 @@ func unfinishedRecoveries(dataDir string) (ids []engine.UUID) {
 }
 
 // isSwitching reports whether a recovery is between steps 2 and 3.
-func isSwitching(dataDir string, id engine.UUID) bool {
-	_, err := os.Lstat(groupPath(dataDir, id))
-	return errors.Is(err, fs.ErrNotExist) && exists(filepath.Join(draftPath(dataDir, id), groupFile))
+func (d *dataDir) isSwitching(id engine.UUID) bool {
+	_, err := d.fs.Lstat(d.groupPath(id))
+	return errors.Is(err, fs.ErrNotExist) && d.exists(filepath.Join(d.draftPath(id), groupFile))
 }
 
 // settleRecoveries finishes the interrupted recoveries that have happened, and removes the drafts
 // of the others. The caller has locked the data directory.
-func settleRecoveries(dataDir string, log *slog.Logger) error {
-	for _, id := range unfinishedRecoveries(dataDir) {
-		if !isSwitching(dataDir, id) {
-			discardDraft(dataDir, id, log)
-		} else if err := renameDurably(draftPath(dataDir, id), groupPath(dataDir, id)); err != nil {
+func (d *dataDir) settleRecoveries() error {
+	for _, id := range d.unfinishedRecoveries() {
+		if !d.isSwitching(id) {
+			d.discardDraft(id)
+		} else if err := d.renameDurably(d.draftPath(id), d.groupPath(id)); err != nil {
 			return fmt.Errorf("finish an interrupted recovery: %w", err)
 		}
 	}
@@ -83,65 +87,50 @@ func settleRecoveries(dataDir string, log *slog.Logger) error {
 }
 
 // discardDraft removes a draft, unless it has become the replica.
-func discardDraft(dataDir string, id engine.UUID, log *slog.Logger) {
-	if isSwitching(dataDir, id) {
+func (d *dataDir) discardDraft(id engine.UUID) {
+	if d.isSwitching(id) {
 		return
 	}
-	if err := os.RemoveAll(draftPath(dataDir, id)); err != nil {
-		log.Warn("the copy that a recovery worked on could not be removed", "err", err)
+	if err := d.fs.RemoveAll(d.draftPath(id)); err != nil {
+		d.log.Warn("the copy that a recovery worked on could not be removed", "err", err)
 	}
 }
 
 // switchToDraft completes the draft and puts it in the place of the replica, which it renames to "kept".
-func switchToDraft(dataDir string, record groupRecord, kept string) error {
-	dir, draft := groupPath(dataDir, record.Group.ID), draftPath(dataDir, record.Group.ID)
-	if err := writeWithCopy(filepath.Join(draft, groupFile), record); err != nil {
+func (d *dataDir) switchToDraft(record groupRecord, kept string) error {
+	dir, draft := d.groupPath(record.Group.ID), d.draftPath(record.Group.ID)
+	if err := d.writeWithCopy(filepath.Join(draft, groupFile), record); err != nil {
 		return err
 	}
-	if err := giveToOwnerOf(dir, draft); err != nil {
-		return fmt.Errorf("give the recovered replica to the node's user: %w", err)
+	if d.fs == storage.OS { // only real files have owners
+		if err := giveToOwnerOf(dir, draft); err != nil {
+			return fmt.Errorf("give the recovered replica to the node's user: %w", err)
+		}
 	}
-	if err := durable.SyncTree(draft); err != nil {
+	if err := storage.SyncTree(d.fs, draft); err != nil {
 		return err
 	}
-	if err := renameDurably(dir, kept); err != nil {
+	if err := d.renameDurably(dir, kept); err != nil {
 		return err
 	}
-	return renameDurably(draft, dir)
-}
-
-// renameDurably renames within one directory.
-func renameDurably(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(to))
-}
-
-// unusedName returns path, with a number at its end if it exists.
-func unusedName(path string) string {
-	name := path
-	for i := 2; exists(name); i++ {
-		name = fmt.Sprintf("%s.%d", path, i)
-	}
-	return name
+	return d.renameDurably(draft, dir)
 }
 
 // copyReplica begins a draft with the replica in a group's directory. It leaves out the machines'
 // own data, which may include commands that the group has lost. It returns how many bytes the
 // disk could not read.
-func copyReplica(ctx context.Context, from, draft string) (unreadable int64, err error) {
-	if err := os.RemoveAll(draft); err != nil {
+func (d *dataDir) copyReplica(ctx context.Context, from, draft string) (unreadable int64, err error) {
+	if err := d.fs.RemoveAll(draft); err != nil {
 		return 0, err
 	}
 	from, to := filepath.Join(from, replicaDir), filepath.Join(draft, replicaDir)
-	if err := errors.Join(mkdirTraversable(draft), mkdirTraversable(to)); err != nil {
+	if err := errors.Join(d.mkdirTraversable(draft), d.mkdirTraversable(to)); err != nil {
 		return 0, err
 	}
-	if _, err := os.Stat(replica.EngineDir(from)); err != nil {
+	if _, err := d.fs.Stat(replica.EngineDir(from)); err != nil {
 		return 0, err
 	}
-	c := &copier{buf: make([]byte, 1<<20)}
+	c := &copier{fs: d.fs, buf: make([]byte, 1<<20)}
 	err = c.copyDir(ctx, from, to, replica.IsMachineData)
 	return c.unreadable, err
 }
@@ -149,12 +138,13 @@ func copyReplica(ctx context.Context, from, draft string) (unreadable int64, err
 // copier copies files from a disk that may be failing. It follows symbolic links, because the
 // engine must not reach the original through the copy.
 type copier struct {
+	fs         storage.FS
 	buf        []byte
 	unreadable int64 // bytes
 }
 
 func (c *copier) copyDir(ctx context.Context, from, to string, skip func(name string) bool) error {
-	entries, err := os.ReadDir(from)
+	entries, err := c.fs.List(from)
 	if err != nil {
 		return err
 	}
@@ -163,11 +153,11 @@ func (c *copier) copyDir(ctx context.Context, from, to string, skip func(name st
 			continue
 		}
 		from, to := filepath.Join(from, e.Name()), filepath.Join(to, e.Name())
-		info, err := os.Stat(from)
+		info, err := c.fs.Stat(from)
 		switch {
 		case err != nil:
 		case info.IsDir():
-			if err = os.Mkdir(to, 0o700); err == nil {
+			if err = c.fs.Mkdir(to, 0o700); err == nil {
 				err = c.copyDir(ctx, from, to, nil)
 			}
 		case info.Mode().IsRegular():
@@ -181,12 +171,12 @@ func (c *copier) copyDir(ctx context.Context, from, to string, skip func(name st
 }
 
 func (c *copier) copyFile(ctx context.Context, from, to string, size int64) error {
-	src, err := os.Open(from)
+	src, err := storage.Open(c.fs, from)
 	if err != nil {
 		return err
 	}
 	defer src.Close()
-	dst, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	dst, err := storage.Create(c.fs, to)
 	if err != nil {
 		return err
 	}

@@ -41,10 +41,10 @@ var laterChanges = []edit{
 		s.Invented++
 		return nil, nil
 `},
-	{"framework/node_level.go", "	for ctx.Err() == nil {\n", `		if s := n.views.get().state; s.Invented > 0 {
-			n.log.Info("invented catalogue command")
+	{"framework/node_level.go", "	for ctx.Err() == nil {\n", `		if s := lv.views.get().state; s.Invented > 0 {
+			lv.log.Info("invented catalogue command")
 		} else if s.FeatureLevel() == LATER {
-			_, _ = n.proposeCatalogue(ctx, catalogue.Command{Op: "invented"}, nil)
+			_, _ = lv.catalogue.propose(ctx, catalogue.Command{Op: "invented"}, nil)
 		}
 `},
 

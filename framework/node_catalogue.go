@@ -1,0 +1,329 @@
+package framework
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/service"
+	"golang.org/x/sync/singleflight"
+)
+
+// catalogueClient is the part of a node that talks to the system group. It sends the catalogue's
+// commands, and offers newer catalogues to "views".
+type catalogueClient struct {
+	nodeEnv
+	identity *identity
+	views    *views
+	gossip   *gossip
+	others   *others
+	replicas *replicaSet
+	router   *router
+
+	lookups   singleflight.Group // callers that want the newest catalogue share one fetch
+	refreshed time.Time          // when the catalogue was last fetched; accessed only by the functions that are passed to "lookups"
+	turn      int                // how often follow has chosen the nodes to ask
+}
+
+// resolve finds a group by name: in the catalogue, or among this node's replicas while
+// the node has no catalogue yet. For an unknown name it first fetches the newest
+// catalogue, because the group may have just been created.
+func (cc *catalogueClient) resolve(ctx context.Context, name string) (target, error) {
+	if t, ok := cc.router.lookup(name); ok {
+		return t, nil
+	}
+	cc.fetch(ctx)
+	if t, ok := cc.router.lookup(name); ok {
+		return t, nil
+	}
+	switch {
+	case cc.identity.cluster() == (engine.UUID{}):
+		return target{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet, so it does not know whether group %q exists", name)
+	case cc.views.get().state.Cluster == (engine.UUID{}):
+		return target{}, engine.ErrNoQuorum.Because("this node has not seen the catalogue yet, so it does not know whether group %q exists", name)
+	}
+	return target{}, engine.ErrNoSuchGroup.Because("no such group: %q; see 'diarchy group list'", name)
+}
+
+// nodeNamed finds a node by name or id. An unknown node may just have joined, so the
+// newest catalogue is fetched. If gossip knows the node and the catalogue does not,
+// nodeNamed waits for its registration.
+func (cc *catalogueClient) nodeNamed(ctx context.Context, name string) (engine.NodeID, error) {
+	wait, cancel := context.WithTimeout(ctx, returnTimeout)
+	defer cancel()
+	for looked := false; ; looked = true {
+		id, ok := cc.views.get().nodeNamed(name)
+		joining := cc.gossip.roster(cc.views.get()).isJoining(name)
+		switch {
+		case ok && !joining:
+			return id, nil
+		case looked && !joining:
+			return "", engine.ErrNoSuchNode.Because("no such node: %q; see 'diarchy members'", name)
+		case looked:
+			sleep(wait, cc.cfg.Tick/4)
+		}
+		if wait.Err() != nil {
+			if ok {
+				return id, nil
+			}
+			return "", engine.ErrNoSuchNode.Because("node %q is known to gossip but not registered in the catalogue yet: retry in a moment", name)
+		}
+		cc.refresh(wait)
+	}
+}
+
+// propose executes a catalogue command on the leader of the system group. It
+// decodes the answer into the given variable, unless that is nil.
+func (cc *catalogueClient) propose(ctx context.Context, c catalogue.Command, into any) (service.Receipt, error) {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 2*cc.cfg.CallTimeout)
+		defer cancel()
+	}
+	for pause := cc.cfg.Tick / 16; ; pause = min(2*pause, cc.cfg.Tick) {
+		r, err := cc.try(ctx, c)
+		if err == nil {
+			return r, catalogue.ReadAnswer(r, into)
+		}
+		// Catalogue commands are idempotent: a command that may have been executed can be
+		// sent again.
+		if engine.HappenedOf(err) != engine.Maybe && !mayRetryElsewhere(err) && !peer.IsUnreachable(err) {
+			return r, err
+		}
+		sleep(ctx, pause)
+		if ctx.Err() != nil {
+			return r, err
+		}
+	}
+}
+
+// change executes a catalogue command and waits until this node's copy of the catalogue
+// has the change. If ctx ends before that, change returns known = false.
+func (cc *catalogueClient) change(ctx context.Context, c catalogue.Command) (known bool, err error) {
+	r, err := cc.propose(ctx, c, nil)
+	if err != nil {
+		return false, err
+	}
+	return cc.await(ctx, func(v *catalogueView) bool { return v.state.Number >= r.Token.Number }), nil
+}
+
+func (cc *catalogueClient) try(ctx context.Context, c catalogue.Command) (service.Receipt, error) {
+	t, err := cc.router.target(cc.identity.systemID(), service.SystemGroup)
+	if err != nil {
+		return service.Receipt{}, err
+	}
+	return cc.router.propose(ctx, t, service.Command{Data: c.Encode()})
+}
+
+func (cc *catalogueClient) forget(ctx context.Context, id engine.NodeID) error {
+	_, err := cc.propose(ctx, catalogue.Command{Op: catalogue.OpForget, Target: id}, nil)
+	return err
+}
+
+func (cc *catalogueClient) tellUpgrade(ctx context.Context, info *service.GroupInfo, m service.MachineStatus) {
+	if m.UpgradedAt <= info.UpgradedAt {
+		return
+	}
+	cmd := catalogue.Command{Op: catalogue.OpUpgrade, ID: info.ID, Machine: m.Machine, At: m.UpgradedAt}
+	if _, err := cc.change(ctx, cmd); err != nil {
+		cc.log.Warn("the catalogue could not be told of an upgrade yet", "group", info.Name, "err", err)
+	}
+}
+
+// await waits until the given function returns true for the newest view. It returns
+// false if ctx or the node ends first.
+func (cc *catalogueClient) await(ctx context.Context, want func(*catalogueView) bool) bool {
+	for {
+		changed := cc.views.wait()
+		if want(cc.views.get()) {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		case <-cc.ctx.Done():
+			return false
+		}
+	}
+}
+
+const refreshEvery = 200 * time.Millisecond
+
+// refresh fetches the newest catalogue, unless it was fetched within the last
+// refreshEvery. Concurrent callers share one fetch. The fetch does not depend on any
+// caller's ctx, so a caller waits no longer than its own deadline and cannot make the fetch
+// fail for other callers.
+func (cc *catalogueClient) refresh(ctx context.Context) {
+	fetched := cc.lookups.DoChan("catalogue", func() (any, error) {
+		if time.Since(cc.refreshed) >= refreshEvery {
+			return cc.fetchNow(), nil
+		}
+		return time.Time{}, nil
+	})
+	select {
+	case <-fetched:
+	case <-ctx.Done():
+	}
+}
+
+// fetch is like refresh, but it returns only after a fetch that began after the call. If the
+// catalogue was fetched within the last refreshEvery, it waits until this time has passed.
+func (cc *catalogueClient) fetch(ctx context.Context) {
+	called := time.Now()
+	for cc.ctx.Err() == nil {
+		fetched := cc.lookups.DoChan("catalogue", func() (any, error) {
+			sleep(cc.ctx, refreshEvery-time.Since(cc.refreshed))
+			return cc.fetchNow(), nil
+		})
+		select {
+		case f := <-fetched:
+			if began, _ := f.Val.(time.Time); !began.Before(called) {
+				return
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// fetchNow fetches the newest catalogue, and returns when it began to do so.
+func (cc *catalogueClient) fetchNow() (began time.Time) {
+	began = time.Now()
+	cc.renew(cc.ctx)
+	cc.refreshed = time.Now()
+	return began
+}
+
+// renew fetches the newest catalogue from the system group's leader, within
+// CallTimeout.
+func (cc *catalogueClient) renew(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, cc.cfg.CallTimeout)
+	defer cancel()
+	t, err := cc.router.target(cc.identity.systemID(), service.SystemGroup)
+	if err != nil {
+		return
+	}
+	a, err := cc.router.query(ctx, t, service.ReadQuery{Consistency: service.Linearizable})
+	if err != nil {
+		return
+	}
+	if s, err := catalogue.Decode(a.Value); err == nil {
+		cc.views.offer(cc.replicas.systemIncarnation(), s)
+	}
+}
+
+const viewWait = 20 * time.Second
+
+// follow asks other nodes for newer catalogues while this node's replica of the
+// system group hears from no leader, or does not exist. Otherwise that replica's machine
+// provides the newest catalogue.
+func (cc *catalogueClient) follow(ctx context.Context) {
+	pause := cc.cfg.Tick / 4
+	for ctx.Err() == nil {
+		if cc.identity.cluster() == (engine.UUID{}) || cc.replicas.systemIsLive() {
+			sleep(ctx, cc.cfg.Tick)
+			continue
+		}
+		heard := false
+		for _, id := range cc.sources() {
+			if ctx.Err() != nil {
+				return
+			}
+			if cc.ask(ctx, id, cc.waitLimit()) {
+				heard = true
+				break
+			}
+		}
+		if heard {
+			pause = cc.cfg.Tick / 4
+			continue
+		}
+		sleep(ctx, pause)
+		pause = min(2*pause, 4*cc.cfg.Tick)
+	}
+}
+
+// waitLimit is how long another node may take to answer a request for a newer
+// catalogue. That node answers as soon as it has a newer catalogue, or when this time is
+// over. The time is short if this node has a replica of the system group, because that
+// replica may soon work again.
+func (cc *catalogueClient) waitLimit() time.Duration {
+	if cc.replicas.get(cc.identity.systemID()) != nil {
+		return 2 * cc.cfg.Tick
+	}
+	return viewWait
+}
+
+// sources lists the nodes to ask for the catalogue, members of the system group
+// first.
+func (cc *catalogueClient) sources() []engine.NodeID {
+	var ids []engine.NodeID
+	if sys := cc.views.get().byID[cc.identity.systemID()]; sys != nil {
+		ids = append(ids, sys.Placed...)
+	} else {
+		ids = cc.identity.founders()
+	}
+	first := len(ids)
+	for _, m := range cc.gossip.members() {
+		if m.Cluster == cc.identity.cluster() && !slices.Contains(ids, m.ID) {
+			ids = append(ids, m.ID)
+		}
+	}
+	// Begin with another node each time, so that a node that hangs is not always asked
+	// first.
+	if cc.turn++; first > 1 {
+		turn := cc.turn % first
+		ids = slices.Concat(ids[turn:first], ids[:turn], ids[first:])
+	}
+	return cc.gossip.presentFirst(ids)
+}
+
+// ask fetches a newer catalogue from one node and reports whether the node
+// answered.
+func (cc *catalogueClient) ask(ctx context.Context, id engine.NodeID, wait time.Duration) bool {
+	p, err := cc.others.peers.Get(id)
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait+cc.cfg.CallTimeout)
+	defer cancel()
+	ctx, end := peer.WaitUnless(ctx, func() bool { return cc.gossip.gone(id) })
+	defer end()
+	have := cc.views.get()
+	reply, err := p.Catalogue(ctx, &peerpb.CatalogueRequest{Incarnation: have.incarnation, Number: have.state.Number, WaitNs: int64(wait)})
+	if err != nil {
+		return false
+	}
+	if len(reply.State) == 0 {
+		return true
+	}
+	s, err := readCatalogue(reply.State, id, cc.identity.cluster())
+	if err != nil {
+		cc.log.Warn("ignored a catalogue from another node", "from", id, "err", err)
+		return false
+	}
+	cc.views.offer(reply.Incarnation, s)
+	return true
+}
+
+// readCatalogue decodes a catalogue that another node has sent. The sender must be
+// registered in the catalogue that it sends. A node that is not registered may run a
+// release that is too old for the cluster. Such a release drops the fields that it does not
+// know, so its catalogue may be incomplete.
+func readCatalogue(b []byte, from engine.NodeID, cluster engine.UUID) (*catalogue.State, error) {
+	s, err := catalogue.Decode(b)
+	switch {
+	case err != nil:
+		return nil, err
+	case s.Cluster != (engine.UUID{}) && s.Cluster != cluster:
+		return nil, engine.ErrConflict.Because("it is of another cluster, %s", s.Cluster)
+	case len(s.Nodes) > 0 && s.Node(from) == nil:
+		return nil, engine.ErrConflict.Because("the node is not registered in it")
+	}
+	return s, nil
+}

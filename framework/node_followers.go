@@ -1,0 +1,123 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+)
+
+// followers is the part of a node that watches the followers of the groups that the node leads. It
+// keeps their statuses in others.polled fresh, and tells each leader which of them are stuck.
+type followers struct {
+	nodeEnv
+	views    *views
+	others   *others
+	replicas *replicaSet
+	disk     *diskUse
+
+	leads atomic.Int32          // how many groups this node led when poll last checked all groups
+	known map[polledKey]headway // only poll uses it
+}
+
+// poll gets the status of followers for the groups that this node leads, with one
+// call to each node for all groups.
+func (f *followers) poll(ctx context.Context, afterRound func(*catalogueView)) {
+	tick := time.NewTicker(f.cfg.Tick)
+	defer tick.Stop()
+	for round := 0; ; round++ {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		ask := map[engine.NodeID][]engine.UUID{}
+		all, led := round%quietPolls == 0, map[engine.UUID]engine.Status{}
+		for id, r := range f.replicas.all().byID {
+			g := r.live.Load()
+			if g == nil || g.Quiet() && !all {
+				continue
+			}
+			s := g.EngineStatus()
+			if s.Role != engine.RoleLeader {
+				continue
+			}
+			led[id] = s
+			for _, m := range s.Membership.Members {
+				if m.ID != f.cfg.ID {
+					ask[m.ID] = append(ask[m.ID], id)
+				}
+			}
+		}
+		if all {
+			f.leads.Store(int32(len(led)))
+		}
+		var wg sync.WaitGroup
+		for node, groups := range ask {
+			wg.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, f.others.answerWithin(node))
+				defer cancel()
+				asked := time.Now()
+				if _, err := f.others.askStatus(ctx, node, groups); err != nil {
+					f.others.polled.missed(node, asked)
+				}
+			})
+		}
+		wg.Wait()
+		if all {
+			f.judge(led)
+		}
+		v := f.views.get()
+		f.others.polled.sweep(func(id engine.NodeID) bool { return v.nodes[id] != nil })
+		afterRound(v)
+	}
+}
+
+// judge finds the followers that are stuck, and logs the changes. It leaves out those that
+// have stopped or do not answer, because that is reported by itself.
+func (f *followers) judge(led map[engine.UUID]engine.Status) {
+	known, stuck := map[polledKey]headway{}, map[engine.UUID]map[engine.NodeID]string{}
+	for id, s := range led {
+		for _, p := range s.Peers {
+			report, answers := f.others.polled.get(id, p.Node)
+			if !answers || report.Err != "" {
+				continue
+			}
+			// Match is 0 until the follower has confirmed an entry to this leader. Its own Last could
+			// count entries that the leader does not have.
+			now := standing{at: f.cfg.Now(), stored: cmp.Or(p.Match, report.Applied), first: s.First, commit: s.Commit}
+			if now.needsSnapshot() {
+				now.snapshotBytes = f.disk.get().replicas[id].largestSnapshot
+			}
+			key := polledKey{id, p.Node}
+			h, why := f.known[key].next(now)
+			if known[key] = h; why != "" {
+				if stuck[id] == nil {
+					stuck[id] = map[engine.NodeID]string{}
+				}
+				stuck[id][p.Node] = why
+			}
+			f.logHeadway(key, why)
+		}
+	}
+	f.known = known
+	for id, r := range f.replicas.all().byID {
+		r.setStuckFollowers(stuck[id])
+	}
+}
+
+func (f *followers) logHeadway(follower polledKey, why string) {
+	r := f.replicas.get(follower.group)
+	if r == nil || (r.stuckFollowers()[follower.node] == "") == (why == "") {
+		return
+	}
+	log := f.log.With("group", r.info().Name, "replica", f.views.get().nodeName(follower.node))
+	if why == "" {
+		log.Info("a replica makes progress again")
+		return
+	}
+	log.Warn("a replica makes no progress", "why", why)
+}

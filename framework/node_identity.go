@@ -1,0 +1,146 @@
+package framework
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// identity is the part of a node that knows its cluster and its feature level. It keeps the content
+// of node.json in memory, and changes that only after the file.
+type identity struct {
+	nodeEnv
+	dir *dataDir
+
+	mu     sync.Mutex
+	record nodeRecord
+	closed bool // the node joins no cluster any more
+}
+
+// open reads node.json, or writes it in a new directory.
+func (id *identity) open() (err error) {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	id.record, err = id.dir.claim(id.cfg.ID, id.cfg.Name)
+	return err
+}
+
+// close waits for a write of node.json that has begun, and makes adopt fail from then on.
+func (id *identity) close() {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	id.closed = true
+}
+
+// cluster is zero until the node has formed or joined a cluster.
+func (id *identity) cluster() engine.UUID {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.record.Cluster
+}
+
+// founders returns the first members of the system group, on founding nodes only.
+func (id *identity) founders() []engine.NodeID {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return slices.Clone(id.record.System)
+}
+
+func (id *identity) systemID() engine.UUID { return catalogue.SystemGroupID(id.cluster()) }
+
+// level returns the feature level that is stored in this node's data directory.
+func (id *identity) level() int {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.record.Format
+}
+
+// prepareLevel stores a new feature level, which is the first step in node_level.go.
+func (id *identity) prepareLevel(to int) error {
+	if err := level.Check("the cluster", to); err != nil {
+		return engine.ErrUnsupported.Because("%s", err)
+	}
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	if to <= id.record.Format {
+		return nil
+	}
+	r := id.record
+	r.Format = to
+	if err := id.store(r); err != nil {
+		return fmt.Errorf("store feature level %d: %w", to, err)
+	}
+	id.log.Info("this node's data is for a new feature level: older releases cannot use it any more", "level", to)
+	return nil
+}
+
+// adopt stores the cluster's id, founders and feature level before the node acts in that
+// cluster.
+func (id *identity) adopt(ctx context.Context, cluster engine.UUID, system []engine.NodeID, toLevel int) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	switch {
+	case ctx.Err() != nil:
+		return engine.ErrDeadline
+	case id.closed:
+		return engine.ErrStopped
+	case id.record.Cluster == cluster:
+		return nil
+	case id.record.Cluster != (engine.UUID{}):
+		return engine.ErrConflict.Because("this node belongs to cluster %s and cannot become part of %s: give it another, empty data_dir for that, and keep this one", id.record.Cluster, cluster)
+	}
+	r := id.record
+	r.Cluster, r.System, r.Format = cluster, system, max(r.Format, toLevel)
+	if err := id.store(r); err != nil {
+		return err
+	}
+	id.changed.Raise()
+	return nil
+}
+
+// store replaces node.json and the record in memory. The caller holds mu.
+func (id *identity) store(r nodeRecord) error {
+	if err := id.dir.writeNodeRecord(r); err != nil {
+		return err
+	}
+	id.record = r
+	return nil
+}
+
+// systemRecord returns this node's replica of the system group, if the node is one of the
+// group's first members.
+func (id *identity) systemRecord() (groupRecord, bool) {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	if id.record.Cluster == (engine.UUID{}) || !slices.Contains(id.record.System, id.cfg.ID) {
+		return groupRecord{}, false
+	}
+	spec := id.systemSpec(len(id.record.System))
+	return groupRecord{
+		Group: service.GroupInfo{
+			GroupSpec: spec, ID: catalogue.SystemGroupID(id.record.Cluster),
+			Placed: slices.Clone(id.record.System), System: true,
+		},
+		Founders: slices.Clone(id.record.System),
+	}, true
+}
+
+func (id *identity) systemSpec(replicas int) service.GroupSpec {
+	s := service.GroupSpec{Name: service.SystemGroup, Engine: id.cfg.SystemEngine, Machine: catalogue.MachineName, Replicas: replicas, Options: id.cfg.SystemOptions}
+	return s.WithDefaults()
+}
+
+// newUUID returns a random UUID (version 4).
+func newUUID() engine.UUID {
+	var u engine.UUID
+	rand.Read(u[:]) // never fails
+	u[6], u[8] = u[6]&0x0f|0x40, u[8]&0x3f|0x80
+	return u
+}

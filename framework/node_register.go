@@ -1,0 +1,177 @@
+package framework
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// registration is the part of a node that keeps the node's own entry in the catalogue.
+type registration struct {
+	nodeEnv
+	identity  *identity
+	views     *views
+	gossip    *gossip
+	others    *others
+	catalogue *catalogueClient
+
+	// silent is the time of the first attempt at which the owner of this node's name did not
+	// answer, or zero. Only register uses it.
+	silent time.Time
+
+	mu         sync.Mutex
+	registered error // nil once the catalogue has this node, else the reason why not
+	drained    bool  // the node has left the catalogue for good
+}
+
+var errNotRegistered = engine.ErrNoQuorum.Because("this node has not been registered in the catalogue yet")
+
+// await is Node.AwaitRegistered.
+func (rg *registration) await(ctx context.Context) error {
+	for {
+		changed := rg.changed.Wait()
+		rg.mu.Lock()
+		err := rg.registered
+		rg.mu.Unlock()
+		if err == nil || engine.AsError(err).Code == engine.CodeConflict {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return err
+		case <-rg.ctx.Done():
+			return engine.ErrStopped
+		}
+	}
+}
+
+// set stores the result of a registration, nil for success. It reports whether
+// the result has changed.
+func (rg *registration) set(err error) bool {
+	rg.mu.Lock()
+	same := (err == nil) == (rg.registered == nil) && (err == nil || err.Error() == rg.registered.Error())
+	rg.registered = err
+	rg.mu.Unlock()
+	if same {
+		return false
+	}
+	if err != nil {
+		rg.log.Warn("not registered in the catalogue", "err", err)
+	}
+	rg.changed.Raise()
+	return true
+}
+
+// register enters this node in the catalogue under its name. A node with a new data
+// directory may take the name over from the node that it replaces, but never from a node
+// that is alive.
+func (rg *registration) register(ctx context.Context) {
+	v := rg.views.get()
+	if rg.identity.cluster() == (engine.UUID{}) || v.state.Cluster == (engine.UUID{}) || rg.isDrained() {
+		return
+	}
+	self := catalogue.Node{ID: rg.cfg.ID, Name: rg.cfg.Name, Version: rg.cfg.Version}
+	if v.state.FeatureLevel() >= level.Zones {
+		self.Zone = rg.cfg.Zone
+	}
+	if have := v.nodes[rg.cfg.ID]; have != nil && have.Name == self.Name && have.Version == self.Version && have.Zone == self.Zone {
+		if rg.set(nil) {
+			rg.warnOfPredecessors(v)
+		}
+		return
+	}
+	takeover := false
+	if owner := v.state.NodeNamed(rg.cfg.Name); owner != nil && owner.ID != rg.cfg.ID {
+		if rg.isAlive(ctx, owner.ID) {
+			rg.silent = time.Time{}
+			rg.set(catalogue.NameTaken(rg.cfg.Name, owner.ID))
+			return
+		}
+		if rg.silent.IsZero() {
+			rg.silent = time.Now()
+		}
+		if time.Since(rg.silent) < takeoverTicks*rg.cfg.Tick {
+			return
+		}
+		takeover = true
+	}
+	if _, err := rg.catalogue.propose(ctx, catalogue.Command{Op: catalogue.OpRegister, Node: &self, Takeover: takeover, Level: level.Max}, nil); err != nil {
+		rg.set(err)
+		return
+	}
+	rg.silent = time.Time{}
+	rg.catalogue.renew(ctx) // so that the reconciler soon finds this node in the catalogue
+}
+
+// takeoverTicks is how many ticks the owner of a name must be silent before another node
+// may take the name.
+const takeoverTicks = 5
+
+// isAlive reports whether gossip lists a node as alive or suspect, or the node answers a call.
+func (rg *registration) isAlive(ctx context.Context, id engine.NodeID) bool {
+	for _, m := range rg.gossip.members() {
+		if m.ID == id && (m.Status == "alive" || m.Status == "suspect") {
+			return true
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, rg.cfg.CallTimeout)
+	defer cancel()
+	_, err := rg.others.askStatus(ctx, id, nil)
+	return err == nil
+}
+
+// warnOfPredecessors logs which groups still have this node's predecessor as a member. The
+// predecessor is the node whose name this node has taken over. This node cannot vote in its
+// predecessor's place, so the log suggests "diarchy group replace". That command works only
+// once this node is registered, so do not call warnOfPredecessors earlier.
+func (rg *registration) warnOfPredecessors(v *catalogueView) {
+	for i := range v.state.Nodes {
+		old := &v.state.Nodes[i]
+		if old.Former != rg.cfg.Name {
+			continue
+		}
+		for _, g := range v.state.Groups {
+			if slices.Contains(g.Placed, old.ID) {
+				rg.log.Warn("this node's data directory is new, so the node cannot vote in its predecessor's place: replace the predecessor",
+					"group", g.Name, "predecessor", old.ID, "do", "diarchy group replace "+g.Name+" "+rg.cfg.Name+" "+rg.cfg.Name)
+			}
+		}
+	}
+}
+
+// depart takes this node out of the catalogue and stops it.
+func (rg *registration) depart(ctx context.Context) error {
+	rg.mu.Lock()
+	rg.drained = true // so that this node does not register again
+	rg.mu.Unlock()
+	if err := rg.catalogue.forget(ctx, rg.cfg.ID); err != nil {
+		rg.mu.Lock()
+		rg.drained = false
+		rg.mu.Unlock()
+		return err
+	}
+	rg.log.Info("this node has left the cluster for good: its data directory is not needed any more")
+	if rg.cfg.Leave != nil {
+		rg.cfg.Leave()
+	}
+	return nil
+}
+
+func (rg *registration) isDrained() bool {
+	rg.mu.Lock()
+	defer rg.mu.Unlock()
+	return rg.drained
+}
+
+// Depart implements peerpb.PeerServer.
+func (s *peerService) Depart(ctx context.Context, _ *peerpb.Empty) (*peerpb.Empty, error) {
+	return &peerpb.Empty{}, peer.WireStatus(s.registration.depart(ctx))
+}
