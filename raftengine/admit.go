@@ -43,11 +43,11 @@ func (e *replica) admitOne(rpc raft.RPC) {
 			return
 		}
 		// A snapshot that raft failed to install covers nothing.
-		if covered := e.snaps.newestIndex(); covered <= e.fsm.through.Load() {
+		if covered := e.snaps.Newest().Index; covered <= e.fsm.through.Load() {
 			skipCovered(req, covered)
 		}
 	case *raft.InstallSnapshotRequest:
-		last := entryID{req.LastLogTerm, req.LastLogIndex}
+		last := entryID{Term: req.LastLogTerm, Index: req.LastLogIndex}
 		if !e.stopIfContradicted(req.Term, func(uint64) entryID { return last }) {
 			e.admitSnapshot(rpc, last)
 		}
@@ -99,12 +99,12 @@ var errSnapshotNotNeeded = errors.New("raftengine: this replica already has the 
 // checkSnapshotNeeded returns errSnapshotNotNeeded if this replica has a snapshot's last entry.
 // raft would install the snapshot anyway, and so undo applied entries or delete acknowledged ones.
 func (e *replica) checkSnapshotNeeded(last entryID) error {
-	if last.index <= e.fsm.through.Load() {
+	if last.Index <= e.fsm.through.Load() {
 		return errSnapshotNotNeeded
 	}
 	var l raft.Log
-	switch err := e.store.get(last.index, &l); {
-	case err == nil && l.Term == last.term:
+	switch err := e.store.get(last.Index, &l); {
+	case err == nil && l.Term == last.Term:
 		return errSnapshotNotNeeded
 	case errors.Is(err, raft.ErrLogNotFound):
 		return nil
@@ -120,23 +120,23 @@ func (e *replica) stopIfContradicted(term uint64, theirs func(committed uint64) 
 	if term < e.store.term.Load() {
 		return false // a former leader need not have the entry, and raft ignores it
 	}
-	other := theirs(committed.index)
+	other := theirs(committed.Index)
 	if !contradicts(other, committed, e.termAt) {
 		return false
 	}
 	n := e.set.numbering
 	e.Stop(engine.Contradicted(fmt.Errorf("the leader of term %d has an entry of term %d at position %d, which contradicts this replica's log; that log is committed up to position %d, of term %d",
-		term, other.term, n.through(other.index), n.through(committed.index), committed.term)))
+		term, other.Term, n.through(other.Index), n.through(committed.Index), committed.Term)))
 	return true
 }
 
 // nearestEntry returns the entry nearest to an index, among a request's entries and the one before them.
 func nearestEntry(req *raft.AppendEntriesRequest, index uint64) entryID {
 	if index <= req.PrevLogEntry || len(req.Entries) == 0 {
-		return entryID{req.PrevLogTerm, req.PrevLogEntry}
+		return entryID{Term: req.PrevLogTerm, Index: req.PrevLogEntry}
 	}
 	l := req.Entries[min(index-req.PrevLogEntry, uint64(len(req.Entries)))-1]
-	return entryID{l.Term, l.Index}
+	return entryID{Term: l.Term, Index: l.Index}
 }
 
 // contradicts reports whether a log with the entry "theirs" is certain to lack the committed entry.
@@ -144,19 +144,19 @@ func nearestEntry(req *raft.AppendEntriesRequest, index uint64) entryID {
 // never decrease.
 func contradicts(theirs, committed entryID, termAt func(index uint64) uint64) bool {
 	switch {
-	case theirs.index == committed.index:
-		return theirs.term != committed.term
-	case theirs.index > committed.index:
-		return theirs.term < committed.term
+	case theirs.Index == committed.Index:
+		return theirs.Term != committed.Term
+	case theirs.Index > committed.Index:
+		return theirs.Term < committed.Term
 	}
-	ours := termAt(theirs.index)
-	return theirs.term > committed.term || ours != 0 && ours != theirs.term
+	ours := termAt(theirs.Index)
+	return theirs.Term > committed.Term || ours != 0 && ours != theirs.Term
 }
 
 // termAt returns the term of an entry in the log or at the end of the newest snapshot, or 0.
 func (e *replica) termAt(index uint64) uint64 {
-	if s := e.snaps.newestEntry(); s.index == index {
-		return s.term
+	if s := e.snaps.Newest(); s.Index == index {
+		return s.Term
 	}
 	var l raft.Log
 	if e.store.read(index, &l) != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/raft"
 )
 
@@ -258,11 +259,11 @@ func TestFormerLeaderContradictsNobody(t *testing.T) {
 func TestContradicts(t *testing.T) {
 	termAt := func(index uint64) uint64 { return map[uint64]uint64{8: 3}[index] }
 	for theirs, want := range map[entryID]bool{
-		{}: false, {5, 10}: false, {6, 10}: true, {4, 10}: true,
-		{4, 11}: true, {5, 11}: false, {6, 11}: false, // the last may lack the entry, but that cannot be known
-		{3, 8}: false, {4, 8}: true, {5, 2}: false, {6, 2}: true,
+		{}: false, {Term: 5, Index: 10}: false, {Term: 6, Index: 10}: true, {Term: 4, Index: 10}: true,
+		{Term: 4, Index: 11}: true, {Term: 5, Index: 11}: false, {Term: 6, Index: 11}: false, // the last may lack the entry, but that cannot be known
+		{Term: 3, Index: 8}: false, {Term: 4, Index: 8}: true, {Term: 5, Index: 2}: false, {Term: 6, Index: 2}: true,
 	} {
-		if got := contradicts(theirs, entryID{5, 10}, termAt); got != want {
+		if got := contradicts(theirs, entryID{Term: 5, Index: 10}, termAt); got != want {
 			t.Errorf("%+v: %v", theirs, got)
 		}
 	}
@@ -270,7 +271,7 @@ func TestContradicts(t *testing.T) {
 
 // A note counts only if it is intact and the replica still has its entry.
 func TestCommitNote(t *testing.T) {
-	dir, at := t.TempDir(), entryID{3, 9}
+	dir, at := directory{storage.OS, t.TempDir()}, entryID{Term: 3, Index: 9}
 	n := newCommitNote(dir, 1, nil)
 	n.advance(at)
 	n.close()

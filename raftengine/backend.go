@@ -7,13 +7,13 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/files/durable"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/metrics"
@@ -22,15 +22,7 @@ import (
 // backend is the store of raft's log.
 type backend = logstore.Backend
 
-// entryID identifies an entry of raft's log. Two logs that both have the entry are equal up to
-// this entry.
-type entryID struct{ term, index uint64 }
-
-// The method "before" reports whether a log that ends at entry a is older than one that
-// ends at entry b. raft compares logs in the same way.
-func (a entryID) before(b entryID) bool {
-	return a.term < b.term || a.term == b.term && a.index < b.index
-}
+type entryID = logstore.EntryID
 
 // storePlaces has the name of each store's files in the replica's directory.
 var storePlaces = map[string]string{storeJournal: journallog.Dir, storeWAL: oldstore.WALDir, storeBolt: oldstore.BoltFile}
@@ -39,37 +31,37 @@ var storePlaces = map[string]string{storeJournal: journallog.Dir, storeWAL: olds
 // replica gets the configured kind, or the standard kind if none is configured. If the log of
 // an existing replica is missing, storeOf returns an error: the replica has also forgotten
 // its votes, so it must not start with an empty log.
-func storeOf(configured, standard, dir string) (kind string, fresh bool, err error) {
-	if dir == "" {
+func storeOf(configured, standard string, dir directory) (kind string, fresh bool, err error) {
+	if configured == storeMemory {
 		return storeMemory, true, nil
 	}
 	for _, k := range []string{storeJournal, storeWAL, storeBolt} {
-		found, err := exists(filepath.Join(dir, storePlaces[k]))
+		found, err := dir.has(storePlaces[k])
 		if err != nil {
 			return "", false, fmt.Errorf("look for a log: %w", err)
 		}
-		if k == storeBolt && isRefusal(filepath.Join(dir, oldstore.BoltFile)) {
+		if k == storeBolt && hasRefusal(dir) {
 			continue
 		}
 		if found && kind != "" {
-			return "", false, fmt.Errorf("%s holds two logs, %s and %s: one belongs to another replica; move it back to that replica's directory", dir, storePlaces[kind], storePlaces[k])
+			return "", false, fmt.Errorf("%s holds two logs, %s and %s: one belongs to another replica; move it back to that replica's directory", dir.path, storePlaces[kind], storePlaces[k])
 		}
 		if found {
 			kind = k
 		}
 	}
 	if kind != "" && configured != "" && configured != kind {
-		return "", false, fmt.Errorf("option %s = %q, but this replica keeps its log in %q (%s): set it back", logStoreOption, configured, kind, filepath.Join(dir, storePlaces[kind]))
+		return "", false, fmt.Errorf("option %s = %q, but this replica keeps its log in %q (%s): set it back", logStoreOption, configured, kind, dir.at(storePlaces[kind]))
 	}
 	// The log is created before the snapshot directory. So if only the snapshot directory
 	// exists, the log was lost.
-	began, err := exists(filepath.Join(dir, snapshotDir))
+	began, err := dir.has(snapstore.Dir)
 	if err != nil {
 		return "", false, fmt.Errorf("look for snapshots: %w", err)
 	}
 	switch {
 	case kind == "" && began:
-		return "", false, fmt.Errorf("the log of this replica is missing from %s, and its votes with it: %w", dir, logstore.ErrForgotten)
+		return "", false, fmt.Errorf("the log of this replica is missing from %s, and its votes with it: %w", dir.path, logstore.ErrForgotten)
 	case kind == "" && configured == "":
 		kind = standard
 	case kind == "":
@@ -83,35 +75,26 @@ func storeOf(configured, standard, dir string) (kind string, fresh bool, err err
 // instead of creating an empty log.
 const refusalText = "The log of this replica is in the directory named journal. A release that looks for it here is too old for it.\n"
 
-func refuseOlderReleases(dir string) error {
-	path := filepath.Join(dir, oldstore.BoltFile)
-	if found, err := exists(path); found || err != nil {
+func refuseOlderReleases(dir directory) error {
+	if found, err := dir.has(oldstore.BoltFile); found || err != nil {
 		return err
 	}
-	return durable.WriteFile(path, []byte(refusalText), 0o600)
+	return storage.WriteFile(dir.fs, dir.at(oldstore.BoltFile), []byte(refusalText))
 }
 
-// isRefusal recognises the file with refusalText by its size: no bbolt file is that small.
-func isRefusal(path string) bool {
-	info, err := os.Lstat(path)
+// hasRefusal recognises the file with refusalText by its size: no bbolt file is that small.
+func hasRefusal(dir directory) bool {
+	info, err := dir.fs.Lstat(dir.at(oldstore.BoltFile))
 	return err == nil && info.Mode().IsRegular() && info.Size() < 2*int64(len(refusalText))
 }
 
-func exists(path string) (bool, error) {
-	_, err := os.Lstat(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// storage holds the parameters for opening a log store.
+// logSource holds the parameters for opening a log store.
 type logSource struct {
 	kind     string
 	fresh    bool // a new, empty log may be created
 	stock    bool // raft-boltdb gets bbolt's default settings
 	conf     *engine.Config
-	fs       journal.FS
+	dir      directory
 	log      *slog.Logger
 	counters metrics.Collector
 	onLost   func() // called for damage found while the log is in use; may be nil
@@ -120,12 +103,11 @@ type logSource struct {
 }
 
 func (s *logSource) open() (backend, error) {
-	dir := s.conf.Dir
 	switch s.kind {
 	case storeMemory:
 		return memoryBackend{raft.NewInmemStore()}, nil
 	case storeJournal:
-		if err := refuseOlderReleases(dir); err != nil {
+		if err := refuseOlderReleases(s.dir); err != nil {
 			return nil, fmt.Errorf("write the notice for older releases: %w", err)
 		}
 		c := s.journalConfig()
@@ -136,13 +118,17 @@ func (s *logSource) open() (backend, error) {
 		}
 		return l, nil
 	case storeBolt:
-		return oldstore.OpenBolt(dir, s.stock)
+		return oldstore.OpenBolt(s.dir.path, s.stock)
 	}
-	return oldstore.OpenWAL(dir, oldstore.WALConfig{FileBytes: s.fileBytes, Log: s.log, Counters: s.counters})
+	return oldstore.OpenWAL(s.dir.path, oldstore.WALConfig{FileBytes: s.fileBytes, Log: s.log, Counters: s.counters})
 }
 
 func (s *logSource) journalConfig() journal.Config {
-	return journallog.Config(s.conf, filepath.Join(s.conf.Dir, journallog.Dir), s.fs, s.log)
+	c := journallog.Config(s.conf, s.dir.at(journallog.Dir), s.dir.fs, s.log)
+	if s.conf.DiskFaults != nil {
+		c.FS = journal.WithFaults(c.FS, s.conf.DiskFaults)
+	}
+	return c
 }
 
 // withRemedy adds the next step to the error of a journal that cannot be repaired.

@@ -4,18 +4,21 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/files/durable"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // openLog opens or creates a replica's log, as an engine does.
 func openLog(kind string, c *engine.Config) (backend, error) {
-	from := logSource{kind: kind, fresh: true, conf: c, fs: storage.OS, log: slog.New(slog.DiscardHandler), counters: oldstore.NewWALCounters()}
+	from := logSource{kind: kind, fresh: true, conf: c, dir: directoryOf(c), log: slog.New(slog.DiscardHandler), counters: oldstore.NewWALCounters()}
 	return from.open()
 }
 
@@ -28,7 +31,7 @@ func TestNamesAreSynced(t *testing.T) {
 			defer durable.Watch(func(dir string) {
 				mu.Lock()
 				defer mu.Unlock()
-				if must(exists(filepath.Join(dir, snapshotDir))) && !synced[filepath.Join(dir, storePlaces[kind])] {
+				if must(directory{storage.OS, dir}.has(snapstore.Dir)) && !synced[filepath.Join(dir, storePlaces[kind])] {
 					t.Error("a power cut could leave the directory of snapshots without the log, which counts as a lost log")
 				}
 				names, _ := os.ReadDir(dir)
@@ -41,8 +44,8 @@ func TestNamesAreSynced(t *testing.T) {
 				n := c.Leader()
 				n.Write("a")
 				n.Snapshot("state")
-				snapshot := filepath.Join(snapshotDir, must(n.E.snaps.List())[0].ID)
-				want := []string{storePlaces[kind], snapshotDir, snapshot + unfinished + "/state.bin", snapshot + "/" + sumFile}
+				snapshot := filepath.Join(snapstore.Dir, n.E.snaps.Intact()[0].ID)
+				want := []string{storePlaces[kind], snapstore.Dir, snapshot + snapstore.Unfinished + "/state.bin", snapshot + snapstore.Unfinished + "/" + snapstore.SumFile}
 				if kind == storeWAL {
 					want = append(want, oldstore.WALDir+"/00000000000000000001-0000000000000000.wal")
 				}
@@ -59,4 +62,32 @@ func TestNamesAreSynced(t *testing.T) {
 			})
 		})
 	}
+}
+
+// With a file system in its configuration, a replica runs and is recovered without the real one.
+func TestOtherFileSystem(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		n, disk := c.Nodes[0], memfs.New()
+		if err := disk.MkdirAll(n.Config.Dir); err != nil {
+			t.Fatal(err)
+		}
+		n.Config.FS = disk
+		for _, options := range []map[string]string{{logStoreOption: storeWAL}, {logStoreOption: storeBolt}, {stockOption: "true"}} {
+			n.Config.Options = options
+			if err := n.TryStart(); err == nil || !strings.Contains(err.Error(), "only on the real file system") {
+				t.Errorf("with %v: %v", options, err)
+			}
+		}
+		n.Config.Options = nil
+		c.Start()
+		at := c.Leader().Write("a")
+		n.Snapshot("state")
+		n.Stop()
+		if rep := recoverAll(t, n)[0]; rep.Snapshot < at {
+			t.Errorf("the report is %+v", rep)
+		}
+		if real := must(os.ReadDir(n.Config.Dir)); len(real) > 0 || disk.Bytes(filepath.Join(n.Config.Dir, commitNoteFile)) == nil {
+			t.Errorf("the real directory has %v, and the other %v", real, must(disk.List(n.Config.Dir)))
+		}
+	})
 }

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/diarchy/diarchy/storage"
 )
 
 // commitNote remembers the last committed entry, so that the replica notices a leader that lacks
@@ -19,7 +20,8 @@ import (
 // old, damaged or missing only lets the replica notice less. A note of another incarnation does not
 // count, because an operator's recovery may give up committed entries.
 type commitNote struct {
-	path        string // "": there is no file
+	fs          storage.FS
+	path        string
 	incarnation uint32
 	log         *slog.Logger
 
@@ -38,17 +40,13 @@ const (
 	commitNoteEvery = 250 * time.Millisecond
 )
 
-func newCommitNote(dir string, incarnation uint32, log *slog.Logger) *commitNote {
-	n := &commitNote{incarnation: incarnation, log: log}
-	if dir != "" {
-		n.path = filepath.Join(dir, commitNoteFile)
-	}
-	return n
+func newCommitNote(dir directory, incarnation uint32, log *slog.Logger) *commitNote {
+	return &commitNote{fs: dir.fs, path: dir.at(commitNoteFile), incarnation: incarnation, log: log}
 }
 
 func (n *commitNote) encode(at entryID) []byte {
-	b := binary.LittleEndian.AppendUint64(nil, at.term)
-	b = binary.LittleEndian.AppendUint64(b, at.index)
+	b := binary.LittleEndian.AppendUint64(nil, at.Term)
+	b = binary.LittleEndian.AppendUint64(b, at.Index)
 	b = binary.LittleEndian.AppendUint32(b, n.incarnation)
 	return binary.LittleEndian.AppendUint64(b, xxhash.Sum64(b))
 }
@@ -56,12 +54,12 @@ func (n *commitNote) encode(at entryID) []byte {
 // load reads the file. It ignores an entry that the replica no longer has, for example because its
 // log was damaged and truncated.
 func (n *commitNote) load(termAt func(index uint64) uint64) {
-	b, err := os.ReadFile(n.path)
+	b, err := storage.ReadFile(n.fs, n.path)
 	if err != nil || len(b) < commitNoteBytes {
 		return
 	}
-	at := entryID{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])}
-	if string(b[:commitNoteBytes]) != string(n.encode(at)) || termAt(at.index) != at.term {
+	at := entryID{Term: binary.LittleEndian.Uint64(b), Index: binary.LittleEndian.Uint64(b[8:])}
+	if string(b[:commitNoteBytes]) != string(n.encode(at)) || termAt(at.Index) != at.Term {
 		return
 	}
 	n.writing.Lock()
@@ -81,11 +79,11 @@ func (n *commitNote) last() entryID {
 func (n *commitNote) advance(to entryID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if to.index <= n.newest.index || n.closed {
+	if to.Index <= n.newest.Index || n.closed {
 		return
 	}
 	n.newest = to
-	if n.timer == nil && n.path != "" {
+	if n.timer == nil {
 		n.timer = time.AfterFunc(commitNoteEvery, n.write)
 	}
 }
@@ -95,11 +93,11 @@ func (n *commitNote) advance(to entryID) {
 func (n *commitNote) write() {
 	n.writing.Lock()
 	defer n.writing.Unlock()
-	if at := n.last(); at != n.written && n.path != "" {
+	if at := n.last(); at != n.written {
 		n.written = at
-		f, err := os.OpenFile(n.path, os.O_WRONLY|os.O_CREATE, 0o600)
+		f, err := n.fs.OpenFile(n.path, os.O_WRONLY|os.O_CREATE)
 		if err == nil {
-			_, err = f.Write(n.encode(at))
+			_, err = f.WriteAt(n.encode(at), 0)
 			err = errors.Join(err, f.Close())
 		}
 		if err != nil {

@@ -8,8 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -18,9 +16,9 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/race"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
-	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
-	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/hashicorp/raft"
 )
@@ -61,7 +59,7 @@ type contractRun struct {
 	kind, dir string
 	seed      uint64
 	rng       *rand.Rand
-	disk      *memfs.FS // of the journal
+	disk      *memfs.FS // nil for the old stores
 	e         *replica  // only its storage is open
 	calls     []string
 
@@ -81,7 +79,7 @@ func (r *contractRun) run(steps int) {
 	r.restartOdds = []int{2, 4, 10, 30}[r.seed%4]
 	if r.kind == storeJournal {
 		r.disk = memfs.New()
-		r.must(os.Mkdir(filepath.Join(r.dir, journallog.Dir), 0o700)) // storeOf looks for it on the real disk
+		r.must(storage.MkdirAll(r.disk, r.dir, 0o700))
 	}
 	r.compacted = map[uint64]*raft.Log{}
 	defer r.close()
@@ -140,11 +138,11 @@ func (r *contractRun) installSnapshot() bool {
 	if !r.setCurrentTerm() {
 		return false
 	}
-	at := entryID{r.term, r.between(r.commit+1, r.end()+3)}
+	at := entryID{Term: r.term, Index: r.between(r.commit+1, r.end()+3)}
 	if !r.saveSnapshot(r.e.snaps.Create, at) {
 		return false
 	}
-	meta, payload, err := r.e.snaps.Open(must(r.e.snaps.List())[0].ID)
+	meta, payload, err := r.e.snaps.Open(r.e.snaps.Intact()[0].ID)
 	r.must(err)
 	r.must(errors.Join(r.e.fsm.Restore(payload), payload.Close()))
 	first, last := r.bounds()
@@ -158,14 +156,14 @@ func (r *contractRun) ownSnapshot() bool {
 		return true
 	}
 	r.commit = r.between(r.commit+1, r.end())
-	if !r.saveSnapshot(r.e.snaps.create, entryID{r.entry(r.commit).Term, r.commit}) || len(r.snapshots) < snapshotsKept {
+	if !r.saveSnapshot(r.e.snaps.CreateOwn, entryID{Term: r.entry(r.commit).Term, Index: r.commit}) || len(r.snapshots) < snapstore.Kept {
 		return false
 	}
 	first, _ := r.bounds()
-	if first > r.snapshots[1].index {
+	if first > r.snapshots[1].Index {
 		return true
 	}
-	high := r.between(first, r.snapshots[1].index)
+	high := r.between(first, r.snapshots[1].Index)
 	for i := first; i <= high; i++ {
 		r.compacted[i] = r.entry(i)
 	}
@@ -174,13 +172,13 @@ func (r *contractRun) ownSnapshot() bool {
 }
 
 func snapshotPayload(at entryID) []byte {
-	return bytes.Repeat(fmt.Append(nil, at), int(at.index%3*1000))
+	return bytes.Repeat(fmt.Append(nil, at), int(at.Index%3*1000))
 }
 
 func (r *contractRun) saveSnapshot(create func(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64, raft.Transport) (raft.SnapshotSink, error), at entryID) bool {
 	time.Sleep(time.Millisecond) // the time is part of a snapshot's name
 	_, trans := raft.NewInmemTransport("")
-	sink, err := create(1, at.index, at.term, contractMembers(0), 1, trans)
+	sink, err := create(1, at.Index, at.Term, contractMembers(0), 1, trans)
 	r.must(err)
 	defer sink.Cancel() // closes the file; does nothing after Close
 	_, err = sink.Write(snapshotPayload(at))
@@ -194,7 +192,7 @@ func (r *contractRun) saveSnapshot(create func(raft.SnapshotVersion, uint64, uin
 		return false
 	}
 	r.must(sink.Close())
-	r.commit, r.snapshots = at.index, append([]entryID{at}, r.snapshots[:min(len(r.snapshots), snapshotsKept-1)]...)
+	r.commit, r.snapshots = at.Index, append([]entryID{at}, r.snapshots[:min(len(r.snapshots), snapstore.Kept-1)]...)
 	return r.called("Close")
 }
 
@@ -256,7 +254,7 @@ func (r *contractRun) restart() {
 	r.open()
 	// A start finishes an install that was interrupted.
 	if first, last := r.bounds(); len(r.snapshots) > 0 && last != 0 {
-		if s := r.snapshots[0]; last < s.index || first <= s.index && r.entry(s.index).Term != s.term {
+		if s := r.snapshots[0]; last < s.Index || first <= s.Index && r.entry(s.Index).Term != s.Term {
 			r.must(r.want.DeleteRange(first, last))
 		}
 	}
@@ -273,7 +271,7 @@ func (r *contractRun) open() {
 	}
 	hooks := testHooks{fileBytes: 16 << 10}
 	if r.disk != nil {
-		hooks.fs = func(engine.NodeID) journal.FS { return r.disk }
+		c.FS = r.disk
 	}
 	r.e = newEngine(c, must(settingsOf(c)))
 	r.must(r.e.openStorage(c, hooks))
@@ -310,8 +308,8 @@ func (r *contractRun) compare() {
 		r.fatalf("the vote is %q, %v; want %q", got, err, want)
 	}
 	var listed []entryID
-	for _, m := range must(r.e.snaps.List()) {
-		at := entryID{m.Term, m.Index}
+	for _, m := range r.e.snaps.Intact() {
+		at := entryID{Term: m.Term, Index: m.Index}
 		_, payload, err := r.e.snaps.Open(m.ID)
 		r.must(err)
 		if b := must(io.ReadAll(payload)); payload.Close() != nil || !bytes.Equal(b, snapshotPayload(at)) || m.Size != int64(len(b)) {
@@ -334,7 +332,7 @@ func (r *contractRun) compareLogs() {
 		if last == 0 {
 			first = gotLast + 1
 		}
-		if len(r.snapshots) == 0 || first-1 > r.snapshots[0].index {
+		if len(r.snapshots) == 0 || first-1 > r.snapshots[0].Index {
 			r.fatalf("deleted entries are back: the log has %d to %d", gotFirst, gotLast)
 		}
 		for i := first - 1; i >= gotFirst; i-- {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/diarchy/diarchy/storage"
-	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/hashicorp/raft"
 )
 
@@ -230,7 +230,7 @@ func TestCloseWithAnEndedContext(t *testing.T) {
 func TestTwoReplicasInOneDirectory(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		c.Start()
-		_, err := lockDir(c.Nodes[0].Config.Dir, "other")
+		_, err := directoryOf(&c.Nodes[0].Config).lock("other")
 		if err == nil || !strings.Contains(err.Error(), "node n1") {
 			t.Errorf("a second start: %v, want an error that names the first node", err)
 		}
@@ -269,8 +269,8 @@ func TestDamagedSnapshotLosesNothing(t *testing.T) {
 
 func damageNewest(t *testing.T, n *node) {
 	t.Helper()
-	all := must(n.E.snaps.List())
-	path := filepath.Join(n.Config.Dir, snapshotDir, all[0].ID, "state.bin")
+	all := n.E.snaps.Intact()
+	path := filepath.Join(n.Config.Dir, snapstore.Dir, all[0].ID, "state.bin")
 	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -290,7 +290,7 @@ func TestLogWithoutItsSnapshotIsRefused(t *testing.T) {
 			n.Snapshot(s)
 		}
 		n.Stop()
-		if err := os.RemoveAll(filepath.Join(n.Config.Dir, snapshotDir)); err != nil {
+		if err := os.RemoveAll(filepath.Join(n.Config.Dir, snapstore.Dir)); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.TryStart(); err == nil || !strings.Contains(err.Error(), "restore a backup") {
@@ -341,9 +341,9 @@ func TestDamagedSnapshotMetadata(t *testing.T) {
 			n.Write("a")
 			n.Snapshot("first")
 			n.Write("b")
-			id := must(n.E.snaps.List())[0].ID
+			id := n.E.snaps.Intact()[0].ID
 			n.Stop()
-			path := filepath.Join(n.Config.Dir, snapshotDir, id, metaFile)
+			path := filepath.Join(n.Config.Dir, snapstore.Dir, id, snapstore.MetaFile)
 			b := must(os.ReadFile(path))
 			b[strings.Index(string(b), part)+len(part)-1] ^= 1 // the last character of part
 			if err := os.WriteFile(path, b, 0o600); err != nil {
@@ -360,16 +360,16 @@ func TestDamagedSnapshotMetadata(t *testing.T) {
 
 // limitedFS is a file system that refuses new data while it is full.
 type limitedFS struct {
-	journal.FS
+	storage.FS
 	full atomic.Bool
 }
 
 type limitedFile struct {
-	journal.File
+	storage.File
 	on *limitedFS
 }
 
-func (d *limitedFS) OpenFile(name string, flag int) (journal.File, error) {
+func (d *limitedFS) OpenFile(name string, flag int) (storage.File, error) {
 	f, err := d.FS.OpenFile(name, flag)
 	return &limitedFile{f, d}, err
 }
@@ -390,7 +390,7 @@ func TestAFullDisk(t *testing.T) {
 		full := c.Others(first)[0]
 		full.Stop()
 		disk := &limitedFS{FS: storage.OS}
-		full.hooks.fs = func(engine.NodeID) journal.FS { return disk }
+		full.Config.FS = disk
 		full.Start()
 		full.Host.UntilThrough(first.Write("before"))
 		disk.full.Store(true)

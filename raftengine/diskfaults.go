@@ -1,8 +1,6 @@
 package raftengine
 
 import (
-	"errors"
-
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/hashicorp/raft"
 )
@@ -69,38 +67,4 @@ func (b *diskFaultBackend) SetUint64(key []byte, value uint64) error {
 		return err
 	}
 	return b.backend.SetUint64(key, value)
-}
-
-// diskFaultSnapshots applies engine.DiskFaults to raft's snapshots.
-type diskFaultSnapshots struct {
-	raft.SnapshotStore
-	faults *engine.DiskFaults
-}
-
-func (s *diskFaultSnapshots) Create(v raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
-	sink, err := s.SnapshotStore.Create(v, index, term, conf, confIndex, t)
-	if err != nil {
-		return nil, err
-	}
-	return &diskFaultSink{SnapshotSink: sink, faults: s.faults}, nil
-}
-
-type diskFaultSink struct {
-	raft.SnapshotSink
-	faults *engine.DiskFaults
-}
-
-func (k *diskFaultSink) Write(p []byte) (int, error) {
-	if err := k.faults.Store(); err != nil {
-		return 0, err
-	}
-	return k.SnapshotSink.Write(p)
-}
-
-// Close makes the snapshot durable, or removes it if that fails.
-func (k *diskFaultSink) Close() error {
-	if err := k.faults.Sync(); err != nil {
-		return errors.Join(err, k.Cancel())
-	}
-	return k.SnapshotSink.Close()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -12,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/enginekit"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
-	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/metrics"
@@ -31,10 +32,11 @@ type replica struct {
 	id      raft.ServerID
 	host    engine.Host
 	log     *slog.Logger
-	dir     *dirLock // nil without a directory
-	disk    backend  // the opened log; raft uses it through the field "store"
+	dir     directory
+	lock    io.Closer // of the directory
+	disk    backend   // the opened log; raft uses it through the field "store"
 	store   *store
-	snaps   *snapshotStore
+	snaps   *snapstore.Store
 	trans   *transport
 	confs   *configHistory
 	fsm     *committedFSM
@@ -79,7 +81,6 @@ type replica struct {
 // testHooks let tests wrap the storage and change raft's configuration.
 type testHooks struct {
 	backend func(backend) backend
-	fs      func(engine.NodeID) journal.FS
 	tuning  func(*raft.Config)
 	// fileBytes is the size of the log's files, if it is not 0.
 	fileBytes int
@@ -129,7 +130,7 @@ func start(ctx context.Context, c engine.Config, s testHooks) (*replica, error) 
 
 func newEngine(c *engine.Config, set settings) *replica {
 	e := &replica{
-		set: set, id: raft.ServerID(c.Self), host: c.Host, log: c.Logger, confs: &configHistory{}, pend: newPending(set.numbering), unregister: func() {},
+		set: set, dir: directoryOf(c), id: raft.ServerID(c.Self), host: c.Host, log: c.Logger, confs: &configHistory{}, pend: newPending(set.numbering), unregister: func() {},
 		wakeUp: make(chan struct{}, 1), feedWake: make(chan struct{}, 1), readWake: make(chan struct{}, 1),
 		repairing: make(chan struct{}, 1), seed: vsr.Seed(c.Cluster, c.Group.ID), streams: c.Streams, group: c.Group,
 		errOverwritten: engine.ErrNotLeader.Because("another leader's entry replaced the proposal: it did not happen"),
@@ -137,7 +138,7 @@ func newEngine(c *engine.Config, set settings) *replica {
 	}
 	e.Lifecycle = enginekit.NewLifecycle("raft", c.Logger, e.end)
 	e.lostEnd.e, e.lostEnd.appended = e, make(chan struct{}, 1)
-	e.committed = newCommitNote(c.Dir, c.Group.Incarnation, c.Logger)
+	e.committed = newCommitNote(e.dir, c.Group.Incarnation, c.Logger)
 	e.fsm = &committedFSM{e: e}
 	e.Inbox = enginekit.NewInbox(c, set.entryBytes, func() { signal(e.feedWake) })
 	e.reads.refusal = engine.ErrNotLeader
@@ -146,10 +147,8 @@ func newEngine(c *engine.Config, set settings) *replica {
 
 // open opens the storage, then the transport, then starts raft.
 func (e *replica) open(ctx context.Context, c *engine.Config, s testHooks) (err error) {
-	if c.Dir != "" {
-		if e.dir, err = lockDir(c.Dir, c.Self); err != nil {
-			return err
-		}
+	if e.lock, err = e.dir.lock(c.Self); err != nil {
+		return err
 	}
 	if err := e.openStorage(c, s); err != nil {
 		return err
@@ -171,18 +170,12 @@ func (e *replica) open(ctx context.Context, c *engine.Config, s testHooks) (err 
 
 func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	e.wal = oldstore.NewWALCounters()
-	from, err := e.set.storage(c, e.log, e.wal)
+	from, err := e.set.logSource(c, e.dir, e.wal)
 	if err != nil {
 		return err
 	}
 	from.onLost = func() { e.damageFound.Store(true); e.wake() }
 	from.fileBytes = s.fileBytes
-	if s.fs != nil {
-		from.fs = s.fs(c.Self)
-	}
-	if c.DiskFaults != nil {
-		from.fs = journal.WithFaults(from.fs, c.DiskFaults)
-	}
 	if e.disk, err = from.open(); err != nil {
 		return err
 	}
@@ -211,16 +204,13 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	if _, memory := e.disk.(memoryBackend); !memory {
 		e.store.onSynced = c.LogSynced
 	}
-	e.snaps, err = openSnapshots(c.Dir, e.log)
+	e.snaps, err = snapstore.Open(e.dir.fs, e.dir.path, e.log)
 	if err != nil {
 		return err
 	}
-	if c.DiskFaults != nil {
-		e.snaps.back = &diskFaultSnapshots{e.snaps.back, c.DiskFaults}
-	}
-	e.snaps.checkNeeded = e.checkSnapshotNeeded
+	e.snaps.CheckNeeded, e.snaps.Faults = e.checkSnapshotNeeded, c.DiskFaults
 	if l, ok := e.disk.(*journallog.Log); ok {
-		e.snaps.makeRoom = l.MakeRoom
+		e.snaps.MakeRoom = l.MakeRoom
 		e.store.isInnerCommand = l.IsInnerCommand
 	}
 	return nil
@@ -230,7 +220,7 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 // the same entry, so any number of them may write it.
 func (e *replica) bootstrap(members []engine.Member) error {
 	_, last := e.store.bounds()
-	if _, doubt := e.lostEnd.get(); doubt || members == nil || last != 0 || e.snaps.newestIndex() != 0 || e.store.term.Load() > 1 {
+	if _, doubt := e.lostEnd.get(); doubt || members == nil || last != 0 || e.snaps.Newest().Index != 0 || e.store.term.Load() > 1 {
 		return nil
 	}
 	st := raftStable{e.store}
@@ -264,8 +254,8 @@ func (e *replica) healAndStart(ctx context.Context, first []engine.Member) error
 			return err
 		}
 		e.committed.load(e.termAt)
-		damaged := e.snaps.damagedCount()
-		if err = e.startRaft(); err == nil || e.snaps.damagedCount() == damaged {
+		damaged := e.snaps.Damaged()
+		if err = e.startRaft(); err == nil || e.snaps.Damaged() == damaged {
 			return err
 		}
 	}
@@ -313,7 +303,9 @@ func (e *replica) end() error {
 	}
 	e.committed.close()
 	e.unregister()
-	e.dir.unlock()
+	if e.lock != nil {
+		_ = e.lock.Close()
+	}
 	if e.opened.Load() {
 		e.publishStatus()
 	}

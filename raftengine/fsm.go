@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -86,7 +87,7 @@ func (h *committedFSM) announce(logs []*raft.Log) {
 		}
 	}
 	through := logs[len(logs)-1].Index
-	h.e.committed.advance(entryID{logs[len(logs)-1].Term, through})
+	h.e.committed.advance(entryID{Term: logs[len(logs)-1].Term, Index: through})
 	h.through.Store(through)
 	h.e.host.Announce(entries, n.through(through))
 	h.settled = h.e.pend.applied(logs, h.e.errOverwritten, h.settled[:0])
@@ -147,24 +148,24 @@ func (h *committedFSM) Restore(rc io.ReadCloser) error {
 	if w, ok := rc.(raft.ReadCloserWrapper); ok {
 		source = w.WrappedReadCloser()
 	}
-	s, ok := source.(*snapshotReader)
+	s, ok := source.(*snapstore.Reader)
 	if !ok {
 		return fmt.Errorf("raftengine: restore from %T, which this engine's store did not open", source)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.e.confs.reset(s.meta.ConfigurationIndex, s.meta.Configuration)
-	if s.meta.Index <= h.through.Load() || h.muted {
+	h.e.confs.reset(s.Meta.ConfigurationIndex, s.Meta.Configuration)
+	if s.Meta.Index <= h.through.Load() || h.muted {
 		return nil
 	}
 	if !h.e.store.scanning.Load() {
-		h.e.store.installed(s.meta.Index, s.meta.Term)
+		h.e.store.installed(s.Meta.Index, s.Meta.Term)
 		h.e.installs.Add(1)
 	}
-	h.e.committed.advance(entryID{s.meta.Term, s.meta.Index})
-	h.through.Store(s.meta.Index)
-	h.e.finishProposals(h.e.pend.coveredBySnapshot(s.meta.Index, h.e.errMaybe))
-	h.e.host.Install(h.e.set.numbering.through(s.meta.Index))
+	h.e.committed.advance(entryID{Term: s.Meta.Term, Index: s.Meta.Index})
+	h.through.Store(s.Meta.Index)
+	h.e.finishProposals(h.e.pend.coveredBySnapshot(s.Meta.Index, h.e.errMaybe))
+	h.e.host.Install(h.e.set.numbering.through(s.Meta.Index))
 	h.e.wake()
 	return nil
 }

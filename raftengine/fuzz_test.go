@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -14,8 +15,8 @@ func FuzzAnswer(f *testing.F) {
 	const seed, most = 7, 3
 	for _, a := range []answer{
 		{},
-		{verdict: verdictLeads, running: true, end: entryID{3, 9}},
-		{verdict: verdictGiven, end: entryID{3, 9}, entries: []*raft.Log{
+		{verdict: verdictLeads, running: true, end: entryID{Term: 3, Index: 9}},
+		{verdict: verdictGiven, end: entryID{Term: 3, Index: 9}, entries: []*raft.Log{
 			{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: []byte("a")},
 			{Index: 2, Term: 3, Data: []byte{}, Extensions: []byte{1, 2, 3}},
 		}},
@@ -56,14 +57,14 @@ func FuzzQuestion(f *testing.F) {
 	if e.store = back; e.store.append(entries(2, 5, 9)) != nil {
 		f.Fatal("the log is not stored")
 	}
-	if e.snaps, err = openSnapshots("", e.log); err != nil {
+	if e.snaps, err = snapstore.Open(e.dir.fs, e.dir.path, e.log); err != nil {
 		f.Fatal(err)
 	}
 	f.Add(uint64(5), uint64(7), uint64(8), uint64(2))
 	f.Add(uint64(1), ^uint64(0), ^uint64(0), uint64(2))
 	f.Add(uint64(0), uint64(0), uint64(9), uint64(2))
 	f.Fuzz(func(t *testing.T, first, last, index, term uint64) {
-		q := question{first, last, entryID{term, index}}
+		q := question{first, last, entryID{Term: term, Index: index}}
 		a := e.answerTo(q)
 		if len(a.entries) > 0 && (!matches(a.entries, q) || a.verdict != verdictGiven) {
 			t.Errorf("answer %+v to question %+v", a, q)

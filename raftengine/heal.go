@@ -64,9 +64,9 @@ func (e *replica) healLog(ctx context.Context) error {
 // readable snapshot.
 func (e *replica) removeReplacedLog(h logstore.Repairer) (base uint64, err error) {
 	for {
-		all, err := e.snaps.List()
-		if err != nil || len(all) == 0 {
-			return 0, err
+		all := e.snaps.Intact()
+		if len(all) == 0 {
+			return 0, nil
 		}
 		newest := all[0]
 		first, last := e.store.bounds()
@@ -76,11 +76,12 @@ func (e *replica) removeReplacedLog(h logstore.Repairer) (base uint64, err error
 		if fits {
 			return newest.Index, nil
 		}
-		_, r, err := e.snaps.Open(newest.ID) // marks the snapshot if it is damaged
-		if err != nil {
+		damaged := e.snaps.Damaged()
+		if err := e.snaps.Verify(newest.ID); e.snaps.Damaged() > damaged {
 			continue
+		} else if err != nil {
+			return 0, err
 		}
-		_ = r.Close()
 		e.log.Info("removing a log that is older than the newest snapshot", "last", last, "snapshot", newest.Index)
 		return newest.Index, e.store.remove(first, last)
 	}
@@ -94,15 +95,9 @@ func (e *replica) removeLostSnapshotEntry(base uint64) error {
 	if base == 0 || !logstore.IsLost(e.store.read(base, &l)) {
 		return nil
 	}
-	all, err := e.snaps.List()
-	if err != nil {
-		return err
-	}
-	_, r, err := e.snaps.Open(all[0].ID)
-	if err != nil {
+	if e.snaps.Verify(e.snaps.Intact()[0].ID) != nil {
 		return nil // the newest snapshot is damaged, so raft uses the previous one
 	}
-	_ = r.Close()
 	first, _ := e.store.bounds()
 	e.log.Warn("damaged entries are deleted: the newest snapshot covers them", "snapshot", base)
 	return e.store.remove(first, base)
@@ -124,7 +119,9 @@ type logRepair struct {
 }
 
 // recordedEnd returns the last entry that the log ever stored.
-func (w *logRepair) recordedEnd() entryID { return entryID{w.damage.EndTerm, w.damage.EndIndex} }
+func (w *logRepair) recordedEnd() entryID {
+	return entryID{Term: w.damage.EndTerm, Index: w.damage.EndIndex}
+}
 
 func (w *logRepair) needed() bool { return len(w.runs) > 0 || w.cut != 0 }
 
@@ -170,11 +167,11 @@ func (w *logRepair) findDamage() {
 		var l raft.Log
 		switch err := w.e.store.read(q.last+1, &l); {
 		case err == nil:
-			q.anchor = entryID{index: l.Index, term: l.Term}
+			q.anchor = entryID{Index: l.Index, Term: l.Term}
 			w.runs = append(w.runs, q)
 		default: // the damaged entries are the last of the log
 			w.cut = q.first
-			if end := w.recordedEnd(); end.index == q.last {
+			if end := w.recordedEnd(); end.Index == q.last {
 				q.anchor = end
 				w.runs = append(w.runs, q)
 			}
@@ -242,7 +239,7 @@ func (r replies) safeEnd() (end entryID, known bool) {
 			if a.verdict == verdictLeads && !leads {
 				leads, end = true, entryID{}
 			}
-			if leads == (a.verdict == verdictLeads) && end.before(a.end) {
+			if leads == (a.verdict == verdictLeads) && end.Before(a.end) {
 				end = a.end
 			}
 		}
@@ -252,7 +249,7 @@ func (r replies) safeEnd() (end entryID, known bool) {
 
 // leaderProbe asks for an entry that no replica holds. A leader answers it with verdictLeads,
 // and any other replica with verdictLacks.
-var leaderProbe = question{first: 1, last: 1, anchor: entryID{index: 1, term: ^uint64(0)}}
+var leaderProbe = question{first: 1, last: 1, anchor: entryID{Index: 1, Term: ^uint64(0)}}
 
 // askAll asks all other replicas for the damaged entries. If there are none to ask for, it sends
 // leaderProbe, which shows whether another replica leads.
@@ -327,7 +324,7 @@ func (w *logRepair) storeReceived(heard replies) error {
 // or before, and have no later term than the anchor.
 func matches(entries []*raft.Log, q question) bool {
 	for i, l := range entries {
-		if l.Index != q.first+uint64(i) || l.Index > q.last || l.Term > q.anchor.term {
+		if l.Index != q.first+uint64(i) || l.Index > q.last || l.Term > q.anchor.Term {
 			return false
 		}
 	}
@@ -351,7 +348,7 @@ func (w *logRepair) truncate(heard replies) error {
 		from = w.runs[0].first
 	}
 	end := w.oldEnd()
-	if theirs, known := heard.safeEnd(); known && theirs.before(end) {
+	if theirs, known := heard.safeEnd(); known && theirs.Before(end) {
 		end = theirs
 	}
 	if err := w.e.lostEnd.set(end); err != nil {
@@ -366,7 +363,7 @@ func (w *logRepair) truncate(heard replies) error {
 	if err := w.e.lostEnd.clearIfReached(w.e.ownEnd()); err != nil {
 		return err
 	}
-	w.e.log.Warn("the log was truncated before its first damaged entry; the leader sends the rest again", "first damaged", from, "old end", end.index)
+	w.e.log.Warn("the log was truncated before its first damaged entry; the leader sends the rest again", "first damaged", from, "old end", end.Index)
 	return nil
 }
 
@@ -375,15 +372,15 @@ func (w *logRepair) truncate(heard replies) error {
 func (w *logRepair) oldEnd() entryID {
 	_, last := w.e.store.bounds()
 	end := w.recordedEnd()
-	if lost, on := w.e.lostEnd.get(); on && end.before(lost) {
+	if lost, on := w.e.lostEnd.get(); on && end.Before(lost) {
 		end = lost
 	}
 	var l raft.Log
-	if w.e.store.read(last, &l) == nil && end.before(entryID{l.Term, l.Index}) {
-		end = entryID{l.Term, l.Index}
+	if w.e.store.read(last, &l) == nil && end.Before(entryID{Term: l.Term, Index: l.Index}) {
+		end = entryID{Term: l.Term, Index: l.Index}
 	}
-	if end.index < last || w.damage.Uncertain { // the last entry's term is unknown
-		end = entryID{term: w.e.store.term.Load(), index: max(end.index, last, w.damage.EndIndex) + uint64(len(w.damage.Lost))}
+	if end.Index < last || w.damage.Uncertain { // the last entry's term is unknown
+		end = entryID{Term: w.e.store.term.Load(), Index: max(end.Index, last, w.damage.EndIndex) + uint64(len(w.damage.Lost))}
 	}
 	return end
 }
@@ -424,7 +421,7 @@ func (e *replica) repairEntry(index uint64) error {
 		}
 		err = fmt.Errorf("no other replica has a copy (%s)", heard)
 	}
-	lost, snapshot := w.runs[0], e.snaps.newestIndex()
+	lost, snapshot := w.runs[0], e.snaps.Newest().Index
 	if err = fmt.Errorf("%s: damaged on this disk, and %w", span(lost.first, lost.last), err); index > snapshot {
 		return err
 	} else if index == snapshot {
@@ -462,7 +459,7 @@ func (e *replica) lostRunAround(index uint64) question {
 	}
 	for q.last < last {
 		if !logstore.IsLost(e.store.read(q.last+1, &l)) {
-			q.anchor = entryID{l.Term, l.Index}
+			q.anchor = entryID{Term: l.Term, Index: l.Index}
 			return q
 		}
 		q.last++

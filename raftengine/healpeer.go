@@ -88,7 +88,7 @@ func (e *replica) serveRepair(c net.Conn) error {
 	if n(0) != healMagic {
 		return errors.New("unknown question format: another release may have sent it")
 	}
-	a := e.answerTo(question{n(1), n(2), entryID{index: n(3), term: n(4)}})
+	a := e.answerTo(question{n(1), n(2), entryID{Index: n(3), Term: n(4)}})
 	out, err := a.encode(e.seed)
 	if err != nil {
 		return err
@@ -100,10 +100,10 @@ func (e *replica) serveRepair(c net.Conn) error {
 func (e *replica) answerTo(q question) answer {
 	a := answer{verdict: verdictLacks, end: e.lastEntry(), running: e.raft.Load() != nil}
 	var l raft.Log
-	if q.first == 0 || q.first > q.last || q.last > q.anchor.index {
+	if q.first == 0 || q.first > q.last || q.last > q.anchor.Index {
 		return a
 	}
-	if e.store.read(q.anchor.index, &l) == nil && l.Term == q.anchor.term {
+	if e.store.read(q.anchor.Index, &l) == nil && l.Term == q.anchor.Term {
 		bytes := 0
 		for i := q.first; i <= q.last && bytes < healBytesMax; i++ {
 			entry := new(raft.Log)
@@ -138,7 +138,7 @@ func (a *answer) encode(seed uint64) ([]byte, error) {
 	if a.running {
 		kind |= answerRunning
 	}
-	for _, n := range []uint64{healMagic, kind, a.end.term, a.end.index, uint64(len(a.entries))} {
+	for _, n := range []uint64{healMagic, kind, a.end.Term, a.end.Index, uint64(len(a.entries))} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
 	for _, l := range a.entries {
@@ -162,7 +162,7 @@ func decodeAnswer(r io.Reader, seed, most uint64) (a answer, err error) {
 	if n(0) != healMagic || n(1)&^answerRunning > uint64(verdictLeads) || n(4) > most {
 		return a, errors.New("unknown answer format: another release may have sent it")
 	}
-	a = answer{verdict: verdict(n(1) &^ answerRunning), running: n(1)&answerRunning != 0, end: entryID{term: n(2), index: n(3)}}
+	a = answer{verdict: verdict(n(1) &^ answerRunning), running: n(1)&answerRunning != 0, end: entryID{Term: n(2), Index: n(3)}}
 	bytes := 0
 	for range n(4) {
 		if bytes >= healBytesMax {
@@ -212,7 +212,7 @@ func (e *replica) ask(ctx context.Context, to engine.NodeID, q question) (a answ
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer func() { stop(); _ = c.Close() }()
 	var b []byte
-	for _, n := range []uint64{healMagic, q.first, q.last, q.anchor.index, q.anchor.term} {
+	for _, n := range []uint64{healMagic, q.first, q.last, q.anchor.Index, q.anchor.Term} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
 	if _, err := c.Write(b); err != nil {

@@ -38,11 +38,11 @@ type lostEnd struct {
 }
 
 // unknownEnd stands for the end of a log that is lost as a whole.
-var unknownEnd = entryID{term: ^uint64(0), index: ^uint64(0)}
+var unknownEnd = entryID{Term: ^uint64(0), Index: ^uint64(0)}
 
 // survivorsEnd stands for the end of the most complete survivor's log, until it is known. It is not
 // saved, because the log shows that it is needed.
-var survivorsEnd = entryID{term: ^uint64(0), index: ^uint64(0) - 1}
+var survivorsEnd = entryID{Term: ^uint64(0), Index: ^uint64(0) - 1}
 
 var keyLostEnd = []byte("LostEnd")
 
@@ -53,7 +53,7 @@ func (d *lostEnd) load() error {
 		return fmt.Errorf("read the lost end of the log: %w", err)
 	}
 	if len(b) == 16 {
-		d.end = entryID{term: binary.LittleEndian.Uint64(b), index: binary.LittleEndian.Uint64(b[8:])}
+		d.end = entryID{Term: binary.LittleEndian.Uint64(b), Index: binary.LittleEndian.Uint64(b[8:])}
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func (d *lostEnd) get() (entryID, bool) {
 func (d *lostEnd) set(end entryID) error {
 	var b []byte
 	if end != (entryID{}) {
-		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, end.term), end.index)
+		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, end.Term), end.Index)
 	}
 	if err := (raftStable{d.e.store}).Set(keyLostEnd, b); err != nil {
 		return fmt.Errorf("save the lost end of the log: %w", err)
@@ -90,7 +90,7 @@ func (d *lostEnd) beginEmpty() error {
 	case on:
 	case own == entryID{}:
 		return d.set(unknownEnd)
-	case isRecoveryTerm(own.term) && slices.ContainsFunc(d.e.otherMembers(), isVoter):
+	case isRecoveryTerm(own.Term) && slices.ContainsFunc(d.e.otherMembers(), isVoter):
 		d.mu.Lock()
 		d.end = survivorsEnd
 		d.mu.Unlock()
@@ -111,17 +111,17 @@ func (d *lostEnd) onAppend(end entryID) error {
 // clearIfReached ends the restrictions when the log has reached its old end.
 func (d *lostEnd) clearIfReached(end entryID) error {
 	lost, on := d.get()
-	if !on || end.before(lost) {
+	if !on || end.Before(lost) {
 		return nil
 	}
-	d.e.log.Info("the log is complete again; this replica votes and may lead again", "end", end.index)
+	d.e.log.Info("the log is complete again; this replica votes and may lead again", "end", end.Index)
 	return d.set(entryID{})
 }
 
 // ownEnd returns the last entry that this replica has, in its log or in a snapshot.
 func (e *replica) ownEnd() entryID {
 	end := e.store.end()
-	if s := e.snaps.newestEntry(); end.before(s) {
+	if s := e.snaps.Newest(); end.Before(s) {
 		return s
 	}
 	return end
@@ -130,7 +130,7 @@ func (e *replica) ownEnd() entryID {
 // lastEntry returns the last entry that this replica may have acknowledged.
 func (e *replica) lastEntry() entryID {
 	end := e.ownEnd()
-	if lost, on := e.lostEnd.get(); on && end.before(lost) && lost != survivorsEnd {
+	if lost, on := e.lostEnd.get(); on && end.Before(lost) && lost != survivorsEnd {
 		return lost
 	}
 	return end
@@ -142,10 +142,10 @@ func (d *lostEnd) warning() string {
 	case !on:
 	case lost == unknownEnd:
 		return "this replica started without a log: it neither votes nor leads until a leader has sent it one"
-	case isRecoveryTerm(lost.term) || lost == survivorsEnd:
+	case isRecoveryTerm(lost.Term) || lost == survivorsEnd:
 		return "the group is being recovered: waiting until every voter on the new list runs, and the one with the most complete log leads"
 	default:
-		return fmt.Sprintf("this replica has lost the end of its log, up to entry %d: until another replica has sent it again, this one cannot lead and votes only for candidates that have it", lost.index)
+		return fmt.Sprintf("this replica has lost the end of its log, up to entry %d: until another replica has sent it again, this one cannot lead and votes only for candidates that have it", lost.Index)
 	}
 	return ""
 }
@@ -169,7 +169,7 @@ func (d *lostEnd) askForTrueEnd(ctx context.Context) {
 			return
 		}
 		theirs, known := d.e.askOthers(ctx, []question{leaderProbe}).safeEnd()
-		if known && theirs.before(lost) {
+		if known && theirs.Before(lost) {
 			if err := d.set(theirs); err != nil {
 				return // the replica stops
 			}
@@ -193,12 +193,12 @@ func (d *lostEnd) refuse(rpc raft.RPC) bool {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(d.e.id), Addr: t.EncodePeer(d.e.id, t.LocalAddr())}
 	switch req := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
-		if (entryID{req.LastLogTerm, req.LastLogIndex}).before(lost) {
+		if (entryID{Term: req.LastLogTerm, Index: req.LastLogIndex}).Before(lost) {
 			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: header, Term: term}, nil)
 			return true
 		}
 	case *raft.RequestPreVoteRequest:
-		if (entryID{req.LastLogTerm, req.LastLogIndex}).before(lost) {
+		if (entryID{Term: req.LastLogTerm, Index: req.LastLogIndex}).Before(lost) {
 			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: header, Term: term}, nil)
 			return true
 		}

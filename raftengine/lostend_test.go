@@ -110,7 +110,7 @@ func TestSnapshotCountsAsEndOfLog(t *testing.T) {
 		f.Host.Until("an install", func() bool { return len(f.Host.Installs()) > 0 })
 		c.Close()
 		f.Start()
-		if got, want := f.E.lastEntry(), f.E.snaps.newestIndex(); got.term == 0 || got.index < want || want == 0 {
+		if got, want := f.E.lastEntry(), f.E.snaps.Newest().Index; got.Term == 0 || got.Index < want || want == 0 {
 			t.Errorf("it says that its log ends at %+v, its snapshot at %d", got, want)
 		}
 	})

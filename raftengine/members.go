@@ -65,7 +65,7 @@ func (e *replica) otherMembers() []raft.Server {
 	if known, _ := e.confs.latest(); known.index > index {
 		index, conf = known.index, known.conf
 	}
-	if all, err := e.snaps.List(); err == nil && len(all) > 0 && all[0].ConfigurationIndex > index {
+	if all := e.snaps.Intact(); len(all) > 0 && all[0].ConfigurationIndex > index {
 		index, conf = all[0].ConfigurationIndex, all[0].Configuration
 	}
 	if index == 0 { // an earlier release wrote this log and did not save memberships

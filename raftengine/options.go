@@ -3,7 +3,6 @@ package raftengine
 import (
 	"cmp"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,7 +36,6 @@ const (
 	heartbeatOption      = "heartbeat"
 	electionOption       = "election"
 	durabilityInMemory   = "memory"
-	snapshotsKept        = 2
 	maxAppendEntries     = 1024 // raft's own maximum
 	maxRPCsInFlight      = 2    // pipeline.AppendEntries relies on this value
 	appendBytesMax       = 8 << 20
@@ -179,12 +177,17 @@ func settingsOf(c *engine.Config) (settings, error) {
 	return s, s.check(c.Dir)
 }
 
-// storage determines which log store the replica uses.
-func (s *settings) storage(c *engine.Config, log *slog.Logger, counters metrics.Collector) (*logSource, error) {
-	out := &logSource{conf: c, stock: s.stock, fs: storage.OS, log: log, counters: counters}
-	var err error
-	out.kind, out.fresh, err = storeOf(s.logStore, defaultStore(c.Level), c.Dir)
-	return out, err
+// logSource determines which log store the replica uses.
+func (s *settings) logSource(c *engine.Config, dir directory, counters metrics.Collector) (*logSource, error) {
+	kind, fresh, err := storeOf(s.logStore, defaultStore(c.Level), dir)
+	if err != nil {
+		return nil, err
+	}
+	if (kind == storeWAL || kind == storeBolt) && dir.fs != storage.OS {
+		return nil, fmt.Errorf("the log store %q works only on the real file system: leave Config.FS nil, or use option %s = %q without option %s",
+			kind, logStoreOption, storeJournal, stockOption)
+	}
+	return &logSource{kind: kind, fresh: fresh, stock: s.stock, conf: c, dir: dir, log: c.Logger, counters: counters}, nil
 }
 
 // defaultStore returns the log store of a new replica. Earlier releases cannot read the journal,

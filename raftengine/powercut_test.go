@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -16,8 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/race"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
-	"github.com/diarchy/diarchy/raftengine/internal/journallog"
-	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
@@ -91,21 +88,17 @@ type witness struct {
 	never  []string
 }
 
-// withMemoryDisks runs a test of replicas with their logs on in-memory disks. The replicas'
-// snapshots are in a real directory, whose disk has no faults.
+// withMemoryDisks runs a test of replicas on in-memory disks.
 func withMemoryDisks(t *testing.T, voters int, f func(t *testing.T, w *witness)) {
 	t.Helper()
 	bubble(t, voters, func(t *testing.T, c *cluster) {
 		w := &witness{cluster: c.option(trailingLogsOption, "1"), disks: map[*node]*harmedDisk{}}
 		for _, n := range c.Nodes {
-			// The engine looks for this directory on the real disk. Without the directory, a
-			// restart would report that the log is missing.
-			if err := os.Mkdir(filepath.Join(n.Config.Dir, journallog.Dir), 0o700); err != nil {
+			disk := memfs.New()
+			if err := storage.MkdirAll(disk, n.Config.Dir, 0o700); err != nil {
 				t.Fatal(err)
 			}
-			w.disks[n] = newHarmedDisk(memfs.New(), 0, nil)
-			w.disks[n].fs.KeepDirs(true)
-			n.hooks.fs = func(engine.NodeID) journal.FS { return w.disks[n].fs }
+			w.disks[n], n.Config.FS = newHarmedDisk(disk, 0, nil), disk
 		}
 		f(t, w)
 	})
@@ -125,6 +118,7 @@ func (w *witness) halt(n *node) {
 		n.Down()
 	}
 	w.disks[n] = newHarmedDisk(w.disks[n].remains(), 0, nil)
+	n.Config.FS = w.disks[n].fs
 }
 
 // write commits commands through a leader. It returns false if the leader has stopped or lost

@@ -45,12 +45,13 @@ func recoverReplica(ctx context.Context, c engine.Config, members []engine.Membe
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	lock, err := lockDir(c.Dir, c.Self)
+	dir := directoryOf(&c)
+	lock, err := dir.lock(c.Self)
 	if err != nil {
 		return rep, err
 	}
-	defer lock.unlock()
-	from, err := set.storage(&c, c.Logger, oldstore.NewWALCounters())
+	defer lock.Close()
+	from, err := set.logSource(&c, dir, oldstore.NewWALCounters())
 	if err != nil {
 		return rep, err
 	}
@@ -63,21 +64,21 @@ func recoverReplica(ctx context.Context, c engine.Config, members []engine.Membe
 	if err := v.cut(ctx); err != nil {
 		return rep, err
 	}
-	if v.end.index == 0 && len(members) == 1 {
+	if v.end.Index == 0 && len(members) == 1 {
 		return rep, errors.New("this replica has no readable snapshot, and the beginning of its log is damaged or gone: " +
 			"there is nothing to recover from; recover on another survivor, or restore a backup")
 	}
 	rep = engine.RecoverReport{
-		Term: engine.Term(rankedTerm(v.end.term)), Last: set.numbering.through(v.end.index), Snapshot: set.numbering.through(v.snapshot.index),
+		Term: engine.Term(rankedTerm(v.end.Term)), Last: set.numbering.through(v.end.Index), Snapshot: set.numbering.through(v.snapshot.Index),
 		Old: v.store.confs.membership().Members, New: sortedMembers(members),
-		UnusableEntries: v.known - min(v.known, v.end.index), EndUnknown: v.endUnknown, DamagedSnapshots: v.damagedSnapshots,
+		UnusableEntries: v.known - min(v.known, v.end.Index), EndUnknown: v.endUnknown, DamagedSnapshots: v.damagedSnapshots,
 	}
 	return rep, appendRecoveryEntry(v.store, v.end, rep.New)
 }
 
 // appendRecoveryEntry appends the new membership to a log that ends with the given entry.
 func appendRecoveryEntry(s *store, end entryID, members []engine.Member) error {
-	entryTerm, next, err := recoveryTerms(max(s.term.Load(), end.term), end.term)
+	entryTerm, next, err := recoveryTerms(max(s.term.Load(), end.Term), end.Term)
 	if err != nil {
 		return err
 	}
@@ -85,7 +86,7 @@ func appendRecoveryEntry(s *store, end entryID, members []engine.Member) error {
 		return err
 	}
 	entry := &raft.Log{
-		Index: end.index + 1, Term: entryTerm, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(configurationOf(members)),
+		Index: end.Index + 1, Term: entryTerm, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(configurationOf(members)),
 	}
 	if err := s.append([]*raft.Log{entry}); err != nil {
 		return err

@@ -15,6 +15,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/raft"
 )
 
@@ -169,7 +171,7 @@ func TestRecoveredGroupWaitsForTheMostCompleteLog(t *testing.T) {
 // snapshotFiles returns a file of each snapshot, oldest first.
 func snapshotFiles(t *testing.T, n *node, name string) []string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(n.Config.Dir, snapshotDir, "*", name))
+	files, err := filepath.Glob(filepath.Join(n.Config.Dir, snapstore.Dir, "*", name))
 	if err != nil || len(files) != 2 {
 		t.Fatalf("snapshots %q, %v", files, err)
 	}
@@ -194,7 +196,7 @@ func TestRecoverDamaged(t *testing.T) {
 		{"the snapshot's entry", func(t *testing.T, n *node) { flip(t, n, "entry-c") }, result{"c", "f", 0, 0}},
 		{"a snapshot and an entry in it", func(t *testing.T, n *node) { newestSnapshot(t, n); flip(t, n, "entry-c") }, result{"a", "b", 4, 1}},
 		{"a snapshot's description", func(t *testing.T, n *node) {
-			if err := os.Truncate(snapshotFiles(t, n, metaFile)[1], 9); err != nil {
+			if err := os.Truncate(snapshotFiles(t, n, snapstore.MetaFile)[1], 9); err != nil {
 				t.Fatal(err)
 			}
 		}, result{"a", "f", 0, 1}},
@@ -264,7 +266,7 @@ func TestRecoverLogThatASnapshotReplaced(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		n := c.Nodes[0]
 		survivorLog{3, []uint64{2, 2, 2}}.give(t, n, storeJournal)
-		snaps, err := openSnapshots(n.Config.Dir, n.Config.Logger)
+		snaps, err := snapstore.Open(storage.OS, n.Config.Dir, n.Config.Logger)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,11 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -51,7 +50,7 @@ func (v *survivor) cut(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	v.snapshot = entryID{newest.Term, newest.Index}
+	v.snapshot = entryID{Term: newest.Term, Index: newest.Index}
 	if err := v.noteDamage(ctx); err != nil {
 		return err
 	}
@@ -64,7 +63,7 @@ func (v *survivor) cut(ctx context.Context) error {
 		if err := v.findEnd(ctx); err != nil {
 			return err
 		}
-		from = v.end.index + 1
+		from = v.end.Index + 1
 	}
 	if last == 0 || from > last {
 		return nil
@@ -78,40 +77,21 @@ func (v *survivor) cut(ctx context.Context) error {
 // removeDamagedSnapshots reads every snapshot, and returns the newest intact one. Its index is 0
 // if there is none.
 func (v *survivor) removeDamagedSnapshots() (newest raft.SnapshotMeta, err error) {
-	dir := filepath.Join(v.from.conf.Dir, snapshotDir)
-	snaps, err := openSnapshots(v.from.conf.Dir, v.from.log)
+	snaps, err := snapstore.Open(v.from.dir.fs, v.from.dir.path, v.from.log)
 	if err != nil {
 		return newest, err
 	}
-	all, err := os.ReadDir(dir) // the store's list lacks snapshots whose description is damaged
-	if err != nil {
-		return newest, err
+	v.damagedSnapshots, err = snaps.RemoveDamaged()
+	if all := snaps.Intact(); len(all) > 0 {
+		newest = *all[0]
 	}
-	for _, d := range all {
-		if !d.IsDir() {
-			continue
-		}
-		m, r, err := snaps.back.Open(d.Name())
-		if err == nil {
-			err = errors.Join(r.Close(), snaps.checkMeta(m))
-		}
-		switch {
-		case err != nil || m.ID != d.Name():
-			v.damagedSnapshots++
-			if err := os.RemoveAll(filepath.Join(dir, d.Name())); err != nil {
-				return newest, fmt.Errorf("remove a damaged snapshot: %w", err)
-			}
-		case m.Index > newest.Index:
-			newest = *m
-		}
-	}
-	return newest, nil
+	return newest, err
 }
 
 // noteDamage finds out how far the log once reached. If a journal does not know which of its records
 // form the log, noteDamage writes the log anew.
 func (v *survivor) noteDamage(ctx context.Context) error {
-	d, err := v.store.back.(logstore.Repairer).Damage(v.snapshot.index)
+	d, err := v.store.back.(logstore.Repairer).Damage(v.snapshot.Index)
 	if err != nil {
 		return err
 	}
@@ -122,7 +102,7 @@ func (v *survivor) noteDamage(ctx context.Context) error {
 	_, last := v.store.bounds()
 	v.known, v.endUnknown = max(last, d.EndIndex), d.Uncertain || lost.end == unknownEnd
 	if lost.end != unknownEnd {
-		v.known = max(v.known, lost.end.index)
+		v.known = max(v.known, lost.end.Index)
 	}
 	if !d.Uncertain {
 		return nil
@@ -130,7 +110,7 @@ func (v *survivor) noteDamage(ctx context.Context) error {
 	if err := v.close(); err != nil {
 		return err
 	}
-	if err := journallog.Rewrite(ctx, v.from.journalConfig(), v.snapshot.index); err != nil {
+	if err := journallog.Rewrite(ctx, v.from.journalConfig(), v.snapshot.Index); err != nil {
 		return fmt.Errorf("write the readable part of the log anew: %w", err)
 	}
 	return v.open()
@@ -140,11 +120,11 @@ func (v *survivor) noteDamage(ctx context.Context) error {
 // shortened for a snapshot that is now damaged, or if a crash interrupted the install of a snapshot.
 func (v *survivor) continuesSnapshot() bool {
 	first, last := v.store.bounds()
-	if last == 0 || last < v.snapshot.index || first > v.snapshot.index+1 {
+	if last == 0 || last < v.snapshot.Index || first > v.snapshot.Index+1 {
 		return false
 	}
 	var l raft.Log
-	return v.store.back.GetLog(v.snapshot.index, &l) != nil || l.Term == v.snapshot.term
+	return v.store.back.GetLog(v.snapshot.Index, &l) != nil || l.Term == v.snapshot.Term
 }
 
 // findEnd advances v.end over the readable entries, and collects their configurations. It leaves out
@@ -152,25 +132,25 @@ func (v *survivor) continuesSnapshot() bool {
 func (v *survivor) findEnd(ctx context.Context) error {
 	_, last := v.store.bounds()
 	before := v.end
-	for v.end.index < last {
+	for v.end.Index < last {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 		var l raft.Log
-		err := v.store.back.GetLog(v.end.index+1, &l)
+		err := v.store.back.GetLog(v.end.Index+1, &l)
 		if logstore.IsLost(err) {
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("read entry %d: %w", v.end.index+1, err)
+			return fmt.Errorf("read entry %d: %w", v.end.Index+1, err)
 		}
 		if l.Type == raft.LogConfiguration {
 			v.store.confs.add(l.Index, raft.DecodeConfiguration(l.Data))
 		}
-		before, v.end = v.end, entryID{l.Term, l.Index}
+		before, v.end = v.end, entryID{Term: l.Term, Index: l.Index}
 	}
-	if before != v.end && isRecoveryTerm(v.end.term) {
-		v.store.confs.removeFrom(v.end.index)
+	if before != v.end && isRecoveryTerm(v.end.Term) {
+		v.store.confs.removeFrom(v.end.Index)
 		v.end, v.known = before, v.known-1
 	}
 	return nil

@@ -1,6 +1,8 @@
 package raftengine
 
-import "fmt"
+import (
+	"fmt"
+)
 
 // The snapshot livelock (hashicorp/raft#697), and how the engine ends it.
 //
@@ -27,7 +29,7 @@ func (e *replica) logWiped(stale bool) {
 
 // restart is called by watchRaft.
 func (e *replica) restart() {
-	e.log.Warn("restarting raft: it still remembers entries that a snapshot replaced", "snapshot", e.snaps.newestIndex())
+	e.log.Warn("restarting raft: it still remembers entries that a snapshot replaced", "snapshot", e.snaps.Newest().Index)
 	_ = e.raft.Load().Shutdown().Error() // always nil; waits until raft has installed the snapshot
 	if err := e.startRaft(); err != nil {
 		e.Stop(fmt.Errorf("restart raft: %w", err))

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/hashicorp/raft"
 )
 
@@ -46,12 +47,12 @@ func (e *replica) Snapshot(ctx context.Context, at engine.Position, payload io.W
 	switch through := e.fsm.through.Load(); {
 	case index > through:
 		return engine.ErrInvalid.Because("snapshot at position %d: only %d is committed here", at, n.through(through))
-	case index <= e.snaps.newestIndex():
+	case index <= e.snaps.Newest().Index:
 		return nil
 	}
 	var entry raft.Log
 	if err := e.store.get(index, &entry); err != nil {
-		if index <= e.snaps.newestIndex() {
+		if index <= e.snaps.Newest().Index {
 			return nil // a newer snapshot was installed meanwhile
 		}
 		return fmt.Errorf("snapshot at position %d: read its entry: %w", at, err)
@@ -65,7 +66,7 @@ func (e *replica) Snapshot(ctx context.Context, at engine.Position, payload io.W
 	if !ok {
 		return fmt.Errorf("snapshot at position %d: no membership is known there", at)
 	}
-	sink, err := e.snaps.create(1, index, entry.Term, conf.conf, conf.index, e.trans)
+	sink, err := e.snaps.CreateOwn(1, index, entry.Term, conf.conf, conf.index, e.trans)
 	if err != nil {
 		return fmt.Errorf("snapshot at position %d: %w", at, err)
 	}
@@ -105,9 +106,9 @@ const deleteStep = 16 << 10
 // two stored snapshots. It keeps the newest set.trailing entries, and those that a follower
 // needs after a snapshot (catchup.go).
 func (e *replica) compactLog() error {
-	all, err := e.snaps.List()
-	if err != nil || len(all) < snapshotsKept {
-		return err
+	all := e.snaps.Intact()
+	if len(all) < snapstore.Kept {
+		return nil
 	}
 	first, last := e.store.bounds()
 	if last <= e.set.trailing {
@@ -133,10 +134,7 @@ func (e *replica) OpenSnapshot() (engine.Position, io.ReadCloser, error) {
 		return 0, nil, err
 	}
 	for {
-		all, err := e.snaps.List()
-		if err != nil {
-			return 0, nil, fmt.Errorf("list snapshots: %w", err)
-		}
+		all := e.snaps.Intact()
 		if len(all) == 0 {
 			return 0, nil, engine.ErrNoSnapshot
 		}
@@ -144,7 +142,7 @@ func (e *replica) OpenSnapshot() (engine.Position, io.ReadCloser, error) {
 		if err == nil {
 			return e.set.numbering.through(meta.Index), r, nil
 		}
-		if again, listErr := e.snaps.List(); listErr != nil || len(again) == 0 || again[0].Index <= all[0].Index {
+		if e.snaps.Newest().Index <= all[0].Index {
 			return 0, nil, fmt.Errorf("open snapshot at entry %d: %w", all[0].Index, err)
 		}
 		// Newer snapshots have replaced this one; try again.

@@ -214,7 +214,7 @@ func TestSnapshotContainsItsMembership(t *testing.T) {
 		if err := n.E.Snapshot(n.ctx(within), at, text("state")); err != nil {
 			t.Fatal(err)
 		}
-		meta := must(n.E.snaps.List())[0]
+		meta := n.E.snaps.Intact()[0]
 		if meta.Index != uint64(at) || len(meta.Configuration.Servers) != 1 || meta.ConfigurationIndex != 1 {
 			t.Errorf("the snapshot's metadata: %+v", meta)
 		}

@@ -18,11 +18,11 @@ func (e *replica) Status() engine.Status {
 	s := engine.Status{
 		Role:          e.role(r),
 		Term:          engine.Term(e.store.term.Load()),
-		Last:          n.through(max(last, e.snaps.newestIndex())),
+		Last:          n.through(max(last, e.snaps.Newest().Index)),
 		Commit:        n.through(max(min(r.CommitIndex(), e.store.durableIndex()), through)),
 		First:         n.at(first, 0),
 		PerEntry:      int(n),
-		Snapshot:      n.through(e.snaps.newestIndex()),
+		Snapshot:      n.through(e.snaps.Newest().Index),
 		Membership:    e.confs.membership(),
 		LeaderContact: e.trans.idle.LeaderContact(r),
 	}

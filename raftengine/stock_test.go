@@ -15,7 +15,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
-	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/raft"
 )
 
@@ -93,7 +94,7 @@ func hasJournal(c *cluster) bool {
 	c.Start()
 	dir := c.Leader().Config.Dir
 	_, err := os.Stat(filepath.Join(dir, journallog.Dir))
-	return err == nil || isRefusal(filepath.Join(dir, oldstore.BoltFile))
+	return err == nil || hasRefusal(directory{storage.OS, dir})
 }
 
 func hasOurCache(c *cluster) bool {
@@ -140,7 +141,7 @@ func keepsEntriesForFollower(c *cluster) bool {
 	l := c.Leader()
 	needed := l.Write("a")
 	l.E.trans.peers.sending("a follower", uint64(needed))
-	for range snapshotsKept {
+	for range snapstore.Kept {
 		l.Write("b")
 		l.Snapshot("state")
 	}

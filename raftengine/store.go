@@ -156,11 +156,11 @@ func (s *store) end() (end entryID) {
 	_, last := s.bounds()
 	var l raft.Log
 	if last != 0 && s.read(last, &l) == nil {
-		return entryID{l.Term, last}
+		return entryID{Term: l.Term, Index: last}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return entryID{s.floorTerm, max(s.floor, 1) - 1}
+	return entryID{Term: s.floorTerm, Index: max(s.floor, 1) - 1}
 }
 
 // lastStored returns the last entry appended since the replica started.
@@ -252,7 +252,7 @@ func (s *store) noteAppended(logs []*raft.Log) {
 		s.first = logs[0].Index
 	}
 	s.last = logs[len(logs)-1].Index
-	s.newest = entryID{logs[len(logs)-1].Term, s.last}
+	s.newest = entryID{Term: logs[len(logs)-1].Term, Index: s.last}
 }
 
 // remove deletes entries from the beginning or the end of the log.

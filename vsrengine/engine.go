@@ -13,9 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
-	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/journal"
-	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -114,9 +112,8 @@ type counts struct {
 	receiveDropped, sendDropped, installs atomic.Uint64
 }
 
-// seams let tests replace the disk and tune the core.
+// seams let tests tune the core.
 type seams struct {
-	fs     func(engine.NodeID) journal.FS
 	tuning func(*vsr.Config)
 }
 
@@ -205,12 +202,6 @@ func newEngine(c *engine.Config, set settings) *replica {
 // contents.
 func (e *replica) open(s seams) error {
 	c := journalConfig(&e.conf, &e.set)
-	switch {
-	case s.fs != nil:
-		c.FS = s.fs(e.conf.Self)
-	case c.Dir == "":
-		c.Dir, c.FS = "replica", memfs.New()
-	}
 	if e.conf.DiskFaults != nil {
 		c.FS = journal.WithFaults(c.FS, e.conf.DiskFaults)
 	}
@@ -244,8 +235,9 @@ func (e *replica) open(s seams) error {
 }
 
 func journalConfig(c *engine.Config, set *settings) journal.Config {
+	fsys, dir := c.Storage()
 	return journal.Config{
-		Dir: c.Dir, FS: storage.OS, Cluster: c.Cluster, Group: c.Group.ID, Replica: replicaID(c.Self), Node: string(c.Self), Memory: set.memory,
+		Dir: dir, FS: fsys, Cluster: c.Cluster, Group: c.Group.ID, Replica: replicaID(c.Self), Node: string(c.Self), Memory: set.memory,
 		PipelineMax: set.pipeline, BatchBytesMax: set.batchBytes, SegmentBytes: set.segmentBytes, SegmentFirst: firstSegmentBytes, SmallBatch: smallBatchBytes, Logger: c.Logger, Synced: c.LogSynced,
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/internal/testkit/testnet"
-	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
@@ -73,14 +73,20 @@ func (c *cluster) newReplica(id engine.NodeID, first []engine.Member) *node {
 	n := &node{c: c, fs: memfs.New(), Replica: enginerig.NewReplica[*replica](&c.Group, id, first)}
 	n.Config.Dir, n.Config.Logger = "replica", testLogger(c.T, id)
 	n.Config.Options = map[string]string{optSegmentBytes: "1048576"}
-	n.New = opener(seams{fs: func(engine.NodeID) journal.FS { return n.fs }})
+	n.New = opener(seams{}, n.disk)
 	return n
 }
 
-// opener returns a function that starts engines of one driver.
-func opener(s seams) func(engine.Config) (*replica, error) {
+// disk returns the replica's disk.
+func (n *node) disk() storage.FS {
+	return n.fs
+}
+
+// opener returns a function that starts engines of one driver. Each start calls disk.
+func opener(s seams, disk func() storage.FS) func(engine.Config) (*replica, error) {
 	driver := driverWith(s)
 	return func(conf engine.Config) (*replica, error) {
+		conf.FS = disk()
 		e, err := driver.New(context.Background(), conf)
 		if err != nil {
 			return nil, err

@@ -14,7 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
-	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
@@ -56,16 +56,15 @@ func newLedger(c *cluster) *ledger {
 func (l *ledger) track(n *node) *node {
 	smallFiles(&n.Config)
 	n.New = opener(seams{
-		fs: func(engine.NodeID) journal.FS {
-			rng := rand.New(rand.NewPCG(l.rng.Uint64(), 0))
-			l.disks[n] = &crashingFS{FS: n.fs, lock: make(chan struct{}, 1), rng: rng, crashWhen: l.crashNext}
-			return l.disks[n]
-		},
 		tuning: func(c *vsr.Config) {
 			if l.tune != nil {
 				l.tune(c)
 			}
 		},
+	}, func() storage.FS {
+		rng := rand.New(rand.NewPCG(l.rng.Uint64(), 0))
+		l.disks[n] = &crashingFS{FS: n.fs, lock: make(chan struct{}, 1), rng: rng, crashWhen: l.crashNext}
+		return l.disks[n]
 	})
 	return n
 }
@@ -369,7 +368,7 @@ func (m *crashingFS) change(op memfs.Op, f func() error) error {
 	return errCrashed
 }
 
-func (m *crashingFS) OpenFile(name string, flag int) (file journal.File, err error) {
+func (m *crashingFS) OpenFile(name string, flag int) (file storage.File, err error) {
 	if flag == os.O_RDONLY {
 		return m.FS.OpenFile(name, flag)
 	}
@@ -396,7 +395,7 @@ func (m *crashingFS) SyncDir(dir string) error {
 }
 
 type crashingFile struct {
-	journal.File
+	storage.File
 	fs   *crashingFS
 	name string
 }

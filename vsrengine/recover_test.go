@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // onRealDisks runs a test with replicas whose files Recover can open.
@@ -19,7 +20,7 @@ func onRealDisks(t *testing.T, n int, f func(t *testing.T, c *cluster)) {
 	dir := t.TempDir()
 	bubble(t, n, func(t *testing.T, c *cluster) {
 		for _, n := range c.Nodes {
-			n.Config.Dir, n.New = filepath.Join(dir, string(n.ID)), opener(seams{})
+			n.Config.Dir, n.New = filepath.Join(dir, string(n.ID)), opener(seams{}, func() storage.FS { return nil })
 			if err := os.Mkdir(n.Config.Dir, 0o700); err != nil {
 				t.Fatal(err)
 			}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -136,10 +135,7 @@ func TestLeaderOfRestingGroupFails(t *testing.T) {
 func TestRestNeedsAllReplicas(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		old := c.Nodes[2]
-		old.New = opener(seams{
-			fs:     func(engine.NodeID) journal.FS { return old.fs },
-			tuning: func(conf *vsr.Config) { conf.RestTicks = 0 },
-		})
+		old.New = opener(seams{tuning: func(conf *vsr.Config) { conf.RestTicks = 0 }}, old.disk)
 		c.Start()
 		lead := c.Leader()
 		lead.Write("a")

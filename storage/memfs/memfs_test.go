@@ -3,9 +3,14 @@ package memfs_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
+	"runtime"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -219,4 +224,130 @@ func TestHang(t *testing.T) {
 			t.Error("the write did not finish after the disk answered")
 		}
 	})
+}
+
+// outcomes returns all different trees that power cuts leave.
+func outcomes(t *testing.T, disk *memfs.FS) string {
+	t.Helper()
+	seen, rng := map[string]bool{}, rand.New(rand.NewPCG(3, 3))
+	for range 300 {
+		var names []string
+		must(t, storage.WalkDir(disk.Crash(rng), ".", func(name string, _ os.DirEntry, err error) error {
+			names = append(names, filepath.ToSlash(name))
+			return err
+		}))
+		seen[fmt.Sprint(names[1:])] = true
+	}
+	return strings.Join(slices.Sorted(maps.Keys(seen)), " ")
+}
+
+func TestNamesOfDirectories(t *testing.T) {
+	fs := memfs.New()
+	for _, step := range []struct {
+		what string
+		do   func() error
+		want string
+	}{
+		{"Mkdir", func() error { return fs.Mkdir("a", 0o700) }, "[] [a]"},
+		{"WriteFile in it", func() error { return storage.WriteFile(fs, "a/f", nil) }, "[] [a a/f]"},
+		{"MkdirAll", func() error { return storage.MkdirAll(fs, "a/", 0o700) }, "[a a/f]"},
+		{"two renames", func() error { return errors.Join(fs.Rename("a", "b"), fs.Rename("b", "c")) }, "[a a/f] [b b/f] [c c/f]"},
+		{"SyncDir", func() error { return fs.SyncDir(".") }, "[c c/f]"},
+		{"RemoveAll", func() error { return fs.RemoveAll("c") }, "[] [c c/f] [c]"},
+		{"SyncDir", func() error { return fs.SyncDir("/") }, "[]"},
+	} {
+		must(t, step.do())
+		if got := outcomes(t, fs); got != step.want {
+			t.Fatalf("after %s, power cuts leave %s; want %s", step.what, got, step.want)
+		}
+	}
+	fs.KeepDirs(true)
+	must(t, fs.MkdirAll("x/y"))
+	if got := outcomes(t, fs); got != "[x x/y]" {
+		t.Errorf("with KeepDirs, power cuts leave %s", got)
+	}
+}
+
+func TestSyncTree(t *testing.T) {
+	fs, rng := memfs.New(), rand.New(rand.NewPCG(4, 4))
+	must(t, fs.MkdirAll("a/b"))
+	put(t, file(t, fs, "a/b/f"), 0, []byte("x"))
+	must(t, storage.SyncTree(fs, "a"))
+	for range 20 {
+		if got := fs.Crash(rng).Bytes("a/b/f"); string(got) != "x" {
+			t.Fatalf("a power cut left %q", got)
+		}
+	}
+}
+
+func TestFaultsFollowARenamedDirectory(t *testing.T) {
+	fs := disk(t)
+	f := file(t, fs, "d/f")
+	must(t, fs.Rename("d", "e"))
+	fs.Fail(memfs.Sync, "e/f", syscall.EIO)
+	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("Sync: %v", err)
+	}
+}
+
+// After Detach nothing reaches the disk, not even a write that had begun before.
+func TestDetach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, gate, late := disk(t), make(chan struct{}), make(chan error)
+		f := file(t, fs, "d/f")
+		put(t, f, 0, []byte("old"))
+		_, err := fs.Lock("d/lock", "the old process")
+		must(t, err)
+		fs.Hang(gate)
+		go func() {
+			_, err := f.WriteAt([]byte("new"), 0)
+			late <- err
+		}()
+		synctest.Wait()
+		fs.Detach()
+		close(gate)
+		for i, err := range []error{<-late, f.Truncate(0), f.Sync(), fs.RemoveAll("d"), fs.MkdirAll("e")} {
+			if !errors.Is(err, syscall.EIO) {
+				t.Errorf("call %d: %v", i, err)
+			}
+		}
+		next := fs.Clone()
+		if _, err := next.Lock("d/lock", "the new process"); err != nil || string(next.Bytes("d/f")) != "old" {
+			t.Errorf("the next process finds %q, and locks with %v", next.Bytes("d/f"), err)
+		}
+	})
+}
+
+func TestFree(t *testing.T) {
+	fs := disk(t)
+	if _, _, ok := fs.Free("d"); ok {
+		t.Error("a disk without a limit has a size")
+	}
+	fs.Space(100)
+	put(t, file(t, fs, "d/f"), 0, make([]byte, 30))
+	if free, size, ok := fs.Free("d"); free != 70 || size != 100 || !ok {
+		t.Errorf("%d of %d bytes are free, known: %v", free, size, ok)
+	}
+	must(t, fs.RemoveAll("d"))
+	if free, _, _ := fs.Free("."); free != 100 {
+		t.Errorf("%d bytes are free on an empty disk", free)
+	}
+}
+
+// A node without a directory runs for months on such a disk, and never syncs some files.
+func TestMemoryIsBounded(t *testing.T) {
+	fs, data := disk(t), make([]byte, 1<<20)
+	must(t, file(t, fs, "d/log").Preallocate(1<<30))
+	note := file(t, fs, "d/note")
+	for range 150 {
+		put(t, note, 0, data)
+		put(t, file(t, fs, "d/spool"), 0, data)
+		must(t, fs.Remove("d/spool"))
+	}
+	var m runtime.MemStats
+	runtime.GC()
+	if runtime.ReadMemStats(&m); m.HeapAlloc > 120<<20 {
+		t.Errorf("the heap has %d MiB", m.HeapAlloc>>20)
+	}
+	runtime.KeepAlive(fs)
 }

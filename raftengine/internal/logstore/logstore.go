@@ -20,6 +20,16 @@ type Backend interface {
 	io.Closer
 }
 
+// EntryID identifies an entry of raft's log. Two logs that both have the entry are equal up to
+// this entry.
+type EntryID struct{ Term, Index uint64 }
+
+// Before reports whether a log that ends at entry a is older than one that ends at entry b. raft
+// compares logs in the same way.
+func (a EntryID) Before(b EntryID) bool {
+	return a.Term < b.Term || a.Term == b.Term && a.Index < b.Index
+}
+
 // Repairer is a Backend that reports damaged entries and can repair its log.
 type Repairer interface {
 	Backend

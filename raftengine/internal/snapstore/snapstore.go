@@ -1,0 +1,214 @@
+// Package snapstore is raft's snapshot store on a storage.FS. Its files have the format of
+// raft.FileSnapshotStore, which can only use the real file system. Unlike that store, it
+// syncs all names, has a checksum for a snapshot's description, and hides damaged snapshots,
+// so that raft and the host fall back to the previous one.
+//
+// Both raft and the engine write snapshots through it. It does not decide when. Read this
+// file first. files.go has the format, and sink.go writes a snapshot.
+package snapstore
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/hashicorp/raft"
+)
+
+// Kept is the number of snapshots that a store keeps.
+const Kept = 2
+
+// Store holds the newest snapshots of one replica. It reads its directory only when it is
+// opened, because nobody else writes there. Its owner sets the exported fields before the
+// first use. Each may stay nil.
+type Store struct {
+	// CheckNeeded returns an error if raft must not install a snapshot that ends at the given entry.
+	CheckNeeded func(last logstore.EntryID) error
+	MakeRoom    func() // called if a snapshot fails, perhaps because the disk is full
+	Faults      *engine.DiskFaults
+
+	fs  storage.FS
+	dir string
+	log *slog.Logger
+
+	mu      sync.Mutex          // never held while the disk is used
+	intact  []raft.SnapshotMeta // newest first; a crash may have left more than Kept
+	damaged []string            // the names of the other snapshots
+}
+
+// Open opens the snapshots in a replica's directory. It removes those that a crash left
+// half written.
+func Open(fsys storage.FS, replicaDir string, log *slog.Logger) (*Store, error) {
+	s := &Store{fs: fsys, dir: filepath.Join(replicaDir, Dir), log: log}
+	if err := s.load(); err != nil {
+		return nil, fmt.Errorf("open snapshots in %s: %w", replicaDir, err)
+	}
+	return s, nil
+}
+
+func (s *Store) load() error {
+	if err := storage.MkdirAll(s.fs, s.dir, 0o755); err != nil {
+		return err
+	}
+	all, err := s.fs.List(s.dir)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	causes := map[string]error{}
+	for _, d := range all {
+		name := d.Name()
+		if strings.HasSuffix(name, Unfinished) {
+			if err := s.fs.RemoveAll(filepath.Join(s.dir, name)); err != nil {
+				return err
+			}
+		} else if _, ours := lastOf(name); ours && d.IsDir() {
+			if m, err := s.readMeta(name); err != nil {
+				s.damaged, causes[name] = append(s.damaged, name), err
+			} else {
+				s.add(m.SnapshotMeta)
+			}
+		}
+	}
+	for _, name := range s.damaged {
+		// A crash may bring back parts of a snapshot that was removed. That is no damage.
+		if last, _ := lastOf(name); len(s.intact) < Kept || last.Index >= s.intact[Kept-1].Index {
+			s.reportDamage(name, causes[name])
+		}
+	}
+	return s.fs.SyncDir(s.dir) // the last process may have been killed before it synced a name
+}
+
+// add puts a snapshot into the list of intact ones. s.mu is held, or the store is not yet shared.
+func (s *Store) add(m raft.SnapshotMeta) {
+	s.intact = append(s.intact, m)
+	slices.SortFunc(s.intact, func(a, b raft.SnapshotMeta) int {
+		return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Index, a.Index), cmp.Compare(b.ID, a.ID))
+	})
+}
+
+// Intact returns the snapshots that are not known to be damaged, newest first.
+func (s *Store) Intact() (all []*raft.SnapshotMeta) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, m := range s.intact[:min(len(s.intact), Kept)] {
+		all = append(all, &m)
+	}
+	return all
+}
+
+// List implements raft.SnapshotStore.
+func (s *Store) List() ([]*raft.SnapshotMeta, error) { return s.Intact(), nil }
+
+// Newest returns the last entry whose effect is in the newest intact snapshot, or zero.
+func (s *Store) Newest() logstore.EntryID {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.intact) == 0 {
+		return logstore.EntryID{}
+	}
+	return logstore.EntryID{Term: s.intact[0].Term, Index: s.intact[0].Index}
+}
+
+// Damaged returns the number of snapshots that are known to be damaged.
+func (s *Store) Damaged() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.damaged)
+}
+
+// Reader is an open snapshot. It tells raft's FSM which snapshot it is given.
+type Reader struct {
+	io.Reader
+	io.Closer
+	Meta *raft.SnapshotMeta
+}
+
+// Open implements raft.SnapshotStore. It first verifies the whole snapshot, and hides it if
+// it is damaged. The result is a [*Reader].
+func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	r, err := s.openVerified(id)
+	if err != nil {
+		s.markDamaged(id, err)
+		return nil, nil, fmt.Errorf("snapshot %s: %w", id, err)
+	}
+	return r.Meta, r, nil
+}
+
+// Verify reads a whole snapshot, and hides it if it is damaged.
+func (s *Store) Verify(id string) error {
+	_, r, err := s.Open(id)
+	if err != nil {
+		return err
+	}
+	return r.Close()
+}
+
+// markDamaged hides a snapshot that cannot be opened, unless newer ones have replaced it.
+func (s *Store) markDamaged(id string, cause error) {
+	if _, err := s.fs.List(s.dir); err != nil {
+		return // nothing can be read at the moment, for example for lack of file descriptors
+	}
+	s.mu.Lock()
+	i := slices.IndexFunc(s.intact, func(m raft.SnapshotMeta) bool { return m.ID == id })
+	if i >= 0 {
+		s.intact, s.damaged = slices.Delete(s.intact, i, i+1), append(s.damaged, id)
+	}
+	s.mu.Unlock()
+	if i >= 0 {
+		s.reportDamage(id, cause)
+	}
+}
+
+func (s *Store) reportDamage(id string, cause error) {
+	s.log.Error("a snapshot is damaged; using the previous one", "snapshot", id, "err", cause)
+}
+
+// RemoveDamaged reads every snapshot, removes the damaged ones, and returns their number.
+// Nobody else may use the store meanwhile.
+func (s *Store) RemoveDamaged() (int, error) {
+	for _, m := range slices.Clone(s.intact) {
+		before := s.Damaged()
+		if err := s.Verify(m.ID); err != nil && s.Damaged() == before {
+			return 0, err
+		}
+	}
+	damaged := s.damaged
+	s.damaged = nil
+	return len(damaged), s.remove(damaged)
+}
+
+// publish lists a snapshot that has become durable. It removes the snapshots that are too
+// old now, and the damaged ones that are not newer.
+func (s *Store) publish(m raft.SnapshotMeta) error {
+	var old []string
+	s.mu.Lock()
+	for s.add(m); len(s.intact) > Kept; s.intact = s.intact[:len(s.intact)-1] {
+		old = append(old, s.intact[len(s.intact)-1].ID)
+	}
+	s.damaged = slices.DeleteFunc(s.damaged, func(name string) bool {
+		if last, _ := lastOf(name); last.Index > m.Index {
+			return false
+		}
+		old = append(old, name)
+		return true
+	})
+	s.mu.Unlock()
+	return s.remove(old)
+}
+
+func (s *Store) remove(names []string) error {
+	for _, name := range names {
+		if err := s.fs.RemoveAll(filepath.Join(s.dir, name)); err != nil {
+			return fmt.Errorf("remove snapshot %s: %w", name, err)
+		}
+	}
+	return nil
+}
