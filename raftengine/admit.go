@@ -20,7 +20,7 @@ import (
 // that, unless a majority has lost what it had acknowledged. Then this replica may have the only
 // copy, so it stops (commitnote.go).
 //
-// A replica that has lost the end of its log refuses some votes (lostend.go).
+// A replica that has lost the end of its log refuses some votes (repair.go).
 
 // admit runs until the replica stops. Requests that are open then get no answer, and end when the
 // transport closes. After an answer the transport would read the connection's next request, while
@@ -53,7 +53,7 @@ func (e *replica) admitOne(rpc raft.RPC) {
 		}
 		return
 	default:
-		if e.lostEnd.refuse(rpc) {
+		if e.refuseForLostEnd(rpc) {
 			return
 		}
 	}

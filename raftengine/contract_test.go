@@ -275,13 +275,9 @@ func (r *contractRun) open() {
 	}
 	r.e = newEngine(c, must(settingsOf(c)))
 	r.must(r.e.openStorage(c, hooks))
-	h := r.e.disk.(logstore.Repairer)
-	base, err := r.e.removeReplacedLog(h)
-	r.must(err)
-	w := &logRepair{e: r.e, h: h, base: base, damage: must(h.Damage(base))}
-	if w.findDamage(); w.needed() {
-		r.fatalf("an intact log is called damaged: %s", w)
-	}
+	r.e.healer.Stock = true // then any damage is an error
+	r.must(r.e.healer.Heal(r.t.Context()))
+	base := r.e.snaps.Newest().Index
 	r.e.confs.reset(1, contractMembers(0))
 	r.e.store.scanning.Store(true)
 	defer r.e.store.scanning.Store(false)

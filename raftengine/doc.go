@@ -8,10 +8,9 @@
 // Read engine.go first: the parts of a replica, and how it starts and stops. Then propose.go
 // and pending.go (how each proposal gets exactly one outcome), fsm.go (how committed entries
 // reach the host), read.go, snapshot.go, transport.go (what a replica sends), admit.go (what it
-// accepts) and store.go. The disk: heal.go (how damaged entries are repaired), lostend.go (how a
-// replica votes after it lost the end of its log). The log stores are packages below this one:
-// internal/journallog (the default) and internal/oldstore (raft-wal and raft-boltdb). So is
-// internal/idle, which carries the heartbeats and steers the timers.
+// accepts) and store.go. The additions that stand by themselves are packages in internal: journallog
+// (the default log store), oldstore (raft-wal and raft-boltdb), snapstore (snapshots), repair
+// (damaged entries, and the votes of a replica that has lost some) and idle (heartbeats and timers).
 //
 // # What it uses of raft, and what it does not
 //

@@ -108,7 +108,7 @@ func (e *replica) watchRaft() {
 			return
 		}
 		if e.damageFound.CompareAndSwap(true, false) {
-			e.admin.Go(e.repairScrubbed)
+			e.admin.Go(e.healer.RepairScrubbed)
 		}
 		if e.restartWanted.CompareAndSwap(true, false) {
 			e.restart()

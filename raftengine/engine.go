@@ -13,8 +13,8 @@ import (
 	"github.com/diarchy/diarchy/framework/enginekit"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
+	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
-	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/metrics"
 )
@@ -23,8 +23,8 @@ import (
 //
 // Four goroutines do most of its work: watchRaft (driver.go) follows raft's state, feed
 // (propose.go) hands proposals to raft, admit (admit.go) hands it the requests of other replicas,
-// and serveReads (read.go) confirms leadership for reads. Others repair the log (heal.go,
-// lostend.go) or belong to raft.
+// and serveReads (read.go) confirms leadership for reads. Others repair the log
+// (repair.go) or belong to raft.
 type replica struct {
 	*enginekit.Lifecycle
 	*enginekit.Inbox
@@ -51,13 +51,8 @@ type replica struct {
 
 	unregister func() // removes the metrics
 
-	// The following fields are used by heal.go and lostend.go.
-	seed         uint64
-	streams      engine.Streams
-	group        engine.GroupIdentity
+	healer       *repair.Healer
 	healListener engine.PeerListener // nil until the log is open
-	lostEnd      lostEnd
-	repairing    chan struct{} // a semaphore: one repair at a time
 
 	wakeUp, feedWake, readWake chan struct{} // each buffers one signal
 
@@ -121,8 +116,8 @@ func start(ctx context.Context, c engine.Config, s testHooks) (*replica, error) 
 	go func() { defer e.loops.Done(); e.feed() }()
 	go func() { defer e.loops.Done(); e.serveReads() }()
 	e.loops.Go(e.admit)
-	if _, lost := e.lostEnd.get(); lost {
-		e.loops.Go(func() { e.lostEnd.askForTrueEnd(e.Context()) })
+	if _, lost := e.healer.LostEnd.Get(); lost {
+		e.loops.Go(func() { e.healer.LostEnd.AskForTrueEnd(e.Context()) })
 	}
 	e.wake()
 	return e, nil
@@ -132,12 +127,10 @@ func newEngine(c *engine.Config, set settings) *replica {
 	e := &replica{
 		set: set, dir: directoryOf(c), id: raft.ServerID(c.Self), host: c.Host, log: c.Logger, confs: &configHistory{}, pend: newPending(set.numbering), unregister: func() {},
 		wakeUp: make(chan struct{}, 1), feedWake: make(chan struct{}, 1), readWake: make(chan struct{}, 1),
-		repairing: make(chan struct{}, 1), seed: vsr.Seed(c.Cluster, c.Group.ID), streams: c.Streams, group: c.Group,
 		errOverwritten: engine.ErrNotLeader.Because("another leader's entry replaced the proposal: it did not happen"),
 		errMaybe:       engine.ErrMaybe.Because("leadership was lost while the proposal was on its way: it may have happened"),
 	}
 	e.Lifecycle = enginekit.NewLifecycle("raft", c.Logger, e.end)
-	e.lostEnd.e, e.lostEnd.appended = e, make(chan struct{}, 1)
 	e.committed = newCommitNote(e.dir, c.Group.Incarnation, c.Logger)
 	e.fsm = &committedFSM{e: e}
 	e.Inbox = enginekit.NewInbox(c, set.entryBytes, func() { signal(e.feedWake) })
@@ -157,7 +150,7 @@ func (e *replica) open(ctx context.Context, c *engine.Config, s testHooks) (err 
 		return err
 	}
 	e.store.onDispatch, e.store.onWipe, e.tune = e.onDispatch, e.logWiped, s.tuning
-	if err := e.healAndStart(ctx, c.Bootstrap); err != nil {
+	if err := e.healAndStart(ctx, c); err != nil {
 		return err
 	}
 	if e.unregister, err = e.registerMetrics(c); err != nil {
@@ -196,10 +189,6 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	if e.set.stock {
 		e.store.cache = newCache(0, 0)
 	}
-	e.store.repair, e.store.onEnd = e.repairEntry, e.lostEnd.onAppend
-	if err := e.lostEnd.load(); err != nil {
-		return err
-	}
 	e.store.onChange, e.store.onFail = e.wake, e.storageFailed
 	if _, memory := e.disk.(memoryBackend); !memory {
 		e.store.onSynced = c.LogSynced
@@ -213,14 +202,14 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 		e.snaps.MakeRoom = l.MakeRoom
 		e.store.isInnerCommand = l.IsInnerCommand
 	}
-	return nil
+	return e.openHealer(c)
 }
 
 // bootstrap writes the group's first configuration entry if the log is empty. All members write
 // the same entry, so any number of them may write it.
 func (e *replica) bootstrap(members []engine.Member) error {
 	_, last := e.store.bounds()
-	if _, doubt := e.lostEnd.get(); doubt || members == nil || last != 0 || e.snaps.Newest().Index != 0 || e.store.term.Load() > 1 {
+	if _, doubt := e.healer.LostEnd.Get(); doubt || members == nil || last != 0 || e.snaps.Newest().Index != 0 || e.store.term.Load() > 1 {
 		return nil
 	}
 	st := raftStable{e.store}
@@ -237,20 +226,20 @@ func (e *replica) bootstrap(members []engine.Member) error {
 // healAndStart repairs the log and starts raft. Sometimes raft notices a damaged snapshot only
 // during its start, and falls back to the older one. The log may begin too late for that
 // snapshot, so the repair runs again.
-func (e *replica) healAndStart(ctx context.Context, first []engine.Member) error {
+func (e *replica) healAndStart(ctx context.Context, c *engine.Config) error {
 	var err error
-	if e.healListener, err = e.streams.Listen(engine.PlaneBulk, e.group); err != nil {
+	if e.healListener, err = c.Streams.Listen(engine.PlaneBulk, c.Group); err != nil {
 		return fmt.Errorf("listen for replicas with damaged entries: %w", err)
 	}
-	e.loops.Go(func() { e.serveRepairs(e.healListener) })
+	e.loops.Go(func() { e.healer.Serve(e.healListener) })
 	for {
-		if err := e.healLog(ctx); err != nil {
+		if err := e.healer.Heal(ctx); err != nil {
 			return err
 		}
-		if err := e.bootstrap(first); err != nil {
+		if err := e.bootstrap(c.Bootstrap); err != nil {
 			return err
 		}
-		if err := e.lostEnd.beginEmpty(); err != nil {
+		if err := e.healer.LostEnd.BeginEmpty(); err != nil {
 			return err
 		}
 		e.committed.load(e.termAt)

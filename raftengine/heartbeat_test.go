@@ -269,7 +269,7 @@ func TestGroupsOfANodeShareALink(t *testing.T) {
 				leaders++
 			}
 			if s.Leader == "" || s.Term != terms[e] || time.Since(s.LeaderContact) > time.Second {
-				t.Errorf("%s: term %d, then %+v", e.group.Name, terms[e], s)
+				t.Errorf("%s: term %d, then %+v", e.healer.Group.Name, terms[e], s)
 			}
 			conns += len(e.trans.layer.conns)
 		}
@@ -286,7 +286,7 @@ func TestGroupsOfANodeShareALink(t *testing.T) {
 			if e.Status().Role == engine.RoleLeader {
 				leaders++
 				if e.id == raft.ServerID(c.Nodes[0].ID) {
-					t.Errorf("%s is still led by a node that was cut off", e.group.Name)
+					t.Errorf("%s is still led by a node that was cut off", e.healer.Group.Name)
 				}
 			}
 		}

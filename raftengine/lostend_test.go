@@ -91,7 +91,7 @@ func TestReplicaWithPartOfTheLogDoesNotVote(t *testing.T) {
 		for _, n := range c.Nodes {
 			n.Host.UntilThrough(last)
 		}
-		c.Until("it votes again", func() bool { _, lost := wiped.E.lostEnd.get(); return !lost })
+		c.Until("it votes again", func() bool { _, lost := wiped.E.healer.LostEnd.Get(); return !lost })
 	})
 }
 
@@ -110,7 +110,7 @@ func TestSnapshotCountsAsEndOfLog(t *testing.T) {
 		f.Host.Until("an install", func() bool { return len(f.Host.Installs()) > 0 })
 		c.Close()
 		f.Start()
-		if got, want := f.E.lastEntry(), f.E.snaps.Newest().Index; got.Term == 0 || got.Index < want || want == 0 {
+		if got, want := f.E.healer.LastEntry(), f.E.snaps.Newest().Index; got.Term == 0 || got.Index < want || want == 0 {
 			t.Errorf("it says that its log ends at %+v, its snapshot at %d", got, want)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
+	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/hashicorp/raft"
 )
 
@@ -69,7 +70,7 @@ func recoverReplica(ctx context.Context, c engine.Config, members []engine.Membe
 			"there is nothing to recover from; recover on another survivor, or restore a backup")
 	}
 	rep = engine.RecoverReport{
-		Term: engine.Term(rankedTerm(v.end.Term)), Last: set.numbering.through(v.end.Index), Snapshot: set.numbering.through(v.snapshot.Index),
+		Term: engine.Term(repair.RankedTerm(v.end.Term)), Last: set.numbering.through(v.end.Index), Snapshot: set.numbering.through(v.snapshot.Index),
 		Old: v.store.confs.membership().Members, New: sortedMembers(members),
 		UnusableEntries: v.known - min(v.known, v.end.Index), EndUnknown: v.endUnknown, DamagedSnapshots: v.damagedSnapshots,
 	}
@@ -78,7 +79,7 @@ func recoverReplica(ctx context.Context, c engine.Config, members []engine.Membe
 
 // appendRecoveryEntry appends the new membership to a log that ends with the given entry.
 func appendRecoveryEntry(s *store, end entryID, members []engine.Member) error {
-	entryTerm, next, err := recoveryTerms(max(s.term.Load(), end.Term), end.Term)
+	entryTerm, next, err := repair.RecoveryTerms(max(s.term.Load(), end.Term), end.Term)
 	if err != nil {
 		return err
 	}
@@ -92,54 +93,11 @@ func appendRecoveryEntry(s *store, end entryID, members []engine.Member) error {
 		return err
 	}
 	// The loss is accepted, and the previous members are asked for nothing any more.
-	return errors.Join(raftStable{s}.Set(keyLostEnd, nil), s.setMembers(keyPreviousMembers, nil))
+	return errors.Join(repair.AcceptLoss(healedLog{raftStable{s}}), s.setMembers(keyPreviousMembers, nil))
 }
 
 func sortedMembers(members []engine.Member) []engine.Member {
 	members = slices.Clone(members)
 	slices.SortFunc(members, func(a, b engine.Member) int { return cmp.Compare(a.ID, b.ID) })
 	return members
-}
-
-// The survivors choose their terms without hearing from each other. raft needs three things:
-//
-//   - Two entries with the same index and term follow equal logs.
-//   - An election prefers the log whose last entry has the highest term, and then the highest index.
-//     So the recovery entries must rank the logs as their previous last entries did.
-//   - Each term of the recovered group is above the terms of all recovery entries.
-//
-// So each recovery begins an era, and a term has three parts, here as decimal digits:
-//
-//	EEE RRR CCCCCCCCC
-//
-// A leader's term has the era in E, 0 in R, and a counter in C. The term of a recovery entry keeps
-// the era that ends in E, and has the term of the entry before it in the rest: that era plus 1 in
-// R, and that counter in C.
-const (
-	termsPerRank = 1_000_000_000
-	termsPerEra  = 1000 * termsPerRank
-	eraMax       = termsPerEra/termsPerRank - 2
-)
-
-// isRecoveryTerm reports whether a term is that of a recovery entry.
-func isRecoveryTerm(term uint64) bool { return term%termsPerEra >= termsPerRank }
-
-// rankedTerm returns the leader's term that a recovery entry's term stands for. It returns other
-// terms unchanged.
-func rankedTerm(term uint64) uint64 {
-	if !isRecoveryTerm(term) {
-		return term
-	}
-	return (term%termsPerEra/termsPerRank-1)*termsPerEra + term%termsPerRank
-}
-
-// recoveryTerms returns the term of the recovery entry after an entry of the term "last", and
-// the term with which the replica continues.
-func recoveryTerms(present, last uint64) (entry, next uint64, err error) {
-	era := present / termsPerEra
-	if era > eraMax {
-		return 0, 0, fmt.Errorf("term %d: no term is left for a recovery", present)
-	}
-	last = rankedTerm(last)
-	return era*termsPerEra + (last/termsPerEra+1)*termsPerRank + last%termsPerRank, (era + 1) * termsPerEra, nil
 }

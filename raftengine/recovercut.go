@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/hashicorp/raft"
 )
@@ -95,14 +96,14 @@ func (v *survivor) noteDamage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	lost := lostEnd{e: &replica{store: v.store}}
-	if err := lost.load(); err != nil {
+	lost, err := repair.SavedEnd(healedLog{raftStable{v.store}})
+	if err != nil {
 		return err
 	}
 	_, last := v.store.bounds()
-	v.known, v.endUnknown = max(last, d.EndIndex), d.Uncertain || lost.end == unknownEnd
-	if lost.end != unknownEnd {
-		v.known = max(v.known, lost.end.Index)
+	v.known, v.endUnknown = max(last, d.EndIndex), d.Uncertain || lost == repair.UnknownEnd
+	if lost != repair.UnknownEnd {
+		v.known = max(v.known, lost.Index)
 	}
 	if !d.Uncertain {
 		return nil
@@ -149,7 +150,7 @@ func (v *survivor) findEnd(ctx context.Context) error {
 		}
 		before, v.end = v.end, entryID{Term: l.Term, Index: l.Index}
 	}
-	if before != v.end && isRecoveryTerm(v.end.Term) {
+	if before != v.end && repair.IsRecoveryTerm(v.end.Term) {
 		v.store.confs.removeFrom(v.end.Index)
 		v.end, v.known = before, v.known-1
 	}

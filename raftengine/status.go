@@ -27,7 +27,7 @@ func (e *replica) Status() engine.Status {
 		LeaderContact: e.trans.idle.LeaderContact(r),
 	}
 	s.Err = e.Failure()
-	s.Warning = cmp.Or(e.warning(s.Membership), e.lostEnd.warning())
+	s.Warning = cmp.Or(e.warning(s.Membership), e.healer.LostEnd.Warning())
 	age, hangs := e.store.watch.stalledFor()
 	if hangs {
 		s.Warning = fmt.Sprintf("a storage call has not returned for %s", age.Round(100*time.Millisecond))

@@ -1,11 +1,9 @@
 package raftengine
 
 import (
-	"errors"
 	"fmt"
 	"io"
 
-	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/hashicorp/raft"
 )
 
@@ -50,5 +48,3 @@ func withRaftsCache(back backend) backend {
 	c, _ := raft.NewLogCache(stockCacheEntries, back) // refuses only a size below 1
 	return cachedBackend{c, back, back}
 }
-
-var errStockRepairsNothing = engine.BeyondRepair(errors.New("a group with option stock repairs no log; replace this replica (diarchy group replace GROUP OLD NEW) or, if the group has no majority without it, recover the group (diarchy group recover)"))

@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/hashicorp/raft"
@@ -158,7 +159,7 @@ func repairsItsLog(c *cluster) bool {
 	damaged.Stop()
 	flip(c.T, damaged, "entry-b")
 	if err := damaged.TryStart(); err != nil {
-		if !errors.Is(err, errStockRepairsNothing) {
+		if !errors.Is(err, repair.ErrStock) {
 			c.T.Error(err)
 		}
 		return false

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/hlog"
 	"github.com/diarchy/diarchy/raftengine/internal/idle"
+	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/hashicorp/raft"
 )
 
@@ -24,7 +25,7 @@ import (
 //     entries up to that higher index, it would commit them.
 //   - An AppendEntries is limited in bytes, not only in entries.
 //   - Responses are recorded (peers.go), for reads and for the followers' progress.
-//   - A replica that has lost the end of its log asks for no votes (lostend.go).
+//   - A replica that has lost the end of its log asks for no votes (repair.go).
 //
 // Without option stock, it also does this:
 //
@@ -38,7 +39,7 @@ import (
 type transport struct {
 	net          *raft.NetworkTransport
 	admitted     chan raft.RPC // the requests that admit.go passes to raft
-	lostEnd      *lostEnd
+	lostEnd      *repair.LostEnd
 	layer        *streamLayer
 	gate         *gate
 	peers        *peers
@@ -84,7 +85,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	}
 	log := e.log
 	t := &transport{
-		admitted: make(chan raft.RPC), lostEnd: &e.lostEnd, stock: e.set.stock,
+		admitted: make(chan raft.RPC), lostEnd: &e.healer.LostEnd, stock: e.set.stock,
 		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(),
 		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		onStart: func() { e.store.scanning.Store(false) },
@@ -296,7 +297,7 @@ func (p *pipeline) holdCommit(req *raft.AppendEntriesRequest, now time.Time) {
 }
 
 func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if _, lost := t.lostEnd.get(); lost {
+	if _, lost := t.lostEnd.Get(); lost {
 		return errEndLost
 	}
 	if err := t.gate.pass(); err != nil {
@@ -311,7 +312,7 @@ func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *ra
 // RequestPreVote fails while this replica's storage hangs, instead of waiting. raft keeps holding
 // elections while a background write hangs (writebehind.go), so waiting requests would pile up.
 func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if _, lost := t.lostEnd.get(); lost {
+	if _, lost := t.lostEnd.Get(); lost {
 		return errEndLost
 	}
 	if t.gate.held() {

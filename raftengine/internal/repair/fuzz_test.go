@@ -1,10 +1,9 @@
-package raftengine
+package repair
 
 import (
 	"bytes"
 	"testing"
 
-	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/hashicorp/raft"
 )
@@ -46,26 +45,32 @@ func FuzzAnswer(f *testing.F) {
 	})
 }
 
+// fiveEntries is a log with the entries 5 to 9 of term 2.
+type fiveEntries struct{ Log }
+
+func (fiveEntries) End() entryID { return entryID{Term: 2, Index: 9} }
+
+func (fiveEntries) Read(index uint64, into *raft.Log) error {
+	if index < 5 || index > 9 {
+		return raft.ErrLogNotFound
+	}
+	*into = raft.Log{Term: 2, Index: index}
+	return nil
+}
+
+type notRunning struct{ Replica }
+
+func (notRunning) RunsRaft() bool { return false }
+
 // The answer to any question contains only entries that were asked for.
 func FuzzQuestion(f *testing.F) {
-	e := newEngine(&engine.Config{Self: "a"}, settings{numbering: 1})
-	back, err := openStore(memoryBackend{raft.NewInmemStore()}, newStallWatch(defaultStallAfter, func() {}), e.confs)
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Cleanup(back.watch.stop)
-	if e.store = back; e.store.append(entries(2, 5, 9)) != nil {
-		f.Fatal("the log is not stored")
-	}
-	if e.snaps, err = snapstore.Open(e.dir.fs, e.dir.path, e.log); err != nil {
-		f.Fatal(err)
-	}
+	h := &Healer{Config: Config{Replica: notRunning{}, Log: fiveEntries{}, Snapshots: new(snapstore.Store)}}
 	f.Add(uint64(5), uint64(7), uint64(8), uint64(2))
 	f.Add(uint64(1), ^uint64(0), ^uint64(0), uint64(2))
 	f.Add(uint64(0), uint64(0), uint64(9), uint64(2))
 	f.Fuzz(func(t *testing.T, first, last, index, term uint64) {
 		q := question{first, last, entryID{Term: term, Index: index}}
-		a := e.answerTo(q)
+		a := h.answerTo(q)
 		if len(a.entries) > 0 && (!matches(a.entries, q) || a.verdict != verdictGiven) {
 			t.Errorf("answer %+v to question %+v", a, q)
 		}

@@ -1,4 +1,4 @@
-package raftengine
+package repair
 
 import (
 	"cmp"
@@ -35,24 +35,26 @@ const (
 	repairPatience = time.Second
 )
 
-// healLog repairs the log before raft starts.
-func (e *replica) healLog(ctx context.Context) error {
-	h, ok := e.disk.(logstore.Repairer)
-	if !ok {
+// ErrStock is the error of Heal for a damaged log in a group with option stock.
+var ErrStock = engine.BeyondRepair(errors.New("a group with option stock repairs no log; replace this replica (diarchy group replace GROUP OLD NEW) or, if the group has no majority without it, recover the group (diarchy group recover)"))
+
+// Heal repairs the log before raft starts.
+func (h *Healer) Heal(ctx context.Context) error {
+	if h.Disk == nil {
 		return nil
 	}
-	base, err := e.removeReplacedLog(h)
+	base, err := h.removeReplacedLog()
 	if err != nil {
 		return err
 	}
-	if err := e.removeLostSnapshotEntry(base); err != nil {
+	if err := h.removeLostSnapshotEntry(base); err != nil {
 		return err
 	}
-	d, err := h.Damage(base)
+	d, err := h.Disk.Damage(base)
 	if err != nil {
 		return err
 	}
-	w := &logRepair{e: e, h: h, base: base, damage: d}
+	w := &logRepair{h: h, base: base, damage: d}
 	if w.findDamage(); !w.needed() {
 		return nil
 	}
@@ -62,51 +64,50 @@ func (e *replica) healLog(ctx context.Context) error {
 // removeReplacedLog removes a log that an installed snapshot has replaced. A crash during the
 // install can leave such a log behind. removeReplacedLog returns the index of the newest
 // readable snapshot.
-func (e *replica) removeReplacedLog(h logstore.Repairer) (base uint64, err error) {
+func (h *Healer) removeReplacedLog() (base uint64, err error) {
 	for {
-		all := e.snaps.Intact()
+		all := h.Snapshots.Intact()
 		if len(all) == 0 {
 			return 0, nil
 		}
 		newest := all[0]
-		first, last := e.store.bounds()
+		first, last := h.Log.Bounds()
 		var l raft.Log
 		fits := last == 0 || first > newest.Index ||
-			last >= newest.Index && (e.store.read(newest.Index, &l) != nil || l.Term == newest.Term)
+			last >= newest.Index && (h.Log.Read(newest.Index, &l) != nil || l.Term == newest.Term)
 		if fits {
 			return newest.Index, nil
 		}
-		damaged := e.snaps.Damaged()
-		if err := e.snaps.Verify(newest.ID); e.snaps.Damaged() > damaged {
+		damaged := h.Snapshots.Damaged()
+		if err := h.Snapshots.Verify(newest.ID); h.Snapshots.Damaged() > damaged {
 			continue
 		} else if err != nil {
 			return 0, err
 		}
-		e.log.Info("removing a log that is older than the newest snapshot", "last", last, "snapshot", newest.Index)
-		return newest.Index, e.store.remove(first, last)
+		h.Logger.Info("removing a log that is older than the newest snapshot", "last", last, "snapshot", newest.Index)
+		return newest.Index, h.Log.Remove(first, last)
 	}
 }
 
 // removeLostSnapshotEntry makes the log begin after the newest snapshot if the entry at the
 // snapshot's index is damaged. This is possible only before raft starts: a running raft needs
 // that entry, but a starting raft takes the entry's term from the snapshot.
-func (e *replica) removeLostSnapshotEntry(base uint64) error {
+func (h *Healer) removeLostSnapshotEntry(base uint64) error {
 	var l raft.Log
-	if base == 0 || !logstore.IsLost(e.store.read(base, &l)) {
+	if base == 0 || !logstore.IsLost(h.Log.Read(base, &l)) {
 		return nil
 	}
-	if e.snaps.Verify(e.snaps.Intact()[0].ID) != nil {
+	if h.Snapshots.Verify(h.Snapshots.Intact()[0].ID) != nil {
 		return nil // the newest snapshot is damaged, so raft uses the previous one
 	}
-	first, _ := e.store.bounds()
-	e.log.Warn("damaged entries are deleted: the newest snapshot covers them", "snapshot", base)
-	return e.store.remove(first, base)
+	first, _ := h.Log.Bounds()
+	h.Logger.Warn("damaged entries are deleted: the newest snapshot covers them", "snapshot", base)
+	return h.Log.Remove(first, base)
 }
 
 // logRepair is one repair of a log.
 type logRepair struct {
-	e      *replica
-	h      logstore.Repairer
+	h      *Healer
 	base   uint64 // index of the newest snapshot
 	damage logstore.Damage
 
@@ -145,7 +146,7 @@ func span(first, last uint64) string {
 
 // findDamage sorts the damaged entries into runs, and decides whether to truncate.
 func (w *logRepair) findDamage() {
-	first, last := w.e.store.bounds()
+	first, last := w.h.Log.Bounds()
 	switch {
 	case w.damage.Uncertain:
 		w.cut, w.needsLeader = max(first, 1), true
@@ -165,7 +166,7 @@ func (w *logRepair) findDamage() {
 		}
 		q := question{first: w.damage.Lost[i], last: w.damage.Lost[n-1]}
 		var l raft.Log
-		switch err := w.e.store.read(q.last+1, &l); {
+		switch err := w.h.Log.Read(q.last+1, &l); {
 		case err == nil:
 			q.anchor = entryID{Index: l.Index, Term: l.Term}
 			w.runs = append(w.runs, q)
@@ -184,20 +185,20 @@ func (w *logRepair) findDamage() {
 func (w *logRepair) heal(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healPatience)
 	defer cancel()
-	if len(w.e.otherMembers()) == 0 {
+	if len(w.h.Replica.Others()) == 0 {
 		return engine.BeyondRepair(fmt.Errorf("%s: damaged on this disk, and the group has no other replica that could have a copy: restore a backup (diarchy group snapshot restore) into a new group, or continue without the lost entries (diarchy group recover)", w))
 	}
-	if w.e.set.stock {
-		return fmt.Errorf("%s: damaged on this disk, and %w", w, errStockRepairsNothing)
+	if w.h.Stock {
+		return fmt.Errorf("%s: damaged on this disk, and %w", w, ErrStock)
 	}
-	w.e.log.Warn("the log is damaged; fetching the damaged entries from other replicas", "damaged", w.String())
+	w.h.Logger.Warn("the log is damaged; fetching the damaged entries from other replicas", "damaged", w.String())
 	for {
 		heard := w.askAll(ctx)
 		if err := w.storeReceived(heard); err != nil && !errors.Is(err, logstore.ErrAppendOnly) {
 			return err
 		}
 		if len(w.runs) == 0 && w.cut == 0 {
-			w.e.log.Info("the log is repaired")
+			w.h.Logger.Info("the log is repaired")
 			return nil
 		}
 		if w.mayTruncate(heard) {
@@ -255,26 +256,26 @@ var leaderProbe = question{first: 1, last: 1, anchor: entryID{Index: 1, Term: ^u
 // leaderProbe, which shows whether another replica leads.
 func (w *logRepair) askAll(ctx context.Context) replies {
 	if len(w.runs) == 0 || w.needsLeader {
-		return w.e.askOthers(ctx, []question{leaderProbe})
+		return w.h.askOthers(ctx, []question{leaderProbe})
 	}
-	return w.e.askOthers(ctx, w.runs)
+	return w.h.askOthers(ctx, w.runs)
 }
 
 // askOthers asks all other members in parallel.
-func (e *replica) askOthers(ctx context.Context, questions []question) replies {
+func (h *Healer) askOthers(ctx context.Context, questions []question) replies {
 	r := replies{of: map[raft.ServerID][]answer{}}
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	for _, s := range e.otherMembers() {
+	for _, s := range h.Replica.Others() {
 		if s.Suffrage == raft.Voter {
 			r.voters++
 		}
 		all.Go(func() {
 			var as []answer
 			for _, q := range questions {
-				a, err := e.ask(ctx, engine.NodeID(s.ID), q)
+				a, err := h.ask(ctx, engine.NodeID(s.ID), q)
 				if err != nil {
-					e.log.Debug("a replica did not answer a question about damaged entries", "peer", s.ID, "err", err)
+					h.Logger.Debug("a replica did not answer a question about damaged entries", "peer", s.ID, "err", err)
 					return
 				}
 				as = append(as, a)
@@ -303,7 +304,7 @@ func (w *logRepair) storeReceived(heard replies) error {
 			if len(as) <= i || as[i].verdict != verdictGiven || !matches(as[i].entries, q) {
 				continue
 			}
-			if err := w.h.Repair(as[i].entries); err != nil {
+			if err := w.h.Disk.Repair(as[i].entries); err != nil {
 				return fmt.Errorf("store the received entries: %w", err)
 			}
 			if q.first += uint64(len(as[i].entries)); q.first > q.last {
@@ -351,119 +352,118 @@ func (w *logRepair) truncate(heard replies) error {
 	if theirs, known := heard.safeEnd(); known && theirs.Before(end) {
 		end = theirs
 	}
-	if err := w.e.lostEnd.set(end); err != nil {
+	if err := w.h.LostEnd.set(end); err != nil {
 		return err
 	}
-	if err := w.h.Cut(from); err != nil {
+	if err := w.h.Disk.Cut(from); err != nil {
 		return fmt.Errorf("truncate the log before entry %d: %w", from, err)
 	}
-	if err := w.e.store.reload(); err != nil {
+	if err := w.h.Log.Reload(); err != nil {
 		return err
 	}
-	if err := w.e.lostEnd.clearIfReached(w.e.ownEnd()); err != nil {
+	if err := w.h.LostEnd.clearIfReached(w.h.ownEnd()); err != nil {
 		return err
 	}
-	w.e.log.Warn("the log was truncated before its first damaged entry; the leader sends the rest again", "first damaged", from, "old end", end.Index)
+	w.h.Logger.Warn("the log was truncated before its first damaged entry; the leader sends the rest again", "first damaged", from, "old end", end.Index)
 	return nil
 }
 
 // oldEnd returns the entry at which the log ended. If that is unknown, it returns an entry
 // that is certainly not earlier.
 func (w *logRepair) oldEnd() entryID {
-	_, last := w.e.store.bounds()
+	_, last := w.h.Log.Bounds()
 	end := w.recordedEnd()
-	if lost, on := w.e.lostEnd.get(); on && end.Before(lost) {
+	if lost, on := w.h.LostEnd.Get(); on && end.Before(lost) {
 		end = lost
 	}
 	var l raft.Log
-	if w.e.store.read(last, &l) == nil && end.Before(entryID{Term: l.Term, Index: l.Index}) {
+	if w.h.Log.Read(last, &l) == nil && end.Before(entryID{Term: l.Term, Index: l.Index}) {
 		end = entryID{Term: l.Term, Index: l.Index}
 	}
 	if end.Index < last || w.damage.Uncertain { // the last entry's term is unknown
-		end = entryID{Term: w.e.store.term.Load(), Index: max(end.Index, last, w.damage.EndIndex) + uint64(len(w.damage.Lost))}
+		end = entryID{Term: w.h.Log.Term(), Index: max(end.Index, last, w.damage.EndIndex) + uint64(len(w.damage.Lost))}
 	}
 	return end
 }
 
-// repairEntry restores an entry that was found damaged while the replica runs, and the damaged
+// RepairEntry restores an entry that was found damaged while the replica runs, and the damaged
 // entries next to it. If no replica has these entries, but they are older than the newest
-// snapshot, repairEntry deletes them.
-func (e *replica) repairEntry(index uint64) error {
-	h, ok := e.disk.(logstore.Repairer)
-	if !ok {
+// snapshot, RepairEntry deletes them.
+func (h *Healer) RepairEntry(index uint64) error {
+	if h.Disk == nil {
 		return logstore.ErrAppendOnly
 	}
 	select {
-	case e.repairing <- struct{}{}:
-		defer func() { <-e.repairing }()
-	case <-e.Stopping():
-		return errStopped
+	case h.repairing <- struct{}{}:
+		defer func() { <-h.repairing }()
+	case <-h.Replica.Context().Done():
+		return engine.ErrStopped
 	}
 	var l raft.Log
-	if h.GetLog(index, &l) == nil {
+	if h.Disk.GetLog(index, &l) == nil {
 		return nil // another goroutine has repaired the entry
 	}
-	if e.store.cache.get(index, &l) {
-		return h.Repair([]*raft.Log{&l})
+	if h.Log.Cached(index, &l) {
+		return h.Disk.Repair([]*raft.Log{&l})
 	}
-	w := &logRepair{e: e, h: h, runs: []question{e.lostRunAround(index)}}
-	err := h.Repair(nil)
+	w := &logRepair{h: h, runs: []question{h.lostRunAround(index)}}
+	err := h.Disk.Repair(nil)
 	if err == nil {
-		ctx, cancel := context.WithTimeout(e.Context(), repairPatience)
+		ctx, cancel := context.WithTimeout(h.Replica.Context(), repairPatience)
 		defer cancel()
 		heard := w.askAll(ctx)
 		if err := cmp.Or(w.storeReceived(heard), ctx.Err()); err != nil {
 			return err
 		}
 		if len(w.runs) == 0 || index < w.runs[0].first {
-			e.log.Warn("damaged entries were restored from another replica", "first", index)
+			h.Logger.Warn("damaged entries were restored from another replica", "first", index)
 			return nil
 		}
 		err = fmt.Errorf("no other replica has a copy (%s)", heard)
 	}
-	lost, snapshot := w.runs[0], e.snaps.Newest().Index
+	lost, snapshot := w.runs[0], h.Snapshots.Newest().Index
 	if err = fmt.Errorf("%s: damaged on this disk, and %w", span(lost.first, lost.last), err); index > snapshot {
 		return err
 	} else if index == snapshot {
 		// A running raft needs this entry, so it cannot be deleted now. removeLostSnapshotEntry
 		// does that at the next start.
-		return e.store.fail(err)
+		return h.Log.Fail(err)
 	}
-	first, _ := e.store.bounds()
-	e.log.Warn("damaged entries are deleted: the newest snapshot covers them", "first", lost.first, "snapshot", snapshot)
-	return e.store.remove(first, min(lost.last, snapshot-1))
+	first, _ := h.Log.Bounds()
+	h.Logger.Warn("damaged entries are deleted: the newest snapshot covers them", "first", lost.first, "snapshot", snapshot)
+	return h.Log.Remove(first, min(lost.last, snapshot-1))
 }
 
-// repairScrubbed repairs the damage that the journal's scrubber found.
-func (e *replica) repairScrubbed() {
-	d, err := e.disk.(logstore.Repairer).Damage(0)
+// RepairScrubbed repairs the damage that the journal's scrubber found.
+func (h *Healer) RepairScrubbed() {
+	d, err := h.Disk.Damage(0)
 	for _, index := range d.Lost {
-		if err = e.repairEntry(index); err != nil {
+		if err = h.RepairEntry(index); err != nil {
 			break
 		}
 	}
 	if err != nil {
-		e.log.Warn("the log is damaged and not repaired yet; the repair is retried when the entries are needed", "err", err)
+		h.Logger.Warn("the log is damaged and not repaired yet; the repair is retried when the entries are needed", "err", err)
 	}
 }
 
 // lostRunAround returns the run of damaged entries around an index, with the entry after the
 // run as the anchor. At the end of the log, the anchor is the last entry itself, whose term was
 // noted when it was stored.
-func (e *replica) lostRunAround(index uint64) question {
-	first, last := e.store.bounds()
+func (h *Healer) lostRunAround(index uint64) question {
+	first, last := h.Log.Bounds()
 	q := question{first: index, last: index}
 	var l raft.Log
-	for q.first > first && logstore.IsLost(e.store.read(q.first-1, &l)) {
+	for q.first > first && logstore.IsLost(h.Log.Read(q.first-1, &l)) {
 		q.first--
 	}
 	for q.last < last {
-		if !logstore.IsLost(e.store.read(q.last+1, &l)) {
+		if !logstore.IsLost(h.Log.Read(q.last+1, &l)) {
 			q.anchor = entryID{Term: l.Term, Index: l.Index}
 			return q
 		}
 		q.last++
 	}
-	q.anchor = e.store.lastStored()
+	q.anchor = h.Log.LastStored()
 	return q
 }

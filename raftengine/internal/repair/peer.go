@@ -1,4 +1,4 @@
-package raftengine
+package repair
 
 import (
 	"context"
@@ -67,16 +67,16 @@ type answer struct {
 	entries []*raft.Log
 }
 
-// serveRepairs answers other replicas until the listener is closed.
-func (e *replica) serveRepairs(l engine.PeerListener) {
-	enginekit.Serve(e.Context(), l, func(c engine.PeerConn) {
-		if err := e.serveRepair(c); err != nil {
-			e.log.Debug("could not answer another replica's question about damaged entries", "peer", c.From(), "err", err)
+// Serve answers other replicas until the listener is closed.
+func (h *Healer) Serve(l engine.PeerListener) {
+	enginekit.Serve(h.Replica.Context(), l, func(c engine.PeerConn) {
+		if err := h.serveRepair(c); err != nil {
+			h.Logger.Debug("could not answer another replica's question about damaged entries", "peer", c.From(), "err", err)
 		}
 	})
 }
 
-func (e *replica) serveRepair(c net.Conn) error {
+func (h *Healer) serveRepair(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(healTimeout)); err != nil {
 		return err
 	}
@@ -88,8 +88,8 @@ func (e *replica) serveRepair(c net.Conn) error {
 	if n(0) != healMagic {
 		return errors.New("unknown question format: another release may have sent it")
 	}
-	a := e.answerTo(question{n(1), n(2), entryID{Index: n(3), Term: n(4)}})
-	out, err := a.encode(e.seed)
+	a := h.answerTo(question{n(1), n(2), entryID{Index: n(3), Term: n(4)}})
+	out, err := a.encode(h.Seed)
 	if err != nil {
 		return err
 	}
@@ -97,17 +97,17 @@ func (e *replica) serveRepair(c net.Conn) error {
 	return err
 }
 
-func (e *replica) answerTo(q question) answer {
-	a := answer{verdict: verdictLacks, end: e.lastEntry(), running: e.raft.Load() != nil}
+func (h *Healer) answerTo(q question) answer {
+	a := answer{verdict: verdictLacks, end: h.LastEntry(), running: h.Replica.RunsRaft()}
 	var l raft.Log
 	if q.first == 0 || q.first > q.last || q.last > q.anchor.Index {
 		return a
 	}
-	if e.store.read(q.anchor.Index, &l) == nil && l.Term == q.anchor.Term {
+	if h.Log.Read(q.anchor.Index, &l) == nil && l.Term == q.anchor.Term {
 		bytes := 0
 		for i := q.first; i <= q.last && bytes < healBytesMax; i++ {
 			entry := new(raft.Log)
-			if e.store.read(i, entry) != nil {
+			if h.Log.Read(i, entry) != nil {
 				break
 			}
 			a.entries, bytes = append(a.entries, entry), bytes+len(entry.Data)+wire.HeaderSize
@@ -115,20 +115,20 @@ func (e *replica) answerTo(q question) answer {
 	}
 	if len(a.entries) > 0 {
 		a.verdict = verdictGiven
-	} else if e.confirmsLeadership() {
+	} else if h.confirmsLeadership() {
 		a.verdict = verdictLeads
 	}
 	return a
 }
 
 // confirmsLeadership asks a majority whether this replica leads.
-func (e *replica) confirmsLeadership() bool {
-	if e.raft.Load() == nil {
+func (h *Healer) confirmsLeadership() bool {
+	if !h.Replica.RunsRaft() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(e.Context(), healTimeout/2)
+	ctx, cancel := context.WithTimeout(h.Replica.Context(), healTimeout/2)
 	defer cancel()
-	_, err := e.ReadIndex(ctx)
+	_, err := h.Replica.ReadIndex(ctx)
 	return err == nil
 }
 
@@ -202,10 +202,10 @@ func readEntry(r io.Reader, seed uint64) (e vsr.Entry, err error) {
 }
 
 // ask sends a question to one replica.
-func (e *replica) ask(ctx context.Context, to engine.NodeID, q question) (a answer, err error) {
+func (h *Healer) ask(ctx context.Context, to engine.NodeID, q question) (a answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()
-	c, err := e.streams.Dial(ctx, to, engine.PlaneBulk, e.group)
+	c, err := h.Streams.Dial(ctx, to, engine.PlaneBulk, h.Group)
 	if err != nil {
 		return a, err
 	}
@@ -218,5 +218,5 @@ func (e *replica) ask(ctx context.Context, to engine.NodeID, q question) (a answ
 	if _, err := c.Write(b); err != nil {
 		return a, err
 	}
-	return decodeAnswer(c, e.seed, q.last-q.first+1)
+	return decodeAnswer(c, h.Seed, q.last-q.first+1)
 }

@@ -1,0 +1,190 @@
+package repair
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	"github.com/hashicorp/raft"
+)
+
+// LostEnd remembers where the log ended before its last entries were lost. The replica may have
+// acknowledged the lost entries, and a leader may have counted the acknowledgements. So until
+// the log has reached its old end again, the replica does not campaign, and votes as if it
+// still had the lost entries. It stores and acknowledges new entries as usual.
+//
+// This preserves raft's guarantee: every elected leader has all committed entries.
+//
+// A replica that starts without a log may have lost one, and cannot know where it ended. So it
+// grants no vote at all until it learns a safe end from the leader or from all other voters
+// (see replies.safeEnd).
+//
+// A survivor of a recovery (raftengine.Recover) waits in the same way, while its log ends with the recovery
+// entry. Otherwise a majority of the survivors could elect a leader without the most complete log.
+//
+// The end is saved under keyLostEnd before the log is truncated.
+type LostEnd struct {
+	h *Healer
+
+	appended chan struct{} // signals that the log has grown
+
+	mu  sync.Mutex
+	end entryID // zero: nothing is lost
+}
+
+// UnknownEnd stands for the end of a log that is lost as a whole.
+var UnknownEnd = entryID{Term: ^uint64(0), Index: ^uint64(0)}
+
+// survivorsEnd stands for the end of the most complete survivor's log, until it is known. It is not
+// saved, because the log shows that it is needed.
+var survivorsEnd = entryID{Term: ^uint64(0), Index: ^uint64(0) - 1}
+
+var keyLostEnd = []byte("LostEnd")
+
+// SavedEnd returns the lost end that is saved beside a log, or zero.
+func SavedEnd(l Log) (end logstore.EntryID, err error) {
+	b, err := l.Get(keyLostEnd)
+	if err != nil && err.Error() != logstore.NotFound {
+		return end, fmt.Errorf("read the lost end of the log: %w", err)
+	}
+	if len(b) == 16 {
+		end = entryID{Term: binary.LittleEndian.Uint64(b), Index: binary.LittleEndian.Uint64(b[8:])}
+	}
+	return end, nil
+}
+
+// AcceptLoss deletes the lost end that is saved beside the log of a stopped replica.
+func AcceptLoss(l Log) error { return l.Set(keyLostEnd, nil) }
+
+// Get returns the lost end, or false if nothing is lost.
+func (d *LostEnd) Get() (entryID, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.end, d.end != entryID{}
+}
+
+// set saves an end. The zero entryID means that nothing is lost any more.
+func (d *LostEnd) set(end entryID) error {
+	var b []byte
+	if end != (entryID{}) {
+		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, end.Term), end.Index)
+	}
+	if err := d.h.Log.Set(keyLostEnd, b); err != nil {
+		return fmt.Errorf("save the lost end of the log: %w", err)
+	}
+	d.mu.Lock()
+	d.end = end
+	d.mu.Unlock()
+	d.h.Replica.LostEndChanged()
+	return nil
+}
+
+// BeginEmpty is called before a start. It saves UnknownEnd if the replica has no log, and makes a
+// survivor of a recovery wait for the others.
+func (d *LostEnd) BeginEmpty() error {
+	_, on := d.Get()
+	isVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter }
+	switch own := d.h.ownEnd(); {
+	case on:
+	case own == entryID{}:
+		return d.set(UnknownEnd)
+	case IsRecoveryTerm(own.Term) && slices.ContainsFunc(d.h.Replica.Others(), isVoter):
+		d.mu.Lock()
+		d.end = survivorsEnd
+		d.mu.Unlock()
+		d.askSoon()
+	}
+	return nil
+}
+
+// OnAppend is called after each append, with the entry that now ends the log. If the old end is
+// unknown, it makes AskForTrueEnd ask the other replicas at once.
+func (d *LostEnd) OnAppend(end entryID) error {
+	if lost, _ := d.Get(); lost == UnknownEnd || lost == survivorsEnd {
+		d.askSoon()
+	}
+	return d.clearIfReached(end)
+}
+
+func (d *LostEnd) askSoon() {
+	select {
+	case d.appended <- struct{}{}:
+	default:
+	}
+}
+
+// clearIfReached ends the restrictions when the log has reached its old end.
+func (d *LostEnd) clearIfReached(end entryID) error {
+	lost, on := d.Get()
+	if !on || end.Before(lost) {
+		return nil
+	}
+	d.h.Logger.Info("the log is complete again; this replica votes and may lead again", "end", end.Index)
+	return d.set(entryID{})
+}
+
+// ownEnd returns the last entry that this replica has, in its log or in a snapshot.
+func (h *Healer) ownEnd() entryID {
+	end := h.Log.End()
+	if s := h.Snapshots.Newest(); end.Before(s) {
+		return s
+	}
+	return end
+}
+
+// LastEntry returns the last entry that this replica may have acknowledged.
+func (h *Healer) LastEntry() entryID {
+	end := h.ownEnd()
+	if lost, on := h.LostEnd.Get(); on && end.Before(lost) && lost != survivorsEnd {
+		return lost
+	}
+	return end
+}
+
+// Warning returns the text for Status.
+func (d *LostEnd) Warning() string {
+	switch lost, on := d.Get(); {
+	case !on:
+	case lost == UnknownEnd:
+		return "this replica started without a log: it neither votes nor leads until a leader has sent it one"
+	case IsRecoveryTerm(lost.Term) || lost == survivorsEnd:
+		return "the group is being recovered: waiting until every voter on the new list runs, and the one with the most complete log leads"
+	default:
+		return fmt.Sprintf("this replica has lost the end of its log, up to entry %d: until another replica has sent it again, this one cannot lead and votes only for candidates that have it", lost.Index)
+	}
+	return ""
+}
+
+// trueEndEvery is how often the replica asks the other replicas where their logs end.
+const trueEndEvery = time.Second
+
+// AskForTrueEnd lowers the saved end if the other replicas' logs end earlier.
+func (d *LostEnd) AskForTrueEnd(ctx context.Context) {
+	t := time.NewTicker(trueEndEvery)
+	defer t.Stop()
+	for {
+		select {
+		case <-t.C:
+		case <-d.appended:
+		case <-ctx.Done():
+			return
+		}
+		lost, on := d.Get()
+		if !on {
+			return
+		}
+		theirs, known := d.h.askOthers(ctx, []question{leaderProbe}).safeEnd()
+		if known && theirs.Before(lost) {
+			if err := d.set(theirs); err != nil {
+				return // the replica stops
+			}
+		}
+		if err := d.clearIfReached(d.h.ownEnd()); err != nil {
+			return
+		}
+	}
+}
