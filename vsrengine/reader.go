@@ -65,9 +65,6 @@ func (r *reader) run() error {
 			return err
 		}
 		r.onFrame(items)
-		if c, ok := r.conn.(wire.EachReader); ok && r.shared {
-			return frames.Each(c, r.h.seed, r.onFrame) // it may notice the end only at a write, so it needs a lane that writes
-		}
 	}
 }
 

@@ -24,22 +24,16 @@ type streamConn struct {
 	socket   socket // nil with TLS, with Faults, and on systems other than Linux
 }
 
-// socket is a plain TCP connection with calls that package net does not have.
+// socket writes to a plain TCP connection without waiting, which package net cannot do.
 type socket interface {
-	net.Conn
-	tryWrite(b *net.Buffers) (int, error)                   // see TryWriteBuffers; returns the number of bytes
-	readEach(buf []byte, got func(n int) (more bool)) error // see ReadEach
+	tryWrite(b *net.Buffers) (int, error) // see TryWriteBuffers; returns the number of bytes
 }
 
 func (s *Net) newConn(c, raw net.Conn, from engine.NodeID, name string, inbound bool) *streamConn {
 	if s.c.Faults != nil {
 		c = newFaultConn(c, s.c.Faults.link(from))
 	}
-	out := &streamConn{Conn: c, raw: raw, owner: s, from: from, name: name, inbound: inbound}
-	if socket := newSocket(c); socket != nil {
-		out.Conn, out.raw, out.socket = socket, socket, socket
-	}
-	return out
+	return &streamConn{Conn: c, raw: raw, owner: s, from: from, name: name, inbound: inbound, socket: newSocket(c)}
 }
 
 // From returns the id of the node at the other end.
@@ -90,21 +84,6 @@ func (c *streamConn) TryWriteBuffers(b *net.Buffers) (bool, error) {
 	n, err := c.socket.tryWrite(b)
 	c.owner.sent.Add(uint64(n))
 	return true, err
-}
-
-// ReadEach reads into buf whenever bytes have arrived, and calls the given function with their number.
-// It returns if the function returns false, or after an error. It returns nil at once in the cases in
-// which TryWriteBuffers is not supported. The function must not read from the connection.
-//
-// A loop of Read calls needs a second system call each time, to find that no more bytes are there.
-// ReadEach saves that call. The price is that it may not notice the end of the connection if the end
-// arrives together with the last bytes. The next write then reveals the end. So use ReadEach only on a
-// connection that is also written to regularly.
-func (c *streamConn) ReadEach(buf []byte, got func(n int) (more bool)) error {
-	if c.socket == nil {
-		return nil
-	}
-	return c.socket.readEach(buf, got)
 }
 
 // setTCPOptions makes TCP send small frames at once and detect dead peers.

@@ -59,47 +59,25 @@ func (r *Reader) Next(seed func(group [16]byte) (uint64, bool)) ([]Item, error) 
 	return r.items, nil
 }
 
-// An EachReader is a connection that can call a function whenever bytes have arrived, which needs fewer
-// system calls than Read. ReadEach reads into buf and calls the function with the number of bytes, until
-// the function returns false or the connection fails. It may also return nil at once.
+// An EachReader is a connection that can call a function whenever bytes have arrived.
+//
+// Deprecated: a [Reader] needs only an io.Reader.
 type EachReader interface {
 	ReadEach(buf []byte, got func(n int) (more bool)) error
 }
 
 // Each calls a function with the items of each frame, until an error occurs. Items and errors are those
-// of [Reader.Next]. The connection c is the one that the Reader was made with. Each uses its method
-// ReadEach as long as frames arrive in one piece and fit into the buffer.
-func (r *Reader) Each(c EachReader, seed func(group [16]byte) (uint64, bool), handle func([]Item)) error {
-	handleNext := func() bool {
-		items, err := r.Next(seed)
-		if err == nil {
-			handle(items)
-		}
-		return err == nil
-	}
-	src := &r.src
-	got := func(n int) (more bool) {
-		for src.start, src.end = 0, n; r.hasFrame(); {
-			if !handleNext() {
-				return false
-			}
-		}
-		return src.start == src.end
-	}
+// of [Reader.Next]. It reads from the connection that the Reader was made with.
+//
+// Deprecated: call [Reader.Next] in a loop.
+func (r *Reader) Each(_ EachReader, seed func(group [16]byte) (uint64, bool), handle func([]Item)) error {
 	for {
-		if src.start == src.end && src.err == nil && r.err == nil {
-			src.err = c.ReadEach(src.buf, got)
+		items, err := r.Next(seed)
+		if err != nil {
+			return err
 		}
-		if !handleNext() {
-			return r.err
-		}
+		handle(items)
 	}
-}
-
-// hasFrame reports whether a whole frame is in the buffer, so that Next will not read.
-func (r *Reader) hasFrame() bool {
-	b := r.src.buf[r.src.start:r.src.end]
-	return len(b) >= headSize && uint64(len(b)) >= headSize+uint64(le.Uint32(b[8:]))+uint64(le.Uint32(b[12:]))
 }
 
 func (r *Reader) next(seed func([16]byte) (uint64, bool)) error {

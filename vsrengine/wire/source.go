@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	sourceSize = 64 << 10 // framework/streamnet has a faster way to read into a buffer of up to this size
+	sourceSize = 64 << 10
 	readAhead  = 16 << 10 // size of a TLS record; larger reads of a body bypass the buffer
 )
 
