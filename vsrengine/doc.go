@@ -11,7 +11,6 @@
 //   - applied.go: the entries that the host can read again
 //   - hub.go, lane.go, connect.go, reader.go: two lanes to each peer, shared by all groups of a
 //     node. One lane is for control messages, and the other is for bulk data.
-//   - soon.go: batches that can wait for the next frame
 //   - hello.go: which peers are trusted
 //   - clock.go, rest.go, wakequeue.go: ticks, and idle groups that need none
 //   - snapshot.go, membership.go, recover.go

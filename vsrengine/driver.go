@@ -220,10 +220,7 @@ func (e *replica) sendAll(messages []vsr.Message) {
 		}
 	}
 	for i := range messages {
-		m := &messages[i]
-		if l := e.linkTo(m.To); l != nil && e.canWait(m) {
-			l.control.sendSoon()
-		} else if l != nil {
+		if l := e.linkTo(messages[i].To); l != nil {
 			l.control.trySend()
 		}
 	}

@@ -27,7 +27,6 @@ type link struct {
 func newLink(h *hub, to engine.NodeID) *link {
 	l := &link{h: h, to: to}
 	l.control = &lane{h: h, to: to, plane: engine.PlaneVSR, wake: make(chan struct{}, 1)}
-	l.control.soon.init(l.control.notify)
 	l.bulk = &lane{h: h, to: to, plane: engine.PlaneBulk, wake: make(chan struct{}, 1)}
 	return l
 }
@@ -79,7 +78,6 @@ type lane struct {
 	plane      engine.Plane
 	wake       chan struct{}
 	dialFailed atomic.Bool // the last attempt to dial failed
-	soon       soon
 
 	mu      sync.Mutex
 	queue   []outgoing
@@ -129,7 +127,7 @@ const (
 )
 
 // put queues a message. It returns false if the queue is full or the hub has ended. put
-// does not send: the caller calls notify, trySend or sendSoon afterwards.
+// does not send: the caller calls notify or trySend afterwards.
 func (l *lane) put(p outgoing) bool {
 	n := p.bytes()
 	l.mu.Lock()

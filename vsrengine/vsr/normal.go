@@ -415,9 +415,6 @@ func (r *Replica) countAcks() {
 	view, first := r.view, r.nextPosition
 	if op := acks[n-need]; op > r.commit {
 		r.commit = op
-		for i := range r.peers {
-			r.peers[i].late = r.peers[i].acked < op
-		}
 		r.startRound()
 	}
 	r.applyCommitted()
@@ -426,13 +423,10 @@ func (r *Replica) countAcks() {
 	}
 }
 
-// CanWait reports whether a message of Output.Send is a Prepare for a member that the latest commit did
-// not need. The next commit probably does not need it either, so the caller may save a packet by sending
-// the message a little later, together with others.
-func (r *Replica) CanWait(m *Message) bool {
-	p := r.peer(m.To)
-	return m.Kind == Prepare && p != nil && p.late
-}
+// CanWait reports whether the caller may delay a message of Output.Send, which is never so.
+//
+// Deprecated: send every message at once.
+func (r *Replica) CanWait(*Message) bool { return false }
 
 // learnCommit raises r.commit to the value that the primary sent, even beyond this
 // replica's head.

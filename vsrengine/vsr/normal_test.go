@@ -1,7 +1,6 @@
 package vsr_test
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/diarchy/diarchy/vsrengine/vsr"
@@ -14,38 +13,6 @@ func (l *instantCluster) propose(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.perform(0)
-}
-
-func TestCanWait(t *testing.T) {
-	l := newInstantCluster(t, true)
-	l.settle()
-	check := func(when string, kind vsr.Kind, want ...vsr.ID) {
-		t.Helper()
-		var got []vsr.ID
-		for to := vsr.ID(2); to <= 4; to++ {
-			if l.replicas[0].CanWait(&vsr.Message{Kind: kind, To: to}) {
-				got = append(got, to)
-			}
-		}
-		if !slices.Equal(got, want) {
-			t.Errorf("%s: a %s can wait for the replicas %v, want %v", when, kind, got, want)
-		}
-	}
-	check("before the first commit", vsr.Prepare)
-	for _, c := range []struct{ first, second vsr.ID }{{2, 3}, {3, 2}} {
-		l.propose(t)
-		l.deliver(c.first)
-		l.deliver(c.second)
-		l.deliver(1)
-		check("after both have answered", vsr.Prepare, c.second)
-		check("after both have answered", vsr.Commit)
-	}
-	if err := l.replicas[0].Transfer(2); err != nil {
-		t.Fatal(err)
-	}
-	l.perform(0)
-	l.settle()
-	check("in the next view", vsr.Prepare)
 }
 
 func TestOneAcknowledgementForSeveralBatches(t *testing.T) {

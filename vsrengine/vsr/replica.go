@@ -96,7 +96,6 @@ type peer struct {
 	answeredAt    uint64 // tick of its last answer to this view's primary, or of the view's beginning
 	hasAnswered   bool   // it has answered this view's primary
 	acked         Op     // highest op it acknowledged in this view
-	late          bool   // the latest commit in this view came before its acknowledgement
 	applied       Op     // highest op it reported as applied
 	firm          Op     // highest value of Replica.firm that it reported in this view: see advanceFirm
 	heartbeatSeq  uint64 // the last heartbeat it answered in this view

@@ -179,7 +179,7 @@ func (r *Replica) leaveView() {
 	r.failReads()
 	for i := range r.peers {
 		p := &r.peers[i]
-		p.heartbeatSeq, p.agreedTo, p.log, p.firm, p.hasAnswered, p.late, p.farBehind = 0, 0, nil, 0, false, false, false
+		p.heartbeatSeq, p.agreedTo, p.log, p.firm, p.hasAnswered, p.farBehind = 0, 0, nil, 0, false, false
 		if r.cfg.Defect != DefectOldAcks {
 			p.acked = 0
 		}
