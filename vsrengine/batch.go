@@ -35,26 +35,6 @@ func appendCommand(body, data []byte) []byte {
 	return append(binary.AppendUvarint(body, uint64(len(data))), data...)
 }
 
-// The position of a command in a body is known only after the length of the previous command has
-// been read. If the body is not in the processor's cache, each command would wait for the memory on
-// its own. So a body with many small commands is first read in one pass, whose loads overlap.
-const (
-	prefetchFrom         = 16   // commands in the body
-	prefetchCommandBytes = 1024 // their average size, at most
-	cacheLineBytes       = 64
-)
-
-// prefetch loads b into the processor's cache. Its result and the directive only keep the compiler
-// from removing the loads.
-//
-//go:noinline
-func prefetch(b []byte) (sum byte) {
-	for i := 0; i < len(b); i += cacheLineBytes {
-		sum += b[i]
-	}
-	return sum
-}
-
 // unbatch appends the commands of an entry to the given slice. Their Data points into
 // the entry's body.
 func unbatch(e *vsr.Entry, out []engine.Entry) ([]engine.Entry, error) {
@@ -67,9 +47,6 @@ func unbatch(e *vsr.Entry, out []engine.Entry) ([]engine.Entry, error) {
 		return out, nil
 	}
 	body := e.Body
-	if e.Count >= prefetchFrom && len(body) <= prefetchCommandBytes*int(e.Count) {
-		prefetch(body)
-	}
 	for i := range e.Count {
 		n, used := binary.Uvarint(body)
 		if used <= 0 || n > uint64(len(body)-used) {

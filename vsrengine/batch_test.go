@@ -14,7 +14,7 @@ func TestUnbatch(t *testing.T) {
 		"equal":     func(int) int { return 256 },
 		"different": func(i int) int { return i * 7 },
 	} {
-		const count = 2 * prefetchFrom
+		const count = 32
 		command := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, length(i)) }
 		var e vsr.Entry
 		e.Kind, e.First, e.Count = vsr.KindUser, 10, count
