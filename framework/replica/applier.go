@@ -52,7 +52,6 @@ type applier struct {
 	poison            poisonGuard
 	pace              batchPace
 	executedAt        time.Time // when the machine got its last batch
-	gateKept          bool      // the gate was left closed after the last batch (see openGate)
 	reloadAt          time.Time
 	backoff           time.Duration
 	runningSince      time.Time // zero while the machine does not run

@@ -210,9 +210,6 @@ func (a *applier) finish(resultsKnown bool) {
 	if len(b.steps) == 0 {
 		return
 	}
-	if a.closeGate(len(b.steps)) {
-		defer a.openGate()
-	}
 	a.pending.takeAll(b.steps)
 	now := a.cfg.Now().Sub(a.openedAt)
 	for i := range b.steps {

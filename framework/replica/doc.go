@@ -8,7 +8,6 @@
 //
 //	propose.go    submit checks the commands and adds a header to each (command.go)
 //	pending.go    the caller's function is registered here
-//	gate.go       holds the entries while the applier answers many callers, so that they share a batch
 //	consensus.go  the engine replicates the entries, and announces them once they are committed
 //	ring.go       committed entries wait here for the applier
 //	applier.go    the group's applier goroutine takes the entries out in batches

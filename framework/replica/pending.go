@@ -20,7 +20,6 @@ import (
 //   - len(slots) >= count; slots grows when many callers wait.
 type pending struct {
 	mu    sync.Mutex
-	gate  gate
 	slots []waiter // the length is a power of two
 	last  uint64   // the newest ref given
 	count int
@@ -54,9 +53,7 @@ func timesOf(c *service.Command) *commandTimes {
 const slotsMin = 64
 
 func newPending(l QueueLimits) *pending {
-	p := &pending{slots: make([]waiter, slotsMin), limit: l}
-	p.gate.mu = &p.mu
-	return p
+	return &pending{slots: make([]waiter, slotsMin), limit: l}
 }
 
 // addLocked registers a waiter and returns its ref, 0 when the queue is full.

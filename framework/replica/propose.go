@@ -73,7 +73,7 @@ func (g *Group) submit(ctx context.Context, kind engine.Kind, cs []service.Comma
 		}
 		w.stop = context.AfterFunc(ctx, func() { g.abandon(refs, ctx.Err()) })
 	}
-	g.a.pending.gate.propose(g.consensus, batch)
+	g.consensus.propose(batch)
 }
 
 // canPropose returns an error if this replica cannot propose anything now.

@@ -121,13 +121,6 @@ func (r *ring) take(spare []engine.Entry) taken {
 	return t
 }
 
-// isReady reports whether the next entries are in the ring.
-func (r *ring) isReady() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.entries) > 0
-}
-
 func (r *ring) takeJobs() []func(*applier) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

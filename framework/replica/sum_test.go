@@ -60,8 +60,7 @@ type sumShared struct {
 	wrongState uint64
 	extra      uint64 // added to the sum with every command
 	digest     bool
-	double     bool // this version adds every number twice
-	process    *fsm.Process
+	double     bool   // this version adds every number twice
 	version    string // "" means "1"
 }
 
@@ -141,7 +140,7 @@ func (m *sumMachine) Open(ctx context.Context) (fsm.Opened, error) {
 	}
 	m.shared.mu.Lock()
 	defer m.shared.mu.Unlock()
-	return fsm.Opened{Name: "sum", Version: cmp.Or(m.shared.version, "1"), Host: m.shared.host, Lost: m.shared.lost, Process: m.shared.process,
+	return fsm.Opened{Name: "sum", Version: cmp.Or(m.shared.version, "1"), Host: m.shared.host, Lost: m.shared.lost,
 		Capabilities: fsm.Capabilities{Ticks: m.shared.ticks, Durable: m.shared.durable, Digest: m.shared.digest}}, nil
 }
 

@@ -298,7 +298,7 @@ func (r *member) leads() bool {
 
 // propose reports false if the replica is not running.
 func (r *member) propose(c *call, data []byte) bool {
-	e, h := r.running()
+	e, _ := r.running()
 	if e == nil {
 		return false
 	}
@@ -306,9 +306,7 @@ func (r *member) propose(c *call, data []byte) bool {
 		data = c.stamp(data)
 	}
 	c.batch[0].Data = data
-	if h.executor == nil || !h.executor.gate.hold(e, c.batch[:]) {
-		e.Propose(c.batch[:])
-	}
+	e.Propose(c.batch[:])
 	return true
 }
 

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"runtime"
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
@@ -17,7 +16,6 @@ import (
 // only with large batches does it show the highest rate that a group can reach.
 type executor struct {
 	host *host
-	gate gate
 	wake chan struct{}
 	done chan struct{} // closed when the goroutine has ended
 
@@ -101,53 +99,9 @@ func (x *executor) hash(batch []engine.Entry) {
 	}
 }
 
-// answer wakes the callers of the executed commands. If they are many, it holds their next commands
-// meanwhile, like a group. Without that, the rate is lower.
+// answer wakes the callers of the executed commands.
 func (x *executor) answer(through engine.Position) {
-	const manyCallers = 128
-	h := x.host
-	h.mu.Lock()
-	many := len(h.late) >= manyCallers
-	if many {
-		x.gate.close()
-	}
-	h.reach(through)
-	h.mu.Unlock()
-	if many {
-		runtime.Gosched()
-		x.gate.open()
-	}
-}
-
-// gate holds proposals while it is closed.
-type gate struct {
-	mu     sync.Mutex
-	closed bool
-	held   []engine.Proposal
-	engine engine.Engine // gets the held proposals
-}
-
-func (g *gate) close() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.closed = true
-}
-
-func (g *gate) open() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.held) > 0 {
-		g.engine.Propose(g.held)
-	}
-	g.closed, g.held = false, g.held[:0]
-}
-
-// hold returns false if the gate is open.
-func (g *gate) hold(e engine.Engine, batch []engine.Proposal) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
-		g.engine, g.held = e, append(g.held, batch...)
-	}
-	return g.closed
+	x.host.mu.Lock()
+	defer x.host.mu.Unlock()
+	x.host.reach(through)
 }
