@@ -4,7 +4,7 @@
 // to the core which writes, messages and ticks have happened.
 //
 // Read driver.go first: one loop owns the core and carries out its output. Then:
-//   - loop.go: how input reaches the loop, and which goroutine runs it
+//   - loop.go: how input reaches the loop
 //   - engine.go: start and stop
 //   - propose.go, pending.go: how proposals become batches, and how each proposal gets
 //     exactly one outcome

@@ -29,9 +29,6 @@ func (e *replica) checkLoop() {
 			e.endRestOf(m.ID)
 		}
 	}
-	if r := e.inReader.Swap(nil); r != nil {
-		go r.conn.Close() // groups that start later need a reader, and the next connection gets a new one
-	}
 	if !e.hangs.Swap(true) {
 		go e.refuseWhileHanging() // in its own goroutine, because the loop may hang with the lock of the inbox
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -147,46 +146,6 @@ func TestHangSparesOtherGroups(t *testing.T) {
 			t.Errorf("the other group on the node has committed up to %d, want 1", s.Commit)
 		}
 	})
-}
-
-// TestHangSparesLaterGroups: the loop of a node's only group hangs in the reader of a connection (loop.go).
-// A group that starts later still gets its messages.
-func TestHangSparesLaterGroups(t *testing.T) {
-	for place := range 3 { // the hanging node may have dialed the connection or accepted it
-		bubble(t, 3, func(t *testing.T, c *cluster) {
-			c.Start()
-			hanging, lead := c.Nodes[place], c.Nodes[(place+1)%3]
-			if old := c.Leader(); old != lead {
-				if err := old.E.Transfer(t.Context(), lead.ID); err != nil {
-					t.Fatal(err)
-				}
-			}
-			c.Leader(lead)
-			e, end := hanging.E, make(chan struct{})
-			e.enqueue(func() { e.host = hangingHost{hanging.Host, func() bool { return e.inReader.Load() != nil }, end} })
-			c.Until("a reader hangs", func() bool {
-				lead.Write("a")
-				synctest.Wait()
-				return e.inReader.Load() != nil
-			})
-			others := c.moreGroups(1)
-			defer c.closeAll(others)
-			defer close(end)
-			if next := others[(place+1)%3]; leaderOf(others) != next {
-				c.Until("the leaders are on one node", func() bool {
-					_ = leaderOf(others).Transfer(t.Context(), lead.ID) // fails while the node is not connected
-					time.Sleep(time.Second)
-					return leaderOf(others) == next
-				})
-			}
-			synctest.Wait() // the status shows a new leader just before the leader accepts commands
-			leaderOf(others).Propose([]engine.Proposal{{Kind: engine.KindCommand, Data: []byte("b"), Ref: 1}})
-			time.Sleep(2 * time.Second)
-			if s := others[place].Status(); s.Commit != 1 {
-				t.Errorf("the new group on node %s has committed up to %d, want 1", hanging.ID, s.Commit)
-			}
-		})
-	}
 }
 
 // TestHangEndsWithStop: the node finds that a replica hangs, but the replica has continued and

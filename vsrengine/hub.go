@@ -38,9 +38,9 @@ type hub struct {
 	groups map[engine.UUID]*replica // the replicas that accept messages
 	awake  map[*replica]bool        // the replicas that need ticks; those of idle groups need none
 
-	// Every message needs these facts, so they can be read without a lock. They change under mu.
-	only         atomic.Pointer[replica] // the replica in "groups", if there is exactly one
-	severalAwake atomic.Bool             // "awake" has more than one replica
+	// severalAwake is true if "awake" has more than one replica. It changes under mu, and every
+	// message reads it without the lock.
+	severalAwake atomic.Bool
 }
 
 // frameLimits bound one frame. They are checked before memory is allocated for the
@@ -64,7 +64,6 @@ func (e *replica) joinHub(all *enginekit.Hubs[*hub]) error {
 	_, taken := h.groups[id]
 	if !taken {
 		h.groups[id] = e
-		h.publish()
 	}
 	h.mu.Unlock()
 	if taken {
@@ -78,22 +77,10 @@ func (h *hub) leave(e *replica) {
 	h.mu.Lock()
 	delete(h.groups, e.conf.Group.ID)
 	delete(h.awake, e)
-	h.publish()
+	h.severalAwake.Store(len(h.awake) > 1)
 	h.mu.Unlock()
 	h.wakes.freeSlot(e)
 	h.Leave()
-}
-
-// publish updates the fields "only" and severalAwake. The caller holds mu.
-func (h *hub) publish() {
-	var only *replica
-	if len(h.groups) == 1 {
-		for _, e := range h.groups {
-			only = e
-		}
-	}
-	h.only.Store(only)
-	h.severalAwake.Store(len(h.awake) > 1)
 }
 
 // setAwake records whether a replica needs ticks.
@@ -104,7 +91,7 @@ func (h *hub) setAwake(e *replica, on bool) {
 	} else {
 		delete(h.awake, e)
 	}
-	h.publish()
+	h.severalAwake.Store(len(h.awake) > 1)
 	first := on && len(h.awake) == 1 // while another replica is awake, the hub sleeps only briefly
 	h.mu.Unlock()
 	if first {
@@ -140,9 +127,6 @@ func (h *hub) appendAwake(to []*replica) []*replica {
 }
 
 func (h *hub) group(id [16]byte) *replica {
-	if e := h.only.Load(); e != nil && e.conf.Group.ID == id {
-		return e
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.groups[id]

@@ -9,11 +9,8 @@ import (
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
-// The loop passes input to the core and carries out the core's output (driver.go). One goroutine at a
-// time runs an iteration of the loop: the goroutine that holds the token in replica.turn. Usually
-// that is the replica's own goroutine. But waking it costs more than a short iteration. So the
-// journal's writer runs an iteration itself if the token is free, and so does the reader of a
-// connection if the node has only this group.
+// The loop passes input to the core and carries out the core's output (driver.go). It runs in the
+// replica's own goroutine. Other goroutines leave their input in the mail, and wake it.
 
 // mail holds what other goroutines have left for the loop.
 type mail struct {
@@ -68,18 +65,12 @@ func (e *replica) addCall(f func()) bool {
 	return true
 }
 
-// onDurable is called by the journal's writer. Messages that wait may bring new entries. The writer should
-// be free to write those at once, so it runs the loop only if there are no messages.
+// onDurable is called by the journal's writer.
 func (e *replica) onDurable(t vsr.Ticket) {
 	e.mail.mu.Lock()
 	e.mail.durable = max(e.mail.durable, t)
-	busy := len(e.mail.messages) > 0
 	e.mail.mu.Unlock()
-	if busy {
-		e.wake()
-	} else {
-		e.iterateOrWake(nil)
-	}
+	e.wake()
 }
 
 // onTicks is called by the hub while the replica does not rest. It wakes the loop if the
@@ -120,38 +111,14 @@ func (e *replica) onConnect(from engine.NodeID) {
 	e.hub.wakes.add(e)
 }
 
-// run is the replica's own goroutine. It has the token when it begins, and keeps it when it ends.
+// run is the replica's goroutine. It counts its turns, so that the hub can see whether an iteration
+// ends (hang.go).
 func (e *replica) run() {
 	defer context.AfterFunc(e.Context(), e.wake)() // cheaper than a select in each iteration
 	for !e.HasStopped() {
-		e.countedIteration()
-		<-e.turn
+		e.turns.Add(1)
+		e.iterate()
+		e.turns.Add(1)
 		<-e.wakeUp
-		e.turn <- struct{}{}
 	}
-}
-
-// iterateOrWake runs an iteration in the calling goroutine: that of a reader, or of the journal's writer
-// if the argument is nil. If another goroutine has the token, it leaves the iteration to the replica's own
-// goroutine.
-func (e *replica) iterateOrWake(r *reader) {
-	select {
-	case e.turn <- struct{}{}:
-	default:
-		e.wake()
-		return
-	}
-	if !e.HasStopped() {
-		e.inReader.Store(r)
-		e.countedIteration()
-		e.inReader.Store(nil)
-	}
-	<-e.turn
-}
-
-// countedIteration lets the hub see whether the iteration ends (hang.go).
-func (e *replica) countedIteration() {
-	e.turns.Add(1)
-	e.iterate()
-	e.turns.Add(1)
 }

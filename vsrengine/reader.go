@@ -102,12 +102,9 @@ func (r *reader) deliver(items []wire.Item) {
 		}
 		if e := r.h.group(items[0].Group); e != nil {
 			e.receive(r.back.to, items[:n])
-			switch {
-			case r.h.only.Load() == e:
-				e.iterateOrWake(r)
-			case slices.ContainsFunc(items[:n], isMessage):
-				e.wake() // this reader serves other groups too, which must continue if e's loop hangs
-			default:
+			if slices.ContainsFunc(items[:n], isMessage) {
+				e.wake()
+			} else {
 				r.h.wakes.add(e) // a node that connects or stops sends a hello for each of its groups
 			}
 		}
