@@ -3,7 +3,6 @@ package vsrengine
 import (
 	"context"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -241,9 +240,6 @@ func (l *lane) run() {
 			return
 		}
 		for more := true; more; {
-			if l.h.severalAwake.Load() {
-				runtime.Gosched() // lets other groups queue their heartbeats, so that one frame carries them all
-			}
 			l.sending.Lock()
 			more = l.sendAll()
 			l.sending.Unlock()

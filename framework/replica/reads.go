@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -98,13 +97,9 @@ func (b *readBatch) confirm() {
 	}
 	early := b.earlyQuestion()
 	g.consensus.readIndex(b.ctx, func(at engine.Position, err error) { b.confirmed(early, at, err) })
-	if early == nil {
-		return
+	if early != nil {
+		early.ask()
 	}
-	if len(b.reads) == 1 {
-		runtime.Gosched() // let the engine ask the quorum first, because that takes longer
-	}
-	early.ask()
 }
 
 // confirmed is called when the quorum has replied with the read index, or with an error. It returns
