@@ -184,9 +184,16 @@ func (d *dataDir) setAside(g service.GroupInfo, as string, why error) error {
 	return nil
 }
 
-// removeGroup removes a replica's directory, if there is one.
+// removeGroup removes a replica's directory, if there is one. The removal must be durable before the
+// catalogue drops the group's tombstone: a replica that came back would add its group again.
 func (d *dataDir) removeGroup(id engine.UUID) error {
-	return d.fs.RemoveAll(d.groupPath(id))
+	if err := d.fs.RemoveAll(d.groupPath(id)); err != nil {
+		return err
+	}
+	if err := d.fs.SyncDir(d.join(groupsDir)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil // the node has never had a replica
 }
 
 // mkdirTraversable creates a directory that other users may pass through but not list,
