@@ -38,11 +38,9 @@ func TestAnswersAreReadWhileTheNodeReadsNothing(t *testing.T) {
 	defer context.AfterFunc(ctx, func() { far.Close() })()
 	s := &stream{
 		n: &node{c: &Client{cfg: Config{InFlightMax: callers, InFlightBytes: 2 * callers * bytes}}}, cancel: func() {},
-		t: framesTransport{frames.New(conn, messageBytesMax), conn}, direct: true,
-		wake: make(chan struct{}, 1), room: make(chan struct{}, 1), dead: make(chan struct{}),
+		dead: make(chan struct{}),
 	}
-	s.wg.Go(s.sendLoop)
-	s.wg.Go(s.receiveLoop)
+	s.start(framesTransport{frames.New(conn, messageBytesMax), conn}, bufferBytes)
 	var all sync.WaitGroup
 	for range callers {
 		all.Go(func() {

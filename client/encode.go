@@ -5,9 +5,23 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/pipeline"
 )
 
 var errSilent = errors.New("the node is silent")
+
+// abandoned returns the errors of a call whose caller has stopped waiting.
+func abandoned(cause error) pipeline.Errors {
+	return pipeline.Errors{
+		Sent:   lost(cause),
+		Unsent: &Error{Code: pb.CodeDeadline, Message: "the caller stopped waiting before the request was sent: " + cause.Error(), cause: cause},
+	}
+}
+
+// ended returns the errors of the calls of a stream that has ended.
+func ended(why *Error) pipeline.Errors {
+	return pipeline.Errors{Sent: broken(why), Unsent: unsent(why)}
+}
 
 // unsent is the error of a call that was still queued when its stream ended.
 func unsent(why *Error) *Error {

@@ -2,14 +2,17 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/pipeline"
 )
 
 // cannedConn is a connection that returns the bytes of r and discards what is written to it.
@@ -56,7 +59,7 @@ func FuzzUpgrade(f *testing.F) {
 // counters stay correct.
 func FuzzDeliver(f *testing.F) {
 	for _, m := range []*pb.StreamResponse{
-		{}, {Runs: []*pb.OutcomeRun{{History: []byte("short"), Outcomes: []*pb.Outcome{{Id: 1 << 32}, {Id: 1 << 32}, {Id: 1<<32 | 1, Failure: &pb.Error{Code: "busy"}}, {Id: 1<<32 | 99}, {Id: 2}}}}},
+		{}, {Runs: []*pb.OutcomeRun{{History: []byte("short"), Outcomes: []*pb.Outcome{{Id: 1}, {Id: 1}, {Id: 2, Failure: &pb.Error{Code: "busy"}}, {Id: 99}, {}}}}},
 	} {
 		b, err := proto.Marshal(m)
 		if err != nil {
@@ -69,24 +72,16 @@ func FuzzDeliver(f *testing.F) {
 		if proto.Unmarshal(raw, m) != nil {
 			return
 		}
-		s := &stream{room: make(chan struct{}, 1)}
-		var waiting [3]*call
-		for i := range waiting {
-			waiting[i] = &call{done: make(chan struct{}, 1)}
-			s.addLocked(waiting[i], 10, false)
+		s := &stream{calls: pipeline.New[request, answer](pipeline.Config[request]{RequestsMax: 3, Size: func(*request) int { return 0 }})}
+		var answers [3]int
+		if _, err := s.calls.Start(context.Background(), 3, func(int) request { return request{} }, func(i int, _ answer, _ error) { answers[i]++ }); err != nil {
+			t.Fatal(err)
 		}
+		s.calls.Take(func(uint64, *request) bool { return true })
 		s.deliver(m)
 		s.deliver(m)
-		left := 0
-		for _, c := range waiting {
-			select {
-			case <-c.done:
-			default:
-				left++
-			}
-		}
-		if s.inFlight != left || s.bytes != 10*left || len(s.free) != len(waiting)-left {
-			t.Fatalf("%d calls are waiting; the counters say %d calls and %d bytes", left, s.inFlight, s.bytes)
+		if open, _ := s.calls.Len(); slices.Max(answers[:]) > 1 || open+answers[0]+answers[1]+answers[2] != 3 {
+			t.Fatalf("the calls got %v answers, and %d are in flight", answers, open)
 		}
 	})
 }

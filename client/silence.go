@@ -29,10 +29,8 @@ func (s *stream) watch() {
 		if idle += every; s.heard.Load() != heard {
 			idle = 0
 		}
-		s.mu.Lock()
-		due := s.inFlight > 0 || s.n.silence() > 0 || idle >= pingAfter
-		s.ping = s.ping || due
-		s.mu.Unlock()
+		inFlight, _ := s.calls.Len()
+		due := inFlight > 0 || s.n.silence() > 0 || idle >= pingAfter
 		if now := s.heard.Load(); !due || now != heard {
 			silent, heard = 0, now
 		} else {
@@ -48,21 +46,9 @@ func (s *stream) watch() {
 		}
 		if silent > limit/2 && s.n.c.hasOthers() {
 			s.n.markSilent()
-			s.failRetrySafe()
+			s.calls.Fail(ended(lost(errSilent)), func(r *request, _ bool) bool { return r.retrySafe })
 		}
-		notify(s.wake)
+		s.ping.Store(true)
+		s.calls.Wake()
 	}
-}
-
-// failRetrySafe fails the calls that are safe to retry, so that their callers ask other
-// nodes.
-func (s *stream) failRetrySafe() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i := range s.slots {
-		if sl := &s.slots[i]; sl.c != nil && sl.retrySafe {
-			s.failLocked(i, lost(errSilent))
-		}
-	}
-	notify(s.room)
 }
