@@ -22,7 +22,7 @@ import (
 // node. The test decides this service's answers.
 type laneRig struct {
 	peerpb.UnimplementedPeerServer
-	t       *testing.T
+	t       testing.TB
 	peers   *Pool
 	got     chan *peerpb.Op
 	answers chan *peerpb.Outcome
@@ -100,7 +100,7 @@ func newLaneRig(t *testing.T, limits Limits) *laneRig {
 	return newRig(t, limits, func(r *laneRig) peerpb.PeerServer { return r })
 }
 
-func newRig(t *testing.T, limits Limits, service func(*laneRig) peerpb.PeerServer) *laneRig {
+func newRig(t testing.TB, limits Limits, service func(*laneRig) peerpb.PeerServer) *laneRig {
 	before := goleak.IgnoreCurrent()
 	r := &laneRig{
 		t: t, got: make(chan *peerpb.Op, 64), answers: make(chan *peerpb.Outcome, 64),
@@ -337,5 +337,26 @@ func TestErrorsRoundTrip(t *testing.T) {
 	}
 	if got := CallError("n", lost, false, true); engine.HappenedOf(got) != engine.No {
 		t.Errorf("a read: %v", got)
+	}
+}
+
+// Submit forwards the chosen commands, and reports their results under their own indexes.
+func TestLaneForwardsChosenCommands(t *testing.T) {
+	r := newLaneRig(t, Limits{Ops: 1, Bytes: 1000})
+	p, err := r.peers.Get(node(2))
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := make(chan laneAnswer, 2)
+	cs := []service.Command{command("a"), command("b"), command("c")}
+	p.Lane.Submit(t.Context(), engine.UUID{7}, cs, []int{2, 0}, func(i int, rec service.Receipt, err error) { out <- laneAnswer{i, rec, err} })
+	op := <-r.got
+	r.answers <- &peerpb.Outcome{Ref: op.Ref, Value: op.Data}
+	if a, c := <-out, <-out; a.i != 0 || !errors.Is(a.err, engine.ErrBusy) || c.i != 2 || string(c.r.Value) != "c" {
+		t.Fatalf("%+v, %+v", a, c)
+	}
+	go func() { r.answers <- &peerpb.Outcome{Ref: (<-r.got).Ref, Number: 5} }()
+	if rec, err := p.Lane.Do(t.Context(), engine.UUID{7}, command("d")); err != nil || rec.Token.Number != 5 {
+		t.Fatalf("%+v, %v", rec, err)
 	}
 }

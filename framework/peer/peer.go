@@ -23,7 +23,7 @@ import (
 // The peer service carries all calls between nodes except replication. It is gRPC over
 // engine.Streams, which provides TLS, the nodes' identity and injected faults. This
 // file contains the connections, lane.go the forwarded commands, queries.go the forwarded
-// reads, and errors.go the encoding of errors.
+// reads, link.go the stream under each of these, and errors.go the encoding of errors.
 
 const (
 	peerMessageBytesMax = 2*service.CommandBytesMax + 1<<20
@@ -143,7 +143,7 @@ type Peer struct {
 	bulkConn *grpc.ClientConn
 	Bulk     peerpb.PeerClient
 	Lane     *lane
-	queries  *queryLane
+	reads    *readStream
 }
 
 // Get returns the peer. It opens no connection.
@@ -154,7 +154,7 @@ func (ps *Pool) Get(id engine.NodeID) (*Peer, error) {
 		return p, nil
 	}
 	if ps.ctx.Err() != nil {
-		return nil, engine.ErrStopped.Because("this node is shutting down")
+		return nil, errClosing
 	}
 	conn, err := ps.connect(id)
 	if err != nil {
@@ -166,7 +166,7 @@ func (ps *Pool) Get(id engine.NodeID) (*Peer, error) {
 		return nil, err
 	}
 	p := &Peer{Node: id, conn: conn, PeerClient: peerpb.NewPeerClient(conn), bulkConn: bulk, Bulk: peerpb.NewPeerClient(bulk)}
-	p.Lane, p.queries = newLane(ps, p), newQueryLane(ps, p)
+	p.Lane, p.reads = newLane(ps, p), newReadStream(ps, p)
 	ps.byNode[id] = p
 	return p, nil
 }
@@ -190,8 +190,8 @@ func (ps *Pool) connect(id engine.NodeID) (*grpc.ClientConn, error) {
 	)
 }
 
-// Close ends every connection and waits until the goroutines of all lanes (see lane.go)
-// have ended.
+// Close ends every connection and waits until every forwarded command and read has its
+// result.
 func (ps *Pool) Close() {
 	ps.cancel()
 	ps.mu.Lock()

@@ -2,239 +2,113 @@ package peer
 
 import (
 	"context"
-	"runtime"
-	"sync"
+	"errors"
 	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
-	"google.golang.org/grpc"
+	"github.com/diarchy/diarchy/internal/pipeline"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
 
-// queryLane forwards reads to one node, in batches on one stream. A call of its own for each
+// readStream forwards reads to one node, in batches on one stream. A call of its own for each
 // read would cost several times as much CPU time.
-//
-// Invariants, under mu:
-//   - each read in the map "waiting" is in the queue, or was sent on the current stream;
-//   - queueBytes is the size of the queries in the queue.
-type queryLane struct {
-	ps   *Pool
-	peer *Peer
-	wake chan struct{} // capacity 1: the queue has reads, or the stream broke
-
-	mu         sync.Mutex
-	last       uint64 // ref of the newest read
-	queue      []*peerpb.QueryRequest
-	queueBytes int
-	waiting    map[uint64]*queryCall
-	running    bool
-	closed     bool
-	retryAt    time.Time // when to try the stream again if the node is of an older release; else zero
-}
-
-type queryCall struct {
-	done  chan struct{} // capacity 1
-	reply *peerpb.QueryReply
-	err   error
+type readStream struct {
+	link[*peerpb.QueryRequest, *peerpb.QueryReply, peerpb.QueryBatch, peerpb.QueryReplies]
+	batch   []*peerpb.QueryRequest    // the message that pack fills
+	retryAt atomic.Pointer[time.Time] // when to try the stream again if the node is of an older release
 }
 
 const (
-	// laneQueryBytes is the largest query on the lane. Larger ones use a call of their own, so
+	// streamQueryBytes is the largest query on the stream. Larger ones use a call of their own, so
 	// that they do not delay others.
-	laneQueryBytes = 64 << 10
-	// laneQueries is how many reads may wait for answers on the lane. Further ones use calls of their
+	streamQueryBytes = 64 << 10
+	// streamReads is how many reads may wait for answers on the stream. Further ones use calls of their
 	// own. The reason: while twice this number of reads is unanswered, the other node receives no
 	// more of them. So without the limit, reads that wait for one group's hung machine could block
 	// the reads of all groups.
-	laneQueries = 4096
-	// retryLaneAfter is how long reads use single calls after the node has turned out to be of an
+	streamReads = 4096
+	// streamReadBytes is the same limit for the bytes of their queries.
+	streamReadBytes = 16 << 20
+	// retryStreamAfter is how long reads use single calls after the node has turned out to be of an
 	// older release.
-	retryLaneAfter = time.Minute
+	retryStreamAfter = time.Minute
 )
 
-func newQueryLane(ps *Pool, p *Peer) *queryLane {
-	return &queryLane{ps: ps, peer: p, wake: make(chan struct{}, 1), waiting: map[uint64]*queryCall{}}
+// errOwnCall means that a read cannot use the stream.
+var errOwnCall = errors.New("the read needs a call of its own")
+
+func newReadStream(ps *Pool, p *Peer) *readStream {
+	s := &readStream{}
+	s.link = link[*peerpb.QueryRequest, *peerpb.QueryReply, peerpb.QueryBatch, peerpb.QueryReplies]{
+		ps: ps, node: p.Node, open: p.Queries, pack: s.pack, unpack: s.unpack, lost: s.lost,
+	}
+	s.start(pipeline.Config[*peerpb.QueryRequest]{
+		RequestsMax: streamReads, BytesMax: streamReadBytes,
+		Size:   func(q **peerpb.QueryRequest) int { return len((*q).Data) },
+		Cancel: func(ref uint64) { s.batch = append(s.batch, &peerpb.QueryRequest{Ref: ref, Cancel: true}) },
+		Expired: func(error) pipeline.Errors {
+			err := engine.ErrDeadline.Because("node %s did not answer in time", p.Node)
+			return pipeline.Errors{Sent: err, Unsent: err}
+		},
+	})
+	return s
 }
 
-// ask forwards a read and waits for its answer. The result "sent" is false if the read must use
-// a call of its own.
-func (l *queryLane) ask(ctx context.Context, m *peerpb.QueryRequest) (reply *peerpb.QueryReply, sent bool, err error) {
-	c := &queryCall{done: make(chan struct{}, 1)}
-	if !l.add(m, c) {
-		return nil, false, nil
+// ask forwards a read and waits for its answer. It returns errOwnCall if the read cannot use the stream.
+func (s *readStream) ask(ctx context.Context, q *peerpb.QueryRequest) (*peerpb.QueryReply, error) {
+	if at := s.retryAt.Load(); len(q.Data) > streamQueryBytes || at != nil && time.Now().Before(*at) {
+		return nil, errOwnCall
 	}
-	select {
-	case <-c.done:
-	case <-ctx.Done():
-		if l.leave(m.Ref) {
-			return nil, true, engine.ErrDeadline.Because("node %s did not answer in time", l.peer.Node)
+	reply, err := s.mux.TryDo(ctx, q)
+	if errors.Is(err, pipeline.ErrFull) {
+		err = errOwnCall
+	}
+	return reply, err
+}
+
+func (s *readStream) pack() *peerpb.QueryBatch {
+	var size messageSize
+	s.mux.Take(func(ref uint64, q **peerpb.QueryRequest) bool {
+		if !size.add(len((*q).Data)) {
+			return false
 		}
-		<-c.done // the read was answered at the same moment
-	}
-	if status.Code(c.err) == codes.Unimplemented {
-		return nil, false, nil
-	}
-	switch {
-	case c.err != nil:
-		return nil, true, CallError(l.peer.Node, c.err, false, false)
-	case c.reply.Error != nil:
-		return nil, true, errorFromWire(c.reply.Error)
-	}
-	return c.reply, true, nil
-}
-
-func (l *queryLane) add(m *peerpb.QueryRequest, c *queryCall) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(m.Data) > laneQueryBytes || l.queueBytes > LaneBatchBytes || len(l.waiting) >= laneQueries || l.closed || !l.retryAt.IsZero() && time.Now().Before(l.retryAt) {
-		return false
-	}
-	if !l.running {
-		l.running = true
-		l.ps.wg.Go(l.run)
-	}
-	l.last++
-	m.Ref = l.last
-	l.waiting[m.Ref] = c
-	l.queueLocked(m)
-	return true
-}
-
-func (l *queryLane) queueLocked(m *peerpb.QueryRequest) {
-	l.queue = append(l.queue, m)
-	l.queueBytes += len(m.Data) + queryOverhead
-	notify(l.wake)
-}
-
-// queryOverhead is about the size of a query without its data.
-const queryOverhead = 64
-
-// leave removes a read whose caller stops waiting, and cancels it on the other node. It returns
-// false if the read has its answer.
-func (l *queryLane) leave(ref uint64) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.waiting[ref] == nil {
-		return false
-	}
-	delete(l.waiting, ref)
-	l.queueLocked(&peerpb.QueryRequest{Ref: ref, Cancel: true})
-	return true
-}
-
-// run is the lane's only sender. It returns when the node closes.
-func (l *queryLane) run() {
-	var s *queryStream
-	for {
-		select {
-		case <-l.wake:
-		case <-l.ps.ctx.Done():
-			if s != nil {
-				<-s.ended
-			}
-			l.fail(WireStatus(engine.ErrStopped.Because("this node is shutting down")), true)
-			return
-		}
-		// Answers wake many callers together, and each soon sends its next read. If these callers
-		// run first, one message can carry all their reads.
-		runtime.Gosched()
-		if s != nil && s.err.Load() != nil {
-			l.fail(*s.err.Load(), false)
-			s = nil
-		}
-		for m := l.take(); m != nil; m = l.take() {
-			if s == nil {
-				var err error
-				if s, err = l.open(); err != nil {
-					l.fail(err, false)
-					break
-				}
-			}
-			if s.stream.Send(m) != nil {
-				<-s.ended
-				l.fail(*s.err.Load(), false)
-				s = nil
-			}
-		}
-	}
-}
-
-// take takes queued reads that fit into one message. It returns nil if there are none.
-func (l *queryLane) take() *peerpb.QueryBatch {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := min(len(l.queue), LaneBatchOps)
-	if n == 0 {
+		(*q).Ref = ref
+		s.batch = append(s.batch, *q)
+		return true
+	})
+	if len(s.batch) == 0 {
 		return nil
 	}
-	m := &peerpb.QueryBatch{Queries: l.queue[:n:n]}
-	for _, q := range m.Queries {
-		l.queueBytes -= len(q.Data) + queryOverhead
-	}
-	if l.queue = l.queue[n:]; len(l.queue) == 0 {
-		l.queue = nil
-	}
+	m := &peerpb.QueryBatch{Queries: s.batch}
+	s.batch = nil
 	return m
 }
 
-// fail ends all reads with an error. Reads change nothing, so their callers may ask again.
-func (l *queryLane) fail(err error, closed bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.closed = closed
-	l.retryAt = time.Time{}
-	if status.Code(err) == codes.Unimplemented {
-		l.retryAt = time.Now().Add(retryLaneAfter)
-	}
-	l.queue, l.queueBytes = nil, 0
-	for ref, c := range l.waiting {
-		delete(l.waiting, ref)
-		c.err = err
-		c.done <- struct{}{}
-	}
-}
-
-// queryStream is one stream of reads. At its end, err gets the reason, and then the channel
-// "ended" is closed.
-type queryStream struct {
-	stream grpc.BidiStreamingClient[peerpb.QueryBatch, peerpb.QueryReplies]
-	err    atomic.Pointer[error]
-	ended  chan struct{}
-}
-
-func (l *queryLane) open() (*queryStream, error) {
-	stream, err := l.peer.Queries(l.ps.ctx)
-	if err != nil {
-		return nil, err
-	}
-	s := &queryStream{stream: stream, ended: make(chan struct{})}
-	go l.receive(s)
-	return s, nil
-}
-
-func (l *queryLane) receive(s *queryStream) {
-	defer close(s.ended)
-	for {
-		m, err := s.stream.Recv()
-		if err != nil {
-			s.err.Store(&err)
-			notify(l.wake)
-			return
+func (s *readStream) unpack(m *peerpb.QueryReplies) {
+	for _, r := range m.Replies {
+		if r.Error != nil {
+			s.mux.Receive(r.Ref, nil, errorFromWire(r.Error))
+		} else {
+			s.mux.Receive(r.Ref, r, nil)
 		}
-		l.mu.Lock()
-		for _, r := range m.Replies {
-			if c := l.waiting[r.Ref]; c != nil {
-				delete(l.waiting, r.Ref)
-				c.reply = r
-				c.done <- struct{}{}
-			}
-		}
-		l.mu.Unlock()
 	}
+}
+
+// lost returns the error of reads whose stream broke. Reads change nothing, so their callers may ask
+// again.
+func (s *readStream) lost(why error) error {
+	switch {
+	case s.ps.ctx.Err() != nil:
+		return errClosing
+	case status.Code(why) == codes.Unimplemented:
+		s.retryAt.Store(new(time.Now().Add(retryStreamAfter)))
+		return errOwnCall
+	}
+	return CallError(s.node, why, false, false)
 }
 
 // QueryGroup forwards a read. A failed read has changed nothing.
@@ -243,8 +117,8 @@ func (p *Peer) QueryGroup(ctx context.Context, group engine.UUID, q service.Read
 		Group: group[:], Data: q.Data, Consistency: uint32(q.Consistency),
 		AfterHistory: q.After.History[:], AfterNumber: q.After.Number,
 	}
-	reply, sent, err := p.queries.ask(ctx, m)
-	if !sent {
+	reply, err := p.reads.ask(ctx, m)
+	if errors.Is(err, errOwnCall) {
 		if reply, err = p.Query(ctx, m); err != nil {
 			err = CallError(p.Node, err, false, false)
 		}

@@ -150,13 +150,13 @@ func TestReadsAreForwardedToAnOlderRelease(t *testing.T) {
 			t.Fatalf("%+v", got)
 		}
 	}
-	if p, err := r.peers.Get(node(2)); err != nil || p.queries.retryAt.IsZero() {
+	if p, err := r.peers.Get(node(2)); err != nil || p.reads.retryAt.Load() == nil {
 		t.Fatalf("the second read tried the missing method again (%v)", err)
 	}
 }
 
 // busyNode answers a read that arrives as a call of its own. It does not answer reads that arrive
-// on the stream that all reads share (queryLane).
+// on the stream that all reads share (readStream).
 type busyNode struct{ *queryRig }
 
 func (busyNode) Query(_ context.Context, q *peerpb.QueryRequest) (*peerpb.QueryReply, error) {
@@ -165,16 +165,15 @@ func (busyNode) Query(_ context.Context, q *peerpb.QueryRequest) (*peerpb.QueryR
 
 // The reads of one group wait for its hung machine. Reads of other groups must still be answered.
 func TestReadsPastHungReads(t *testing.T) {
-	r := &queryRig{got: make(chan *peerpb.QueryRequest, 2*laneQueries), replies: make(chan *peerpb.QueryReply)}
+	r := &queryRig{got: make(chan *peerpb.QueryRequest, 2*streamReads), replies: make(chan *peerpb.QueryReply)}
 	newRig(t, Limits{Ops: 10, Bytes: 1000}, func(l *laneRig) peerpb.PeerServer { r.laneRig = l; return busyNode{r} })
 	p, err := r.peers.Get(node(2))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range laneQueries {
-		if !p.queries.add(&peerpb.QueryRequest{}, &queryCall{done: make(chan struct{}, 1)}) {
-			t.Fatal("the lane refused a read before its limit")
-		}
+	hung := func(int) *peerpb.QueryRequest { return &peerpb.QueryRequest{} }
+	if _, err := p.reads.mux.Start(t.Context(), streamReads, hung, func(int, *peerpb.QueryReply, error) {}); err != nil {
+		t.Fatal("the stream refused a read before its limit: ", err)
 	}
 	if got := <-r.ask(t.Context(), query("a")); got.err != nil || string(got.a.Value) != "a" {
 		t.Fatalf("%+v", got)

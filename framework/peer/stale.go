@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/pipeline"
 )
 
 // staleAfter is how long an operation waits for a node before it checks whether another
@@ -18,39 +19,37 @@ func (ps *Pool) isStale(group engine.UUID, node engine.NodeID) bool {
 	return leader != "" && leader != node
 }
 
+// watch calls failStale after the given time, unless a call is due already.
+func (l *lane) watch(after time.Duration) {
+	if l.ps.Leads != nil && !l.watched.Swap(true) {
+		time.AfterFunc(after, l.failStale)
+	}
+}
+
 // failStale fails the operations that wait for a former leader. Such a leader may be cut
 // off or paused, and would then answer too late. failStale runs on a timer, not in the goroutine
 // that sends the lane's operations, because that goroutine may itself be waiting for the former
 // leader.
 func (l *lane) failStale() {
 	gone := map[engine.UUID]bool{}
-	var stale []*laneOp
-	l.mu.Lock()
-	look := func(op *laneOp) {
-		if op.over || time.Since(op.since) < staleAfter {
-			return
+	l.mux.Fail(pipeline.Errors{
+		Sent:   engine.ErrMaybe.Because("node %s does not lead any more and has not answered: the command may have happened", l.node),
+		Unsent: engine.ErrNotLeader.Because("node %s does not lead any more", l.node),
+	}, func(op *laneOp, _ bool) bool {
+		if time.Since(op.since) < staleAfter {
+			return false
 		}
 		elsewhere, known := gone[op.group]
 		if !known {
-			elsewhere = l.ps.isStale(op.group, l.peer.Node)
+			elsewhere = l.ps.isStale(op.group, l.node)
 			gone[op.group] = elsewhere
 		}
-		if elsewhere {
-			stale = append(stale, op)
-		}
+		return elsewhere
+	})
+	l.watched.Store(false)
+	if open, _ := l.mux.Len(); open > 0 {
+		l.watch(staleAfter / 2)
 	}
-	for _, op := range l.flight {
-		look(op)
-	}
-	for _, op := range l.queue {
-		look(op)
-	}
-	if l.watched = l.count > len(stale) && !l.closed; l.watched {
-		time.AfterFunc(staleAfter/2, l.failStale)
-	}
-	l.mu.Unlock()
-	l.fail(stale, engine.ErrMaybe.Because("node %s does not lead any more and has not answered: the command may have happened", l.peer.Node),
-		engine.ErrNotLeader.Because("node %s does not lead any more", l.peer.Node))
 }
 
 var ErrStale = errors.New("the node does not lead any more")
