@@ -261,11 +261,12 @@ func (c *Client) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
 // QueryAsync runs many queries. It calls done once for each query, from any goroutine. done
 // must not block.
 func (c *Client) QueryAsync(ctx context.Context, queries []fsm.Query, done func(i int, answer []byte, err error)) {
-	if c.queries != nil && c.queries.takes(queries) {
-		c.queries.askAll(ctx, queries, done)
-		return
+	first := 0
+	if c.queries != nil {
+		first = c.queries.askAll(ctx, queries, done)
 	}
-	for i, q := range queries {
+	for i := first; i < len(queries); i++ {
+		q := queries[i]
 		q.Data = bytes.Clone(q.Data) // the read may fail, and its caller reuse the bytes, before they are sent
 		go func() {
 			answer, err := c.Query(ctx, q)

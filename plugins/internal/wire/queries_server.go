@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/pipeline"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 
@@ -17,13 +18,17 @@ import (
 type queryServer struct {
 	s    *Server
 	life context.Context
-	out  *packer
+	conn net.Conn
+
+	sender *pipeline.Sender
+	spare  []byte // the memory of answers that were written; belongs to the method send
 
 	runs chan *queryRun // passes queries to idle goroutines
 
 	mu      sync.Mutex
 	running map[uint64]*query
 	idle    int
+	answers []byte // encoded, and not yet written
 }
 
 // idleMax limits how many idle goroutines are kept for later queries. They answer sooner than new
@@ -81,8 +86,9 @@ func (s *Server) acceptQueries(l net.Listener) {
 	defer conn.Close()
 	life, end := context.WithCancel(context.Background())
 	defer end()
-	q := &queryServer{s: s, life: life, out: newPacker(conn), runs: make(chan *queryRun), running: map[uint64]*query{}}
-	go q.out.run(life)
+	q := &queryServer{s: s, life: life, conn: conn, runs: make(chan *queryRun), running: map[uint64]*query{}}
+	q.sender = pipeline.NewSender(q.send)
+	go q.sender.Run(life.Done())
 	in := bufio.NewReaderSize(conn, laneBufferBytes)
 	for {
 		b, err := q.receive(in)
@@ -223,8 +229,21 @@ func (q *queryServer) answer(n *query) {
 	q.mu.Lock()
 	delete(q.running, n.id)
 	alone := len(q.running) == 0
+	first := len(q.answers) == 0
+	q.answers = m.appendMessage(q.answers)
 	q.mu.Unlock()
-	q.out.add(&m, alone)
+	if alone || first {
+		q.sender.Send(alone)
+	}
+}
+
+// send writes the waiting answers with one system call.
+func (q *queryServer) send(bool) {
+	q.mu.Lock()
+	b := q.answers
+	q.answers = q.spare
+	q.mu.Unlock()
+	q.spare = write(q.conn, b)
 }
 
 // The fields of QueryRequest and QueryReply; see frame.go.
@@ -257,7 +276,9 @@ func (m *queryOut) size() int {
 	return n
 }
 
-func (m *queryOut) appendTo(b []byte) []byte {
+// appendMessage appends the length and the message.
+func (m *queryOut) appendMessage(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.size()))
 	b = appendBytesField(b, queryData, m.data)
 	b = appendVarintField(b, queryIndex, m.index)
 	b = appendFixedField(b, queryTime, m.time)
@@ -283,7 +304,9 @@ func (m *answerOut) size() int {
 	return n
 }
 
-func (m *answerOut) appendTo(b []byte) []byte {
+// appendMessage appends the length and the message.
+func (m *answerOut) appendMessage(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.size()))
 	b = appendBytesField(b, answerValue, m.answer)
 	if m.failure != nil {
 		b = binary.AppendUvarint(append(b, answerFailure), uint64(len(m.failure)))

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -42,7 +43,7 @@ type connected struct {
 }
 
 // connect serves a machine on unix sockets and opens it.
-func connect(t *testing.T, query func(ctx context.Context, q fsm.Query) ([]byte, error)) *connected {
+func connect(t testing.TB, query func(ctx context.Context, q fsm.Query) ([]byte, error)) *connected {
 	t.Helper()
 	dir := t.TempDir()
 	listen := func(name string) net.Listener {
@@ -213,23 +214,42 @@ func TestPluginDoesNotReadQueries(t *testing.T) {
 	defer c.end()
 	q := newQueries(c, ours)
 	ctx, cancel := context.WithCancel(t.Context())
+	const bytes = queryBytesMax / 2
+	rs := slices.Repeat([]fsm.Query{{Data: make([]byte, bytes)}}, 2*laneQueryBytes/bytes)
+	results := make(chan error, len(rs))
+	n := q.askAll(ctx, rs, func(_ int, _ []byte, err error) { results <- err })
+	if n != laneQueryBytes/bytes {
+		t.Errorf("%d of %d queries were accepted", n, len(rs))
+	}
+	if _, sent, _ := q.ask(ctx, rs[0]); sent {
+		t.Error("a query was accepted over the limit")
+	}
 	cancel()
-	refused := 0
-	for range 3 * packerBytesMax / queryBytesMax {
-		// While a query is unanswered, "ask" leaves the writing to another goroutine. Its own
-		// write would block, because nobody reads from the pipe.
-		q.mu.Lock()
-		q.unanswered++
-		q.mu.Unlock()
-		_, sent, err := q.ask(ctx, fsm.Query{Data: make([]byte, queryBytesMax-100)})
-		if !sent {
-			refused++
-		} else if !errors.Is(err, context.Canceled) {
+	for range n {
+		if err := <-results; !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
 		}
 	}
-	if refused == 0 || len(q.out.waiting) > 2*packerBytesMax || len(q.waiting) != 0 {
-		t.Errorf("%d queries refused, %d bytes and %d calls wait", refused, len(q.out.waiting), len(q.waiting))
+}
+
+// The caller of QueryAsync may reuse the bytes of its queries at once. Queries for which the lane has no
+// room are answered, too.
+func TestQueriesOverTheLimitOfTheLane(t *testing.T) {
+	c := connect(t, func(_ context.Context, q fsm.Query) ([]byte, error) { return q.Data[:1], nil })
+	const bytes = queryBytesMax / 2
+	data := slices.Repeat([]byte{1}, bytes)
+	rs := slices.Repeat([]fsm.Query{{Data: data}}, laneQueryBytes/bytes+1)
+	answers := make([][]byte, len(rs))
+	var all sync.WaitGroup
+	all.Add(len(rs))
+	c.QueryAsync(t.Context(), rs, func(i int, answer []byte, _ error) {
+		answers[i] = answer
+		all.Done()
+	})
+	clear(data)
+	all.Wait()
+	if i := slices.IndexFunc(answers, func(a []byte) bool { return string(a) != "\x01" }); i >= 0 {
+		t.Errorf("query %d got the answer %q", i, answers[i])
 	}
 }
 
@@ -276,21 +296,20 @@ func TestCloseReturnsTheMachinesError(t *testing.T) {
 	}
 }
 
-// A caller writes its query itself if no other query is unanswered. Other callers may add long queries
-// just before it writes. Then it must write nothing: if the plugin hangs, a long write would block the
-// caller, which may be the engine.
-func TestCallerWritesNothingLong(t *testing.T) {
-	var out strings.Builder
-	p := newPacker(&out)
-	p.directMax = queryBytesMax
-	p.add(&queryOut{id: 1}, true)
-	written := out.Len()
-	if written == 0 {
-		t.Error("the caller has not written its query")
-	}
-	p.add(&queryOut{id: 2, data: make([]byte, queryBytesMax)}, false)
-	p.add(&queryOut{id: 3}, true)
-	if out.Len() != written || len(p.wake) != 1 {
-		t.Errorf("the caller wrote %d bytes of others", out.Len()-written)
+// BenchmarkQueries measures queries that are asked one at a time, and in batches.
+func BenchmarkQueries(b *testing.B) {
+	c := connect(b, func(_ context.Context, q fsm.Query) ([]byte, error) { return q.Data, nil })
+	for _, n := range []int{1, 64} {
+		rs := slices.Repeat([]fsm.Query{{Data: make([]byte, 32)}}, n)
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			var all sync.WaitGroup
+			done := func(int, []byte, error) { all.Done() }
+			b.ReportAllocs()
+			for b.Loop() {
+				all.Add(n)
+				c.QueryAsync(b.Context(), rs, done)
+				all.Wait()
+			}
+		})
 	}
 }
