@@ -7,12 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"os/signal"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
@@ -25,6 +28,7 @@ import (
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
 	"github.com/diarchy/diarchy/internal/notify"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/noderig"
 	"github.com/diarchy/diarchy/server"
 )
 
@@ -43,8 +47,7 @@ type followEvent struct {
 	// groups are followed through the node n3. Each name has the engine, and then whether n3
 	// "follows", "leads" or has "none" of the replicas.
 	groups []string
-	alone  bool // clients know no other node than n3
-	busy   bool // the event takes much CPU time, so it runs after the others
+	alone  bool // clients reach no other node than n3
 	happen func(*followCluster)
 	// want is the outcome for a subscriber that was connected during the event, or that was away.
 	want func(kind followKind, retries, away bool) string
@@ -52,7 +55,7 @@ type followEvent struct {
 
 var followEvents = []followEvent{
 	{name: "rest", groups: []string{"raft-follows", "vsr-follows", "vsr-leads"},
-		happen: func(*followCluster) { time.Sleep(7 * time.Second) }, // idleness is the event
+		happen: func(*followCluster) { time.Sleep(time.Minute) }, // idleness is the event
 		want:   func(followKind, bool, bool) string { return goesOn }},
 	{name: "restore", groups: []string{"raft-follows", "vsr-none"}, happen: (*followCluster).restore,
 		want: func(kind followKind, _, _ bool) string { return pick(kind == rereads, goesOn, ended) }},
@@ -63,7 +66,7 @@ var followEvents = []followEvent{
 			}
 			return pick(away, ended, pick(kind == tails, "no_such_group", destroyed))
 		}},
-	{name: "compaction", groups: []string{"vsr-follows"}, busy: true, happen: (*followCluster).compact,
+	{name: "compaction", groups: []string{"vsr-follows"}, happen: (*followCluster).compact,
 		want: func(kind followKind, _, away bool) string {
 			return pick(away && (kind == watches || kind == tails), "compacted", goesOn)
 		}},
@@ -87,17 +90,16 @@ func pick(first bool, a, b string) string {
 // TestFollowersAreTold has every way to follow a group meet every event. Each subscriber must go on
 // without a gap, or end with the documented error.
 func TestFollowersAreTold(t *testing.T) {
-	// Not parallel with other tests: nodes that get no CPU time for seconds are rightly taken for
-	// cut off. The events mostly wait, so they run together.
-	var all sync.WaitGroup
+	// Commands listen for signals. The first to do so starts a goroutine of the runtime, which
+	// must not be in a bubble.
+	_, stop := signal.NotifyContext(t.Context(), os.Interrupt)
+	stop()
 	for _, e := range followEvents {
-		if e.busy {
-			defer t.Run(e.name, e.test)
-		} else {
-			all.Go(func() { t.Run(e.name, e.test) })
-		}
+		t.Run(e.name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, e.test)
+		})
 	}
-	all.Wait()
 }
 
 func (e followEvent) test(t *testing.T) {
@@ -132,49 +134,31 @@ func (e followEvent) test(t *testing.T) {
 	}
 }
 
-// followCluster is three nodes in this process, each with its client port.
+// followCluster is three nodes in a bubble, each with its client port.
 type followCluster struct {
-	*inprocess.Cluster
+	*noderig.Cluster
 	t       *testing.T
 	ctx     context.Context
 	event   followEvent
-	addrs   []string
-	faults  *streamnet.Faults // of n3
-	isCut   atomic.Bool
-	gossip  *notify.Signal
+	nodes   []*inprocess.Member
+	isCut   bool
 	runs    []*followRun
 	running sync.WaitGroup
 }
 
 func newFollowCluster(t *testing.T, e followEvent) *followCluster {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	c := &followCluster{t: t, ctx: ctx, event: e, faults: streamnet.NewFaults(), gossip: notify.New()}
-	var err error
-	c.Cluster, err = inprocess.New(t.TempDir(), 3)
-	c.must(err)
-	t.Cleanup(func() { c.faults.Clear(); _ = c.Close(context.Background()) })
-	var ports []net.Listener
-	for i, m := range c.Members {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		c.must(err)
-		if ports, c.addrs = append(ports, l), append(c.addrs, l.Addr().String()); !e.alone || i == 2 {
-			m.Info.ClientAddr = c.addrs[i]
-		}
-	}
-	for i, m := range c.Members {
-		c.must(m.Open(ctx, framework.NodeConfig{
-			Engines: engines, Members: func() []service.NodeInfo { return c.members(m) }, MembersChanged: c.gossip.Wait,
+	c := &followCluster{Cluster: noderig.New(t), t: t, ctx: ctx, event: e}
+	for _, name := range []string{"n1", "n2", "n3"} {
+		c.nodes = append(c.nodes, c.Serve(framework.NodeConfig{
+			Name: name, Engines: engines,
 			Machines: func(string, string) (fsm.Factory, error) {
 				return func(context.Context) (fsm.Machine, error) { return kv.New(), nil }, nil
 			},
-		}, []*streamnet.Faults{nil, nil, c.faults}[i]))
-		s, err := server.New(server.Config{Service: m.Node, RequestTimeout: 7 * time.Second})
-		c.must(err)
-		go func() { _ = s.Serve(ports[i]) }()
-		t.Cleanup(func() { _ = s.Close(ctx) })
+		}, server.Config{RequestTimeout: 7 * time.Second}))
 	}
-	t.Cleanup(func() { cancel(); c.running.Wait() })
-	c.must(c.Form(ctx))
+	t.Cleanup(func() { cancel(); c.running.Wait(); c.nodes[2].Faults.Clear() })
+	c.Form()
 	for _, group := range e.groups {
 		c.create(group)
 	}
@@ -188,26 +172,23 @@ func (c *followCluster) must(err error) {
 	}
 }
 
-// members is what gossip would tell a node.
-func (c *followCluster) members(of *inprocess.Member) []service.NodeInfo {
-	list := of.List()
-	for i := range list {
-		if c.isCut.Load() && (i == 2) != (of == c.Members[2]) {
-			list[i].Status = "failed"
-		}
+// dial connects a subscriber to a node.
+func (c *followCluster) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if c.event.alone && addr != c.nodes[2].Info.ClientAddr {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.EHOSTUNREACH}
 	}
-	return list
+	return c.Dial(ctx, network, addr)
 }
 
 func (c *followCluster) create(group string) {
 	kind, role, _ := strings.Cut(group, "-")
 	spec := service.GroupSpec{Name: group, Engine: kind, Machine: "builtin:kv", Replicas: 3}
-	if role == "none" || c.isCut.Load() {
-		spec.Replicas, spec.Nodes = 2, []engine.NodeID{c.Members[0].Info.ID, c.Members[1].Info.ID}
+	if role == "none" || c.isCut {
+		spec.Replicas, spec.Nodes = 2, []engine.NodeID{c.nodes[0].Info.ID, c.nodes[1].Info.ID}
 	}
-	n, leader := c.Members[0].Node, c.Members[0].Info
+	n, leader := c.nodes[0].Node, c.nodes[0].Info
 	if role == "leads" {
-		leader = c.Members[2].Info
+		leader = c.nodes[2].Info
 	}
 	_, err := n.Ensure(c.ctx, spec)
 	c.must(err)
@@ -223,7 +204,7 @@ func (c *followCluster) put(group, key string, value []byte) {
 	eventually.NoError(c.t, "a write to "+group, func() error {
 		ctx, cancel := context.WithTimeout(c.ctx, 5*time.Second)
 		defer cancel()
-		_, err := c.Members[0].Node.Propose(ctx, group, service.Command{Data: kv.Put(key, value, 0)})
+		_, err := c.nodes[0].Node.Propose(ctx, group, service.Command{Data: kv.Put(key, value, 0)})
 		return err
 	})
 }
@@ -243,19 +224,22 @@ func (c *followCluster) step(value string) {
 // mark returns a subscriber that has seen the group's present state.
 func (c *followCluster) mark(group string) subscriber {
 	w := kv.ContinueWatch("k", false, kv.Position{})
-	a, err := c.Members[0].Node.Query(c.ctx, group, service.ReadQuery{Data: w.Query()})
+	a, err := c.nodes[0].Node.Query(c.ctx, group, service.ReadQuery{Data: w.Query()})
 	c.must(err)
 	_, err = w.Answer(a.Value, a.Token.History)
 	c.must(err)
-	return subscriber{addr: c.addrs[2], node: c.Members[2].Node, group: group, seen: a.Token, position: w.Position().String()}
+	return subscriber{
+		addr: c.nodes[2].Info.ClientAddr, dial: c.dial, web: c.HTTP, node: c.nodes[2].Node,
+		group: group, seen: a.Token, position: w.Position().String(),
+	}
 }
 
 func (c *followCluster) restore() {
 	for _, group := range c.event.groups {
 		var backup bytes.Buffer
-		_, err := c.Members[0].Node.Backup(c.ctx, group, &backup)
+		_, err := c.nodes[0].Node.Backup(c.ctx, group, &backup)
 		c.must(err)
-		_, err = c.Members[0].Node.RestoreBackup(c.ctx, group, &backup)
+		_, err = c.nodes[0].Node.RestoreBackup(c.ctx, group, &backup)
 		c.must(err)
 		c.awaitN3(group)
 	}
@@ -264,7 +248,7 @@ func (c *followCluster) restore() {
 func (c *followCluster) createAgain() {
 	for _, group := range c.event.groups {
 		eventually.NoError(c.t, group+" is destroyed", func() error {
-			if err := c.Members[0].Node.DestroyGroup(c.ctx, group, group); !errors.Is(err, engine.ErrNoSuchGroup) {
+			if err := c.nodes[0].Node.DestroyGroup(c.ctx, group, group); !errors.Is(err, engine.ErrNoSuchGroup) {
 				return err
 			}
 			return nil
@@ -277,11 +261,11 @@ func (c *followCluster) createAgain() {
 // awaitN3 waits until n3 reads a group in its new history, unless n3 is cut off.
 func (c *followCluster) awaitN3(group string) {
 	eventually.True(c.t, "n3 knows the new history of "+group, func() bool {
-		if c.isCut.Load() {
+		if c.isCut {
 			return true
 		}
-		s, _ := c.Members[0].Node.LocalStatus(group)
-		_, err := c.Members[2].Node.Query(c.ctx, group, service.ReadQuery{Data: kv.GetQuery("k"), Consistency: service.Stale, After: service.Token{History: s.History}})
+		s, _ := c.nodes[0].Node.LocalStatus(group)
+		_, err := c.nodes[2].Node.Query(c.ctx, group, service.ReadQuery{Data: kv.GetQuery("k"), Consistency: service.Stale, After: service.Token{History: s.History}})
 		return err == nil
 	})
 }
@@ -295,18 +279,19 @@ func (c *followCluster) compact() {
 		}
 		c.step(fmt.Sprintf("<half%d>", half))
 	}
-	for _, m := range c.Members {
+	for _, m := range c.nodes {
 		_, err := m.Node.TakeSnapshot(c.ctx, group)
 		c.must(err)
 	}
 }
 
 func (c *followCluster) cut() {
-	for _, m := range c.Members[:2] {
-		c.faults.Cut(m.Info.ID, streamnet.BothWays)
+	for _, m := range c.nodes[:2] {
+		c.nodes[2].Faults.Cut(m.Info.ID, streamnet.BothWays)
+		c.nodes[2].Miss(m)
+		m.Miss(c.nodes[2])
 	}
-	c.isCut.Store(true)
-	c.gossip.Raise()
+	c.isCut = true
 }
 
 // followRun is one running subscriber.
@@ -334,7 +319,7 @@ func (c *followCluster) subscribe(mark subscriber, away bool) {
 		}
 		s.saw = func(data []byte) { r.note(string(markedValue.Find(data[:min(len(data), 200)])), nil) }
 		s.read = func() {
-			if a, err := c.Members[0].Node.Query(c.ctx, s.group, service.ReadQuery{Data: kv.GetQuery("k")}); err == nil {
+			if a, err := c.nodes[0].Node.Query(c.ctx, s.group, service.ReadQuery{Data: kv.GetQuery("k")}); err == nil {
 				s.saw(a.Value)
 			}
 		}

@@ -26,6 +26,8 @@ import (
 type subscriber struct {
 	addr  string          // of the followed node
 	node  *framework.Node // the same, as a program has it from diarchy.Node.Framework
+	dial  dialFunc
+	web   *http.Client
 	group string
 	// seen and position are where the subscriber continues. It has the history in seen only if
 	// it was away; otherwise it must learn the history by itself.
@@ -92,7 +94,7 @@ func (s *subscriber) cli(ctx context.Context, args ...string) error {
 	root.SetArgs(append(args, "--addr", s.addr))
 	root.SetOut(s)
 	root.SetErr(io.Discard)
-	return root.ExecuteContext(ctx)
+	return root.ExecuteContext(context.WithValue(ctx, dialKey{}, s.dial))
 }
 
 func (s *subscriber) watchHTTP(ctx context.Context) error {
@@ -157,7 +159,7 @@ func (s *subscriber) get(ctx context.Context, path string, history engine.UUID) 
 	if history != (engine.UUID{}) {
 		req.Header.Set("Diarchy-History", history.String())
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := s.web.Do(req)
 	if err != nil || resp.StatusCode == http.StatusOK {
 		return resp, err
 	}
@@ -169,7 +171,7 @@ func (s *subscriber) get(ctx context.Context, path string, history engine.UUID) 
 
 // waitHTTP calls WaitIndex with the JSON protocol.
 func (s *subscriber) waitHTTP(ctx context.Context) error {
-	rpc := pb.NewDiarchyClient(http.DefaultClient, "http://"+s.addr, connect.WithProtoJSON())
+	rpc := pb.NewDiarchyClient(s.web, "http://"+s.addr, connect.WithProtoJSON())
 	for req := (&pb.WaitIndexRequest{Group: s.group, After: s.seen.Number, History: s.seen.History[:], TimeoutMs: 600_000}); ; s.read() {
 		res, err := rpc.WaitIndex(ctx, req)
 		var failed *connect.Error
@@ -184,7 +186,7 @@ func (s *subscriber) waitHTTP(ctx context.Context) error {
 }
 
 func (s *subscriber) withClient(f func(*client.Group) error) error {
-	c, err := client.New(client.Config{Addresses: []string{s.addr}})
+	c, err := client.New(client.Config{Addresses: []string{s.addr}, Dial: s.dial})
 	if err != nil {
 		return err
 	}

@@ -47,6 +47,13 @@ type target struct {
 	timeout time.Duration
 }
 
+// A command whose context has a dialFunc under dialKey connects with it, and not over TCP. So
+// tests can run commands on a network in memory.
+type (
+	dialKey  struct{}
+	dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+)
+
 // setting returns the value of a flag. If the flag is not given, it returns the value of
 // the environment variable.
 func setting(cmd *cobra.Command, flag, variable string) string {
@@ -89,7 +96,8 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 		return nil, usagef("http://%s means no TLS, but --ca-file or DIARCHY_CA_FILE turns TLS on: leave one of them out", hostPort)
 	}
 	t.token, t.tls = token, security
-	t.Client, err = client.New(client.Config{Addresses: []string{t.addr}, Token: token, TLS: security})
+	dial, _ := cmd.Context().Value(dialKey{}).(dialFunc)
+	t.Client, err = client.New(client.Config{Addresses: []string{t.addr}, Token: token, TLS: security, Dial: dial})
 	return t, err
 }
 
