@@ -2,7 +2,6 @@ package framework
 
 import (
 	"iter"
-	"runtime"
 	"sync"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -29,9 +28,6 @@ func serveBatches[In, Out any, A answer](s *peerService, stream grpc.BidiStreami
 		stopping := false
 		select {
 		case <-o.wake:
-			// Many requests are often completed in a row. If they are all completed first,
-			// one message can carry all answers.
-			runtime.Gosched()
 		case err := <-ended:
 			if peer.IsEnd(err) {
 				return nil

@@ -28,22 +28,23 @@ import (
 type replica struct {
 	*enginekit.Lifecycle
 	*enginekit.Inbox
-	set     settings
-	id      raft.ServerID
-	host    engine.Host
-	log     *slog.Logger
-	dir     directory
-	lock    io.Closer // of the directory
-	disk    backend   // the opened log; raft uses it through the field "store"
-	store   *store
-	snaps   *snapstore.Store
-	trans   *transport
-	confs   *configHistory
-	fsm     *committedFSM
-	pend    *pending
-	feeding feeding
-	reads   reads
-	wal     *metrics.AtomicCollector
+	set      settings
+	id       raft.ServerID
+	host     engine.Host
+	log      *slog.Logger
+	dir      directory
+	lock     io.Closer // of the directory
+	disk     backend   // the opened log; raft uses it through the field "store"
+	store    *store
+	snaps    *snapstore.Store
+	trans    *transport
+	confs    *configHistory
+	fsm      *committedFSM
+	pend     *pending
+	feeding  feeding
+	answered answered
+	reads    reads
+	wal      *metrics.AtomicCollector
 
 	committed *commitNote
 

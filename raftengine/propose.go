@@ -1,9 +1,10 @@
 package raftengine
 
 import (
-	"runtime"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/callers"
 	"github.com/hashicorp/raft"
 )
 
@@ -16,37 +17,38 @@ type feeding struct {
 	marker  bool // propose a marker next
 }
 
-// After crowdBatches batches in a row with one proposal each, the goroutine feed assumes that
-// there is only one caller.
-const crowdBatches = 16
+// answered describes the latest report of outcomes, until the goroutine feed has waited for their
+// callers. It only affects the size of batches, so its fields need not change together.
+type answered struct {
+	callers atomic.Int64 // how many outcomes were reported
+	others  atomic.Int64 // how many proposals were still without one
+}
+
+// awaitCallers lets the callers that were answered together send their next commands.
+func (e *replica) awaitCallers() {
+	if n := int(e.answered.callers.Swap(0)); n > 1 && !e.set.stock {
+		others := int(e.answered.others.Load())
+		callers.Await(n, func() int { return e.Inbox.Held() - others })
+	}
+}
 
 // feed is the goroutine that proposes to raft.
 func (e *replica) feed() {
 	var batch []engine.Proposal
 	var logs []raft.Log
-	crowd := 0
 	for {
 		select {
 		case <-e.feedWake:
 		case <-e.Stopping():
 			return
 		}
-		// Callers whose proposals were answered together usually propose again together.
-		// Gosched lets them add their proposals first, so raft gets one large batch. Otherwise
-		// it would get a small batch now, and the rest only after the fsync of this batch. A
-		// single caller has nobody to wait for.
-		if crowd > 0 && !e.set.stock {
-			runtime.Gosched()
-		}
+		e.awaitCallers()
 		for {
 			var r *raft.Raft
 			if r, batch, logs = e.nextFeed(batch[:0], logs[:0]); len(logs) == 0 {
 				break
 			}
 			e.set.numbering.fill(batch, logs)
-			if crowd = max(crowd-1, 0); len(batch) > 1 {
-				crowd = crowdBatches
-			}
 			for i := range logs {
 				// ApplyLog blocks while raft's leader is busy and returns when raft shuts down.
 				// Its future is not needed: e.pend finds the outcomes (pending.go).
@@ -137,6 +139,10 @@ func (e *replica) finishProposalsInto(out []settled, outcomes []engine.Outcome) 
 	for i := range out {
 		outcomes[i] = out[i].Outcome
 		bytes += out[i].bytes
+	}
+	if len(outcomes) > 0 {
+		e.answered.others.Store(int64(e.Inbox.Held() - len(outcomes)))
+		e.answered.callers.Store(int64(len(outcomes)))
 	}
 	e.Inbox.Settle(outcomes, bytes)
 }

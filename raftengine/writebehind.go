@@ -3,7 +3,6 @@ package raftengine
 import (
 	"errors"
 	"math"
-	"runtime"
 
 	"github.com/hashicorp/raft"
 )
@@ -43,9 +42,6 @@ func (s *store) appendInBackground(logs []*raft.Log) error {
 	s.noteAppended(logs)
 	go func() {
 		defer close(written)
-		// Let raft send the entries first. The leader also waits for a follower's answer, which
-		// takes longer than this write.
-		runtime.Gosched()
 		if s.write(logs) != nil {
 			return // the engine stops; the entries stay marked as unwritten
 		}

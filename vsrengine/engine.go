@@ -40,12 +40,10 @@ type replica struct {
 	counts      counts
 
 	wakeUp    chan struct{}                           // buffered: holds one signal
-	turn      chan struct{}                           // holds one token while a goroutine may run the loop, and before and after the replica runs
 	due       atomic.Uint64                           // the tick of the hub's clock at which the hub must wake the loop
 	quiet     atomic.Int32                            // number of coming ticks at which the core has nothing to do, so the hub does not wake the loop for them
 	restsWith atomic.Pointer[map[engine.NodeID]*link] // the nodes whose beats replace heartbeats while this replica rests; see rest.go
 	turns     atomic.Uint64                           // how often the loop has begun or ended an iteration; so it is odd during an iteration
-	inReader  atomic.Pointer[reader]                  // the reader that runs the present iteration, or nil
 	seenTurns uint64                                  // value of "turns" at the last call of checkLoop; see hang.go
 	hangs     atomic.Bool                             // the loop hangs; see hang.go
 	mail      mail
@@ -178,14 +176,13 @@ func start(c engine.Config, all *enginekit.Hubs[*hub], s seams) (*replica, error
 func newEngine(c *engine.Config, set settings) *replica {
 	e := &replica{
 		conf: *c, set: set, id: replicaID(c.Self), seed: vsr.Seed(c.Cluster, c.Group.ID), host: c.Host, log: c.Logger,
-		wakeUp: make(chan struct{}, 1), turn: make(chan struct{}, 1), begun: time.Now(),
+		wakeUp: make(chan struct{}, 1), begun: time.Now(),
 		peers: map[vsr.ID]*peer{}, nodes: map[vsr.ID]engine.NodeID{}, links: map[vsr.ID]*link{},
 		superseded: engine.ErrNotLeader.Because("another leader's entry took the proposal's place: it did not happen"),
 		maybe:      engine.ErrMaybe.Because("leadership was lost while the proposal was on its way: it may have happened"),
 	}
 	e.Lifecycle = enginekit.NewLifecycle("vsr", c.Logger, e.end)
 	e.Inbox, e.Reads = enginekit.NewInbox(c, set.entryBytes, e.onProposal), enginekit.NewReads(e.wake)
-	e.turn <- struct{}{}
 	e.mail.calls = []func(){}
 	e.spareCalls = []func(){}
 	e.restsWith.Store(new(map[engine.NodeID]*link))
