@@ -12,9 +12,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/diarchy/diarchy/internal/files/durable"
 	"github.com/diarchy/diarchy/internal/hlog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	"github.com/diarchy/diarchy/storage"
 	wal "github.com/hashicorp/raft-wal"
 	walfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/metadb"
@@ -24,7 +24,7 @@ import (
 )
 
 func openWAL(path string, c WALConfig) (logstore.Backend, error) {
-	if err := durable.MkdirAll(path, 0o700); err != nil {
+	if err := storage.MkdirAll(storage.OS, path, 0o700); err != nil {
 		return nil, fmt.Errorf("make log directory: %w", err)
 	}
 	meta := filepath.Join(path, metadb.FileName)
@@ -50,7 +50,7 @@ func openWAL(path string, c WALConfig) (logstore.Backend, error) {
 		return nil, fmt.Errorf("open log store %s: %w", path, err)
 	}
 	// raft-wal syncs the name of a new file at the first append, but not if another process created the file.
-	if err := durable.SyncDir(path); err != nil {
+	if err := storage.OS.SyncDir(path); err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
 	return w, nil
@@ -125,7 +125,7 @@ func (f walFiles) unseal(info types.SegmentInfo) error {
 	if err := os.Rename(filepath.Join(tmp, name), filepath.Join(f.dir, name)); err != nil {
 		return err
 	}
-	return durable.SyncDir(f.dir)
+	return storage.OS.SyncDir(f.dir)
 }
 
 // readTail returns the entries of the newest file.
