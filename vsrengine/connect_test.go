@@ -168,8 +168,8 @@ func (d *dialedConns) lateWrites() (n int64) {
 	return n
 }
 
-// TestSharedSockets: on plain TCP, the readers of shared connections wait for bytes in another way
-// (wire.EachReader). Small and large commands arrive, and each node in turn can stop and return.
+// TestSharedSockets: on plain TCP, small and large commands arrive, and each node in turn can stop and
+// return.
 func TestSharedSockets(t *testing.T) {
 	c := newClusterOn(t, testnet.OverTCP(), 3)
 	defer c.Close()

@@ -60,6 +60,9 @@ func forbids(pattern, path string) bool {
 	switch {
 	case pattern == "all but std":
 		return strings.Contains(strings.SplitN(path, "/", 2)[0], ".")
+	case strings.HasPrefix(pattern, "outer"):
+		outer := []string{"raftengine/", "vsrengine/", "plugins/", "discovery", "server", "client/"}
+		return slices.ContainsFunc(outer, func(p string) bool { return pattern != "outer but "+p && forbids(p, path) })
 	case pattern == "here":
 		return ours
 	case strings.HasSuffix(pattern, "/"):
@@ -149,6 +152,10 @@ func TestForbids(t *testing.T) {
 		{"here", "github.com/hashicorp/raft", false},
 		{"here but fsm", module + "/fsm", false},
 		{"here but fsm", module + "/framework", true},
+		{"outer", module + "/vsrengine/vsr", true},
+		{"outer", module + "/framework", false},
+		{"outer but discovery", module + "/discovery", false},
+		{"outer but discovery", module + "/server", true},
 		{"plugins/", module + "/plugins/sdk", true},
 		{"plugins", module + "/plugins/sdk", false},
 		{"github.com/hashicorp/raft", "github.com/hashicorp/raft", true},
