@@ -126,8 +126,10 @@ func (s *stream) do(ctx context.Context, r request) (answer, *Error) {
 	if errors.Is(err, pipeline.ErrFull) {
 		return answer{}, &Error{Code: pb.CodeDeadline, Message: "too many requests are in flight, and the caller stopped waiting: " + ctx.Err().Error(), cause: ctx.Err()}
 	}
-	e, _ := errors.AsType[*Error](err)
-	return ans, e
+	if e, ok := errors.AsType[*Error](err); ok {
+		return ans, new(*e) // the calls of a broken stream share one error, and their callers may change it
+	}
+	return ans, nil
 }
 
 // send sends the queued requests that fit into one message. An empty message is a ping.

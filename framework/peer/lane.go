@@ -15,7 +15,7 @@ import (
 )
 
 // Limits are the largest numbers of commands, and of their bytes, that may wait to be forwarded to
-// one node or wait for its answers.
+// one node or wait for its answers. A longer command is accepted if it is alone.
 type Limits struct{ Ops, Bytes int }
 
 // The limits of one message with forwarded commands or reads, or with their answers.
@@ -107,6 +107,8 @@ func (l *lane) pack() *peerpb.Ops {
 	return &peerpb.Ops{Ops: ops}
 }
 
+// wire returns a message that shares no memory with the command. It is encoded later, and by then the
+// caller may have given up and reused its bytes.
 func (c *laneOp) wire(ref uint64) *peerpb.Op {
 	w := &struct {
 		op      peerpb.Op
@@ -114,7 +116,7 @@ func (c *laneOp) wire(ref uint64) *peerpb.Op {
 		session service.SessionID
 	}{group: c.group, session: c.Session.ID}
 	op := &w.op
-	op.Ref, op.Group, op.Data, op.Measure = ref, w.group[:], c.Data, c.Measure
+	op.Ref, op.Group, op.Data, op.Measure = ref, w.group[:], slices.Clone(c.Data), c.Measure
 	if w.session != (service.SessionID{}) {
 		op.Session, op.Seq, op.AckedBelow = w.session[:], c.Session.Seq, c.Session.AckedBelow
 	}

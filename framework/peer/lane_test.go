@@ -360,3 +360,13 @@ func TestLaneForwardsChosenCommands(t *testing.T) {
 		t.Fatalf("%+v, %v", rec, err)
 	}
 }
+
+// A message is encoded after its command was taken from the queue. The caller may have given up by then.
+func TestForwardedCommandKeepsItsBytes(t *testing.T) {
+	c := laneOp{Command: service.Command{Data: []byte("given")}}
+	op := c.wire(1)
+	copy(c.Data, "reuse")
+	if string(op.Data) != "given" {
+		t.Errorf("%q would be sent", op.Data)
+	}
+}

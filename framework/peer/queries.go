@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -76,7 +77,7 @@ func (s *readStream) pack() *peerpb.QueryBatch {
 		if !size.add(len((*q).Data)) {
 			return false
 		}
-		(*q).Ref = ref
+		(*q).Ref, (*q).Data = ref, slices.Clone((*q).Data) // see laneOp.wire
 		s.batch = append(s.batch, *q)
 		return true
 	})

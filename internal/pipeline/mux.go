@@ -120,6 +120,9 @@ func (m *Mux[Q, A]) addLocked(e *entry[Q, A]) error {
 	if len(m.open) >= m.cfg.RequestsMax || m.bytes > 0 && m.bytes+e.size > m.cfg.BytesMax {
 		return ErrFull
 	}
+	if m.queued == 0 {
+		m.taken = m.last // so that Take need not step over the requests that have failed in the queue
+	}
 	m.last++
 	m.open[m.last] = e
 	m.bytes += e.size
