@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/storage"
-	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // rejoinFile stores the gossip addresses of known members. So a restarted node finds
@@ -28,13 +27,16 @@ const (
 
 func rejoinIn(fsys storage.FS, dir string) rejoinFile {
 	if dir == "" {
-		fsys = memfs.New()
+		return rejoinFile{}
 	}
 	return rejoinFile{fs: fsys, path: filepath.Join(dir, rejoinName)}
 }
 
 // load returns the addresses saved by this process or an earlier one.
 func (f *rejoinFile) load() ([]string, error) {
+	if f.path == "" {
+		return nil, nil
+	}
 	text, err := readSmallFile(f.fs, f.path, sourceBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -48,7 +50,7 @@ func (f *rejoinFile) load() ([]string, error) {
 // save writes addrs if they have changed. With no addresses it keeps the old file,
 // because a node that sees nobody still needs to find the other nodes.
 func (f *rejoinFile) save(addrs []string) error {
-	if len(addrs) == 0 {
+	if f.path == "" || len(addrs) == 0 {
 		return nil
 	}
 	text := rejoinHead + strings.Join(addrs, "\n") + "\n"

@@ -28,7 +28,8 @@ type GroupConfig struct {
 	Cluster  engine.UUID
 	Identity engine.GroupIdentity
 	Self     engine.NodeID
-	// Dir is the replica's directory, made if absent; "" keeps nothing on disk.
+	// Dir is the replica's directory, made if absent; "" keeps everything in memory, also backups
+	// that are being saved or restored.
 	Dir string
 	// FS is the file system that Dir is on; nil means storage.OS. On any other, machines get no
 	// directory of their own.

@@ -63,6 +63,11 @@ type sink struct {
 
 // makeDir chooses an ID that no other snapshot has, and creates the directory.
 func (k *sink) makeDir() error {
+	if _, err := k.store.fs.Stat(k.store.dir); errors.Is(err, fs.ErrNotExist) { // somebody has removed it
+		if err := storage.MkdirAll(k.store.fs, k.store.dir, 0o755); err != nil {
+			return err
+		}
+	}
 	for ms := time.Now().UnixMilli(); ; ms++ {
 		k.meta.ID = fmt.Sprintf(nameFormat, k.meta.Term, k.meta.Index, ms)
 		final := filepath.Join(k.store.dir, k.meta.ID)
@@ -117,6 +122,9 @@ func (k *sink) Cancel() error {
 	}
 	if k.state != nil {
 		_ = k.state.Close() // its content is given up
+	}
+	if k.dir == "" {
+		return nil
 	}
 	return k.store.fs.RemoveAll(k.dir)
 }

@@ -9,8 +9,10 @@ package snapstore
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -42,6 +44,7 @@ type Store struct {
 	mu      sync.Mutex          // never held while the disk is used
 	intact  []raft.SnapshotMeta // newest first; a crash may have left more than Kept
 	damaged []string            // the names of the other snapshots
+	stuck   []string            // the names of snapshots whose removal has failed
 }
 
 // Open opens the snapshots in a replica's directory. It removes those that a crash left
@@ -56,6 +59,10 @@ func Open(fsys storage.FS, replicaDir string, log *slog.Logger) (*Store, error) 
 
 func (s *Store) load() error {
 	if err := storage.MkdirAll(s.fs, s.dir, 0o755); err != nil {
+		return err
+	}
+	// A store that may not write must not open, but one on a full disk must. The loop below removes the probe.
+	if err := s.fs.Mkdir(filepath.Join(s.dir, "probe"+Unfinished), 0o700); errors.Is(err, fs.ErrPermission) {
 		return err
 	}
 	all, err := s.fs.List(s.dir)
@@ -153,7 +160,7 @@ func (s *Store) Verify(id string) error {
 
 // markDamaged hides a snapshot that cannot be opened, unless newer ones have replaced it.
 func (s *Store) markDamaged(id string, cause error) {
-	if _, err := s.fs.List(s.dir); err != nil {
+	if _, err := s.fs.List(s.dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return // nothing can be read at the moment, for example for lack of file descriptors
 	}
 	s.mu.Lock()
@@ -188,8 +195,9 @@ func (s *Store) RemoveDamaged() (int, error) {
 // publish lists a snapshot that has become durable. It removes the snapshots that are too
 // old now, and the damaged ones that are not newer.
 func (s *Store) publish(m raft.SnapshotMeta) error {
-	var old []string
 	s.mu.Lock()
+	old := s.stuck
+	s.stuck = nil
 	for s.add(m); len(s.intact) > Kept; s.intact = s.intact[:len(s.intact)-1] {
 		old = append(old, s.intact[len(s.intact)-1].ID)
 	}
@@ -205,8 +213,11 @@ func (s *Store) publish(m raft.SnapshotMeta) error {
 }
 
 func (s *Store) remove(names []string) error {
-	for _, name := range names {
+	for i, name := range names {
 		if err := s.fs.RemoveAll(filepath.Join(s.dir, name)); err != nil {
+			s.mu.Lock()
+			s.stuck = append(s.stuck, names[i:]...)
+			s.mu.Unlock()
 			return fmt.Errorf("remove snapshot %s: %w", name, err)
 		}
 	}

@@ -164,3 +164,44 @@ func TestUnreadableDiskIsNoDamage(t *testing.T) {
 		t.Errorf("error %v, newest %v", err, s.Newest())
 	}
 }
+
+func TestStoreGoesOnAfterItsDirectoryWasRemoved(t *testing.T) {
+	disk := memfs.New()
+	s := must(Open(disk, ".", quiet))
+	takeAll(t, s, 1)
+	if err := disk.RemoveAll(Dir); err != nil {
+		t.Fatal(err)
+	}
+	if s.Verify(s.Intact()[0].ID) == nil || len(s.Intact()) != 0 {
+		t.Error("a snapshot that is gone is still offered")
+	}
+	takeAll(t, s, 2)
+	if got := fmt.Sprint(readAll(t, s)); got != "[2]" {
+		t.Errorf("snapshots %s", got)
+	}
+}
+
+func TestFailedRemovalIsRepeated(t *testing.T) {
+	disk := memfs.New()
+	s := must(Open(disk, ".", quiet))
+	takeAll(t, s, 1, 2)
+	disk.Fail(memfs.Remove, s.Intact()[1].ID, syscall.EIO)
+	if err := take(s, 3); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("the removal did not fail: %v", err)
+	}
+	takeAll(t, s, 4)
+	if left := must(disk.List(Dir)); len(left) != Kept {
+		t.Errorf("%d snapshots are on the disk", len(left))
+	}
+}
+
+func TestStoreThatMayNotWriteDoesNotOpen(t *testing.T) {
+	for cause, opens := range map[error]bool{os.ErrPermission: false, syscall.ENOSPC: true} {
+		disk := memfs.New()
+		must(Open(disk, ".", quiet))
+		disk.Fail(memfs.Mkdir, Dir, cause)
+		if _, err := Open(disk, ".", quiet); (err == nil) != opens {
+			t.Errorf("after %v: %v", cause, err)
+		}
+	}
+}
