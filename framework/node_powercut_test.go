@@ -324,3 +324,26 @@ func TestNodeWithoutDirectoryGivesNone(t *testing.T) {
 		}
 	})
 }
+
+// A founder that was removed from a group, and is added again with nothing, must join. If it founded
+// the group again, it could lead an empty group beside the real one.
+func TestNodeWithoutDirectoryFoundsAGroupOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, err := OpenNode(t.Context(), NodeConfig{ID: loneID, Name: "n1", Streams: offline{}, Engines: realEngines})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer closeNode(t, n)
+		self := []engine.NodeID{loneID}
+		var g catalogue.Group
+		g.ID, g.Name, g.Engine, g.Placed = engine.UUID{7}, "notes", "vsr", self
+		if err := n.dir.writeGroupRecord(groupRecord{Group: g.GroupInfo, Founders: self, Removed: true}); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait() // so that the reconciler's own loop starts no replica meanwhile
+		n.reconciler.startPlaced(&g)
+		if r, err := n.dir.loadGroupRecord(g.ID); err != nil || r.Removed || len(r.Founders) > 0 {
+			t.Errorf("the replica starts with the record %+v (%v)", r, err)
+		}
+	})
+}

@@ -117,7 +117,7 @@ func (rc *reconciler) startPlaced(g *catalogue.Group) bool {
 			rc.log.Error("a replica cannot start", "group", g.Name, "err", err)
 			return false
 		}
-	case old == nil:
+	case old == nil || rc.dir.volatile: // without a directory, an earlier replica has left no data
 		if slices.Contains(g.Founders, rc.cfg.ID) {
 			record.Founders = g.Founders
 		}

@@ -23,13 +23,6 @@ const closeWithin = 10 * time.Second
 func Start(t testing.TB, n int, engines map[string]engine.Driver, machine fsm.Factory) []*framework.Node {
 	t.Helper()
 	c := inprocess.New(inprocess.Config{Dir: t.TempDir(), NoGossip: true})
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
-		defer cancel()
-		if err := c.Close(ctx); err != nil {
-			t.Errorf("close a node: %v", err)
-		}
-	})
 	var nodes []*framework.Node
 	for i := range n {
 		m, err := c.Start(t.Context(), framework.NodeConfig{
@@ -38,6 +31,13 @@ func Start(t testing.TB, n int, engines map[string]engine.Driver, machine fsm.Fa
 		if err != nil {
 			t.Fatal(err)
 		}
+		t.Cleanup(func() {
+			ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
+			defer cancel()
+			if err := m.Close(ctx); err != nil {
+				t.Errorf("close a node: %v", err)
+			}
+		})
 		nodes = append(nodes, m.Node)
 	}
 	if err := c.Form(t.Context()); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
@@ -55,4 +56,19 @@ func TestReplicaInMemoryLeavesTheRealDiskAlone(t *testing.T) {
 			t.Errorf("the replica has a real directory: %v", err)
 		}
 	})
+}
+
+// A durable machine relies on its directory, and the replica drops the log that the machine has stored.
+func TestMachineDirectorySurvivesAPowerCut(t *testing.T) {
+	disk := memfs.New()
+	dirs := dirStore{home: home{disk, "."}}
+	dir, err := dirs.find(activeMachine{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for seed := range uint64(16) {
+		if _, err := disk.Crash(rand.New(rand.NewPCG(seed, 0))).Stat(dir); err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
+		}
+	}
 }
