@@ -200,7 +200,7 @@ func TestSnapshotsInPowerCuts(t *testing.T) {
 		fs.Hook(func(memfs.Op) error {
 			o.mu.Lock()
 			defer o.mu.Unlock()
-			if after--; after == 0 {
+			if after--; after == 0 && left == nil {
 				left, doneThen = fs.Crash(rng), done
 			}
 			return nil
@@ -217,10 +217,11 @@ func TestSnapshotsInPowerCuts(t *testing.T) {
 		done = true
 		o.mu.Unlock()
 		o.store(newChain().run(3, 100)...)
-		fs.Hook(nil)
+		o.mu.Lock() // the journal's goroutines call the hook until it is closed
 		if left == nil {
 			left, doneThen = fs.Crash(rng), true
 		}
+		o.mu.Unlock()
 		o.close()
 		o = o.onDisk(left)
 		found := o.open()
