@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"syscall"
 	"testing"
@@ -197,11 +198,12 @@ func TestSnapshotsInPowerCuts(t *testing.T) {
 			after = 0 // in the first run, the power cut comes when everything is durable
 		}
 		doneThen := false
+		cuts := rand.New(rand.NewPCG(rng.Uint64(), 2)) // not rng, because the hook runs in other goroutines
 		fs.Hook(func(memfs.Op) error {
 			o.mu.Lock()
 			defer o.mu.Unlock()
 			if after--; after == 0 && left == nil {
-				left, doneThen = fs.Crash(rng), done
+				left, doneThen = fs.Crash(cuts), done
 			}
 			return nil
 		})
@@ -219,7 +221,7 @@ func TestSnapshotsInPowerCuts(t *testing.T) {
 		o.store(newChain().run(3, 100)...)
 		o.mu.Lock() // the journal's goroutines call the hook until it is closed
 		if left == nil {
-			left, doneThen = fs.Crash(rng), true
+			left, doneThen = fs.Crash(cuts), true
 		}
 		o.mu.Unlock()
 		o.close()
