@@ -66,6 +66,9 @@ type Config struct {
 	// traffic with the node at this gossip address is lost. The other node's Cut must
 	// agree. The function must be fast. Cut may be nil.
 	Cut func(addr string) streamnet.Direction
+	// Listen opens the sockets at the address of Bind, whose port must then not be 0. A
+	// simulation sets it; nil opens UDP and TCP sockets.
+	Listen func(netip.AddrPort) (Sockets, error)
 	// Resolver resolves host names; nil uses the system's resolver.
 	Resolver *net.Resolver
 	// Logger and Metrics may be nil.

@@ -194,10 +194,11 @@ func TestCloseEndsDials(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer silent.Close()
-			tr, _, err := listen(netip.MustParseAddr("127.0.0.1"), 0, &keyring{keys: make([]gossipKey, keys)}, nil, mustMetrics().refused[refusedConnections])
+			sockets, _, err := listen(netip.MustParseAddr("127.0.0.1"), 0, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
+			tr := newTransport(sockets, &keyring{keys: make([]gossipKey, keys)}, nil, mustMetrics().refused[refusedConnections])
 			defer tr.Shutdown()
 			dialing := make(chan struct{})
 			if keys == 1 {

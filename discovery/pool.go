@@ -134,16 +134,26 @@ func (p *Pool) open() error {
 	}
 	filter := newLogFilter(hlog.New(p.log, "memberlist", slog.LevelDebug).StandardWriter(nil), p.metrics)
 	logger := log.New(filter, "", 0)
-	t, bound, err := listen(ip, port, ring, logger, p.metrics.refused[refusedConnections])
+	sockets, bound, err := p.listen(ip, port, logger)
 	if err != nil {
 		return err
 	}
+	t := newTransport(sockets, ring, logger, p.metrics.refused[refusedConnections])
 	t.cut, p.transport = p.cfg.Cut, t
 	if err := p.start(ctx, t, bound, logger); err != nil {
 		_ = t.Shutdown()
 		return err
 	}
 	return nil
+}
+
+func (p *Pool) listen(ip netip.Addr, port uint16, logger *log.Logger) (Sockets, netip.AddrPort, error) {
+	if p.cfg.Listen == nil {
+		return listen(ip, port, logger)
+	}
+	at := netip.AddrPortFrom(ip, port)
+	s, err := p.cfg.Listen(at)
+	return s, at, err
 }
 
 func (p *Pool) start(ctx context.Context, t *transport, bound netip.AddrPort, logger *log.Logger) error {

@@ -2,16 +2,11 @@ package discovery
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"log"
 	"net"
-	"net/netip"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/streamnet"
@@ -26,7 +21,7 @@ const streamsMax = 256
 // transport is memberlist's UDP and TCP transport with three additions: encryption
 // (seal.go), a limit on open connections, and dials that are cancelled when the pool closes.
 type transport struct {
-	*memberlist.NetTransport
+	Sockets
 	ring       atomic.Pointer[keyring]
 	logger     *log.Logger
 	packets    chan *memberlist.Packet
@@ -41,43 +36,17 @@ type transport struct {
 	forwarding sync.WaitGroup
 }
 
-// listen opens UDP and TCP sockets on the same port. On error nothing stays open.
-func listen(ip netip.Addr, port uint16, ring *keyring, logger *log.Logger, refused prometheus.Counter) (*transport, netip.AddrPort, error) {
-	var nt *memberlist.NetTransport
-	var err error
-	// With port 0, the system chooses a free TCP port, which may be in use for UDP. So try again.
-	for range 10 {
-		nt, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-			BindAddrs: []string{ip.String()}, BindPort: int(port), Logger: logger,
-		})
-		if err == nil || port != 0 {
-			break
-		}
-	}
-	if err != nil {
-		return nil, netip.AddrPort{}, listenError(ip, port, err)
-	}
+// newTransport takes over the sockets.
+func newTransport(s Sockets, ring *keyring, logger *log.Logger, refused prometheus.Counter) *transport {
 	t := &transport{
-		NetTransport: nt, logger: logger, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
+		Sockets: s, logger: logger, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		slots: make(chan struct{}, streamsMax), closed: make(chan struct{}), refused: refused,
 	}
 	t.ring.Store(ring)
 	t.stopping, t.stop = context.WithCancel(context.Background())
 	t.forwarding.Go(t.forwardLoop)
 	t.forwarding.Go(t.packetLoop)
-	return t, netip.AddrPortFrom(ip, uint16(nt.GetAutoBindPort())), nil
-}
-
-func listenError(ip netip.Addr, port uint16, err error) error {
-	at := netip.AddrPortFrom(ip, port)
-	// memberlist wraps the error with %v, so only its text contains the cause.
-	if busy := syscall.EADDRINUSE.Error(); errors.Is(err, syscall.EADDRINUSE) || strings.Contains(err.Error(), busy) {
-		return invalid("gossip address %s is in use by another program: choose another gossip.bind, or stop that program (%v)", at, err)
-	}
-	if strings.Contains(err.Error(), syscall.EADDRNOTAVAIL.Error()) {
-		return invalid("gossip address %s does not belong to this machine: set gossip.bind to one of its addresses (%v)", at, err)
-	}
-	return fmt.Errorf("listen for gossip on %s: %w", at, err)
+	return t
 }
 
 // forwardLoop passes accepted connections to memberlist while there are free slots. During
@@ -87,7 +56,7 @@ func (t *transport) forwardLoop() {
 	for t.stopping.Err() == nil {
 		select {
 		case <-t.stopping.Done():
-		case c := <-t.NetTransport.StreamCh():
+		case c := <-t.Sockets.StreamCh():
 			t.forward(c)
 		}
 	}
@@ -95,7 +64,7 @@ func (t *transport) forwardLoop() {
 		select {
 		case <-t.closed:
 			return
-		case c := <-t.NetTransport.StreamCh():
+		case c := <-t.Sockets.StreamCh():
 			_ = c.Close()
 		}
 	}
@@ -107,7 +76,7 @@ func (t *transport) packetLoop() {
 		select {
 		case <-t.closed:
 			return
-		case p := <-t.NetTransport.PacketCh():
+		case p := <-t.Sockets.PacketCh():
 			if t.stopping.Err() != nil {
 				continue
 			}
@@ -163,7 +132,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (at time.Time
 	}
 	packets, err := t.ring.Load().packets(b)
 	for i := 0; i < len(packets) && err == nil; i++ {
-		at, err = t.NetTransport.WriteToAddress(packets[i], a)
+		at, err = t.Sockets.WriteTo(packets[i], a.Addr)
 	}
 	return at, err
 }
@@ -183,15 +152,15 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	key := &ring.keys[0]
 	if len(ring.keys) > 1 {
 		var err error
-		if key, err = commonKey(ctx, a.Addr, ring); err != nil {
+		if key, err = t.commonKey(ctx, a.Addr, ring); err != nil {
 			return nil, err
 		}
 	}
-	return dial(ctx, a.Addr, ring, key)
+	return t.dial(ctx, a.Addr, ring, key)
 }
 
-func dial(ctx context.Context, addr string, ring *keyring, key *gossipKey) (net.Conn, error) {
-	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+func (t *transport) dial(ctx context.Context, addr string, ring *keyring, key *gossipKey) (net.Conn, error) {
+	c, err := t.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -205,10 +174,10 @@ func dial(ctx context.Context, addr string, ring *keyring, key *gossipKey) (net.
 // commonKey returns the first key with which the node at addr answers a ping. If there is none,
 // commonKey returns our first key: the caller's connection then fails with the other node's reason.
 // If the node cannot be reached, commonKey returns an error.
-func commonKey(ctx context.Context, addr string, ring *keyring) (*gossipKey, error) {
+func (t *transport) commonKey(ctx context.Context, addr string, ring *keyring) (*gossipKey, error) {
 	ping := []byte{typePing, 0x81, 0xa5, 'S', 'e', 'q', 'N', 'o', 1} // {SeqNo: 1} in msgpack
 	for i := range ring.keys {
-		c, err := dial(ctx, addr, ring, &ring.keys[i])
+		c, err := t.dial(ctx, addr, ring, &ring.keys[i])
 		if err != nil {
 			return nil, err
 		}
@@ -229,7 +198,7 @@ func commonKey(ctx context.Context, addr string, ring *keyring) (*gossipKey, err
 // Shutdown closes the sockets and waits for their goroutines.
 func (t *transport) Shutdown() error {
 	t.stop()
-	err := t.NetTransport.Shutdown()
+	err := t.Sockets.Shutdown()
 	t.once.Do(func() { close(t.closed) })
 	t.forwarding.Wait()
 	return err

@@ -13,10 +13,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"runtime"
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/certs"
@@ -42,6 +44,18 @@ type Options struct {
 	ForceNew bool
 	// Faults is nil except in tests and comparisons.
 	Faults *Faults
+	// Simulated is nil on a real computer.
+	Simulated *Simulated
+}
+
+// Simulated puts a node on a simulated computer. It then keeps no audit log, and must have no
+// plugins, certificates or scheduled backups, which all need real files.
+type Simulated struct {
+	// Listen opens the ports for nodes and for clients.
+	Listen func(addr string) (net.Listener, error)
+	// Adjust gives the node the computer's disk, the rest of its network, and its clock. It
+	// may also change the constants that have no setting.
+	Adjust func(*member.Config)
 }
 
 // Faults lets the caller break a node's network, disk and clock. Each field may be nil.
@@ -57,10 +71,11 @@ type Faults struct {
 // Agent is one running node. Its parts are closed in the reverse order of opening, also if
 // a later part fails to open.
 type Agent struct {
-	c        *config.Config
-	program  Program
-	forceNew bool
-	faults   *Faults
+	c         *config.Config
+	program   Program
+	forceNew  bool
+	faults    *Faults
+	simulated *Simulated
 
 	log     *slog.Logger
 	level   slog.LevelVar
@@ -95,7 +110,7 @@ const closeGrace = 5 * time.Second
 // cluster, and creates the configured groups. ctx limits only the start. If any part fails to
 // open, Start closes the parts that are already open.
 func Start(ctx context.Context, o Options) (*Agent, error) {
-	a := &Agent{c: o.Config, program: o.Program, forceNew: o.ForceNew, faults: o.Faults, done: make(chan struct{})}
+	a := &Agent{c: o.Config, program: o.Program, forceNew: o.ForceNew, faults: o.Faults, simulated: o.Simulated, done: make(chan struct{})}
 	a.log = a.recent.with(newLogger(o.Log, a.c.Log, &a.level), &a.level)
 	a.logStart(o.Warnings)
 	for _, g := range a.c.Groups {
@@ -127,6 +142,12 @@ func (a *Agent) logStart(warnings config.Problems) {
 
 // ID returns the node's id.
 func (a *Agent) ID() engine.NodeID { return a.member.Node().ID() }
+
+// Node returns the framework's node.
+func (a *Agent) Node() *framework.Node { return a.member.Node() }
+
+// Metrics returns what the node's /metrics shows.
+func (a *Agent) Metrics() prometheus.Gatherer { return a.metrics }
 
 // Logger returns the node's logger.
 func (a *Agent) Logger() *slog.Logger { return a.log }

@@ -25,6 +25,9 @@ type backups struct {
 }
 
 func (a *Agent) openBackups(context.Context) error {
+	if a.simulated != nil {
+		return nil
+	}
 	if err := a.metrics.Register(&a.backups.metrics); err != nil {
 		return err
 	}

@@ -63,7 +63,10 @@ func (a *Agent) openPlugins(context.Context) (err error) {
 }
 
 // listen opens a TCP port. Its error says which setting to change.
-func listen(ctx context.Context, setting, addr string) (net.Listener, error) {
+func (a *Agent) listen(ctx context.Context, setting, addr string) (net.Listener, error) {
+	if a.simulated != nil {
+		return a.simulated.Listen(addr)
+	}
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w: choose a free port on this machine, or stop the program that uses it", setting, err)
@@ -91,13 +94,16 @@ func (a *Agent) openMember(ctx context.Context) error {
 			Timing: timings[c.Gossip.Timing](),
 		},
 		Expect: c.Gossip.BootstrapExpect, ForceNew: a.forceNew, Certs: a.certs,
-		Listen: func(ctx context.Context) (net.Listener, error) { return listen(ctx, "peer.bind", c.Peer.Bind) },
+		Listen: func(ctx context.Context) (net.Listener, error) { return a.listen(ctx, "peer.bind", c.Peer.Bind) },
 	}
 	if a.tracer != nil {
 		conf.Node.Trace = a.tracer.Command
 	}
 	if f := a.faults; f != nil {
 		conf.Faults, conf.Node.DiskFaults, conf.Gossip.Cut, conf.Node.Now = f.Links, f.Disk, f.Gossip, f.Now
+	}
+	if a.simulated != nil {
+		a.simulated.Adjust(&conf)
 	}
 	m, err := member.Open(ctx, conf)
 	if err != nil {
@@ -113,17 +119,19 @@ func (a *Agent) openServer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l, err := listen(ctx, "client.bind", a.c.Client.Bind)
+	l, err := a.listen(ctx, "client.bind", a.c.Client.Bind)
 	if err != nil {
 		return err
 	}
 	s := server.Config{
 		Service: a.member.Node(), Gossip: &gossipAdapter{member: a.member, leave: a.askToLeave},
 		Plugins: &pluginAdapter{a.host}, AdminToken: admin, ReadToken: reader, Hosts: hostsOf(a.c.Client),
-		AuditFile: filepath.Join(a.c.DataDir, "audit.log"),
-		Version:   release.This().Version, Commit: release.This().Commit, Gatherer: a.metrics, Metrics: a.metrics,
+		Version: release.This().Version, Commit: release.This().Commit, Gatherer: a.metrics, Metrics: a.metrics,
 		TermText: a.program.TermText, Debug: a.debugFiles,
 		Pprof: a.c.Client.Pprof, Missing: a.missing, Logger: a.log,
+	}
+	if a.simulated == nil {
+		s.AuditFile = filepath.Join(a.c.DataDir, "audit.log")
 	}
 	if a.tracer != nil {
 		s.Trace = a.tracer.Request

@@ -46,6 +46,8 @@ type Config struct {
 	// directory, not about the port. If Node.PeerAddr is empty, Open sets it to the
 	// listener's address.
 	Listen func(context.Context) (net.Listener, error)
+	// Dial connects to another node's port; nil is TCP.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Certs are for TLS between nodes; nil turns TLS off.
 	Certs *certs.Source
 	// Faults are injected into connections between nodes; nil injects none.
@@ -80,7 +82,7 @@ func Open(ctx context.Context, c Config) (*Member, error) {
 
 func (m *Member) open(ctx context.Context) (err error) {
 	c := &m.c.Node
-	if c.ID, err = framework.LoadNodeID(c.DataDir); err != nil {
+	if c.ID, err = framework.LoadNodeIDOn(c.FS, c.DataDir); err != nil {
 		return err
 	}
 	l, err := m.c.Listen(ctx)
@@ -90,7 +92,7 @@ func (m *Member) open(ctx context.Context) (err error) {
 	c.PeerAddr = cmp.Or(c.PeerAddr, l.Addr().String())
 	c.Version = cmp.Or(c.Version, release.This().String())
 	s := streamnet.Config{
-		Self: c.ID, Name: c.Name, Cluster: m.cluster, Listener: l, Resolve: m.gossip.resolve,
+		Self: c.ID, Name: c.Name, Cluster: m.cluster, Listener: l, Dial: m.c.Dial, Resolve: m.gossip.resolve,
 		NameOf: m.gossip.nameOf, Logger: c.Logger, Metrics: c.Metrics, Faults: m.c.Faults,
 	}
 	if m.c.Certs != nil {
@@ -132,7 +134,7 @@ func (m *Member) Members() []service.NodeInfo { return m.gossip.members() }
 // result: see Formed. After an error the member can only be closed.
 func (m *Member) Join() error {
 	n, g := &m.c.Node, m.c.Gossip
-	g.Name, g.ID, g.Cluster, g.DataDir = n.Name, n.ID, m.cluster(), n.DataDir
+	g.Name, g.ID, g.Cluster, g.DataDir, g.FS = n.Name, n.ID, m.cluster(), n.DataDir, n.FS
 	g.PeerAddr, g.ClientAddr, g.Version, g.Level = n.PeerAddr, n.ClientAddr, n.Version, level.Max
 	g.Logger, g.Metrics = n.Logger, n.Metrics
 	pool, err := discovery.Start(g)
@@ -141,7 +143,7 @@ func (m *Member) Join() error {
 	}
 	m.gossip.set(pool)
 	boot, err := discovery.StartBootstrap(discovery.BootstrapConfig{
-		Pool: pool, ID: n.ID, Dir: n.DataDir, Expect: m.c.Expect, Cluster: g.Cluster, ForceNew: m.c.ForceNew,
+		Pool: pool, ID: n.ID, Dir: n.DataDir, FS: n.FS, Expect: m.c.Expect, Cluster: g.Cluster, ForceNew: m.c.ForceNew,
 		Settle: g.Timing.Settle, Form: m.Node().Form, Join: m.Node().Join, Logger: n.Logger,
 	})
 	if err != nil {
