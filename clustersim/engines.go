@@ -1,0 +1,45 @@
+// Package clustersim runs whole clusters in simulated time.
+package clustersim
+
+import (
+	"math/rand/v2"
+
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine"
+	"github.com/diarchy/diarchy/vsrengine"
+)
+
+// Engine is an engine that the simulated groups use.
+type Engine struct {
+	Name string
+	// Driver must keep its files on engine.Config.FS, and reach other nodes through
+	// engine.Config.Streams.
+	Driver engine.Driver
+	// Options draws the options of a group. Small limits make rare paths common. It may be nil.
+	Options func(*rand.Rand) map[string]string
+}
+
+// Shipped returns the engines of the program diarchy.
+func Shipped() []Engine {
+	return []Engine{{"raft", raftengine.Driver(), raftOptions}, {"vsr", vsrengine.Driver(), vsrOptions}}
+}
+
+func raftOptions(r *rand.Rand) map[string]string {
+	return map[string]string{"trailing_logs": plan.OneOf(r, "1", "10", "100", "10240")}
+}
+
+func vsrOptions(r *rand.Rand) map[string]string {
+	return map[string]string{"pipeline": plan.OneOf(r, "1", "2", "4")}
+}
+
+// split returns the engines as the nodes and the plans need them. The system group runs on raft.
+func split(engines []Engine) (map[string]engine.Driver, []plan.Engine) {
+	drivers := map[string]engine.Driver{"raft": raftengine.Driver()}
+	var drawn []plan.Engine
+	for _, e := range engines {
+		drivers[e.Name] = e.Driver
+		drawn = append(drawn, plan.Engine{Name: e.Name, Options: e.Options})
+	}
+	return drivers, drawn
+}

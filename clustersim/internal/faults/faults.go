@@ -1,0 +1,12 @@
+// Package faults has the steps that break a simulated cluster's processes, disks, links and
+// clocks.
+package faults
+
+import (
+	"slices"
+
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+)
+
+// Kinds returns the faults of one run.
+func Kinds() []world.Kind { return slices.Concat(crashes(), links()) }

@@ -1,0 +1,5 @@
+package faults
+
+import "github.com/diarchy/diarchy/clustersim/internal/world"
+
+func links() []world.Kind { return nil }

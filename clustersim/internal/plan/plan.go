@@ -1,0 +1,68 @@
+// Package plan turns a seed into what a simulated run is made of: the cluster with its
+// constants, and a list of steps. It is a pure function. What the nodes do in answer also
+// depends on Go's scheduler, so two runs of one plan differ.
+package plan
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// Length is how long the faults and the operator act. The time in which the cluster comes
+// back follows.
+const Length = 30 * time.Second
+
+// Plan is one run. It is stored as JSON.
+type Plan struct {
+	Seed  uint64
+	Setup Setup
+	Steps []Step
+}
+
+// Step is a fault, or a task of the operator. It says nothing about its target: its kind chooses
+// that with Seed, when its time has come. So a plan still makes sense without some of its steps.
+type Step struct {
+	Kind string
+	// At counts from the moment at which the cluster is ready. A fault ends after For, and the
+	// operator's task is interrupted then.
+	At, For time.Duration
+	Seed    uint64
+}
+
+// Rand returns the random numbers of the step.
+func (s Step) Rand() *rand.Rand { return rand.New(rand.NewPCG(s.Seed, 0)) }
+
+// Kind is a kind of step.
+type Kind struct {
+	// Name is a few words, such as "power cut".
+	Name string
+	// OneIn says how many runs have this kind: one in so many. With 0 it is never drawn.
+	OneIn int
+	// Most is the highest number of such steps in a run.
+	Most int
+	// Shortest and Longest limit Step.For.
+	Shortest, Longest time.Duration
+}
+
+// Draw returns the plan of a seed. A new kind leaves the steps of the other kinds as they are.
+func Draw(seed uint64, engines []Engine, kinds []Kind) Plan {
+	p := Plan{Seed: seed, Setup: drawSetup(Rand(seed, "setup"), engines)}
+	for _, k := range kinds {
+		r := Rand(seed, k.Name)
+		if k.OneIn == 0 || r.IntN(k.OneIn) != 0 {
+			continue
+		}
+		var at time.Duration
+		for i := range 1 + r.IntN(k.Most) {
+			if i == 0 || r.IntN(3) != 0 { // the others come at nearly the same time as the one before
+				at = Between(r, 0, Length)
+			}
+			at += Between(r, 0, 20*time.Millisecond)
+			p.Steps = append(p.Steps, Step{Kind: k.Name, At: at, For: Spread(r, k.Shortest, k.Longest), Seed: r.Uint64()})
+		}
+	}
+	slices.SortStableFunc(p.Steps, func(a, b Step) int { return cmp.Compare(a.At, b.At) })
+	return p
+}

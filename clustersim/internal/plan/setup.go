@@ -1,0 +1,77 @@
+package plan
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/replica"
+)
+
+// Setup is the cluster at the beginning of a run. Its constants are small, so that rare paths
+// are common. A zero stands for the product's default.
+type Setup struct {
+	// Nodes form the cluster. Spare computers run nothing until the operator adds them.
+	Nodes, Spare int
+	// Zones is the number of zones; with 0 the nodes name none.
+	Zones  int
+	Groups []Group
+
+	// Delay is the time from one computer to another, and Sync that of a disk's sync, while
+	// there is no fault.
+	Delay, Sync time.Duration
+
+	Heartbeat, Election, StallAfter, ReplaceAfter time.Duration
+	BalanceLeaders, ManualUpgrade                 bool
+	Snapshots                                     replica.SnapshotPolicy
+	Queues                                        replica.QueueLimits
+}
+
+// Group is a group of the key-value machine.
+type Group struct {
+	Name, Engine string
+	Replicas     int
+	Options      map[string]string
+	// Sessions and SessionWindow are the group's limits of those names.
+	Sessions, SessionWindow int
+}
+
+// Engine is an engine that groups may use.
+type Engine struct {
+	Name string
+	// Options draws the options of a group; it may be nil.
+	Options func(*rand.Rand) map[string]string
+}
+
+func drawSetup(r *rand.Rand, engines []Engine) Setup {
+	s := Setup{
+		Nodes: OneOf(r, 1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 6, 7), Zones: OneOf(r, 0, 0, 2, 3),
+		Delay: Spread(r, 100*time.Microsecond, 10*time.Millisecond), Sync: Spread(r, 100*time.Microsecond, 10*time.Millisecond),
+		Heartbeat:  OneOf(r, 100*time.Millisecond, 200*time.Millisecond),
+		StallAfter: OneOf(r, 0, 2*time.Second), ReplaceAfter: OneOf(r, 0, 0, 5*time.Second),
+		BalanceLeaders: r.IntN(4) == 0, ManualUpgrade: r.IntN(4) == 0,
+		Snapshots: replica.SnapshotPolicy{Entries: OneOf[int64](r, 5, 20, 50, 200, 0)},
+	}
+	s.Spare = min(7-s.Nodes, r.IntN(3))
+	s.Election = s.Heartbeat * Between[time.Duration](r, 3, 6)
+	if r.IntN(2) == 0 {
+		s.Queues = replica.QueueLimits{Proposals: OneOf(r, 2, 16, 0), RingBytes: OneOf(r, 1<<10, 64<<10, 0), TailBytes: OneOf(r, 1<<10, 64<<10, 0)}
+	}
+	for i := range OneOf(r, 1, 1, 2, 2, 3) {
+		s.Groups = append(s.Groups, DrawGroup(r, fmt.Sprintf("g%d", i+1), s.Nodes, engines))
+	}
+	return s
+}
+
+// DrawGroup draws a group for a cluster of so many nodes.
+func DrawGroup(r *rand.Rand, name string, nodes int, engines []Engine) Group {
+	e := OneOf(r, engines...)
+	g := Group{
+		Name: name, Engine: e.Name, Replicas: min(nodes, OneOf(r, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 7)),
+		Sessions: OneOf(r, 0, 0, 4), SessionWindow: OneOf(r, 0, 0, 4),
+	}
+	if e.Options != nil {
+		g.Options = e.Options(r)
+	}
+	return g
+}

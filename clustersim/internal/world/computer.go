@@ -1,0 +1,136 @@
+package world
+
+import (
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/internal/config"
+)
+
+// DataDir is the data directory on every computer.
+const DataDir = "/data"
+
+// restartAfter is how long the service manager waits before it starts an agent that has failed.
+const restartAfter = 2 * time.Second
+
+// Computer has a disk, a clock, and a service manager that keeps the agent running.
+//
+// The agent runs while the operator wants it to (Enable, Disable) and nothing holds it down
+// (Hold). So steps need not know of each other: each releases its own hold.
+type Computer struct {
+	Name  string
+	Host  string // its address, which is also its name in the network
+	Disk  *Disk
+	Clock *Clock
+
+	w    *World
+	zone string
+
+	mu      sync.Mutex
+	enabled bool
+	holds   int
+	process *Process // nil while none runs
+	failure error
+}
+
+func newComputer(w *World, i int) *Computer {
+	c := &Computer{w: w, Name: fmt.Sprintf("n%d", i+1), Host: fmt.Sprintf("10.0.0.%d", i+1), Clock: &Clock{}}
+	if zones := w.Plan.Setup.Zones; zones > 0 {
+		c.zone = fmt.Sprintf("zone%d", i%zones+1)
+	}
+	c.Disk = newDisk(w, c.Name)
+	return c
+}
+
+// ClientAddr is the address of the node's client port.
+func (c *Computer) ClientAddr() string { return net.JoinHostPort(c.Host, "7960") }
+
+func (c *Computer) gossipAddr() string { return net.JoinHostPort(c.Host, "7946") }
+
+// Process returns the agent's process, or nil if none runs.
+func (c *Computer) Process() *Process {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.process
+}
+
+// Enabled reports whether the operator wants the agent to run. An agent that has left the
+// cluster by itself is not enabled.
+func (c *Computer) Enabled() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.enabled
+}
+
+// Failure returns the error with which the agent has last exited, or nil if it has started since.
+func (c *Computer) Failure() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failure
+}
+
+// Enable makes the agent run, now and after each crash. It does not wait for the start.
+func (c *Computer) Enable() { c.change(func() { c.enabled = true }) }
+
+// Disable keeps the agent from starting again. It does not end one that runs.
+func (c *Computer) Disable() { c.change(func() { c.enabled = false }) }
+
+// Hold keeps the agent from starting until the result is called. It does not end one that runs.
+func (c *Computer) Hold() (release func()) {
+	c.change(func() { c.holds++ })
+	return sync.OnceFunc(func() { c.change(func() { c.holds-- }) })
+}
+
+// change edits the computer, and then starts the agent if it should run.
+func (c *Computer) change(edit func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	edit()
+	if c.enabled && c.holds == 0 && c.process == nil {
+		c.process = startProcess(c)
+	}
+}
+
+// Stop is SIGTERM. It returns when the process has ended.
+func (c *Computer) Stop() {
+	if p := c.Process(); p != nil {
+		p.terminate()
+		<-p.Ended()
+	}
+}
+
+// Kill is SIGKILL: the process ends at once, and the system closes its connections.
+func (c *Computer) Kill() {
+	if p := c.Process(); p != nil {
+		p.end(nil, killed)
+	}
+}
+
+// PowerCut ends the process at once, and loses what was not synced. Nobody is told.
+func (c *Computer) PowerCut() {
+	if p := c.Process(); p != nil {
+		p.end(nil, powerCut)
+	}
+}
+
+// config returns the agent's configuration.
+func (c *Computer) config() *config.Config {
+	s, conf := c.w.Plan.Setup, config.New()
+	conf.Name, conf.DataDir, conf.Zone = c.Name, DataDir, c.zone
+	conf.ReplaceAfter, conf.BalanceLeaders, conf.ManualUpgrade = s.ReplaceAfter, s.BalanceLeaders, s.ManualUpgrade
+	at := func(addr string) config.Listener { return config.Listener{Bind: addr, Advertise: addr} }
+	conf.Gossip.Listener, conf.Peer, conf.Client.Listener = at(c.gossipAddr()), at(net.JoinHostPort(c.Host, "7950")), at(c.ClientAddr())
+	conf.Gossip.Timing, conf.Gossip.BootstrapExpect = "lan", 0
+	for _, first := range c.w.Computers[:s.Nodes] {
+		conf.Gossip.Join = append(conf.Gossip.Join, first.gossipAddr())
+		if first == c {
+			conf.Gossip.BootstrapExpect = s.Nodes
+		}
+	}
+	conf.Log = config.Log{Level: "info", Format: "text"}
+	conf.Timing = config.Timing{Heartbeat: s.Heartbeat, Election: s.Election, StallAfter: s.StallAfter}
+	conf.Snapshots = config.Snapshots(s.Snapshots)
+	return conf
+}

@@ -1,0 +1,128 @@
+package world
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/trace"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/agent"
+	"github.com/diarchy/diarchy/internal/member"
+	"github.com/diarchy/diarchy/storage"
+)
+
+// Process is one life of an agent.
+//
+// Go cannot stop goroutines. So the end of a process takes the disk, the network and the log
+// from them in one instant. What they do afterwards reaches nobody. The agent is then closed,
+// only to be rid of them.
+type Process struct {
+	Computer *Computer
+
+	fs        storage.FS
+	net       *sockets
+	agent     atomic.Pointer[agent.Agent]
+	terminate context.CancelFunc
+	ending    sync.Once
+	ended     chan struct{}
+}
+
+// An ending is the way in which a process ends.
+type ending int
+
+const (
+	exited ending = iota
+	killed
+	powerCut
+)
+
+// startProcess does not block.
+func startProcess(c *Computer) *Process {
+	ctx, cancel := context.WithCancel(context.Background())
+	p := &Process{Computer: c, fs: c.Disk.attach(), net: newSockets(c), terminate: cancel, ended: make(chan struct{})}
+	go p.run(ctx)
+	return p
+}
+
+// Agent returns nil while the agent starts. Checks may look at it. Clients and the operator use
+// the network.
+func (p *Process) Agent() *agent.Agent { return p.agent.Load() }
+
+// Ended is closed when the process has ended.
+func (p *Process) Ended() <-chan struct{} { return p.ended }
+
+// Alive reports whether the process has not ended.
+func (p *Process) Alive() bool {
+	select {
+	case <-p.ended:
+		return false
+	default:
+		return true
+	}
+}
+
+// run does what 'diarchy agent' does. The end of ctx is the signal.
+func (p *Process) run(ctx context.Context) {
+	c := p.Computer
+	a, err := agent.Start(ctx, agent.Options{
+		Config: c.config(), Program: agent.Program{Engines: c.w.Drivers}, Log: (*processLog)(p),
+		Simulated: &agent.Simulated{Listen: p.net.listen, Adjust: p.adjust},
+	})
+	if err != nil {
+		p.end(err, exited)
+		return
+	}
+	p.agent.Store(a)
+	c.change(func() {
+		if c.process == p {
+			c.failure = nil
+		}
+	})
+	select {
+	case <-ctx.Done():
+	case <-a.Done():
+		if a.Err() == nil && p.Alive() { // it has left the cluster, and the service manager accepts that
+			c.Disable()
+		}
+	}
+	p.end(errors.Join(a.Err(), a.Close()), exited)
+}
+
+func (p *Process) adjust(m *member.Config) {
+	w := p.Computer.w
+	m.Dial, m.Gossip.Listen = p.net.dial, p.net.gossip
+	m.Node.FS, m.Node.Now, m.Node.Queues = p.fs, p.Computer.Clock.Now, w.Plan.Setup.Queues
+	m.Node.Machines = func(group, machine string) (fsm.Factory, error) { return w.Machines(p, group, machine) }
+}
+
+// end ends the process, if it has not ended yet.
+func (p *Process) end(failure error, how ending) {
+	p.ending.Do(func() {
+		c := p.Computer
+		c.Disk.detach(how == powerCut)
+		p.net.close(how == powerCut)
+		if failure != nil {
+			c.w.Say(c.Name, "the agent exits: %v", failure)
+			time.AfterFunc(restartAfter, c.Hold())
+		}
+		close(p.ended)
+		p.terminate()
+		c.change(func() { c.process, c.failure = nil, failure })
+	})
+}
+
+// processLog puts a living process's log into the trace.
+type processLog Process
+
+// Write takes one line of slog's text handler, and drops its time, which the trace has too.
+func (l *processLog) Write(line []byte) (int, error) {
+	if p := (*Process)(l); p.Alive() {
+		_, text, _ := bytes.Cut(bytes.TrimSpace(line), []byte(" level="))
+		p.Computer.w.Trace.Printf(trace.Log, p.Computer.Name, "%s", text)
+	}
+	return len(line), nil
+}

@@ -1,0 +1,138 @@
+// Package world is a simulated cluster inside a testing/synctest bubble: computers with a disk
+// and a clock, the network between them, and on each computer the agent as it is shipped. The
+// faults, the operator and the clients act on it, and tell it what they find.
+//
+// Read this file first, then computer.go and process.go.
+package world
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/trace"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
+)
+
+// World is the cluster of one run. It is safe for concurrent use.
+type World struct {
+	Plan  plan.Plan
+	Trace *trace.Writer
+	Net   *memnet.Network
+	// Computers has the first nodes, and then the spare computers. It never changes.
+	Computers []*Computer
+	// Drivers are the engines of every node, and Engines those that groups may use.
+	Drivers map[string]engine.Driver
+	Engines []plan.Engine
+	// Machines is the nodes' framework.NodeConfig.Machines. Set it before a node starts.
+	Machines func(p *Process, group, machine string) (fsm.Factory, error)
+
+	mu       sync.Mutex
+	counters map[string]int
+	failed   chan struct{}
+}
+
+// Kind is a kind of step, with the function that takes it.
+type Kind struct {
+	plan.Kind
+	// Do takes a step. ctx ends after Step.For, or when the time of faults is over. Do then undoes
+	// its fault, if it has one, and returns. It must draw all its choices from r.
+	Do func(ctx context.Context, w *World, r *rand.Rand)
+}
+
+// New returns a world whose computers run nothing yet.
+func New(p plan.Plan, t *trace.Writer, drivers map[string]engine.Driver, engines []plan.Engine) *World {
+	w := &World{
+		Plan: p, Trace: t, Net: memnet.New(p.Seed), Drivers: drivers, Engines: engines,
+		counters: map[string]int{}, failed: make(chan struct{}),
+	}
+	w.Net.SetQualityAll(w.UsualLink())
+	for i := range p.Setup.Nodes + p.Setup.Spare {
+		w.Computers = append(w.Computers, newComputer(w, i))
+	}
+	return w
+}
+
+// UsualLink is the quality of a link without a fault.
+func (w *World) UsualLink() memnet.Quality {
+	return memnet.Quality{Delay: w.Plan.Setup.Delay, Jitter: w.Plan.Setup.Delay / 2}
+}
+
+// Computer returns the computer of a node's name, or nil.
+func (w *World) Computer(name string) *Computer {
+	if i := slices.IndexFunc(w.Computers, func(c *Computer) bool { return c.Name == name }); i >= 0 {
+		return w.Computers[i]
+	}
+	return nil
+}
+
+// NewClient returns a Go client on a host of its own, with the addresses of some computers. The
+// caller closes it.
+func (w *World) NewClient(host string, c client.Config, of ...*Computer) *client.Client {
+	for _, computer := range of {
+		c.Addresses = append(c.Addresses, computer.ClientAddr())
+	}
+	c.Dial = w.Dialer(host)
+	made, err := client.New(c)
+	if err != nil {
+		panic(err) // the configuration is the simulator's own
+	}
+	return made
+}
+
+// Say writes a line of the timeline.
+func (w *World) Say(who, format string, args ...any) {
+	w.Trace.Printf(trace.Step, who, format, args...)
+}
+
+// Count notes that a fault or a rare path has happened.
+func (w *World) Count(name string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.counters[name]++
+}
+
+// WriteCounters puts the counters into the trace.
+func (w *World) WriteCounters() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(w.counters)) {
+		w.Trace.Printf(trace.Counter, fmt.Sprint(w.counters[name]), "%s", name)
+	}
+}
+
+// Fail says that a check has failed, which ends the run. Only the first failure counts, because
+// later ones may be its effects. The check's name is the same for all failures of its kind.
+func (w *World) Fail(check, format string, args ...any) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	select {
+	case <-w.failed:
+	default:
+		w.Trace.Printf(trace.Failure, check, format, args...)
+		close(w.failed)
+	}
+}
+
+// Failed is closed by the first failure.
+func (w *World) Failed() <-chan struct{} { return w.failed }
+
+// Sleep waits for simulated time to pass. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
