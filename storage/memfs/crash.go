@@ -28,13 +28,10 @@ func (f *FS) Crash(rng *rand.Rand) *FS {
 	default:
 		c.data, c.names = rng.Float64(), rng.Float64()
 	}
-	left := &FS{root: c.inode(f.root, f.root.name)}
-	left.faults = faults{garbage: f.faults.garbage, space: f.faults.space, keepDirs: f.faults.keepDirs}
-	return left
+	return &FS{root: c.inode(f.root, f.root.name), faults: f.faults.lasting()}
 }
 
-// Clone returns a copy of the disk, as it is after the process has ended without a
-// power cut: everything that was written is there.
+// Clone returns a copy of the disk in which everything that was written is there, and is durable.
 func (f *FS) Clone() *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -43,8 +40,8 @@ func (f *FS) Clone() *FS {
 }
 
 // Detach takes the disk from its owner, as the end of a process does: from now on every
-// operation fails with EIO, also on open files. [FS.Crash] or [FS.Clone] then gives the
-// disk for the next process.
+// operation fails with EIO, also on open files. [FS.Crash] or [FS.HandOver] then gives
+// the disk for the next process.
 func (f *FS) Detach() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -47,6 +47,11 @@ type faults struct {
 	detached bool
 }
 
+// lasting returns the faults that outlive a process.
+func (x *faults) lasting() faults {
+	return faults{garbage: x.garbage, space: x.space, keepDirs: x.keepDirs}
+}
+
 type failing struct {
 	kind Kind
 	name string
