@@ -103,16 +103,22 @@ func (c *Computer) Stop() {
 
 // Kill is SIGKILL: the process ends at once, and the system closes its connections.
 func (c *Computer) Kill() {
+	defer c.Hold()()
 	if p := c.Process(); p != nil {
 		p.end(nil, killed)
+	} else {
+		c.Disk.detach() // from a command that works on it
 	}
 }
 
-// PowerCut ends the process at once, and loses what was not synced. Nobody is told.
+// PowerCut ends the process at once, and loses what it or an earlier one has not synced. Nobody
+// is told.
 func (c *Computer) PowerCut() {
+	defer c.Hold()()
 	if p := c.Process(); p != nil {
 		p.end(nil, powerCut)
 	}
+	c.Disk.losePower()
 }
 
 // config returns the agent's configuration.

@@ -2,6 +2,7 @@ package world
 
 import (
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,52 +11,150 @@ import (
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
-// Disk is a computer's disk. It outlives processes.
+// Disk is a computer's disk. It outlives processes, and so do its faults.
 type Disk struct {
 	w *World
 
-	mu  sync.Mutex
-	fs  *memfs.FS
-	rng *rand.Rand
+	mu      sync.Mutex
+	fs      *memfs.FS
+	gone    chan struct{} // closed when fs is taken from its process
+	rng     *rand.Rand
+	faults  []*DiskFault // replaced, never changed
+	fillers int
+	harmed  bool
 }
+
+// DiskFault is called before each operation. Its error is the operation's. It may block until
+// "gone" is closed, which is when the calling process has ended.
+type DiskFault func(op memfs.Op, gone <-chan struct{}) error
 
 func newDisk(w *World, computer string) *Disk {
-	return &Disk{w: w, fs: memfs.New(), rng: plan.Rand(w.Plan.Seed, "disk of "+computer)}
+	d := &Disk{w: w, fs: memfs.New(), gone: make(chan struct{}), rng: plan.Rand(w.Plan.Seed, "disk of "+computer)}
+	d.Slow(w.Plan.Setup.Sync)
+	return d
 }
 
-// FS returns the files as they are now. The end of a process replaces the result.
+// FS returns the files as they are now. The end of a process replaces the result. Only its methods
+// that are no operations, such as List, Bytes and Flip, are free of the disk's faults.
 func (d *Disk) FS() *memfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.fs
 }
 
-// attach gives the disk to a new process.
-func (d *Disk) attach() storage.FS {
-	fs := d.FS()
-	fs.Hook(d.before)
-	return fs
+// Add gives the disk a fault until the result is called.
+func (d *Disk) Add(f DiskFault) (remove func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.faults = append(slices.Clip(d.faults), &f)
+	return func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.faults = slices.DeleteFunc(slices.Clone(d.faults), func(other *DiskFault) bool { return other == &f })
+	}
 }
 
-// before is called before each operation of a process.
-func (d *Disk) before(op memfs.Op) error {
-	if op.Kind == memfs.Sync || op.Kind == memfs.SyncDir {
+// Slow makes each sync take about so much longer, until the result is called.
+func (d *Disk) Slow(by time.Duration) (release func()) {
+	return d.Add(func(op memfs.Op, gone <-chan struct{}) error {
+		if op.Kind == memfs.Sync || op.Kind == memfs.SyncDir {
+			d.mu.Lock()
+			takes := time.NewTimer(plan.Between(d.rng, by/2, by*2))
+			d.mu.Unlock()
+			select {
+			case <-takes.C:
+			case <-gone:
+			}
+		}
+		return nil
+	})
+}
+
+// Hang makes all operations but reading and opening wait until the result is called.
+func (d *Disk) Hang() (release func()) {
+	over := make(chan struct{})
+	remove := d.Add(func(op memfs.Op, gone <-chan struct{}) error {
+		if op.Kind != memfs.Read && op.Kind != memfs.Open {
+			select {
+			case <-over:
+			case <-gone:
+			}
+		}
+		return nil
+	})
+	return sync.OnceFunc(func() { remove(); close(over) })
+}
+
+// Fill leaves the disk so many free bytes, until the result is called.
+func (d *Disk) Fill(free int64) (release func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.fillers++
+	d.fs.Space(free)
+	return sync.OnceFunc(func() {
 		d.mu.Lock()
-		takes := plan.Between(d.rng, d.w.Plan.Setup.Sync/2, d.w.Plan.Setup.Sync*2)
+		defer d.mu.Unlock()
+		if d.fillers--; d.fillers == 0 {
+			d.fs.Space(-1)
+		}
+	})
+}
+
+// Harm notes that the disk may have lost data that was synced. Call it before the harm is done.
+func (d *Disk) Harm() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.harmed = true
+}
+
+// Intact reports whether the disk has kept everything that was synced. Crashes do not change that,
+// nor do operations that fail or hang.
+func (d *Disk) Intact() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return !d.harmed
+}
+
+// Wipe puts an empty disk in the place of this one. No process may run.
+func (d *Disk) Wipe() {
+	d.Harm()
+	d.replace(func(*memfs.FS) *memfs.FS { return memfs.New() })
+}
+
+// Attach gives the disk to a new process: the agent, or a command while the agent is held down.
+func (d *Disk) Attach() storage.FS {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	gone := d.gone
+	d.fs.Hook(func(op memfs.Op) error {
+		d.mu.Lock()
+		faults := d.faults
 		d.mu.Unlock()
-		time.Sleep(takes)
-	}
-	return nil
+		for _, fault := range faults {
+			select {
+			case <-gone:
+				return nil // the operation fails by itself
+			default:
+			}
+			if err := (*fault)(op, gone); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return d.fs
 }
 
 // detach takes the disk from a process that has ended.
-func (d *Disk) detach(powerCut bool) {
+func (d *Disk) detach() { d.replace((*memfs.FS).HandOver) }
+
+// losePower loses, tears or keeps what was not synced.
+func (d *Disk) losePower() { d.replace(func(fs *memfs.FS) *memfs.FS { return fs.Crash(d.rng) }) }
+
+func (d *Disk) replace(next func(*memfs.FS) *memfs.FS) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.fs.Detach()
-	if powerCut {
-		d.fs = d.fs.Crash(d.rng)
-	} else {
-		d.fs = d.fs.Clone()
-	}
+	close(d.gone)
+	d.fs, d.gone = next(d.fs), make(chan struct{})
 }

@@ -28,6 +28,7 @@ type Process struct {
 	agent     atomic.Pointer[agent.Agent]
 	terminate context.CancelFunc
 	ending    sync.Once
+	dead      atomic.Bool
 	ended     chan struct{}
 }
 
@@ -43,7 +44,7 @@ const (
 // startProcess does not block.
 func startProcess(c *Computer) *Process {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Process{Computer: c, fs: c.Disk.attach(), net: newSockets(c), terminate: cancel, ended: make(chan struct{})}
+	p := &Process{Computer: c, fs: c.Disk.Attach(), net: newSockets(c), terminate: cancel, ended: make(chan struct{})}
 	go p.run(ctx)
 	return p
 }
@@ -56,14 +57,7 @@ func (p *Process) Agent() *agent.Agent { return p.agent.Load() }
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
 // Alive reports whether the process has not ended.
-func (p *Process) Alive() bool {
-	select {
-	case <-p.ended:
-		return false
-	default:
-		return true
-	}
-}
+func (p *Process) Alive() bool { return !p.dead.Load() }
 
 // run does what 'diarchy agent' does. The end of ctx is the signal.
 func (p *Process) run(ctx context.Context) {
@@ -103,8 +97,9 @@ func (p *Process) adjust(m *member.Config) {
 func (p *Process) end(failure error, how ending) {
 	p.ending.Do(func() {
 		c := p.Computer
-		c.Disk.detach(how == powerCut)
+		p.dead.Store(true)
 		p.net.close(how == powerCut)
+		c.Disk.detach() // last, so that nobody hears of the errors that this causes
 		if failure != nil {
 			c.w.Say(c.Name, "the agent exits: %v", failure)
 			time.AfterFunc(restartAfter, c.Hold())
