@@ -1,0 +1,216 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/trace"
+	"github.com/diarchy/diarchy/framework"
+)
+
+const (
+	// comeBackWithin is generous: a node may wait 30 s before it opens a replica again.
+	comeBackWithin = 3 * time.Minute
+	// patience is how long a problem must last before the operator follows its advice.
+	patience = 3 * time.Second
+	// commandTime is the --timeout of the commands that mend.
+	commandTime = 20 * time.Second
+)
+
+// Mend is called when the faults have ended. It finishes what was interrupted, does what the
+// cluster's problems ask for and nothing else, and returns when the cluster has come back.
+func (o *Operator) Mend() {
+	m := &mending{Operator: o, r: plan.Rand(o.w.Plan.Seed, "mend"), advised: map[string]time.Time{}, committed: map[string]uint64{}}
+	began := time.Now()
+	for {
+		wrong := m.look()
+		switch {
+		case wrong == nil:
+			o.w.Say("operator", "the cluster has come back")
+			return
+		case time.Since(began) > comeBackWithin:
+			for _, s := range m.seen {
+				o.w.Trace.Printf(trace.State, nameOf(s), "%v", s)
+			}
+			o.w.Fail("it comes back", "%s after the last fault: %v", time.Since(began).Round(time.Second), wrong)
+			return
+		}
+		select {
+		case <-o.w.Failed():
+			return
+		case <-time.After(min(250*time.Millisecond+time.Since(began)/20, time.Second)):
+		}
+	}
+}
+
+// mending is what the operator remembers from one look at the cluster to the next.
+type mending struct {
+	*Operator
+	r *rand.Rand
+
+	seen      []*pb.GroupStatusResponse
+	advised   map[string]time.Time // since when a command has been advised without a break
+	committed map[string]uint64    // by a group's id
+}
+
+// look looks at the cluster once, and acts. It returns what is still wrong.
+func (m *mending) look() error {
+	cl := m.client(m.r)
+	defer cl.Close()
+	ctx := context.Background()
+	var err error
+	if m.seen, err = statuses(ctx, cl); err != nil || len(m.seen) == 0 {
+		return errors.Join(fmt.Errorf("the status of the groups: %v", err), m.repeatUnfinished())
+	}
+	wrong := []error{m.nodesAgree()}
+	for _, s := range m.seen {
+		wrong = append(wrong, m.isWell(s))
+	}
+	wrong = append(wrong, m.repeatUnfinished())
+	m.followAdvice()
+	if err := errors.Join(wrong...); err != nil {
+		return err
+	}
+	for _, s := range m.seen {
+		if err := write(ctx, cl, s.GetInfo(), lookFor); err != nil {
+			return fmt.Errorf("%s takes no write: %w", nameOf(s), err)
+		}
+	}
+	return nil
+}
+
+// attempt gives a command its time. If that is not enough, a later look repeats it.
+func (m *mending) attempt(c command) error {
+	ctx, cancel := context.WithTimeout(context.Background(), commandTime)
+	defer cancel()
+	return m.finish(ctx, m.r, c)
+}
+
+func (m *mending) repeatUnfinished() error {
+	m.mu.Lock()
+	todo := m.unfinished
+	m.unfinished = nil
+	m.mu.Unlock()
+	var open []error
+	for _, c := range todo {
+		open = append(open, fmt.Errorf("'diarchy %s' had to be repeated, with the result: %v", c.line, m.attempt(c)))
+	}
+	return errors.Join(open...)
+}
+
+// isWell checks that a group has a leader and no problem, and that every replica is current:
+// its machine has executed what was committed at the previous look.
+func (m *mending) isWell(s *pb.GroupStatusResponse) error {
+	id, leader := s.GetInfo().GetId(), leaderOf(s)
+	due, known := m.committed[id]
+	delete(m.committed, id)
+	if leader != nil {
+		m.committed[id] = leader.GetCommit()
+	}
+	if p := problems(s); len(p) > 0 {
+		return fmt.Errorf("%s: %s", nameOf(s), strings.Join(p, "; "))
+	}
+	if leader == nil || !known || !s.GetMembership().GetCommitted() {
+		return fmt.Errorf("%s has no steady leader and members", nameOf(s))
+	}
+	for _, r := range s.GetReplicas() {
+		if r.GetApplied() < due || r.GetLeader() != s.GetLeader() || r.GetMachine().GetState() != "running" {
+			return fmt.Errorf("%s: replica %s is not current: it has applied %d of %d, follows %q, and its machine is %s",
+				nameOf(s), r.GetName(), r.GetApplied(), due, r.GetLeader(), r.GetMachine().GetState())
+		}
+	}
+	return nil
+}
+
+// problems leaves out the remark about an even number of voters, which is the operator's choice.
+func problems(s *pb.GroupStatusResponse) []string {
+	return slices.DeleteFunc(slices.Clone(s.GetProblems()), func(p string) bool { return strings.Contains(p, "an even number") })
+}
+
+// advice finds a command that a problem spells out.
+var advice = regexp.MustCompile(`'diarchy group (replace|remove) (\S+) (\w+) ?(\w*)'`)
+
+// followAdvice runs the commands that the problems have named for a while.
+func (m *mending) followAdvice() {
+	before := m.advised
+	m.advised = map[string]time.Time{}
+	for _, s := range m.seen {
+		for _, words := range advice.FindAllStringSubmatch(strings.Join(s.GetProblems(), "\n"), -1) {
+			c := m.replace(words[2], words[3], words[4])
+			if words[1] == "remove" {
+				c = change(words[2], pb.ChangeOp_CHANGE_OP_REMOVE, words[3])
+			}
+			switch since, ok := before[c.line]; {
+			case !ok:
+				m.advised[c.line] = time.Now()
+			case time.Since(since) < patience || leaderOf(s) == nil:
+				m.advised[c.line] = since
+			default:
+				m.w.Count("advice is followed")
+				_ = m.attempt(c)
+			}
+		}
+	}
+}
+
+// nodesAgree checks that every agent runs, hosts the replicas that the catalogue gives it and
+// no others, and knows who is alive.
+func (m *mending) nodesAgree() error {
+	var running []*framework.Node
+	var alive []string
+	for _, c := range m.nodes() {
+		p := c.Process()
+		if p == nil || p.Agent() == nil {
+			return fmt.Errorf("%s does not run: %v", c.Name, c.Failure())
+		}
+		running, alive = append(running, p.Agent().Node()), append(alive, c.Name)
+	}
+	for _, n := range running {
+		self := n.Self()
+		var placed, seen []string
+		for _, s := range m.seen {
+			if slices.Contains(s.GetInfo().GetPlaced(), string(self.ID)) {
+				placed = append(placed, nameOf(s))
+			}
+		}
+		if !slices.Equal(self.Groups, placed) {
+			return fmt.Errorf("%s has replicas of %v, and should have those of %v", self.Name, self.Groups, placed)
+		}
+		others, _ := n.Nodes(context.Background())
+		for _, other := range others {
+			if other.Status == "alive" || other.Status == "suspect" {
+				seen = append(seen, other.Name+strings.TrimPrefix(" "+other.Status, " alive"))
+			}
+		}
+		if !slices.Equal(seen, alive) {
+			return fmt.Errorf("%v are alive, and the gossip of %s says %v", alive, self.Name, seen)
+		}
+	}
+	return nil
+}
+
+func (o *Operator) replace(group, old, fresh string) command {
+	return commandf(func(ctx context.Context, cl *client.Client) error {
+		return cl.Group(group).Replace(ctx, old, fresh, false)
+	}, "group replace %s %s %s", group, old, fresh)
+}
+
+var verbs = map[pb.ChangeOp]string{
+	pb.ChangeOp_CHANGE_OP_ADD_LEARNER: "add-learner", pb.ChangeOp_CHANGE_OP_PROMOTE: "promote",
+	pb.ChangeOp_CHANGE_OP_DEMOTE: "demote", pb.ChangeOp_CHANGE_OP_REMOVE: "remove",
+}
+
+func change(group string, op pb.ChangeOp, node string) command {
+	return commandf(func(ctx context.Context, cl *client.Client) error {
+		return cl.Group(group).ChangeMembership(ctx, op, node, 0, false)
+	}, "group %s %s %s", verbs[op], group, node)
+}
