@@ -46,7 +46,17 @@ func (a *applier) reload() error {
 	return nil
 }
 
-func (a *applier) serve() { a.state.serve(a.opened, a.st.active) }
+// historyWitness is a machine of the simulated cluster, which compares the replicas of each history.
+type historyWitness interface {
+	WitnessHistory(engine.GroupIdentity, engine.UUID)
+}
+
+func (a *applier) serve() {
+	if m, ok := a.machine.(historyWitness); ok {
+		m.WitnessHistory(a.cfg.Identity, a.history)
+	}
+	a.state.serve(a.opened, a.st.active)
+}
 
 // open starts and opens the machine that is active at this point of the log.
 func (a *applier) open() error {

@@ -9,8 +9,6 @@ import (
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
-	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/fsm/kv"
 )
 
 // Clients are all users of one run.
@@ -20,13 +18,8 @@ type Clients struct {
 	running sync.WaitGroup
 }
 
-// New gives the world its machines.
-func New(w *world.World) *Clients {
-	w.Machines = func(*world.Process, string, string) (fsm.Factory, error) {
-		return func(context.Context) (fsm.Machine, error) { return kv.New(), nil }, nil
-	}
-	return &Clients{w: w}
-}
+// New returns clients that do nothing yet.
+func New(w *world.World) *Clients { return &Clients{w: w} }
 
 // Start makes the clients use the groups.
 func (c *Clients) Start() {

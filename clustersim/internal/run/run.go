@@ -39,6 +39,7 @@ func Run(p plan.Plan, drivers map[string]engine.Driver, engines []plan.Engine, o
 	case <-ended:
 	case <-w.Failed():
 	}
+	w.Ledger.Flush()
 	w.WriteCounters()
 	if !failed(w) {
 		w.Trace.Printf(trace.Passed, "", "")

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -32,8 +33,8 @@ type World struct {
 	// Drivers are the engines of every node, and Engines those that groups may use.
 	Drivers map[string]engine.Driver
 	Engines []plan.Engine
-	// Machines is the nodes' framework.NodeConfig.Machines. Set it before a node starts.
-	Machines func(p *Process, group, machine string) (fsm.Factory, error)
+	// Ledger knows what the machines were given.
+	Ledger *ledger.Ledger
 
 	mu       sync.Mutex
 	counters map[string]int
@@ -54,11 +55,20 @@ func New(p plan.Plan, t *trace.Writer, drivers map[string]engine.Driver, engines
 		Plan: p, Trace: t, Net: memnet.New(p.Seed), Drivers: drivers, Engines: engines,
 		counters: map[string]int{}, failed: make(chan struct{}),
 	}
+	w.Ledger = ledger.New(t, w.Fail)
+	for _, g := range p.Setup.Groups {
+		w.Ledger.Expect(ledger.Create, g.Name)
+	}
 	w.Net.SetQualityAll(w.UsualLink())
 	for i := range p.Setup.Nodes + p.Setup.Spare {
 		w.Computers = append(w.Computers, newComputer(w, i))
 	}
 	return w
+}
+
+// Machines is the framework.NodeConfig.Machines of a process.
+func (w *World) Machines(p *Process, group, machine string) (fsm.Factory, error) {
+	return w.Ledger.Factory(p.Computer.Name, p.Alive, group, machine)
 }
 
 // UsualLink is the quality of a link without a fault.

@@ -1,0 +1,166 @@
+package ledger
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/trace"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/kv"
+)
+
+// The names of the machines that groups can run. They differ only in their versions, "1" and "2".
+const (
+	OldMachine = "builtin:kv"
+	NewMachine = "builtin:kv2"
+)
+
+var versions = map[string]string{OldMachine: "1", NewMachine: "2"}
+
+// Machine is the key-value machine, which tells the ledger all that it is given. Its snapshots
+// begin with the serial number of their entry.
+type Machine struct {
+	*kv.Machine
+	l                    *Ledger
+	node, group, version string
+	alive                func() bool
+
+	// The ledger's mutex guards the rest.
+	at       *Entry
+	history  *history // nil until the machine serves
+	traced   *Entry   // the trace has the machine's way up to here
+	tracedAt time.Time
+}
+
+// Factory makes the machines of a process. What they are given counts only while it is alive.
+func (l *Ledger) Factory(node string, alive func() bool, group, name string) (fsm.Factory, error) {
+	if versions[name] == "" {
+		return nil, fmt.Errorf("no machine is called %q", name)
+	}
+	return func(context.Context) (fsm.Machine, error) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		root := l.entries[0]
+		return &Machine{Machine: kv.New(), l: l, node: node, group: group, version: versions[name], alive: alive, at: root, traced: root}, nil
+	}, nil
+}
+
+func (m *Machine) String() string { return m.group + " on " + m.node }
+
+// record calls the function under the ledger's mutex, if the machine's process is alive.
+func (m *Machine) record(f func()) {
+	m.l.mu.Lock()
+	defer m.l.mu.Unlock()
+	if m.alive() {
+		f()
+	}
+}
+
+// Open implements fsm.Machine.
+func (m *Machine) Open(ctx context.Context) (fsm.Opened, error) {
+	o, err := m.Machine.Open(ctx)
+	o.Version = m.version
+	return o, err
+}
+
+// WitnessHistory is called by the replica before the machine serves.
+func (m *Machine) WitnessHistory(group engine.GroupIdentity, id engine.UUID) {
+	m.record(func() {
+		m.l.trace.Printf(trace.Input, m.node, "%s: a machine of version %s begins at #%d in history %x", m.group, m.version, m.at.serial, id[:4])
+		m.history = m.l.enter(m, group, id)
+		m.l.place(m)
+	})
+}
+
+// Apply implements fsm.Machine.
+func (m *Machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	if err := m.Machine.Apply(ctx, b, results); err != nil || len(b.Entries) == 0 {
+		return err
+	}
+	digest, err := m.Digest(ctx)
+	m.record(func() {
+		if m.traced == m.at {
+			m.l.untraced, m.tracedAt = append(m.l.untraced, m), time.Now()
+		}
+		for i, e := range b.Entries {
+			m.at = m.l.executed(m, e, results[i])
+		}
+		if m.history != nil {
+			m.l.place(m)
+		}
+		m.l.compare(m, digest)
+		if time.Since(m.l.untraced[0].tracedAt) > time.Second {
+			m.l.flush()
+		}
+	})
+	return err
+}
+
+// Flush writes into the trace how far each machine has come. The ledger does that about once a
+// second.
+func (l *Ledger) Flush() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.flush()
+}
+
+func (l *Ledger) flush() {
+	for _, m := range l.untraced {
+		l.trace.Printf(trace.Input, m.node, "%s: has gone from #%d to %s", m.group, m.traced.serial, m.at)
+		m.traced = m.at
+	}
+	l.untraced = nil
+}
+
+// Snapshot implements fsm.Machine.
+func (m *Machine) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
+	s, err := m.Machine.Snapshot(ctx)
+	m.l.mu.Lock()
+	defer m.l.mu.Unlock()
+	return snapshot{s, uint64(m.at.serial)}, err
+}
+
+type snapshot struct {
+	fsm.Snapshot
+	serial uint64
+}
+
+func (s snapshot) WriteTo(w io.Writer) (int64, error) {
+	if err := binary.Write(w, binary.BigEndian, s.serial); err != nil {
+		return 0, err
+	}
+	n, err := s.Snapshot.WriteTo(w)
+	return n + 8, err
+}
+
+// Restore implements fsm.Machine.
+func (m *Machine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader) error {
+	var serial uint64
+	if err := binary.Read(r, binary.BigEndian, &serial); err != nil {
+		return err
+	}
+	info.Version, info.Size = kv.Version, -1
+	if err := m.Machine.Restore(ctx, info, r); err != nil {
+		return err
+	}
+	digest, err := m.Digest(ctx)
+	m.record(func() {
+		if serial >= uint64(len(m.l.entries)) {
+			m.l.failIn(m.group, Agree, "%s was given a snapshot that no machine has written", m)
+			return
+		}
+		m.l.flush()
+		m.at = m.l.entries[serial]
+		m.traced = m.at
+		m.l.trace.Printf(trace.Input, m.node, "%s: loads the snapshot of #%d, as number %d, time %d", m.group, serial, info.Index, info.Time)
+		if info.Index < m.at.Number {
+			m.l.failIn(m.group, Agree, "%s was given the snapshot of %s as that of number %d", m, m.at, info.Index)
+		}
+		m.l.compare(m, digest)
+	})
+	return err
+}
