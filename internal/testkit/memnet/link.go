@@ -2,6 +2,8 @@ package memnet
 
 import (
 	"math/rand/v2"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -18,12 +20,20 @@ import (
 //	Duplicate    delivered twice                 no effect
 //	Reorder      delayed by ReorderBy, so that   delayed by ReorderBy, with
 //	             later packets overtake them     everything after them
+//	Bandwidth    wait for their turn, and are    take turns with the link's other
+//	             lost if that takes a second     connections
+//	Break        no effect                       reset at some byte of a write
 type Quality struct {
 	Delay, Jitter time.Duration
 	// Loss, Duplicate and Reorder are probabilities from 0 to 1.
 	Loss, Duplicate, Reorder float64
 	// ReorderBy is 1 ms if zero.
 	ReorderBy time.Duration
+	// Bandwidth is in bytes a second; zero is no limit.
+	Bandwidth int
+	// Break is the probability that a write is a connection's last. The writer sees it succeed. The
+	// reader gets none of its bytes, some, or all. Then both ends are reset.
+	Break float64
 }
 
 const (
@@ -32,6 +42,8 @@ const (
 	// retransmitsMax is how many times in a row a segment can be lost.
 	retransmitsMax = 6
 	reorderBy      = time.Millisecond
+	// packetWaitMax is how long a packet may wait for a link with a Bandwidth.
+	packetWaitMax = time.Second
 )
 
 // link is one direction between two hosts.
@@ -41,14 +53,42 @@ type link struct {
 	rng    *rand.Rand // random source for packets and connection attempts
 	opened int        // connections opened so far
 	own    bool       // SetQuality has set the quality of this link
+	usual  Quality    // what SetQuality has set
+
+	wire      sync.Mutex
+	busyUntil time.Time // the link has then sent all that it has begun; guarded by wire
 }
 
 type linkState struct {
 	Quality
-	cut bool
+	cut      bool
+	cutPorts []string
 }
 
-func (l *link) isCut() bool { return l.state.Load().cut }
+// isCut reports whether the link is cut for the traffic of a port.
+func (l *link) isCut(port string) bool {
+	s := l.state.Load()
+	return s.cut || slices.Contains(s.cutPorts, port)
+}
+
+// occupy gives the link to some bytes, after those that have it already. It returns when they
+// will have been sent.
+func (l *link) occupy(bytes, bandwidth int) time.Time {
+	l.wire.Lock()
+	defer l.wire.Unlock()
+	if now := time.Now(); l.busyUntil.Before(now) {
+		l.busyUntil = now
+	}
+	l.busyUntil = l.busyUntil.Add(time.Duration(bytes) * time.Second / time.Duration(bandwidth))
+	return l.busyUntil
+}
+
+// backlog returns how long new bytes would wait for the link.
+func (l *link) backlog() time.Duration {
+	l.wire.Lock()
+	defer l.wire.Unlock()
+	return time.Until(l.busyUntil)
+}
 
 // lateness returns a random delay for a stream segment that is sent now.
 func (l *link) lateness(rng *rand.Rand) time.Duration {
@@ -86,23 +126,33 @@ func (n *Network) link(from, to string) *link {
 	l := n.links[p]
 	if l == nil {
 		l = &link{rng: n.newRand(p.String())}
-		l.state.Store(&linkState{Quality: n.quality, cut: n.isCut(p)})
+		l.state.Store(n.stateOf(p, l))
 		n.links[p] = l
 	}
 	return l
 }
 
-// isCut reports whether a link is cut. A host always reaches itself. The caller holds n.mu.
-func (n *Network) isCut(p pair) bool {
-	return p.from != p.to && (n.cuts[p] || n.isolated[p.from] || n.isolated[p.to])
+// stateOf adds up all that has been done to a link. A host always reaches itself. The caller
+// holds n.mu.
+func (n *Network) stateOf(p pair, l *link) *linkState {
+	s := &linkState{Quality: n.quality}
+	if l.own {
+		s.Quality = l.usual
+	}
+	if p.from != p.to {
+		s.cut = n.cuts[p] || n.isolated[p.from] || n.isolated[p.to]
+		for _, f := range n.faults {
+			f.addTo(p, s)
+		}
+	}
+	return s
 }
 
 // SetQuality sets the quality of one direction of a link.
 func (n *Network) SetQuality(from, to string, q Quality) {
 	n.change(func() {
 		l := n.link(from, to)
-		l.own = true
-		l.state.Store(&linkState{Quality: q, cut: l.isCut()})
+		l.own, l.usual = true, q
 	})
 }
 
@@ -160,7 +210,7 @@ func (n *Network) HealBetween(a, b string) {
 	})
 }
 
-// Heal undoes every cut and isolation. The links keep their quality.
+// Heal undoes every cut and isolation, but no Fault. The links keep their quality.
 func (n *Network) Heal() {
 	n.change(func() {
 		clear(n.cuts)
@@ -172,23 +222,16 @@ func (n *Network) Heal() {
 // the links.
 func (n *Network) change(edit func()) {
 	n.mu.Lock()
+	defer n.mu.Unlock()
 	edit()
 	for p, l := range n.links {
-		next := linkState{Quality: l.state.Load().Quality, cut: n.isCut(p)}
-		if !l.own {
-			next.Quality = n.quality
-		}
-		l.state.Store(&next)
+		l.state.Store(n.stateOf(p, l))
 	}
 	close(n.changed)
 	n.changed = make(chan struct{})
-	streams := make([]*stream, 0, len(n.streams))
 	for s := range n.streams {
-		streams = append(streams, s)
-	}
-	n.mu.Unlock()
-	for _, s := range streams {
 		s.in.wake()
 		s.out.wake()
+		s.review()
 	}
 }

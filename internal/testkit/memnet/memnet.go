@@ -9,7 +9,8 @@
 //
 // Under faults a stream behaves like a TCP connection: its bytes are only delayed, and never
 // lost, duplicated or reordered. Packets can be delayed, lost, duplicated and reordered. Read
-// Quality and the Cut methods in link.go first, then stream.go and packet.go.
+// Quality and the Cut methods in link.go first, then stream.go and packet.go. fault.go has
+// faults that overlap, and process.go sockets that end together and have TCP's timers.
 package memnet
 
 import (
@@ -19,11 +20,12 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
 
-// Addr is an address on a Network: "host:port". Faults apply to whole hosts, whatever the port.
+// Addr is an address on a Network: "host:port". Links connect hosts, whatever the port.
 type Addr string
 
 // Network returns "memnet".
@@ -43,7 +45,8 @@ const (
 // Network is a set of hosts and the links between them. Hosts need not be created: any name
 // is a host. A Network is safe for concurrent use.
 type Network struct {
-	seed uint64
+	seed   uint64
+	broken atomic.Int64 // connections that Quality.Break has ended
 
 	mu        sync.Mutex
 	listeners map[string]*listener
@@ -53,6 +56,8 @@ type Network struct {
 	quality   Quality // quality of all links for which SetQuality was not called
 	cuts      map[pair]bool
 	isolated  map[string]bool
+	faults    []*Fault
+	off       map[string]bool // hosts without power
 	ports     map[string]int
 	changed   chan struct{} // closed and replaced when any link changes
 }
@@ -67,6 +72,7 @@ func New(seed uint64) *Network {
 		links:     map[pair]*link{},
 		cuts:      map[pair]bool{},
 		isolated:  map[string]bool{},
+		off:       map[string]bool{},
 		ports:     map[string]int{},
 		changed:   make(chan struct{}),
 	}
@@ -74,14 +80,19 @@ func New(seed uint64) *Network {
 
 // Listen accepts stream connections at "host:port". Without a port, or with port 0, it
 // chooses a free port.
-func (n *Network) Listen(addr string) (net.Listener, error) {
+func (n *Network) Listen(addr string) (net.Listener, error) { return n.listen(nil, addr) }
+
+func (n *Network) listen(owner *Process, addr string) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if owner.hasEnded() {
+		return nil, opError("listen", addr, net.ErrClosed)
+	}
 	addr = n.withPort(addr)
 	if _, taken := n.listeners[addr]; taken {
 		return nil, opError("listen", addr, syscall.EADDRINUSE)
 	}
-	l := &listener{net: n, addr: Addr(addr), queue: make(chan *stream, backlogMax), closed: make(chan struct{})}
+	l := &listener{net: n, owner: owner, addr: Addr(addr), queue: make(chan *stream, backlogMax), closed: make(chan struct{})}
 	n.listeners[addr] = l
 	return l, nil
 }
@@ -113,6 +124,12 @@ func hostOf(addr string) string {
 	return addr
 }
 
+// portOf returns the port of "host:port".
+func portOf(addr string) string {
+	_, port, _ := net.SplitHostPort(addr)
+	return port
+}
+
 // Dialer returns a function that opens connections from one host. The argument "from" is the host's
 // name or one of its addresses. While the link is cut in either direction, the function waits until
 // the link heals or ctx ends, like TCP after a lost SYN. If nobody listens at the address, the
@@ -120,7 +137,7 @@ func hostOf(addr string) string {
 func (n *Network) Dialer(from string) func(ctx context.Context, addr string) (net.Conn, error) {
 	host := hostOf(from)
 	return func(ctx context.Context, addr string) (net.Conn, error) {
-		c, err := n.dial(ctx, host, addr)
+		c, err := n.dial(ctx, nil, host, addr)
 		if err != nil {
 			return nil, opError("dial", addr, err)
 		}
@@ -128,12 +145,12 @@ func (n *Network) Dialer(from string) func(ctx context.Context, addr string) (ne
 	}
 }
 
-func (n *Network) dial(ctx context.Context, from, addr string) (net.Conn, error) {
+func (n *Network) dial(ctx context.Context, owner *Process, from, addr string) (net.Conn, error) {
 	if err := n.handshakeTime(ctx, from, hostOf(addr)); err != nil {
 		return nil, err
 	}
 	for {
-		c, wait, err := n.tryConnect(from, addr)
+		c, wait, err := n.tryConnect(owner, from, addr)
 		if c != nil || err != nil {
 			return c, err
 		}
@@ -152,11 +169,14 @@ type retry struct {
 
 // tryConnect makes one connection attempt. If the attempt should be repeated, it returns no
 // connection and no error, but a retry.
-func (n *Network) tryConnect(from, addr string) (net.Conn, retry, error) {
+func (n *Network) tryConnect(owner *Process, from, addr string) (net.Conn, retry, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	out, back := n.link(from, hostOf(addr)), n.link(hostOf(addr), from)
-	if out.isCut() || back.isCut() {
+	if owner.hasEnded() {
+		return nil, retry{}, net.ErrClosed
+	}
+	if port := portOf(addr); out.isCut(port) || back.isCut(port) || n.off[hostOf(addr)] {
 		return nil, retry{until: n.changed}, nil
 	}
 	l := n.listeners[addr]
@@ -167,6 +187,7 @@ func (n *Network) tryConnect(from, addr string) (net.Conn, retry, error) {
 		return nil, retry{until: l.closed, atMost: synRetry}, nil
 	}
 	client, server := newStreams(n, n.withPort(from), addr, out, back)
+	client.owner, server.owner = owner, l.owner
 	n.streams[client], n.streams[server] = struct{}{}, struct{}{}
 	l.queue <- server // cannot block, because only this function sends, and it holds n.mu
 	return client, retry{}, nil
@@ -262,6 +283,7 @@ func (n *Network) newRand(name string) *rand.Rand {
 
 type listener struct {
 	net    *Network
+	owner  *Process // may be nil
 	addr   Addr
 	queue  chan *stream  // send to it only with net.mu held
 	closed chan struct{} // closed by Close, which holds net.mu
@@ -285,22 +307,30 @@ func (l *listener) Accept() (net.Conn, error) {
 // Close frees the address, and resets the connections that Accept has not returned yet.
 func (l *listener) Close() error {
 	l.net.mu.Lock()
-	var left []*stream
-	select {
-	case <-l.closed:
-	default:
-		close(l.closed)
-		delete(l.net.listeners, string(l.addr))
-		for len(l.queue) > 0 {
-			left = append(left, <-l.queue)
-		}
-	}
-	l.net.mu.Unlock()
-	for _, s := range left {
+	defer l.net.mu.Unlock()
+	for _, s := range l.shut() {
 		s.reset()
-		_ = s.Close()
+		s.shut()
 	}
 	return nil
+}
+
+// shut frees the address, and returns the connections that nobody has accepted. The caller holds
+// net.mu.
+func (l *listener) shut() (left []*stream) {
+	if l.net.listeners[string(l.addr)] != l {
+		return nil
+	}
+	close(l.closed)
+	delete(l.net.listeners, string(l.addr))
+	for {
+		select {
+		case s := <-l.queue:
+			left = append(left, s)
+		default:
+			return left
+		}
+	}
 }
 
 // Addr returns the listener's address.

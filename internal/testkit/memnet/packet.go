@@ -21,22 +21,28 @@ const (
 // free port. WriteTo accepts any net.Addr whose String is an address on this network.
 // Packets are lost, duplicated, delayed and reordered according to the link's Quality.
 // Packets to an address without a socket are lost.
-func (n *Network) Packet(addr string) (net.PacketConn, error) {
+func (n *Network) Packet(addr string) (net.PacketConn, error) { return n.packet(nil, addr) }
+
+func (n *Network) packet(owner *Process, addr string) (net.PacketConn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if owner.hasEnded() {
+		return nil, opError("listen", addr, net.ErrClosed)
+	}
 	addr = n.withPort(addr)
 	if _, taken := n.sockets[addr]; taken {
 		return nil, opError("listen", addr, syscall.EADDRINUSE)
 	}
-	c := &packetConn{net: n, addr: Addr(addr)}
+	c := &packetConn{net: n, owner: owner, addr: Addr(addr)}
 	c.cond.L = &c.mu
 	n.sockets[addr] = c
 	return c, nil
 }
 
 type packetConn struct {
-	net  *Network
-	addr Addr
+	net   *Network
+	owner *Process // may be nil
+	addr  Addr
 
 	mu       sync.Mutex
 	cond     sync.Cond
@@ -55,10 +61,10 @@ func (c *packetConn) WriteTo(p []byte, to net.Addr) (int, error) {
 	c.mu.Lock()
 	closed := c.closed
 	c.mu.Unlock()
-	if closed {
+	if closed || c.owner.hasEnded() {
 		return 0, opError("write", to.String(), net.ErrClosed)
 	}
-	target, due := c.net.route(string(c.addr), to.String())
+	target, due := c.net.route(string(c.addr), to.String(), len(p))
 	for _, at := range due {
 		target.deliver(packet{data: append([]byte(nil), p...), from: c.addr, due: at})
 	}
@@ -66,18 +72,25 @@ func (c *packetConn) WriteTo(p []byte, to net.Addr) (int, error) {
 }
 
 // route decides where a packet goes and when each of its copies arrives.
-func (n *Network) route(from, to string) (*packetConn, []time.Time) {
+func (n *Network) route(from, to string, bytes int) (*packetConn, []time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	target, l := n.sockets[to], n.link(hostOf(from), hostOf(to))
 	state := l.state.Load()
-	if target == nil || state.cut || (state.Loss > 0 && l.rng.Float64() < state.Loss) {
+	if target == nil || l.isCut(portOf(to)) || (state.Loss > 0 && l.rng.Float64() < state.Loss) {
 		return nil, nil
 	}
+	sent := time.Now()
+	if state.Bandwidth > 0 {
+		if l.backlog() > packetWaitMax {
+			return nil, nil
+		}
+		sent = l.occupy(bytes, state.Bandwidth)
+	}
 	due := make([]time.Time, 0, 2)
-	due = append(due, time.Now().Add(state.inFlight(l.rng)))
+	due = append(due, sent.Add(state.inFlight(l.rng)))
 	if state.Duplicate > 0 && l.rng.Float64() < state.Duplicate {
-		due = append(due, time.Now().Add(state.inFlight(l.rng)))
+		due = append(due, sent.Add(state.inFlight(l.rng)))
 	}
 	return target, due
 }
@@ -134,10 +147,16 @@ func (c *packetConn) wake() {
 // Close frees the address.
 func (c *packetConn) Close() error {
 	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	c.shut()
+	return nil
+}
+
+// shut closes the socket. The caller holds net.mu.
+func (c *packetConn) shut() {
 	if c.net.sockets[string(c.addr)] == c {
 		delete(c.net.sockets, string(c.addr))
 	}
-	c.net.mu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
@@ -147,7 +166,6 @@ func (c *packetConn) Close() error {
 		c.delivery.Stop()
 	}
 	c.cond.Broadcast()
-	return nil
 }
 
 func (c *packetConn) LocalAddr() net.Addr { return c.addr }

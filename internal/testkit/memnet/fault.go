@@ -1,0 +1,51 @@
+package memnet
+
+import "slices"
+
+// Fault is a fault of some links. Faults may overlap: a link is cut while any of them cuts it,
+// their delays and chances add up, and the lowest bandwidth counts.
+type Fault struct {
+	// From and To are hosts. Nil stands for all hosts.
+	From, To []string
+	// OneWay leaves the links from To to From as they are.
+	OneWay bool
+	// Cut blocks the links, as CutOneWay does. With a Port it blocks only the packets to that
+	// port, and the connections that it has accepted or would accept.
+	Cut  bool
+	Port string
+	Quality
+}
+
+// Inject begins a fault. The result ends it, and leaves the others.
+func (n *Network) Inject(f Fault) (undo func()) {
+	n.change(func() { n.faults = append(n.faults, &f) })
+	return func() {
+		n.change(func() { n.faults = slices.DeleteFunc(n.faults, func(other *Fault) bool { return other == &f }) })
+	}
+}
+
+// Broken returns how many connections Quality.Break has ended.
+func (n *Network) Broken() int { return int(n.broken.Load()) }
+
+// addTo adds the fault to the state of a link, if it is one of its links.
+func (f *Fault) addTo(p pair, s *linkState) {
+	if !f.covers(p.from, p.to) && (f.OneWay || !f.covers(p.to, p.from)) {
+		return
+	}
+	if f.Cut && f.Port == "" {
+		s.cut = true
+	} else if f.Cut {
+		s.cutPorts = append(s.cutPorts, f.Port)
+	}
+	either := func(a, b float64) float64 { return a + b - a*b }
+	s.Delay, s.Jitter, s.ReorderBy = s.Delay+f.Delay, s.Jitter+f.Jitter, max(s.ReorderBy, f.ReorderBy)
+	s.Loss, s.Duplicate = either(s.Loss, f.Loss), either(s.Duplicate, f.Duplicate)
+	s.Reorder, s.Break = either(s.Reorder, f.Reorder), either(s.Break, f.Break)
+	if f.Bandwidth > 0 && (s.Bandwidth == 0 || f.Bandwidth < s.Bandwidth) {
+		s.Bandwidth = f.Bandwidth
+	}
+}
+
+func (f *Fault) covers(from, to string) bool {
+	return (f.From == nil || slices.Contains(f.From, from)) && (f.To == nil || slices.Contains(f.To, to))
+}
