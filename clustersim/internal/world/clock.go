@@ -1,6 +1,7 @@
 package world
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -8,8 +9,12 @@ import (
 // Clock is a computer's time of day. Its zero value is right. Timers do not follow it: the bubble
 // has only one clock for those.
 type Clock struct {
-	mu    sync.Mutex
-	wrong time.Duration // at the moment "since"
+	mu     sync.Mutex
+	errors []*clockError
+}
+
+type clockError struct {
+	jump  time.Duration
 	drift float64
 	since time.Time
 }
@@ -18,17 +23,23 @@ type Clock struct {
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wrong := c.wrong
-	if c.drift != 0 {
-		wrong += time.Duration(c.drift * float64(time.Since(c.since)))
+	now := time.Now()
+	for _, e := range c.errors {
+		now = now.Add(e.jump + time.Duration(e.drift*float64(time.Since(e.since))))
 	}
-	return time.Now().Add(wrong)
+	return now
 }
 
-// Set makes the clock jump, so that it is wrong by so much. From then on it gains the share
-// "drift" of the time that passes.
-func (c *Clock) Set(wrong time.Duration, drift float64) {
+// Disturb makes the clock jump, and from then on gain the share "drift" of the time that passes.
+// The result takes both back, and leaves other disturbances.
+func (c *Clock) Disturb(jump time.Duration, drift float64) (undo func()) {
+	e := &clockError{jump, drift, time.Now()}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.wrong, c.drift, c.since = wrong, drift, time.Now()
+	c.errors = append(c.errors, e)
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.errors = slices.DeleteFunc(c.errors, func(other *clockError) bool { return other == e })
+	}
 }

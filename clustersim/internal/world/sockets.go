@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/discovery"
@@ -13,39 +12,37 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// The ports between nodes.
+const (
+	GossipPort = "7946"
+	PeerPort   = "7950"
+)
+
+// keepAlive is what streamnet sets on real sockets. All others have Go's usual settings.
+var keepAlive = map[string]net.KeepAliveConfig{PeerPort: {Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}}
+
 // Dialer returns the function with which a client on a host connects.
 func (w *World) Dialer(host string) func(ctx context.Context, network, addr string) (net.Conn, error) {
-	dial := w.Net.Dialer(host)
-	return func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) }
+	p := w.Net.Start(host, nil)
+	return func(ctx context.Context, _, addr string) (net.Conn, error) { return p.Dial(ctx, addr) }
 }
 
-// sockets are the network as one process has it.
-type sockets struct {
-	c      *Computer
-	closed atomic.Bool
-}
+// sockets are the network as one process has it. A computer that has lost its power is silent
+// until its next process starts.
+type sockets struct{ *memnet.Process }
 
-func newSockets(c *Computer) *sockets { return &sockets{c: c} }
+func newSockets(c *Computer) *sockets { return &sockets{c.w.Net.Start(c.Host, keepAlive)} }
 
-func (s *sockets) listen(addr string) (net.Listener, error) {
-	if s.closed.Load() {
-		return nil, net.ErrClosed
+func (s *sockets) listen(addr string) (net.Listener, error) { return s.Listen(addr) }
+
+func (s *sockets) dial(ctx context.Context, addr string) (net.Conn, error) { return s.Dial(ctx, addr) }
+
+func (s *sockets) close(powerCut bool) {
+	if powerCut {
+		s.PowerCut()
+	} else {
+		s.Kill()
 	}
-	return s.c.w.Net.Listen(addr)
-}
-
-func (s *sockets) dial(ctx context.Context, addr string) (net.Conn, error) {
-	c, err := s.c.w.Net.Dialer(s.c.Host)(ctx, addr)
-	if err == nil && s.closed.Load() {
-		_ = c.Close()
-		return nil, net.ErrClosed
-	}
-	return c, err
-}
-
-func (s *sockets) close(bool) {
-	s.closed.Store(true)
-	s.c.w.Net.Crash(s.c.Host)
 }
 
 // gossip is discovery.Config.Listen.
@@ -54,7 +51,7 @@ func (s *sockets) gossip(at netip.AddrPort) (discovery.Sockets, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.c.w.Net.Packet(at.String())
+	p, err := s.Packet(at.String())
 	if err != nil {
 		_ = l.Close()
 		return nil, err
@@ -104,10 +101,6 @@ func (g *gossipSockets) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 func (g *gossipSockets) WriteTo(b []byte, addr string) (time.Time, error) {
 	_, err := g.packet.WriteTo(b, memnet.Addr(addr))
 	return time.Now(), err
-}
-
-func (g *gossipSockets) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return g.dial(ctx, addr)
 }
 
 func (g *gossipSockets) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
