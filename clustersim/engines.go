@@ -26,11 +26,19 @@ func Shipped() []Engine {
 }
 
 func raftOptions(r *rand.Rand) map[string]string {
-	return map[string]string{"trailing_logs": plan.OneOf(r, "1", "10", "100", "10240")}
+	options := map[string]string{"trailing_logs": plan.OneOf(r, "0", "1", "5", "20", "100", "10240")}
+	if variant := plan.OneOf(r, "", "", "", "packed", "stock"); variant != "" {
+		options[variant] = "true" // on a simulated disk, stock keeps its log in the journal
+	}
+	return options
 }
 
 func vsrOptions(r *rand.Rand) map[string]string {
-	return map[string]string{"pipeline": plan.OneOf(r, "1", "2", "4")}
+	options := map[string]string{"pipeline": plan.OneOf(r, "1", "2", "4", "8")}
+	if r.IntN(2) == 0 {
+		options["segment_bytes"], options["snapshot_rate"] = "1048576", "1048576" // the least that they may be
+	}
+	return options
 }
 
 // split returns the engines as the nodes and the plans need them. The system group runs on raft.

@@ -179,6 +179,9 @@ func settingsOf(c *engine.Config) (settings, error) {
 
 // logSource determines which log store the replica uses.
 func (s *settings) logSource(c *engine.Config, dir directory, counters metrics.Collector) (*logSource, error) {
+	if _, simulated := dir.fs.(interface{ SimulatedLogFileBytes() int64 }); simulated && s.stock {
+		s.logStore = storeJournal // bbolt needs real files, and clustersim is to run the rest of option stock
+	}
 	kind, fresh, err := storeOf(s.logStore, defaultStore(c.Level), dir)
 	if err != nil {
 		return nil, err

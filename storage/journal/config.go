@@ -64,6 +64,9 @@ const (
 
 func (c *Config) setDefaults() {
 	c.FS = cmp.Or[FS](c.FS, storage.OS)
+	if disk, ok := c.FS.(interface{ SimulatedLogFileBytes() int64 }); ok { // clustersim makes new files frequent
+		c.SegmentFirst = cmp.Or(disk.SimulatedLogFileBytes(), c.SegmentFirst)
+	}
 	c.SegmentBytes = cmp.Or(c.SegmentBytes, segmentBytes)
 	c.SegmentFirst = cmp.Or(c.SegmentFirst, c.SegmentBytes)
 	c.ScrubBytes = cmp.Or(c.ScrubBytes, scrubBytes)

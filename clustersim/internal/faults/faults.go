@@ -9,7 +9,7 @@ import (
 )
 
 // Kinds returns the faults of one run.
-func Kinds() []world.Kind { return slices.Concat(crashes(), disks(), links()) }
+func Kinds() []world.Kind { return slices.Concat(crashes(), disks(), damage(), links()) }
 
 // Counters returns the names of what the faults count.
-func Counters() []string { return slices.Concat(crashCounters(), diskCounters()) }
+func Counters() []string { return slices.Concat(crashCounters(), diskCounters(), damageCounters()) }

@@ -20,6 +20,8 @@ type Setup struct {
 	// Delay is the time from one computer to another, and Sync that of a disk's sync, while
 	// there is no fault.
 	Delay, Sync time.Duration
+	// LogFileBytes is the size of a journal's files while its log is short. The least is 16 KiB.
+	LogFileBytes int64
 
 	Heartbeat, Election, StallAfter, ReplaceAfter time.Duration
 	BalanceLeaders, ManualUpgrade                 bool
@@ -60,6 +62,7 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 	for i := range OneOf(r, 1, 1, 2, 2, 3) {
 		s.Groups = append(s.Groups, DrawGroup(r, fmt.Sprintf("g%d", i+1), s.Nodes, engines))
 	}
+	s.LogFileBytes = OneOf[int64](r, 16<<10, 16<<10, 32<<10, 0)
 	return s
 }
 

@@ -142,8 +142,17 @@ func (d *Disk) Attach() storage.FS {
 		}
 		return nil
 	})
-	return d.fs
+	return attached{d.fs, d.w.Plan.Setup.LogFileBytes}
 }
+
+// attached is the disk as a process has it.
+type attached struct {
+	*memfs.FS
+	logFileBytes int64
+}
+
+// SimulatedLogFileBytes is for the journal. By it, engine raft also knows that bbolt cannot run here.
+func (a attached) SimulatedLogFileBytes() int64 { return a.logFileBytes }
 
 // detach takes the disk from a process that has ended.
 func (d *Disk) detach() { d.replace((*memfs.FS).HandOver) }

@@ -102,6 +102,7 @@ func (p *Process) end(failure error, how ending) {
 		c.Disk.detach() // last, so that nobody hears of the errors that this causes
 		if failure != nil {
 			c.w.Say(c.Name, "the agent exits: %v", failure)
+			c.Judge(failure.Error())
 			time.AfterFunc(restartAfter, c.Hold())
 		}
 		close(p.ended)
@@ -118,6 +119,9 @@ func (l *processLog) Write(line []byte) (int, error) {
 	if p := (*Process)(l); p.Alive() {
 		_, text, _ := bytes.Cut(bytes.TrimSpace(line), []byte(" level="))
 		p.Computer.w.Trace.Printf(trace.Log, p.Computer.Name, "%s", text)
+		if !bytes.HasPrefix(text, []byte("INFO")) {
+			p.Computer.Judge(string(text))
+		}
 	}
 	return len(line), nil
 }

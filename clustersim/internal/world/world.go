@@ -25,6 +25,7 @@ import (
 
 // World is the cluster of one run. It is safe for concurrent use.
 type World struct {
+	Margin
 	Plan  plan.Plan
 	Trace *trace.Writer
 	Net   *memnet.Network

@@ -1,0 +1,64 @@
+package faults
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+)
+
+// These faults destroy data. They stay within the fault model: see world.Margin.
+func damage() []world.Kind {
+	return []world.Kind{
+		{Kind: plan.Kind{Name: "rot", OneIn: 3, Most: 4, Shortest: 50 * time.Millisecond, Longest: 5 * time.Second}, Do: rot},
+		{Kind: plan.Kind{Name: "empty disk", OneIn: 10, Most: 2, Shortest: 50 * time.Millisecond, Longest: 10 * time.Second}, Do: wipe},
+	}
+}
+
+const diskWiped = "a disk is replaced by an empty one"
+
+func damageCounters() []string { return []string{world.Flipped, world.Unreadable, diskWiped} }
+
+// badDisk returns the one computer of a run whose data may be destroyed, or nil if there is none.
+func badDisk(w *world.World) *world.Computer {
+	s := w.Plan.Setup
+	c := w.Computers[plan.Rand(w.Plan.Seed, "bad disk").IntN(s.Nodes)]
+	if s.Nodes < 3 || slices.ContainsFunc(s.Groups, func(g plan.Group) bool { return g.Replicas < 3 }) || !w.Spend("the disk of "+c.Name) {
+		return nil
+	}
+	return c
+}
+
+// rot damages a few files. Most damage is only found at a start, so the node often crashes too.
+func rot(ctx context.Context, w *world.World, r *rand.Rand) {
+	c := badDisk(w)
+	if c == nil {
+		return
+	}
+	if r.IntN(2) == 0 {
+		defer drawCrash(r).hit(w, c, "")()
+	}
+	for range plan.Spread(r, 1, 5) {
+		part := plan.OneOf(r, "", "", "/log/", "snap")
+		if files := slices.DeleteFunc(c.Disk.Files(world.DataDir), func(f string) bool { return !strings.Contains(f, part) }); len(files) > 0 {
+			c.Rot(r, plan.OneOf(r, files...), nil)
+		}
+	}
+	<-ctx.Done()
+}
+
+func wipe(ctx context.Context, w *world.World, r *rand.Rand) {
+	c := badDisk(w)
+	if c == nil {
+		return
+	}
+	defer drawCrash(r).hit(w, c, "")()
+	w.Say("fault", "%s gets an empty disk", c.Name)
+	w.Count(diskWiped)
+	c.Disk.Wipe()
+	<-ctx.Done()
+}

@@ -1,0 +1,34 @@
+package world
+
+import (
+	"regexp"
+	"slices"
+)
+
+// The checks of what a node says about itself.
+const (
+	CalledDamaged = "no intact disk is called damaged"
+	StopsForCause = "no replica stops without a cause"
+)
+
+var (
+	// damage matches the ways to say that the node's own disk has lost something.
+	damage = regexp.MustCompile(`(record|snapshot|log|log store|\.json) is damaged|damaged (on this disk|entr|file is)|are damaged|an entry cannot be read|` +
+		`(/\S+ is gone)|is missing from|disk was (wiped|rolled back)|or was wiped|as wiped|is an old copy|copy of this replica's disk`)
+	// contradiction matches a replica that has a committed entry that its leader lacks.
+	contradiction = regexp.MustCompile(`contradicts this replica|lacks a committed entry|A disk that was rolled back`)
+	// misbehaviour matches a verdict on a machine. The simulated machines are deterministic and never die.
+	misbehaviour = regexp.MustCompile(`replica quarantined|machines differ|is halted before`)
+)
+
+// Judge checks what a node says about itself: in its log, its status, or the error with which it exits.
+func (c *Computer) Judge(text string) {
+	switch w := c.w; {
+	case misbehaviour.MatchString(text), contradiction.MatchString(text) && !slices.ContainsFunc(w.Computers, harmed):
+		w.Fail(StopsForCause, "%s says: %s", c.Name, text)
+	case !harmed(c) && damage.MatchString(text):
+		w.Fail(CalledDamaged, "%s says: %s", c.Name, text)
+	}
+}
+
+func harmed(c *Computer) bool { return !c.Disk.Intact() }
