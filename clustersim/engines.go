@@ -1,4 +1,3 @@
-// Package clustersim runs whole clusters in simulated time.
 package clustersim
 
 import (

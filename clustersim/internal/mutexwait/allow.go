@@ -15,6 +15,9 @@ var (
 	firstIdle bool
 )
 
+// Built says whether this program was built with [BuildFlags].
+const Built = true
+
 // reasons is less than the length of those arrays.
 const reasons = 32
 

@@ -19,7 +19,12 @@ type Plan struct {
 	Seed  uint64
 	Setup Setup
 	Steps []Step
+	// Length replaces the constant of that name, unless it is 0. Written plans can be shorter.
+	Length time.Duration `json:",omitempty"`
 }
+
+// BeforeStart as Step.At lets a planted fault act before any node starts. It lasts for the whole run.
+const BeforeStart time.Duration = -1
 
 // Step is a fault, or a task of the operator. It says nothing about its target: its kind chooses
 // that with Seed, when its time has come. So a plan still makes sense without some of its steps.

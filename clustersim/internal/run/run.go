@@ -3,6 +3,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -18,30 +19,52 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 )
 
+// longest is the simulated time after which a run is taken to be endless. The checks that wait
+// for something give up much earlier, and say more.
+const longest = 15 * time.Minute
+
 // Kinds returns all kinds of steps, for plan.Draw.
-func Kinds() []plan.Kind {
+func Kinds(planted ...world.Kind) []plan.Kind {
 	var out []plan.Kind
-	for _, k := range kinds(operator.New(nil)) {
+	for _, k := range kinds(operator.New(nil), planted) {
 		out = append(out, k.Kind)
 	}
 	return out
 }
 
-func kinds(o *operator.Operator) []world.Kind { return slices.Concat(faults.Kinds(), o.Kinds()) }
+func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
+	return slices.Concat(faults.Kinds(), o.Kinds(), planted)
+}
+
+// Counters returns the names of all that a run may count.
+func Counters() []string {
+	var names []string
+	for _, k := range Kinds() {
+		names = append(names, stepCounter(k.Name))
+	}
+	names = append(names, faults.Counters()...)
+	return names
+}
+
+func stepCounter(kind string) string { return "step " + kind }
 
 // Run carries out a plan and writes its trace. Call it in a synctest bubble, and end the process
 // afterwards: a run that has failed leaves its goroutines behind.
-func Run(p plan.Plan, drivers map[string]engine.Driver, engines []plan.Engine, out io.Writer) {
+func Run(p plan.Plan, drivers map[string]engine.Driver, engines []plan.Engine, out io.Writer, planted ...world.Kind) {
 	w := world.New(p, trace.NewWriter(out), drivers, engines)
 	ended := make(chan struct{})
-	go func() { defer close(ended); course(w) }()
+	go func() { defer close(ended); course(w, planted) }()
 	select {
 	case <-ended:
 	case <-w.Failed():
+	case <-time.After(longest):
+		w.Fail("the run ends", "a step or a client still waits after %v", longest)
 	}
 	w.Ledger.Flush()
 	w.WriteCounters()
-	if !failed(w) {
+	if failed(w) {
+		writeState(w)
+	} else {
 		w.Trace.Printf(trace.Passed, "", "")
 	}
 }
@@ -55,12 +78,17 @@ func failed(w *world.World) bool {
 	}
 }
 
-func course(w *world.World) {
+func course(w *world.World, planted []world.Kind) {
 	users, op := clients.New(w), operator.New(w)
+	all := map[string]world.Kind{}
+	for _, k := range kinds(op, planted) {
+		all[k.Name] = k
+	}
 	for _, part := range []func(){
+		func() { plant(w, all) },
 		op.Install,
 		users.Start,
-		func() { takeSteps(w, kinds(op)) },
+		func() { takeSteps(w, all) },
 		op.Mend,
 		users.Stop,
 		users.Check,
@@ -71,19 +99,32 @@ func course(w *world.World) {
 	}
 }
 
+// plant begins the steps that come before the nodes start.
+func plant(w *world.World, kinds map[string]world.Kind) {
+	for _, s := range w.Plan.Steps {
+		if s.At == plan.BeforeStart {
+			go kinds[s.Kind].Do(context.Background(), w, s.Rand())
+			time.Sleep(time.Nanosecond) // until it waits or has returned
+		}
+	}
+}
+
 // takeSteps takes each step at its time, and returns when the last has ended.
-func takeSteps(w *world.World, kinds []world.Kind) {
-	w.Say("run", "the faults begin")
-	stormy, calm := context.WithTimeout(context.Background(), plan.Length+time.Second)
+func takeSteps(w *world.World, kinds map[string]world.Kind) {
+	w.Say("run", trace.FaultsBegin)
+	stormy, calm := context.WithTimeout(context.Background(), cmp.Or(w.Plan.Length, plan.Length)+time.Second)
 	defer calm()
 	var steps sync.WaitGroup
 	for _, s := range w.Plan.Steps {
-		k := kinds[slices.IndexFunc(kinds, func(k world.Kind) bool { return k.Name == s.Kind })]
+		if s.At == plan.BeforeStart {
+			continue
+		}
 		steps.Go(func() {
 			time.Sleep(s.At)
 			ctx, cancel := context.WithTimeout(stormy, s.For)
 			defer cancel()
-			k.Do(ctx, w, s.Rand())
+			w.Count(stepCounter(s.Kind))
+			kinds[s.Kind].Do(ctx, w, s.Rand())
 		})
 	}
 	<-stormy.Done()

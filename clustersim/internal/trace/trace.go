@@ -22,10 +22,14 @@ const (
 	History Kind = 'H' // an operation of a client
 	Input   Kind = 'M' // what a machine is given
 	State   Kind = 'T' // the state of the cluster after a failure
+	Stacks  Kind = 'G' // the goroutines after a failure
 	Counter Kind = 'C' // Who is how often something has happened, Text its name
 	Failure Kind = 'F' // Who is the name of the check, Text what is wrong
 	Passed  Kind = 'P' // the last line of a run without a failure
 )
+
+// FaultsBegin is the text of the Step line from whose time a plan's steps count.
+const FaultsBegin = "the faults begin"
 
 // Line is one event.
 type Line struct {

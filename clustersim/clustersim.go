@@ -1,0 +1,52 @@
+// Package clustersim runs whole clusters in simulated time: the nodes as they are shipped, on
+// computers whose disks, links and clocks fail, with clients and an operator. It checks that
+// Diarchy keeps its promises, on its own engines or on yours:
+//
+//	func TestSimulated(t *testing.T) {
+//		clustersim.Test(t, clustersim.Engine{Name: "mine", Driver: mine.Driver()})
+//	}
+//
+// docs/simulation.md says what is simulated, and how to read a failure.
+package clustersim
+
+import (
+	"io"
+	"testing"
+
+	"github.com/diarchy/diarchy/clustersim/internal/hunt"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/run"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+)
+
+// Test runs simulated clusters whose groups use the given engines, and fails t if a check fails.
+// A failure leaves a file that explains it. By default Test makes four runs of about a second
+// each. The environment variable CLUSTERSIM asks for others, as in CLUSTERSIM=time=5m;
+// CLUSTERSIM=help lists its options.
+//
+// Each run has a process of its own. For that, Test builds the tests of the calling package once
+// more with the go command, without cgo and the race detector. The process runs the calling test
+// function up to this call, so what comes before it must be quick and the same each time.
+func Test(t *testing.T, engines ...Engine) {
+	t.Helper()
+	if len(engines) == 0 {
+		t.Fatal("clustersim.Test needs an engine: give your own, or clustersim.Shipped()...")
+	}
+	names := map[string]bool{}
+	for _, e := range engines {
+		if e.Name == "" || e.Driver.New == nil || names[e.Name] {
+			t.Fatalf("engine %q: each engine needs a Name of its own and a Driver", e.Name)
+		}
+		names[e.Name] = true
+	}
+	hunt.Test(t, simulator(engines))
+}
+
+// simulator puts the parts together. Only tests plant faults.
+func simulator(engines []Engine, planted ...world.Kind) hunt.Simulator {
+	drivers, drawn := split(engines)
+	return hunt.Simulator{
+		Engines: drawn, Kinds: run.Kinds(planted...), Counters: run.Counters(),
+		Run: func(p plan.Plan, out io.Writer) { run.Run(p, drivers, drawn, out, planted...) },
+	}
+}

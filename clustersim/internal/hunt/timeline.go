@@ -1,0 +1,58 @@
+package hunt
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/trace"
+)
+
+// foldWithin is the longest pause between two lines of which the second counts as a repeat.
+const foldWithin = 5 * time.Second
+
+var (
+	// notable matches the lines of a log that belong into a timeline.
+	notable = regexp.MustCompile(`^(WARN|ERROR)|^INFO msg="[^"]*\blead`)
+	// number matches what differs between repeats, but not the digit of a name such as n1.
+	number = regexp.MustCompile(`\b[0-9][0-9.a-zµ]*`)
+)
+
+// timeline returns the steps, and the warnings, errors and changes of leader, up to the failure.
+// A line that repeats is shown once.
+func timeline(lines []trace.Line) string {
+	type event struct {
+		trace.Line
+		repeats int
+		last    time.Duration
+	}
+	var events []*event
+	latest := map[string]*event{}
+	for _, l := range lines {
+		key := l.Who + " " + l.Text
+		if l.Kind == trace.Log && notable.MatchString(l.Text) {
+			key = l.Who + " " + number.ReplaceAllString(l.Text, "")
+		} else if l.Kind != trace.Step && l.Kind != trace.Failure {
+			continue
+		}
+		// A step that is taken twice is two events, unless nothing lies between them.
+		if e := latest[key]; e != nil && l.At-e.last <= foldWithin && (l.Kind == trace.Log || e == events[len(events)-1]) {
+			e.repeats, e.last = e.repeats+1, l.At
+			continue
+		}
+		latest[key] = &event{Line: l, last: l.At}
+		if events = append(events, latest[key]); l.Kind == trace.Failure {
+			break
+		}
+	}
+	var b strings.Builder
+	for _, e := range events {
+		b.WriteString(row(e.Line))
+		if e.repeats > 0 {
+			fmt.Fprintf(&b, "  [and %d more until %s]", e.repeats, seconds(e.last))
+		}
+		b.WriteByte('\n')
+	}
+	return b.String()
+}
