@@ -17,14 +17,21 @@ func clocks() []world.Kind {
 	}
 }
 
+const (
+	jumpedForwards  = "a clock jumps forwards"
+	jumpedBackwards = "a clock jumps backwards"
+)
+
+func clockCounters() []string { return []string{jumpedForwards, jumpedBackwards} }
+
 func jumpClock(ctx context.Context, w *world.World, r *rand.Rand) {
-	c := leaderOrAny(w, r)
+	c := anyLeader(w, r)
 	by := plan.Spread(r, 5*time.Millisecond, 72*time.Hour).Round(time.Millisecond) * plan.OneOf[time.Duration](r, -1, 1)
 	w.Say("fault", "the clock of %s jumps by %v", c.Name, by)
 	if by > 0 {
-		w.Count("clocks: jump forwards")
+		w.Count(jumpedForwards)
 	} else {
-		w.Count("clocks: jump backwards")
+		w.Count(jumpedBackwards)
 	}
 	defer c.Clock.Disturb(by, 0)()
 	<-ctx.Done()
@@ -32,10 +39,9 @@ func jumpClock(ctx context.Context, w *world.World, r *rand.Rand) {
 }
 
 func driftClock(ctx context.Context, w *world.World, r *rand.Rand) {
-	c := leaderOrAny(w, r)
+	c := anyLeader(w, r)
 	permille := plan.Spread(r, 1, 300) * plan.OneOf(r, -1, 1)
 	w.Say("fault", "the clock of %s gains %d ms a second", c.Name, permille)
-	w.Count("clocks: drift")
 	defer c.Clock.Disturb(0, float64(permille)/1000)()
 	<-ctx.Done()
 	w.Say("fault", "the clock of %s loses what it has gained", c.Name)

@@ -9,7 +9,9 @@ import (
 )
 
 // Kinds returns the faults of one run.
-func Kinds() []world.Kind { return slices.Concat(crashes(), disks(), damage(), links()) }
+func Kinds() []world.Kind { return slices.Concat(crashes(), disks(), damage(), links(), clocks()) }
 
 // Counters returns the names of what the faults count.
-func Counters() []string { return slices.Concat(crashCounters(), diskCounters(), damageCounters()) }
+func Counters() []string {
+	return slices.Concat(crashCounters(), diskCounters(), damageCounters(), linkCounters(), clockCounters())
+}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
-	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 )
 
@@ -38,6 +37,10 @@ func links() []world.Kind {
 	}
 }
 
+const brokeInWrite = "a connection breaks in a write"
+
+func linkCounters() []string { return []string{brokeInWrite} }
+
 // A place chooses links, and names them.
 type place func(w *world.World, r *rand.Rand) (memnet.Fault, string)
 
@@ -56,8 +59,8 @@ func link(name string, oneIn, most int, shortest, longest time.Duration, where p
 		<-ctx.Done()
 		undo()
 		w.Say("fault", "%s: the end of %q", links, name)
-		if f.Break == 0 || w.Net.Broken() > broken {
-			w.Count("links: " + name)
+		if f.Break > 0 && w.Net.Broken() > broken {
+			w.Count(brokeInWrite)
 		}
 	}
 	return world.Kind{Kind: plan.Kind{Name: name, OneIn: oneIn, Most: most, Shortest: shortest, Longest: longest}, Do: do}
@@ -76,7 +79,6 @@ func flap(where place) func(context.Context, *world.World, *rand.Rand) {
 		f.Cut = true
 		longest := plan.Spread(r, 200*time.Millisecond, 3*time.Second)
 		w.Say("fault", "%s: down and up, for up to %v each", links, longest.Round(time.Millisecond))
-		w.Count("links: flapping link")
 		for ctx.Err() == nil {
 			undo := w.Net.Inject(f)
 			world.Sleep(ctx, plan.Between(r, longest/4, longest))
@@ -93,7 +95,6 @@ func reset(_ context.Context, w *world.World, r *rand.Rand) {
 		return
 	}
 	w.Say("fault", "%s: all connections are reset", links)
-	w.Count("links: reset")
 	for _, a := range f.From {
 		for _, b := range f.To {
 			w.Net.Reset(a, b)
@@ -118,7 +119,7 @@ func aWholeComputer(w *world.World, r *rand.Rand) (memnet.Fault, string) {
 func aNode(w *world.World, r *rand.Rand) (memnet.Fault, string) { return apart(w, shuffled(w, r)[:1]) }
 
 func aLeader(w *world.World, r *rand.Rand) (memnet.Fault, string) {
-	return apart(w, []*world.Computer{leaderOrAny(w, r)})
+	return apart(w, []*world.Computer{anyLeader(w, r)})
 }
 
 func twoSides(w *world.World, r *rand.Rand) (memnet.Fault, string) {
@@ -128,13 +129,13 @@ func twoSides(w *world.World, r *rand.Rand) (memnet.Fault, string) {
 
 // twoNodes leaves the other nodes as a bridge.
 func twoNodes(w *world.World, r *rand.Rand) (memnet.Fault, string) {
-	a := leaderOrAny(w, r)
+	a := anyLeader(w, r)
 	others := slices.DeleteFunc(shuffled(w, r), func(c *world.Computer) bool { return c == a })
 	return sides([]*world.Computer{a}, others[:min(1, len(others))])
 }
 
 func clientsOfNode(w *world.World, r *rand.Rand) (memnet.Fault, string) {
-	c, clients := leaderOrAny(w, r), []string{"operator"}
+	c, clients := anyLeader(w, r), []string{"operator"}
 	for i := range 16 {
 		clients = append(clients, fmt.Sprintf("client%d", i+1))
 	}
@@ -167,22 +168,6 @@ func shuffled(w *world.World, r *rand.Rand) []*world.Computer {
 		return nodes
 	}
 	return all
-}
-
-// leaderOrAny returns a node that believes that it leads one of the first groups or the catalogue.
-func leaderOrAny(w *world.World, r *rand.Rand) *world.Computer {
-	group, nodes := service.SystemGroup, shuffled(w, r)
-	if groups := w.Plan.Setup.Groups; len(groups) > 0 && r.IntN(4) != 0 {
-		group = plan.OneOf(r, groups...).Name
-	}
-	for _, c := range nodes {
-		if p := c.Process(); p != nil && p.Agent() != nil {
-			if s, err := p.Agent().Node().LocalStatus(group); err == nil && s.Leader == s.Node {
-				return c
-			}
-		}
-	}
-	return nodes[0]
 }
 
 // The harms.
