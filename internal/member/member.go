@@ -35,6 +35,7 @@ type Config struct {
 	// MembersChanged.
 	Node framework.NodeConfig
 	// Gossip configures the pool. If a field is also in Node, Join uses the value from Node.
+	// Its Level is this release's, unless a test sets a lower one.
 	Gossip discovery.Config
 	// Expect is the number of nodes that form a new cluster. With 0 the node can only join an
 	// existing cluster. ForceNew discards the node's promise from an earlier attempt to form
@@ -135,7 +136,7 @@ func (m *Member) Members() []service.NodeInfo { return m.gossip.members() }
 func (m *Member) Join() error {
 	n, g := &m.c.Node, m.c.Gossip
 	g.Name, g.ID, g.Cluster, g.DataDir, g.FS = n.Name, n.ID, m.cluster(), n.DataDir, n.FS
-	g.PeerAddr, g.ClientAddr, g.Version, g.Level = n.PeerAddr, n.ClientAddr, n.Version, level.Max
+	g.PeerAddr, g.ClientAddr, g.Version, g.Level = n.PeerAddr, n.ClientAddr, n.Version, cmp.Or(g.Level, level.Max)
 	g.Logger, g.Metrics = n.Logger, n.Metrics
 	pool, err := discovery.Start(g)
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
@@ -29,8 +28,8 @@ const (
 // Mend is called when the faults have ended. It finishes what was interrupted, does what the
 // cluster's problems ask for and nothing else, and returns when the cluster has come back.
 func (o *Operator) Mend() {
-	m := &mending{Operator: o, r: plan.Rand(o.w.Plan.Seed, "mend"), advised: map[string]time.Time{}, committed: map[string]uint64{}}
 	began := time.Now()
+	m := &mending{Operator: o, r: plan.Rand(o.w.Plan.Seed, "mend"), began: began, committed: map[string]uint64{}}
 	for {
 		wrong := m.look()
 		switch {
@@ -55,7 +54,8 @@ func (o *Operator) Mend() {
 // mending is what the operator remembers from one look at the cluster to the next.
 type mending struct {
 	*Operator
-	r *rand.Rand
+	r     *rand.Rand
+	began time.Time
 
 	seen      []*pb.GroupStatusResponse
 	advised   map[string]time.Time // since when a command has been advised without a break
@@ -71,8 +71,12 @@ func (m *mending) look() error {
 	if m.seen, err = statuses(ctx, cl); err != nil || len(m.seen) == 0 {
 		return errors.Join(fmt.Errorf("the status of the groups: %v", err), m.repeatUnfinished())
 	}
+	if err := m.settleLostNode(); err != nil {
+		return err
+	}
 	wrong := []error{m.nodesAgree()}
 	for _, s := range m.seen {
+		m.checkVoters(s)
 		wrong = append(wrong, m.isWell(s))
 	}
 	wrong = append(wrong, m.repeatUnfinished())
@@ -102,6 +106,7 @@ func (m *mending) repeatUnfinished() error {
 	m.mu.Unlock()
 	var open []error
 	for _, c := range todo {
+		m.w.Count("an interrupted command is repeated")
 		open = append(open, fmt.Errorf("'diarchy %s' had to be repeated, with the result: %v", c.line, m.attempt(c)))
 	}
 	return errors.Join(open...)
@@ -136,19 +141,33 @@ func problems(s *pb.GroupStatusResponse) []string {
 	return slices.DeleteFunc(slices.Clone(s.GetProblems()), func(p string) bool { return strings.Contains(p, "an even number") })
 }
 
-// advice finds a command that a problem spells out.
-var advice = regexp.MustCompile(`'diarchy group (replace|remove) (\S+) (\w+) ?(\w*)'`)
+// The problems that name a command.
+var (
+	replaceIt = regexp.MustCompile(`'diarchy group replace (\S+) (\S+) (\S+)'`)
+	removeIt  = regexp.MustCompile(`'diarchy group remove (\S+) (\S+)'`)
+	rebuildIt = regexp.MustCompile(`^replica (\S+) is quarantined: .*'diarchy group rebuild'`)
+)
+
+// advice returns the commands that a group's problems name.
+func (o *Operator) advice(s *pb.GroupStatusResponse) (all []command) {
+	for _, p := range s.GetProblems() {
+		if words := replaceIt.FindStringSubmatch(p); words != nil {
+			all = append(all, o.replace(words[1], words[2], words[3]))
+		} else if words := removeIt.FindStringSubmatch(p); words != nil {
+			all = append(all, o.change(words[1], pb.ChangeOp_CHANGE_OP_REMOVE, words[2]))
+		} else if words := rebuildIt.FindStringSubmatch(p); words != nil {
+			all = append(all, rebuild(nameOf(s), words[1]))
+		}
+	}
+	return all
+}
 
 // followAdvice runs the commands that the problems have named for a while.
 func (m *mending) followAdvice() {
 	before := m.advised
 	m.advised = map[string]time.Time{}
 	for _, s := range m.seen {
-		for _, words := range advice.FindAllStringSubmatch(strings.Join(s.GetProblems(), "\n"), -1) {
-			c := m.replace(words[2], words[3], words[4])
-			if words[1] == "remove" {
-				c = change(words[2], pb.ChangeOp_CHANGE_OP_REMOVE, words[3])
-			}
+		for _, c := range m.advice(s) {
 			switch since, ok := before[c.line]; {
 			case !ok:
 				m.advised[c.line] = time.Now()
@@ -196,21 +215,4 @@ func (m *mending) nodesAgree() error {
 		}
 	}
 	return nil
-}
-
-func (o *Operator) replace(group, old, fresh string) command {
-	return commandf(func(ctx context.Context, cl *client.Client) error {
-		return cl.Group(group).Replace(ctx, old, fresh, false)
-	}, "group replace %s %s %s", group, old, fresh)
-}
-
-var verbs = map[pb.ChangeOp]string{
-	pb.ChangeOp_CHANGE_OP_ADD_LEARNER: "add-learner", pb.ChangeOp_CHANGE_OP_PROMOTE: "promote",
-	pb.ChangeOp_CHANGE_OP_DEMOTE: "demote", pb.ChangeOp_CHANGE_OP_REMOVE: "remove",
-}
-
-func change(group string, op pb.ChangeOp, node string) command {
-	return commandf(func(ctx context.Context, cl *client.Client) error {
-		return cl.Group(group).ChangeMembership(ctx, op, node, 0, false)
-	}, "group %s %s %s", verbs[op], group, node)
 }

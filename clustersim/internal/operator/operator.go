@@ -1,7 +1,7 @@
 // Package operator is the person who runs a simulated cluster. The operator does what the
 // manual describes, several things at once, and believes what the cluster says.
 //
-// Read this file first, then mend.go. The other files have the tasks, and the checks that go
+// Read this file first, then tasks.go and mend.go. The other files have the tasks, and the checks that go
 // with them.
 package operator
 
@@ -25,18 +25,19 @@ import (
 type Operator struct {
 	w *world.World
 
+	restarting sync.Mutex // the manual restarts one node at a time
+
 	mu         sync.Mutex
 	unfinished []command
-	gone       map[*world.Computer]bool // switched off for good, with their disks intact
+	added      int             // spare computers
+	lost       *world.Computer // switched off for good, with its disk intact
+	moves
 }
 
 // New returns an operator. The world is nil if only the names of the kinds are needed.
 func New(w *world.World) *Operator {
-	return &Operator{w: w, gone: map[*world.Computer]bool{}}
+	return &Operator{w: w, moves: moves{given: map[vote]bool{}, open: map[*command]bool{}, drained: map[string]bool{}}}
 }
-
-// Kinds returns the operator's tasks.
-func (o *Operator) Kinds() []world.Kind { return nil }
 
 // A command is one call of the program diarchy.
 type command struct {
@@ -142,6 +143,7 @@ func (o *Operator) anyGroup(ctx context.Context, r *rand.Rand) *pb.GroupStatusRe
 		return nil
 	}
 	s, _ := status(ctx, cl, plan.OneOf(r, infos...).GetSpec().GetName())
+	o.checkVoters(s)
 	return s
 }
 

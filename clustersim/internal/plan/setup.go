@@ -16,6 +16,12 @@ type Setup struct {
 	// Zones is the number of zones; with 0 the nodes name none.
 	Zones  int
 	Groups []Group
+	// Configured groups are in the agents' configuration. Otherwise the operator creates them,
+	// and if Hasty, as soon as a node is ready.
+	Configured, Hasty bool
+	// Level is the feature level at which the cluster forms, as if an earlier release had formed
+	// it. Level 1 cannot be had: there raft's log needs real files.
+	Level int
 
 	// Delay is the time from one computer to another, and Sync that of a disk's sync, while
 	// there is no fault.
@@ -63,6 +69,14 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 		s.Groups = append(s.Groups, DrawGroup(r, fmt.Sprintf("g%d", i+1), s.Nodes, engines))
 	}
 	s.LogFileBytes = OneOf[int64](r, 16<<10, 16<<10, 32<<10, 0)
+	switch {
+	case s.ManualUpgrade && r.IntN(2) == 0 || r.IntN(16) == 0:
+		s.Level = 2
+	case r.IntN(4) == 0:
+		s.Configured = true
+	default:
+		s.Hasty = r.IntN(50) == 0
+	}
 	return s
 }
 

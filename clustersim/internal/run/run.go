@@ -43,6 +43,7 @@ func Counters() []string {
 		names = append(names, stepCounter(k.Name))
 	}
 	names = append(names, faults.Counters()...)
+	names = append(names, operator.Counters()...)
 	return names
 }
 
@@ -124,6 +125,9 @@ func takeSteps(w *world.World, kinds map[string]world.Kind) {
 			ctx, cancel := context.WithTimeout(stormy, s.For)
 			defer cancel()
 			w.Count(stepCounter(s.Kind))
+			if kinds[s.Kind].OneIn != 0 { // a planted fault excuses nothing
+				defer w.Steps.Begin()()
+			}
 			kinds[s.Kind].Do(ctx, w, s.Rand())
 		})
 	}

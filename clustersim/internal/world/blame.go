@@ -3,6 +3,7 @@ package world
 import (
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // The checks of what a node says about itself.
@@ -24,6 +25,7 @@ var (
 // Judge checks what a node says about itself: in its log, its status, or the error with which it exits.
 func (c *Computer) Judge(text string) {
 	switch w := c.w; {
+	case w.Rebuilt.Load() && strings.Contains(text, "replica quarantined"):
 	case misbehaviour.MatchString(text), contradiction.MatchString(text) && !slices.ContainsFunc(w.Computers, harmed):
 		w.Fail(StopsForCause, "%s says: %s", c.Name, text)
 	case !harmed(c) && damage.MatchString(text):

@@ -3,9 +3,11 @@ package world
 import (
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/internal/config"
 )
 
@@ -129,10 +131,19 @@ func (c *Computer) config() *config.Config {
 	at := func(addr string) config.Listener { return config.Listener{Bind: addr, Advertise: addr} }
 	conf.Gossip.Listener, conf.Peer, conf.Client.Listener = at(c.gossipAddr()), at(net.JoinHostPort(c.Host, "7950")), at(c.ClientAddr())
 	conf.Gossip.Timing, conf.Gossip.BootstrapExpect = "lan", 0
-	for _, first := range c.w.Computers[:s.Nodes] {
-		conf.Gossip.Join = append(conf.Gossip.Join, first.gossipAddr())
-		if first == c {
-			conf.Gossip.BootstrapExpect = s.Nodes
+	known := c.w.Computers // the first nodes may all be gone when a spare one starts
+	if first := known[:s.Nodes]; slices.Contains(first, c) {
+		known, conf.Gossip.BootstrapExpect = first, s.Nodes
+	}
+	for _, other := range known {
+		conf.Gossip.Join = append(conf.Gossip.Join, other.gossipAddr())
+	}
+	if s.Configured {
+		for _, g := range s.Groups {
+			conf.Groups = append(conf.Groups, config.Group{
+				Name: g.Name, Engine: g.Engine, Machine: ledger.OldMachine, Replicas: g.Replicas, Options: g.Options,
+				Limits: config.Limits{Sessions: g.Sessions, SessionWindow: g.SessionWindow},
+			})
 		}
 	}
 	conf.Log = config.Log{Level: "info", Format: "text"}

@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
@@ -36,6 +37,9 @@ type World struct {
 	Engines []plan.Engine
 	// Ledger knows what the machines were given.
 	Ledger *ledger.Ledger
+	Steps  Steps
+	// Rebuilt is set once the operator has ordered a rebuild, which quarantines a replica.
+	Rebuilt atomic.Bool
 
 	mu       sync.Mutex
 	counters map[string]int

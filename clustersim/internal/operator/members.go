@@ -1,0 +1,153 @@
+package operator
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+)
+
+// moves is what the operator remembers of the commands that change members.
+type moves struct {
+	// given has the votes that the operator has given up. The group "" stands for all groups.
+	given map[vote]bool
+	// open has the commands that have begun, and have neither succeeded nor been refused.
+	open map[*command]bool
+	// atOnce names the last moves that were open at the same time.
+	atOnce string
+	// drained has the nodes that may be marked as draining.
+	drained map[string]bool
+}
+
+type vote struct{ group, node string }
+
+// move notes when a command that changes members is open, and which votes it gives up.
+func (o *Operator) move(c command, givesUp ...vote) command {
+	return command{c.line, func(ctx context.Context, cl *client.Client) error {
+		o.mu.Lock()
+		for _, v := range givesUp {
+			o.given[v] = true
+		}
+		o.open[&c] = true
+		var lines []string
+		for other := range o.open {
+			lines = append(lines, other.line)
+		}
+		if o.w.Plan.Setup.ReplaceAfter > 0 {
+			lines = append(lines, "replace_after")
+		}
+		if len(lines) > 1 {
+			o.atOnce = strings.Join(lines, ", ")
+		}
+		o.mu.Unlock()
+		err := c.do(ctx, cl)
+		if err == nil || refused(err) {
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			delete(o.open, &c)
+		}
+		return err
+	}}
+}
+
+// checkVoters checks that a group has the voters that it was created with, but for those that
+// the operator has given up.
+func (o *Operator) checkVoters(s *pb.GroupStatusResponse) {
+	if leaderOf(s) == nil || s.GetInfo().GetIncarnation() > 0 { // a recovery chooses the members anew
+		return
+	}
+	should := int(s.GetInfo().GetSpec().GetReplicas())
+	if s.GetInfo().GetSystem() {
+		should = min(should, 3)
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for v := range o.given {
+		if v.group == "" || v.group == nameOf(s) {
+			should--
+		}
+	}
+	switch has := len(voters(s)); {
+	case has >= should:
+	case o.atOnce != "":
+		o.w.Fail("moves at once keep the voters", "%s has %d voters and should have %d; open at the same time were: %s", nameOf(s), has, should, o.atOnce)
+	default:
+		o.w.Fail("a group keeps its voters", "%s has %d voters and should have %d", nameOf(s), has, should)
+	}
+}
+
+var verbs = map[pb.ChangeOp]string{
+	pb.ChangeOp_CHANGE_OP_ADD_LEARNER: "add-learner", pb.ChangeOp_CHANGE_OP_PROMOTE: "promote",
+	pb.ChangeOp_CHANGE_OP_DEMOTE: "demote", pb.ChangeOp_CHANGE_OP_REMOVE: "remove",
+}
+
+func (o *Operator) change(group string, op pb.ChangeOp, node string) command {
+	c := commandf(func(ctx context.Context, cl *client.Client) error {
+		return cl.Group(group).ChangeMembership(ctx, op, node, 0, false)
+	}, "group %s %s %s", verbs[op], group, node)
+	if op == pb.ChangeOp_CHANGE_OP_DEMOTE || op == pb.ChangeOp_CHANGE_OP_REMOVE {
+		return o.move(c, vote{group, node})
+	}
+	return o.move(c)
+}
+
+func (o *Operator) replace(group, old, fresh string) command {
+	c := commandf(func(ctx context.Context, cl *client.Client) error {
+		return cl.Group(group).Replace(ctx, old, fresh, false)
+	}, "group replace %s %s %s", group, old, fresh)
+	if old == fresh { // the old replica goes first
+		return o.move(c, vote{group, old})
+	}
+	return o.move(c)
+}
+
+// changeMembers takes a node one or two steps into a group or out of it.
+func (o *Operator) changeMembers(ctx context.Context, r *rand.Rand) {
+	s, nodes := o.anyGroup(ctx, r), o.nodes()
+	if s == nil || len(nodes) == 0 {
+		return
+	}
+	const add, promote = pb.ChangeOp_CHANGE_OP_ADD_LEARNER, pb.ChangeOp_CHANGE_OP_PROMOTE
+	const demote, remove = pb.ChangeOp_CHANGE_OP_DEMOTE, pb.ChangeOp_CHANGE_OP_REMOVE
+	node, ways := plan.OneOf(r, nodes...).Name, [][]pb.ChangeOp{{add}, {add, promote}, {add, promote}, {add, remove}}
+	switch replicaOn(s, node).GetSuffrage() {
+	case "learner":
+		ways = [][]pb.ChangeOp{{promote}, {remove}}
+	case "voter":
+		ways = [][]pb.ChangeOp{{demote}, {demote, promote}, {remove}, {remove, add, promote}}
+	}
+	for _, op := range plan.OneOf(r, ways...) {
+		if (op == demote || op == remove) && !o.w.Spend(world.FewerVoters) || o.finish(ctx, r, o.change(nameOf(s), op, node)) != nil {
+			return
+		}
+		o.w.Count("group " + verbs[op])
+	}
+}
+
+// replicaOn returns a node's replica, or nil.
+func replicaOn(s *pb.GroupStatusResponse, node string) *pb.ReplicaStatus {
+	for _, r := range s.GetReplicas() {
+		if r.GetName() == node {
+			return r
+		}
+	}
+	return nil
+}
+
+// outside returns the nodes that have no replica of a group.
+func (o *Operator) outside(s *pb.GroupStatusResponse) []*world.Computer {
+	return slices.DeleteFunc(o.nodes(), func(c *world.Computer) bool { return replicaOn(s, c.Name) != nil })
+}
+
+func (o *Operator) replaceReplica(ctx context.Context, r *rand.Rand) {
+	s := o.anyGroup(ctx, r)
+	if free := o.outside(s); len(free) > 0 && len(s.GetReplicas()) > 0 {
+		c := o.replace(nameOf(s), plan.OneOf(r, s.GetReplicas()...).GetName(), plan.OneOf(r, free...).Name)
+		o.count("a replica is replaced", o.finish(ctx, r, c))
+	}
+}

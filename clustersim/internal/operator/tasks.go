@@ -1,0 +1,60 @@
+package operator
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+)
+
+// Kinds returns the operator's tasks.
+func (o *Operator) Kinds() []world.Kind {
+	const ms, s = time.Millisecond, time.Second
+	return []world.Kind{
+		task("create a group", 6, 2, 5*ms, 10*s, o.createGroup),
+		task("destroy a group", 6, 2, 5*ms, 10*s, o.destroyGroup),
+		task("upgrade a machine", 5, 3, 10*ms, 10*s, o.upgradeMachine),
+		task("raise the feature level", 2, 1, 10*ms, 10*s, o.raiseLevel),
+		task("transfer a leadership", 4, 5, 10*ms, 10*s, o.onReplica(o.transfer)),
+		task("place a leader", 8, 2, 10*ms, 10*s, o.onReplica(o.placeLeader)),
+		task("take a snapshot", 6, 4, 10*ms, 10*s, o.onReplica(o.takeSnapshot)),
+		task("rebuild a replica", 6, 3, 10*ms, 10*s, o.onReplica(o.rebuildReplica)),
+		task("add a node", 3, 2, 5*s, 20*s, o.addNode),
+		task("change members", 4, 4, 50*ms, 30*s, o.changeMembers),
+		task("replace a replica", 6, 2, 50*ms, 30*s, o.replaceReplica),
+		task("drain a node", 5, 3, 500*ms, 60*s, o.drainNode),
+		task("lose a node for good", 6, 1, 1*s, 30*s, o.loseNode),
+		task("restart a node", 3, 3, 1*s, 15*s, o.restartNode),
+		task("restart all nodes", 8, 1, 10*s, 30*s, o.restartAll),
+		task("rehearse a loss", 6, 2, 1*s, 10*s, o.rehearseLoss),
+		task("make a mistake", 6, 3, 5*s, 10*s, o.makeMistake),
+	}
+}
+
+func task(name string, oneIn, most int, shortest, longest time.Duration, do func(context.Context, *rand.Rand)) world.Kind {
+	return world.Kind{
+		Kind: plan.Kind{Name: name, OneIn: oneIn, Most: most, Shortest: shortest, Longest: longest},
+		Do:   func(ctx context.Context, _ *world.World, r *rand.Rand) { do(ctx, r) },
+	}
+}
+
+// Counters returns the names of what the operator counts.
+func Counters() []string {
+	return []string{
+		"a group is created", "a group is destroyed", "a machine is upgraded", "the feature level is raised by a command",
+		"a leadership is transferred", "a leader is placed", "a snapshot is ordered", "a replica is rebuilt",
+		"group add-learner", "group promote", "group demote", "group remove", "a replica is replaced",
+		"a node is added", "a node is drained", "a drain is refused", "a node is lost for good", "replace_after has emptied a node",
+		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
+		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused",
+	}
+}
+
+// count counts what a command has done, if it has succeeded.
+func (o *Operator) count(name string, err error) {
+	if err == nil {
+		o.w.Count(name)
+	}
+}
