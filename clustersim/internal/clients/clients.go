@@ -1,47 +1,186 @@
 // Package clients has the users of a simulated cluster, and the checks of what they are told.
+//
+// Users write and read (user.go), and followers tail, watch and wait (follow.go), all through the Go
+// client. Each answer is compared with the ledger as soon as it arrives (judge.go).
 package clients
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/clustersim/internal/trace"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 )
 
+// patience is how long clients may need after the cluster has come back. They may first have to
+// notice that a connection is dead.
+const patience = 90 * time.Second
+
 // Clients are all users of one run.
 type Clients struct {
-	w       *world.World
-	stop    context.CancelFunc
-	running sync.WaitGroup
+	w     *world.World
+	judge *judge
+	mix   mix
+	hosts []host
+
+	// Users begin operations until "busy" ends. "life" ends those without a deadline, and the followers.
+	busy, life context.Context
+	rest, end  context.CancelFunc
+	running    sync.WaitGroup
+	discovered chan struct{} // closed when "groups" no longer changes
+	groups     []*group
+}
+
+type host struct {
+	name string
+	*client.Client
+}
+
+// group is the clients of one group's name.
+type group struct {
+	name      string
+	users     sync.WaitGroup
+	followers []*follower
+}
+
+// mix is what the clients of one run are like.
+type mix struct {
+	pause     time.Duration // of a user between two operations, on average
+	reads     int           // of 10 operations
+	burstIn   int           // one turn in so many is a burst
+	bulk      int           // number of large items in each group
+	followers int           // of a group, at most
+	// All users are quiet for a while, so that groups rest.
+	quietFrom, quietUntil time.Time
 }
 
 // New returns clients that do nothing yet.
-func New(w *world.World) *Clients { return &Clients{w: w} }
+func New(w *world.World) *Clients {
+	return &Clients{w: w, judge: newJudge(w), discovered: make(chan struct{})}
+}
 
-// Start makes the clients use the groups.
+// Start makes the clients use each group whose creation is announced, until just after the faults.
 func (c *Clients) Start() {
-	var ctx context.Context
-	ctx, c.stop = context.WithCancel(context.Background())
-	for _, g := range c.w.Plan.Setup.Groups {
-		c.running.Go(func() {
-			cl := c.w.NewClient("client1", client.Config{}, c.w.Computers...)
-			defer cl.Close()
-			for world.Sleep(ctx, 50*time.Millisecond) {
-				got, err := cl.Group(g.Name).KV().Add(ctx, "k", 1)
-				c.w.Trace.Printf(trace.History, "client1", "%s add: %d %v", g.Name, got.Number, err)
-			}
-		})
+	r := plan.Rand(c.w.Plan.Seed, "clients")
+	c.mix = mix{
+		pause: plan.Spread(r, 60*time.Millisecond, 600*time.Millisecond) * time.Duration(len(c.w.Plan.Setup.Groups)),
+		reads: plan.Between(r, 1, 6), burstIn: plan.OneOf(r, 10, 30, 1000), bulk: plan.OneOf(r, 0, 0, 0, 4, 12), followers: plan.Between(r, 1, 4),
+	}
+	if r.IntN(3) == 0 {
+		c.mix.quietFrom = time.Now().Add(plan.Between(r, time.Second, plan.Length))
+		c.mix.quietUntil = c.mix.quietFrom.Add(plan.Between(r, 3*time.Second, 15*time.Second))
+	}
+	for i := range plan.Between(r, 1, 3) {
+		name, known := fmt.Sprintf("client%d", i+1), append([]*world.Computer(nil), c.w.Computers...)
+		r.Shuffle(len(known), func(a, b int) { known[a], known[b] = known[b], known[a] })
+		config := client.Config{SessionWindow: plan.OneOf(r, orderedMax, 0), SessionsMax: plan.OneOf(r, 1, 0)}
+		c.hosts = append(c.hosts, host{name, c.w.NewClient(name, config, known...)})
+	}
+	c.life, c.end = context.WithCancel(context.Background())
+	c.busy, c.rest = context.WithTimeout(c.life, cmp.Or(c.w.Plan.Length, plan.Length)+2*time.Second)
+	go c.discover()
+}
+
+func (c *Clients) discover() {
+	defer close(c.discovered)
+	for more := true; more; {
+		more = c.busy.Err() == nil
+		for _, name := range c.w.Ledger.Groups()[len(c.groups):] {
+			c.groups = append(c.groups, c.use(name))
+		}
+		world.Sleep(c.busy, 250*time.Millisecond)
 	}
 }
 
-// Stop waits until the clients' operations have ended. The cluster has come back by then.
+// use starts the users and followers of a group.
+func (c *Clients) use(name string) *group {
+	g, r := &group{name: name}, plan.Rand(c.w.Plan.Seed, "clients of "+name)
+	for i := range plan.Between(r, 2, 3) {
+		u := c.newUser(name, r)
+		g.users.Go(func() {
+			if i == 0 {
+				u.writeBulk()
+			}
+			u.run()
+		})
+	}
+	for range plan.Between(r, 1, c.mix.followers) {
+		f := &follower{user: c.newUser(name, r)}
+		g.followers = append(g.followers, f)
+		c.running.Go(f.run)
+	}
+	return g
+}
+
+func (c *Clients) newUser(group string, r *rand.Rand) *user {
+	h := plan.OneOf(r, c.hosts...)
+	return &user{Clients: c, host: h.name, group: h.Group(group), r: rand.New(rand.NewPCG(r.Uint64(), 0)), revisions: map[string]uint64{}}
+}
+
+// Stop is called when the cluster has come back. It checks that every operation ends, that each group
+// serves and has everything, and that every follower gets to the end.
 func (c *Clients) Stop() {
-	c.stop()
+	c.rest()
+	<-c.discovered
+	var finishing sync.WaitGroup
+	for _, g := range c.groups {
+		finishing.Go(func() { c.finish(g) })
+	}
+	finishing.Wait()
+	c.end()
+	for _, h := range c.hosts {
+		c.running.Go(func() { _ = h.Close() })
+	}
 	c.running.Wait()
 }
 
-// Check checks what could not be checked during the run.
-func (c *Clients) Check() {}
+func (c *Clients) finish(g *group) {
+	l, limit := c.w.Ledger, patience
+	mayBeDown := l.Expected(g.name, ledger.Disaster, ledger.ReportedLoss) || l.Expected("system", ledger.Disaster)
+	if mayBeDown {
+		limit = 3 * time.Second
+	}
+	ctx, cancel := context.WithTimeout(c.life, limit)
+	defer cancel()
+	fail := func(check, format string, args ...any) {
+		if !mayBeDown {
+			l.Fail(g.name, check, "%s, %s after the cluster has come back: %s", g.name, limit, fmt.Sprintf(format, args...))
+		}
+	}
+	idle := make(chan struct{})
+	c.running.Go(func() { g.users.Wait(); close(idle) })
+	select {
+	case <-idle:
+	case <-ctx.Done():
+		fail(checkEnds, "%s has not ended", c.judge.unanswered(g.name))
+		return
+	}
+	u := c.newUser(g.name, plan.Rand(c.w.Plan.Seed, "last user"))
+	since := time.Now()
+	last, err := u.readAll(ctx)
+	if err != nil && client.CodeOf(err) != client.ErrNoSuchGroup.Code {
+		fail(checkEnds, "the last write and read fail: %v", err)
+		return
+	}
+	for _, f := range g.followers {
+		for pause := 100 * time.Millisecond; !f.hasReached(last, since); pause *= 2 {
+			if !world.Sleep(ctx, min(pause, 5*time.Second)) {
+				fail(checkReaches, "%s, but the group is at %s", f, text(last))
+				return
+			}
+			if err == nil { // a follower that has just begun anew waits for the next command
+				_, _ = u.write(ctx, u.put(watchedKey, 0), u.group.Propose)
+			}
+		}
+	}
+}
+
+// Check checks what could not be checked during the run: a command may be executed long after its
+// sender has given up.
+func (c *Clients) Check() { c.judge.allExecutions() }

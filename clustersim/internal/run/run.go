@@ -44,6 +44,7 @@ func Counters() []string {
 	}
 	names = append(names, faults.Counters()...)
 	names = append(names, operator.Counters()...)
+	names = append(names, clients.Counters()...)
 	return names
 }
 

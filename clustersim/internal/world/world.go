@@ -40,6 +40,8 @@ type World struct {
 	Steps  Steps
 	// Rebuilt is set once the operator has ordered a rebuild, which quarantines a replica.
 	Rebuilt atomic.Bool
+	// Machines is the nodes' framework.NodeConfig.Machines. A planted fault may wrap it before a node starts.
+	Machines func(p *Process, group, machine string) (fsm.Factory, error)
 
 	mu       sync.Mutex
 	counters map[string]int
@@ -61,6 +63,9 @@ func New(p plan.Plan, t *trace.Writer, drivers map[string]engine.Driver, engines
 		counters: map[string]int{}, failed: make(chan struct{}),
 	}
 	w.Ledger = ledger.New(t, w.Fail)
+	w.Machines = func(p *Process, group, machine string) (fsm.Factory, error) {
+		return w.Ledger.Factory(p.Computer.Name, p.Alive, group, machine)
+	}
 	for _, g := range p.Setup.Groups {
 		w.Ledger.Expect(ledger.Create, g.Name)
 	}
@@ -69,11 +74,6 @@ func New(p plan.Plan, t *trace.Writer, drivers map[string]engine.Driver, engines
 		w.Computers = append(w.Computers, newComputer(w, i))
 	}
 	return w
-}
-
-// Machines is the framework.NodeConfig.Machines of a process.
-func (w *World) Machines(p *Process, group, machine string) (fsm.Factory, error) {
-	return w.Ledger.Factory(p.Computer.Name, p.Alive, group, machine)
 }
 
 // UsualLink is the quality of a link without a fault.
