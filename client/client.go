@@ -229,6 +229,22 @@ func (c *Client) nodeAt(i uint32) (*node, error) {
 	return c.nodeLocked(c.addrLocked(at))
 }
 
+// probeSilent tests in the background whether the silent nodes answer again. Calls avoid them, so
+// nothing else would find out, although they may be the only nodes that can serve.
+func (c *Client) probeSilent() {
+	var silent []*node
+	c.mu.Lock()
+	for _, n := range c.nodes {
+		if n.silence() > 0 {
+			silent = append(silent, n)
+		}
+	}
+	c.mu.Unlock()
+	for _, n := range silent {
+		n.probe()
+	}
+}
+
 // firstNode is the node at Config.Addresses[0].
 func (c *Client) firstNode() (*node, error) { return c.node(c.cfg.Addresses[0]) }
 

@@ -132,6 +132,7 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 	case rule == pb.Elsewhere, rule == pb.InSession:
 		t.tryAnother(n)
 	}
+	c.probeSilent()
 	if !sleep(ctx, c.ctx, backoff(c.cfg.PauseMin, c.cfg.PauseMax, min(t.tries, 16))) {
 		return t.giveUp(ctx)
 	}

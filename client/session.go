@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -29,7 +28,7 @@ type Session struct {
 	ordered bool
 	window  *window.Window
 
-	reg        sync.Mutex // held while the session is being registered
+	turn       chan struct{} // a lock with a timeout: held while the session is being registered
 	registered atomic.Bool
 }
 
@@ -38,7 +37,7 @@ type Session struct {
 func (g *Group) OpenSession(o SessionOptions) (*Session, error) { return newSession(g, o) }
 
 func newSession(g *Group, o SessionOptions) (*Session, error) {
-	s := &Session{g: g, ordered: o.Ordered, window: window.New(g.c.cfg.SessionWindow)}
+	s := &Session{g: g, ordered: o.Ordered, window: window.New(g.c.cfg.SessionWindow), turn: make(chan struct{}, 1)}
 	if _, err := rand.Read(s.id[:]); err != nil {
 		return nil, fmt.Errorf("client: no random session id: %w", err)
 	}
@@ -88,8 +87,13 @@ func (s *Session) register(ctx context.Context) *Error {
 	if s.registered.Load() {
 		return nil
 	}
-	s.reg.Lock()
-	defer s.reg.Unlock()
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return &Error{Code: pb.CodeDeadline, cause: ctx.Err(),
+			Message: "another call is still opening the session, and the caller stopped waiting: " + ctx.Err().Error()}
+	}
 	if s.registered.Load() {
 		return nil
 	}

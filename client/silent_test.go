@@ -2,7 +2,10 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"net"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -102,5 +105,49 @@ func TestInFlightWhenTheLeaderGoesSilent(t *testing.T) {
 	}
 	if n := c.ports[0].relay.dialled(); n != before {
 		t.Errorf("the silent node was dialled %d times more", n-before)
+	}
+}
+
+// One address refuses connections, and the only node was silent once. Calls avoid that node, but
+// the client must find out that it is back.
+func TestSilentNodeIsTriedAgainWhenNoOtherServes(t *testing.T) {
+	const refuses = "127.0.0.1:1"
+	c := start(t, 1, nil)
+	var back atomic.Bool
+	g := c.group(func(cfg *client.Config) {
+		cfg.Addresses = append(cfg.Addresses, refuses)
+		cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr == refuses {
+				return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+			}
+			if !back.Swap(true) {
+				return nil, context.DeadlineExceeded
+			}
+			return new(net.Dialer).DialContext(ctx, network, addr)
+		}
+	})
+	if _, err := g.Propose(within(t, 20*time.Second), kv.Put("k", nil, 0)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A command waits while another one opens their session, but not beyond its own deadline.
+func TestDeadlineWhileTheSessionIsOpened(t *testing.T) {
+	c := start(t, 1, nil)
+	c.ports[0].relay.freeze(false)
+	g := c.group(patient)
+	first := make(chan error, 1)
+	go func() {
+		_, err := g.Propose(within(t, 20*time.Second), kv.Put("first", nil, 0))
+		first <- err
+	}()
+	eventually.True(t, "the client has dialled", func() bool { return c.ports[0].relay.dialled() > 0 })
+	_, err := g.Propose(within(t, time.Millisecond), kv.Put("second", nil, 0))
+	if !errors.Is(err, context.DeadlineExceeded) || client.HappenedOf(err) != client.No {
+		t.Errorf("the second command: %v, happened: %s", err, client.HappenedOf(err))
+	}
+	c.ports[0].relay.melt()
+	if err := <-first; err != nil {
+		t.Errorf("the first command: %v", err)
 	}
 }
