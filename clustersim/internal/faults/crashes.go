@@ -27,22 +27,24 @@ func crashes() []world.Kind {
 		kind("crash of several", 4, 2, crashSeveral),
 		kind("crashes during the start", 5, 2, crashDuringStart),
 		aimed,
+		{Kind: plan.Kind{Name: "crash while the cluster forms", OneIn: 6, Most: 3, Early: true}, Do: crashWhileForming},
 	}
 }
 
 // The counters of crashes.
 const (
-	killed       = "a process is killed"
-	powerLost    = "a process loses its power"
-	powerLostOff = "a power cut follows the end of a process"
-	tornSectors  = "a power cut may leave garbage"
-	allCrashed   = "all nodes crash at once"
-	startCrashed = "a crash during the start"
-	crashedAt    = "a crash beside " // and the name of a target
+	killed         = "a process is killed"
+	powerLost      = "a process loses its power"
+	powerLostOff   = "a power cut follows the end of a process"
+	tornSectors    = "a power cut may leave garbage"
+	allCrashed     = "all nodes crash at once"
+	startCrashed   = "a crash during the start"
+	formingCrashed = "a crash in a node's first moments"
+	crashedAt      = "a crash beside " // and the name of a target
 )
 
 func crashCounters() []string {
-	names := []string{killed, powerLost, powerLostOff, tornSectors, allCrashed, startCrashed}
+	names := []string{killed, powerLost, powerLostOff, tornSectors, allCrashed, startCrashed, formingCrashed}
 	for _, t := range targets {
 		names = append(names, crashedAt+t.name)
 	}
@@ -119,6 +121,16 @@ func crashAtTheDisk(ctx context.Context, w *world.World, r *rand.Rand) {
 	c, t := anyRunning(w, r), plan.OneOf(r, targets...)
 	if release := crashAt(ctx, w, r, c, t, plan.Spread(r, 1, 8)); release != nil {
 		w.Count(crashedAt + t.name)
+		world.Sleep(ctx, plan.Spread(r, time.Millisecond, 2*time.Second))
+		release()
+	}
+}
+
+func crashWhileForming(ctx context.Context, w *world.World, r *rand.Rand) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if release := crashAt(ctx, w, r, w.Computers[r.IntN(w.Plan.Setup.Nodes)], anyChange, plan.Between(r, 1, 200)); release != nil {
+		w.Count(formingCrashed)
 		world.Sleep(ctx, plan.Spread(r, time.Millisecond, 2*time.Second))
 		release()
 	}

@@ -35,6 +35,7 @@ func (o *Operator) Mend() {
 		switch {
 		case wrong == nil:
 			o.w.Say("operator", "the cluster has come back")
+			o.sufferDisaster()
 			return
 		case time.Since(began) > comeBackWithin:
 			for _, s := range m.seen {
@@ -64,6 +65,7 @@ type mending struct {
 
 // look looks at the cluster once, and acts. It returns what is still wrong.
 func (m *mending) look() error {
+	m.replaceDisks()
 	cl := m.client(m.r)
 	defer cl.Close()
 	ctx := context.Background()

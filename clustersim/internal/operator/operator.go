@@ -29,8 +29,9 @@ type Operator struct {
 
 	mu         sync.Mutex
 	unfinished []command
-	added      int             // spare computers
-	lost       *world.Computer // switched off for good, with its disk intact
+	added      int                   // spare computers
+	lost       *world.Computer       // switched off for good, with its disk intact
+	disaster   func(context.Context) // strikes when the cluster has come back
 	moves
 }
 

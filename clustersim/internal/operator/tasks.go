@@ -30,6 +30,10 @@ func (o *Operator) Kinds() []world.Kind {
 		task("restart all nodes", 8, 1, 10*s, 30*s, o.restartAll),
 		task("rehearse a loss", 6, 2, 1*s, 10*s, o.rehearseLoss),
 		task("make a mistake", 6, 3, 5*s, 10*s, o.makeMistake),
+		task("backup of a group", 5, 3, 1*s, 20*s, o.saveAndRestoreGroup),
+		task("backup of the cluster", 10, 2, 1*s, 20*s, o.saveAndRestoreCluster),
+		task("lost quorum", 4, 1, 0, 0, o.afterwards(o.loseQuorum)),
+		task("lost cluster", 25, 1, 0, 0, o.afterwards(o.loseCluster)),
 	}
 }
 
@@ -49,6 +53,8 @@ func Counters() []string {
 		"a node is added", "a node is drained", "a drain is refused", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused",
+		groupSaved, groupRestored, restoreUncertain, clusterRestored,
+		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut,
 	}
 }
 

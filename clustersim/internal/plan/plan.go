@@ -49,6 +49,8 @@ type Kind struct {
 	Most int
 	// Shortest and Longest limit Step.For.
 	Shortest, Longest time.Duration
+	// Early steps are taken at BeforeStart.
+	Early bool
 }
 
 // Draw returns the plan of a seed. A new kind leaves the steps of the other kinds as they are.
@@ -65,6 +67,9 @@ func Draw(seed uint64, engines []Engine, kinds []Kind) Plan {
 				at = Between(r, 0, Length)
 			}
 			at += Between(r, 0, 20*time.Millisecond)
+			if k.Early {
+				at = BeforeStart
+			}
 			p.Steps = append(p.Steps, Step{Kind: k.Name, At: at, For: Spread(r, k.Shortest, k.Longest), Seed: r.Uint64()})
 		}
 	}

@@ -1,0 +1,165 @@
+package operator
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+)
+
+// The counters of disasters.
+const (
+	nodeRefused     = "a node that has lost its identity gets an empty disk"
+	clusterLost     = "a cluster is lost and restored"
+	groupRecovered  = "a group is recovered"
+	systemRecovered = "the system group is recovered"
+	survivorDamaged = "a survivor reports damage"
+	recoveryCut     = "a power cut during a recovery"
+)
+
+// afterwards returns a task that only notes a disaster. Disasters go beyond the fault model, and the
+// manual's procedures for them are not meant to run beside anything else.
+func (o *Operator) afterwards(strike func(context.Context, *rand.Rand)) func(context.Context, *rand.Rand) {
+	return func(_ context.Context, r *rand.Rand) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.disaster = func(ctx context.Context) { strike(ctx, r) }
+	}
+}
+
+// sufferDisaster is called when all steps have ended and the cluster has come back.
+func (o *Operator) sufferDisaster() {
+	strike := o.disaster
+	if o.disaster = nil; strike == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), comeBackWithin)
+	defer cancel()
+	strike(ctx)
+	o.Mend()
+}
+
+// replaceDisks does what the error of a node says that has lost both copies of node.json.
+func (o *Operator) replaceDisks() {
+	for _, c := range o.nodes() {
+		if err := c.Failure(); err != nil && !c.Disk.Intact() && strings.Contains(err.Error(), "node.json") {
+			o.w.Say("operator", "gives %s an empty disk", c.Name)
+			o.w.Count(nodeRefused)
+			release := c.Hold()
+			c.Kill()
+			c.Disk.Wipe()
+			release()
+		}
+	}
+}
+
+// loseCluster follows "Restoring a lost cluster" in docs/operations.md.
+func (o *Operator) loseCluster(ctx context.Context, r *rand.Rand) {
+	w := o.w
+	b, first := o.saveCluster(ctx, r), w.Computers[:w.Plan.Setup.Nodes]
+	if b == nil || w.Plan.Setup.Level != 0 || !slices.Equal(o.nodes(), first) { // the new nodes have the configuration of the first
+		return
+	}
+	world.Sleep(ctx, plan.Spread(r, time.Millisecond, time.Second))
+	w.Say("fault", "all nodes are lost, and new ones start")
+	w.Count(clusterLost)
+	for _, name := range w.Ledger.Groups() {
+		w.Ledger.Expect(ledger.Destroy, name)
+		w.Ledger.Expect(ledger.Create, name) // by the nodes' configuration
+	}
+	for _, c := range first {
+		c.Disable()
+		c.PowerCut()
+		c.Disk.Wipe()
+	}
+	for _, c := range first {
+		c.Enable()
+	}
+	for !b.restore(ctx, r, b.groups) { // clients write as soon as a group exists, so it must replace
+		if !world.Sleep(ctx, time.Second) {
+			w.Fail("a lost cluster is restored", "no attempt has restored all groups")
+			return
+		}
+	}
+}
+
+// loseQuorum loses half or more of a group's voters for ever, and follows "The quorum is lost for
+// ever" in docs/troubleshooting.md for each group that has suffered.
+func (o *Operator) loseQuorum(ctx context.Context, r *rand.Rand) {
+	w := o.w
+	cl := o.client(r)
+	all, err := statuses(ctx, cl)
+	_ = cl.Close()
+	if err != nil || !w.Spend(world.FewerVoters) {
+		return
+	}
+	lost := o.votersOf(plan.OneOf(r, all...))
+	r.Shuffle(len(lost), func(i, j int) { lost[i], lost[j] = lost[j], lost[i] })
+	lost = lost[:plan.OneOf(r, (len(lost)+1)/2, len(lost)-1)]
+	isLost := func(c *world.Computer) bool { return slices.Contains(lost, c) }
+	var recoveries []*recovery
+	for _, s := range all {
+		before := o.votersOf(s)
+		switch left := slices.DeleteFunc(slices.Clone(before), isLost); {
+		case len(left) == 0:
+			return // there would be nothing to recover from
+		case 2*len(left) <= len(before):
+			recoveries = append(recoveries, &recovery{w: w, group: nameOf(s), id: s.GetInfo().GetId(), survivors: left})
+		}
+	}
+	if len(recoveries) == 0 {
+		return
+	}
+
+	survivors := slices.DeleteFunc(o.nodes(), isLost)
+	o.strike(r, recoveries, lost, survivors)
+	for _, rec := range recoveries {
+		rec.run(ctx, r)
+	}
+	for _, c := range survivors {
+		time.AfterFunc(plan.Spread(r, time.Millisecond, time.Second), c.Enable)
+	}
+	world.Sleep(ctx, 2*time.Second)
+	for _, rec := range recoveries {
+		o.checkRecovery(ctx, r, rec)
+	}
+	for _, c := range lost {
+		_ = o.finish(ctx, r, o.drain(c.Name, true))
+	}
+}
+
+// strike ends the lost nodes, and then stops the others. Before that, a survivor may fall behind.
+func (o *Operator) strike(r *rand.Rand, recoveries []*recovery, lost, survivors []*world.Computer) {
+	release := plan.OneOf(r, survivors...).Disk.Slow(plan.Spread(r, time.Millisecond, time.Second))
+	for range 20 {
+		time.Sleep(50 * time.Millisecond)
+		for _, rec := range recoveries {
+			rec.watch()
+		}
+	}
+	for _, c := range lost {
+		o.w.Say("fault", "%s is lost for ever", c.Name)
+		c.Disable()
+		c.PowerCut()
+	}
+	release()
+	time.Sleep(plan.Spread(r, time.Millisecond, time.Second))
+	for _, c := range survivors {
+		o.w.Say("operator", "stops %s", c.Name)
+		c.Disable()
+		plan.OneOf(r, c.Stop, c.Kill, c.PowerCut)()
+	}
+}
+
+func (o *Operator) votersOf(s *pb.GroupStatusResponse) (computers []*world.Computer) {
+	for _, v := range voters(s) {
+		computers = append(computers, o.w.Computer(v.GetName()))
+	}
+	return computers
+}

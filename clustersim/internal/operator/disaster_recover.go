@@ -1,0 +1,196 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/storage/memfs"
+)
+
+// The checks of 'diarchy group recover'.
+const (
+	RecoverWorks = "a lost quorum can be recovered"
+	RecoverKeeps = "recover keeps what it said"
+)
+
+// recovery is that of one group.
+type recovery struct {
+	w         *world.World
+	group, id string
+	survivors []*world.Computer
+
+	seen []service.ReplicaStatus // shortly before the loss; they tell which command a position has
+	best holding
+}
+
+// holding is the end of the log that a survivor says it can contribute.
+type holding struct {
+	term     engine.Term
+	position engine.Position
+}
+
+var holdsLine = regexp.MustCompile(`holds +entries up to position (\d+) of term (\d+)`)
+
+func (rec *recovery) watch() {
+	for _, c := range rec.survivors {
+		if s, ok := c.Replica(rec.group); ok && s.Machine.State == "running" {
+			rec.seen = append(rec.seen, s)
+		}
+	}
+}
+
+// run recovers the group on its stopped survivors.
+func (rec *recovery) run(ctx context.Context, r *rand.Rand) {
+	rec.w.Ledger.Expect(ledger.Recover, rec.group)
+	if r.IntN(2) == 0 {
+		rec.damage(r, plan.OneOf(r, rec.survivors...))
+	}
+	for _, c := range slices.Clone(rec.survivors) {
+		report, err := rec.command(ctx, c, true)
+		said := holdsLine.FindStringSubmatch(report)
+		if err != nil && !c.Disk.Intact() { // the manual says to leave it out
+			rec.survivors = slices.DeleteFunc(rec.survivors, func(other *world.Computer) bool { return other == c })
+			continue
+		}
+		if err != nil || said == nil {
+			rec.w.Fail(RecoverWorks, "the dry run for %s on %s: %v", rec.group, c.Name, err)
+			return
+		}
+		position, _ := strconv.ParseUint(said[1], 10, 64)
+		term, _ := strconv.ParseUint(said[2], 10, 64)
+		if h := (holding{engine.Term(term), engine.Position(position)}); h.term > rec.best.term || h.term == rec.best.term && h.position > rec.best.position {
+			rec.best = h
+		}
+		if _, damage, found := strings.Cut(report, "\ndamage "); found {
+			rec.w.Count(survivorDamaged)
+			if c.Disk.Intact() {
+				rec.w.Fail(world.CalledDamaged, "'group recover %s' on %s says: %s", rec.group, c.Name, damage)
+			}
+		}
+	}
+	for _, c := range rec.survivors {
+		if r.IntN(2) == 0 {
+			rec.interrupted(ctx, r, c)
+		}
+		if _, err := rec.command(ctx, c, false); err != nil {
+			rec.w.Fail(RecoverWorks, "%s on %s: %v", rec.group, c.Name, err)
+		}
+		if r.IntN(2) == 0 {
+			c.PowerCut()
+		}
+	}
+}
+
+// damage makes one of the last commands in a survivor's log rot.
+func (rec *recovery) damage(r *rand.Rand, c *world.Computer) {
+	if len(rec.seen) == 0 {
+		return
+	}
+	s := rec.seen[len(rec.seen)-1]
+	e := rec.w.Ledger.At(s.History, s.Number)
+	for n := r.IntN(5); n > 0 && e != nil; n-- {
+		e = e.Parent
+	}
+	for _, file := range c.Disk.Files(path.Join(world.DataDir, "groups", rec.id)) {
+		if e != nil && e.Command != nil && strings.Contains(file, "/log/") {
+			c.Rot(r, file, e.Command)
+		}
+	}
+}
+
+// interrupted runs the command until the power fails.
+func (rec *recovery) interrupted(ctx context.Context, r *rand.Rand, c *world.Computer) {
+	var left atomic.Int64
+	left.Store(plan.Between[int64](r, 1, 40))
+	defer c.Disk.Add(func(op memfs.Op, _ <-chan struct{}) error {
+		if (op.Kind == memfs.Sync || op.Kind == memfs.SyncDir || op.Kind == memfs.Rename) && left.Add(-1) == 0 {
+			rec.w.Say("fault", "%s loses its power at %s", c.Name, op.Name)
+			rec.w.Count(recoveryCut)
+			c.PowerCut()
+		}
+		return nil
+	})()
+	_, _ = rec.command(ctx, c, false)
+}
+
+func (rec *recovery) command(ctx context.Context, c *world.Computer, dryRun bool) (report string, err error) {
+	var out strings.Builder
+	conf := framework.RecoverConfig{
+		DataDir: world.DataDir, FS: c.Disk.Attach(), Group: rec.id, AcceptLoss: true, DryRun: dryRun, Engines: rec.w.Drivers, Out: &out,
+	}
+	for _, peer := range rec.survivors {
+		conf.Peers = append(conf.Peers, engine.NodeID(peer.Name))
+	}
+	err = framework.RecoverGroup(ctx, conf)
+	report, _, _ = strings.Cut(out.String(), "\nmembers ")
+	rec.w.Say("operator", "diarchy group recover %s --peers %v --dry-run=%t, on %s: error %v\n%s", rec.group, conf.Peers, dryRun, c.Name, err, report)
+	return report, err
+}
+
+// checkRecovery waits until the group serves. It must then have every command that the best
+// survivor has claimed.
+func (o *Operator) checkRecovery(ctx context.Context, r *rand.Rand, rec *recovery) {
+	if len(rec.survivors) == 0 {
+		o.w.Ledger.Expect(ledger.Destroy, rec.group)
+		_ = o.finish(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
+			return cl.DestroyGroup(ctx, rec.group, rec.group)
+		}, "group destroy %s", rec.group))
+		return
+	}
+	cl := o.client(r)
+	defer cl.Close()
+	var now ledger.ID
+	for {
+		err := rec.read(ctx, cl, &now)
+		if err == nil {
+			break
+		}
+		if !world.Sleep(ctx, 500*time.Millisecond) {
+			o.w.Fail(RecoverWorks, "%s does not serve: %v", rec.group, err)
+			return
+		}
+	}
+	if rec.group == service.SystemGroup {
+		o.w.Count(systemRecovered)
+		return
+	}
+	o.w.Count(groupRecovered)
+	l := o.w.Ledger
+	for _, s := range slices.Backward(rec.seen) {
+		// A log that ends in a term has all that was committed up to that term.
+		if e := l.At(s.History, s.Number); s.Term <= rec.best.term && s.Applied <= rec.best.position && e != nil && !l.Has(now, e) {
+			l.Fail(rec.group, RecoverKeeps, "a survivor of %s was said to hold position %d of term %d, but the group lacks %s, which was executed by position %d",
+				rec.group, rec.best.position, rec.best.term, e, s.Applied)
+		}
+	}
+}
+
+func (rec *recovery) read(ctx context.Context, cl *client.Client, history *ledger.ID) error {
+	ctx, cancel := context.WithTimeout(ctx, lookFor)
+	defer cancel()
+	if rec.group == service.SystemGroup {
+		return cl.Group(rec.group).PlaceLeader(ctx, "", "")
+	}
+	answer, err := cl.Group(rec.group).Query(ctx, kv.GetQuery("operator"), client.ReadOptions{})
+	if err != nil {
+		return fmt.Errorf("a read: %w", err)
+	}
+	*history = answer.Token.History
+	return nil
+}
