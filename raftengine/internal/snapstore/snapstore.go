@@ -14,6 +14,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -78,15 +79,18 @@ func (s *Store) load() error {
 			}
 		} else if _, ours := lastOf(name); ours && d.IsDir() {
 			if m, err := s.readMeta(name); err != nil {
-				s.damaged, causes[name] = append(s.damaged, name), err
+				causes[name] = err
 			} else {
 				s.add(m.SnapshotMeta)
 			}
 		}
 	}
-	for _, name := range s.damaged {
+	for _, name := range slices.Sorted(maps.Keys(causes)) {
 		// A crash may bring back parts of a snapshot that was removed. That is no damage.
-		if last, _ := lastOf(name); len(s.intact) < Kept || last.Index >= s.intact[Kept-1].Index {
+		if last, _ := lastOf(name); len(s.intact) >= Kept && last.Index < s.intact[Kept-1].Index {
+			s.stuck = append(s.stuck, name)
+		} else {
+			s.damaged = append(s.damaged, name)
 			s.reportDamage(name, causes[name])
 		}
 	}
@@ -178,12 +182,14 @@ func (s *Store) reportDamage(id string, cause error) {
 	s.log.Error("a snapshot is damaged; using the previous one", "snapshot", id, "err", cause)
 }
 
-// RemoveDamaged reads every snapshot, removes the damaged ones, and returns their number.
+// RemoveDamaged reads every listed snapshot, removes the damaged ones, and returns their number.
 // Nobody else may use the store meanwhile.
 func (s *Store) RemoveDamaged() (int, error) {
-	for _, m := range slices.Clone(s.intact) {
+	for i := 0; i < min(len(s.intact), Kept); { // older ones were removed, and may have come back in part
 		before := s.Damaged()
-		if err := s.Verify(m.ID); err != nil && s.Damaged() == before {
+		if err := s.Verify(s.intact[i].ID); err == nil {
+			i++
+		} else if s.Damaged() == before {
 			return 0, err
 		}
 	}

@@ -100,9 +100,10 @@ func TestPowerCutAtEveryOperation(t *testing.T) {
 	check := func(memfs.Op) error {
 		for range 20 {
 			var log bytes.Buffer
-			got := readAll(t, must(Open(disk.Crash(rng), ".", slog.New(slog.NewTextHandler(&log, nil)))))
-			if uint64(len(got)) < min(done, Kept) || done > 0 && got[0] < done || log.Len() > 0 {
-				t.Fatalf("after %d snapshots a power cut left %v\n%s", done, got, &log)
+			s := must(Open(disk.Crash(rng), ".", slog.New(slog.NewTextHandler(&log, nil))))
+			got, damaged := readAll(t, s), must(s.RemoveDamaged())
+			if uint64(len(got)) < min(done, Kept) || done > 0 && got[0] < done || log.Len() > 0 || damaged > 0 {
+				t.Fatalf("after %d snapshots a power cut left %v, and %d damaged ones\n%s", done, got, damaged, &log)
 			}
 		}
 		return nil
