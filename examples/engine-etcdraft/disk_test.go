@@ -1,9 +1,11 @@
 package etcdraft
 
+import "github.com/diarchy/diarchy/storage"
+
 // openUnsynced opens a file whose Sync does nothing. The tests never switch the computer off,
 // so the data survives without a sync.
-func openUnsynced(path string) (file, error) {
-	f, err := openFile(path)
+func openUnsynced(fsys storage.FS, path string) (file, error) {
+	f, err := openFile(fsys, path)
 	return unsynced{f}, err
 }
 

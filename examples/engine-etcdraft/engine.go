@@ -19,7 +19,7 @@ import (
 func Driver() engine.Driver { return driverWith(openFile) }
 
 // driverWith lets tests wrap the log's files.
-func driverWith(open func(path string) (file, error)) engine.Driver {
+func driverWith(open opener) engine.Driver {
 	return engine.Driver{
 		New: func(ctx context.Context, c engine.Config) (engine.Engine, error) {
 			if err := ctx.Err(); err != nil {
@@ -64,7 +64,7 @@ type replica struct {
 	loops    sync.WaitGroup
 }
 
-func start(c engine.Config, open func(string) (file, error)) (*replica, error) {
+func start(c engine.Config, open opener) (*replica, error) {
 	set, err := settingsOf(&c)
 	if err != nil {
 		return nil, err
@@ -82,10 +82,11 @@ func start(c engine.Config, open func(string) (file, error)) (*replica, error) {
 	e.Lifecycle = enginekit.NewLifecycle("etcdraft", e.log, e.end)
 	e.Inbox, e.Reads = enginekit.NewInbox(&c, set.entryBytes, e.wake), enginekit.NewReads(e.wake)
 	e.writes.wake = make(chan struct{}, 1)
-	if e.snaps, err = openSnapshots(c.Dir); err != nil {
+	fsys, dir := c.Storage()
+	if e.snaps, err = openSnapshots(fsys, dir); err != nil {
 		return nil, err
 	}
-	if e.disk, err = openLog(c.Dir, set.segmentBytes, withFaults(c.DiskFaults, open)); err != nil {
+	if e.disk, err = openLog(fsys, dir, set.segmentBytes, withFaults(c.DiskFaults, open)); err != nil {
 		return nil, err
 	}
 	if err = e.startRaft(); err == nil {
@@ -138,7 +139,7 @@ func (e *replica) startRaft() (err error) {
 	e.loop.contacts = map[uint64]time.Time{}
 	defer catchPanic(&err)
 	e.loop.node, err = raft.NewRawNode(&raft.Config{
-		ID: e.id, Storage: &storage{e.disk, e.snaps, e.conf.Withhold}, Applied: e.applied.Load(),
+		ID: e.id, Storage: &raftStorage{e.disk, e.snaps, e.conf.Withhold}, Applied: e.applied.Load(),
 		ElectionTick: e.set.electionTick, HeartbeatTick: 1, CheckQuorum: true, PreVote: true, StepDownOnRemoval: true,
 		AsyncStorageWrites: true, DisableProposalForwarding: true,
 		MaxSizePerMsg: messageBytes, MaxInflightMsgs: 256, MaxInflightBytes: inflightBytes, MaxCommittedSizePerReady: applyBytes,
@@ -155,15 +156,15 @@ func catchPanic(err *error) {
 	}
 }
 
-// storage implements raft.Storage with the log and the snapshots.
-type storage struct {
+// raftStorage implements raft.Storage with the log and the snapshots.
+type raftStorage struct {
 	*diskLog
 	snaps    *snapshots
 	withhold func() bool
 }
 
 // InitialState implements raft.Storage.
-func (s *storage) InitialState() (*pb.HardState, *pb.ConfState, error) {
+func (s *raftStorage) InitialState() (*pb.HardState, *pb.ConfState, error) {
 	h, c := s.hard, &pb.ConfState{}
 	if newest := s.snaps.newest.Load(); newest != nil {
 		h = hardState(h.GetTerm(), h.GetVote(), max(h.GetCommit(), uint64(newest.Position)))
@@ -174,7 +175,7 @@ func (s *storage) InitialState() (*pb.HardState, *pb.ConfState, error) {
 
 // Snapshot implements raft.Storage. raft calls it for a follower that needs deleted entries.
 // The payload is sent separately (lane.go).
-func (s *storage) Snapshot() (*pb.Snapshot, error) {
+func (s *raftStorage) Snapshot() (*pb.Snapshot, error) {
 	newest := s.snaps.newest.Load()
 	if newest == nil || s.withhold != nil && s.withhold() {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable

@@ -1,15 +1,18 @@
 package etcdraft
 
-import "github.com/diarchy/diarchy/framework/engine"
+import (
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage"
+)
 
 // withFaults wraps the function that opens the log's files. Writes and syncs of these files then
 // suffer the disk faults that are injected into this node.
-func withFaults(faults *engine.DiskFaults, open func(string) (file, error)) func(string) (file, error) {
+func withFaults(faults *engine.DiskFaults, open opener) opener {
 	if faults == nil {
 		return open
 	}
-	return func(path string) (file, error) {
-		f, err := open(path)
+	return func(fsys storage.FS, path string) (file, error) {
+		f, err := open(fsys, path)
 		return faultyFile{f, faults}, err
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"sync"
 	"time"
 
@@ -181,14 +180,10 @@ func (e *replica) trySnapshot(to engine.NodeID, m *pb.Message) error {
 	if err != nil {
 		return err
 	}
-	info, err := r.f.Stat()
-	if err != nil {
+	if _, err := c.Write(binary.LittleEndian.AppendUint64(b, uint64(r.size))); err != nil {
 		return err
 	}
-	if _, err := c.Write(binary.LittleEndian.AppendUint64(b, uint64(info.Size()))); err != nil {
-		return err
-	}
-	if _, err := io.Copy(c, io.NewSectionReader(r.f, 0, info.Size())); err != nil {
+	if _, err := io.Copy(c, io.NewSectionReader(r.f, 0, r.size)); err != nil {
 		return err
 	}
 	if err := c.SetReadDeadline(time.Now().Add(storeTime)); err != nil {
@@ -233,7 +228,7 @@ func (e *replica) receiveSnapshot(from engine.NodeID, c net.Conn) error {
 		e.handleReady()
 		if e.loop.arrived != nil { // raft did not install the snapshot
 			e.loop.arrived = nil
-			_ = os.Remove(s.path) // if this fails, the next start removes the file
+			_ = e.snaps.fs.Remove(s.path) // if this fails, the next start removes the file
 		}
 	}); err != nil {
 		return err

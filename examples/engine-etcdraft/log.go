@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 
+	"github.com/diarchy/diarchy/storage"
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 )
@@ -28,8 +28,9 @@ import (
 // Invariants, under mu: entries[i] has index base.index+1+i. Elements from entries[cached] on
 // have their entry in memory. One goroutine writes; it may read everything without mu.
 type diskLog struct {
+	fs           storage.FS
 	dir          string
-	open         func(path string) (file, error)
+	open         opener
 	segmentBytes int64
 	unit         []byte      // the unit being written
 	unitEntries  []*pb.Entry // the unit's entries, so that they need not be decoded
@@ -63,16 +64,14 @@ type segment struct {
 	size int64
 }
 
-// file is the part of os.File that the log uses.
-type file interface {
-	io.ReaderAt
-	io.WriterAt
-	io.Closer
-	Sync() error
-	Truncate(size int64) error
-}
+type file = storage.File
 
-func openFile(path string) (file, error) { return os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600) }
+// An opener opens a file of the log, and creates it if needed.
+type opener func(fsys storage.FS, path string) (file, error)
+
+func openFile(fsys storage.FS, path string) (file, error) {
+	return fsys.OpenFile(path, os.O_RDWR|os.O_CREATE)
+}
 
 const (
 	unitHeader     = 16 // 8 bytes: number of the unit; 4: length of its records; 4: checksum of these two fields and the records
@@ -165,7 +164,7 @@ func (l *diskLog) writable() (*segment, error) {
 		return l.segments[n-1], nil
 	}
 	path := filepath.Join(l.dir, fmt.Sprintf("%016x%s", l.next, logSuffix))
-	f, err := l.open(path)
+	f, err := l.open(l.fs, path)
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +172,7 @@ func (l *diskLog) writable() (*segment, error) {
 	l.mu.Lock()
 	l.segments = append(l.segments, s)
 	l.mu.Unlock()
-	return s, syncDir(l.dir)
+	return s, l.fs.SyncDir(l.dir)
 }
 
 // applyUnit applies a durable unit of segment s. The caller holds mu.
@@ -315,7 +314,7 @@ func (l *diskLog) removeFiles() error {
 	l.mu.Unlock()
 	for _, s := range gone {
 		// Delete the files one by one, so that a crash leaves no gap.
-		if err := errors.Join(s.Close(), os.Remove(s.path), syncDir(l.dir)); err != nil {
+		if err := errors.Join(s.Close(), l.fs.Remove(s.path), l.fs.SyncDir(l.dir)); err != nil {
 			return err
 		}
 	}

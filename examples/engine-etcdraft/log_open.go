@@ -4,16 +4,16 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
+	"github.com/diarchy/diarchy/storage"
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-func openLog(dir string, segmentBytes int64, open func(string) (file, error)) (*diskLog, error) {
-	l := &diskLog{dir: dir, open: open, segmentBytes: segmentBytes, next: 1, hard: &pb.HardState{}}
-	paths, err := filepath.Glob(filepath.Join(dir, "*"+logSuffix)) // sorted by name, which means by number
+func openLog(fsys storage.FS, dir string, segmentBytes int64, open opener) (*diskLog, error) {
+	l := &diskLog{fs: fsys, dir: dir, open: open, segmentBytes: segmentBytes, next: 1, hard: &pb.HardState{}}
+	paths, err := filesIn(fsys, dir, "*"+logSuffix) // sorted by name, which means by number
 	if err != nil {
 		return nil, err
 	}
@@ -40,11 +40,11 @@ func (l *diskLog) load(path string, first, last bool) error {
 	if number != l.next {
 		return fmt.Errorf("the file before it is missing or ends too early; replace this replica")
 	}
-	data, err := os.ReadFile(path)
+	data, err := storage.ReadFile(l.fs, path)
 	if err != nil {
 		return err
 	}
-	f, err := l.open(path)
+	f, err := l.open(l.fs, path)
 	if err != nil {
 		return err
 	}
@@ -92,11 +92,13 @@ func (l *diskLog) removeTorn(s *segment, rest []byte, last bool) error {
 	return s.Sync()
 }
 
-// syncDir makes a directory's file names durable.
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
+// filesIn returns the paths of the files whose names match a pattern, sorted by name.
+func filesIn(fsys storage.FS, dir, pattern string) (paths []string, err error) {
+	names, err := fsys.ReadDir(dir)
+	for _, name := range names {
+		if ok, _ := filepath.Match(pattern, name); ok {
+			paths = append(paths, filepath.Join(dir, name))
+		}
 	}
-	return errors.Join(d.Sync(), d.Close())
+	return paths, err
 }

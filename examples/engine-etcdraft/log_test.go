@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/storage"
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 )
@@ -50,7 +51,7 @@ func held(t *testing.T, l *diskLog) *model {
 
 func reopen(t *testing.T, dir string) *diskLog {
 	t.Helper()
-	l, err := openLog(dir, 2000, openUnsynced)
+	l, err := openLog(storage.OS, dir, 2000, openUnsynced)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +197,7 @@ func TestLogDamaged(t *testing.T) {
 			if err := os.WriteFile(path, bad, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if l, err := openLog(dir, 2000, openFile); err == nil || !strings.Contains(err.Error(), "replace this replica") {
+			if l, err := openLog(storage.OS, dir, 2000, openFile); err == nil || !strings.Contains(err.Error(), "replace this replica") {
 				t.Errorf("%s: byte %d changed: %v, %v", path, at, l, err)
 			}
 		}

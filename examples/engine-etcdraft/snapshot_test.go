@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // TestSnapshotDamaged changes bytes of a snapshot. Reading it must fail, and another replica
 // must refuse it.
 func TestSnapshotDamaged(t *testing.T) {
 	dir := t.TempDir()
-	store, err := openSnapshots(dir)
+	store, err := openSnapshots(storage.OS, dir)
 	if err != nil {
 		t.Fatal(err)
 	}

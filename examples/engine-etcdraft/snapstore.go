@@ -12,11 +12,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage"
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
@@ -24,6 +24,7 @@ import (
 // bytes), the header (type snapshot, as JSON), the host's payload, and a checksum of all these
 // parts. The file gets its final name only when it is complete and durable.
 type snapshots struct {
+	fs     storage.FS
 	dir    string
 	newest atomic.Pointer[snapshot]
 
@@ -56,16 +57,15 @@ func (s *snapshot) message() *pb.Snapshot {
 
 // openSnapshots finds the newest snapshot, and deletes older ones and those that a crash left
 // unfinished.
-func openSnapshots(dir string) (*snapshots, error) {
-	left, err := filepath.Glob(filepath.Join(dir, unfinished+"*"))
-	found, err2 := filepath.Glob(filepath.Join(dir, snapshotPrefix+"*"))
+func openSnapshots(fsys storage.FS, dir string) (*snapshots, error) {
+	left, err := filesIn(fsys, dir, unfinished+"*")
+	found, err2 := filesIn(fsys, dir, snapshotPrefix+"*") // sorted by name, which means by position
 	if err := errors.Join(err, err2); err != nil {
 		return nil, err
 	}
-	s := &snapshots{dir: dir}
+	s := &snapshots{fs: fsys, dir: dir}
 	if n := len(found); n > 0 {
-		slices.Sort(found) // by name, which means by position
-		newest, r, err := openSnapshot(found[n-1])
+		newest, r, err := s.openFile(found[n-1])
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +74,7 @@ func openSnapshots(dir string) (*snapshots, error) {
 		left = append(left, found[:n-1]...)
 	}
 	for _, path := range left {
-		if err := os.Remove(path); err != nil {
+		if err := s.fs.Remove(path); err != nil {
 			return nil, err
 		}
 	}
@@ -109,19 +109,19 @@ func (s *snapshots) receive(r io.Reader) (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	whole, payload, err := openSnapshot(snap.path)
+	whole, payload, err := s.openFile(snap.path)
 	if err == nil {
 		_, err = io.Copy(io.Discard, payload)
 		err = errors.Join(err, payload.Close())
 	}
 	if err != nil {
-		return nil, errors.Join(err, os.Remove(snap.path))
+		return nil, errors.Join(err, s.fs.Remove(snap.path))
 	}
 	return whole, nil
 }
 
 func (s *snapshots) file(snap *snapshot, fill func(io.Writer) error) error {
-	f, err := os.CreateTemp(s.dir, unfinished)
+	f, err := storage.CreateTemp(s.fs, s.dir, unfinished)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (s *snapshots) file(snap *snapshot, fill func(io.Writer) error) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
+		return errors.Join(err, s.fs.Remove(f.Name()))
 	}
 	snap.path = f.Name()
 	return nil
@@ -155,23 +155,23 @@ func (s *snapshots) adopt(snap *snapshot) error {
 	defer s.mu.Unlock()
 	old := s.newest.Load()
 	if s.closed || old != nil && old.Position >= snap.Position {
-		err := os.Remove(snap.path)
+		err := s.fs.Remove(snap.path)
 		if s.closed {
 			return engine.ErrStopped // another engine may be using the directory already
 		}
 		return err
 	}
 	path := filepath.Join(s.dir, fmt.Sprintf("%s%016x", snapshotPrefix, uint64(snap.Position)))
-	if err := os.Rename(snap.path, path); err != nil {
+	if err := s.fs.Rename(snap.path, path); err != nil {
 		return err
 	}
-	if err := syncDir(s.dir); err != nil {
+	if err := s.fs.SyncDir(s.dir); err != nil {
 		return err
 	}
 	snap.path = path
 	s.newest.Store(snap)
 	if old != nil {
-		return os.Remove(old.path)
+		return s.fs.Remove(old.path)
 	}
 	return nil
 }
@@ -188,7 +188,7 @@ func (s *snapshots) open() (*snapshot, *payload, error) {
 		if newest == nil {
 			return nil, nil, engine.ErrNoSnapshot
 		}
-		snap, r, err := openSnapshot(newest.path)
+		snap, r, err := s.openFile(newest.path)
 		if errors.Is(err, fs.ErrNotExist) && s.newest.Load() != newest {
 			continue // a newer snapshot has replaced it
 		}
@@ -196,13 +196,13 @@ func (s *snapshots) open() (*snapshot, *payload, error) {
 	}
 }
 
-// openSnapshot reads a snapshot's header and returns a reader for its payload.
-func openSnapshot(path string) (*snapshot, *payload, error) {
-	f, err := os.Open(path)
+// openFile reads a snapshot's header and returns a reader for its payload.
+func (s *snapshots) openFile(path string) (*snapshot, *payload, error) {
+	f, err := s.fs.OpenFile(path, os.O_RDONLY)
 	if err != nil {
 		return nil, nil, err
 	}
-	snap, r, err := readHead(f)
+	snap, r, err := readHead(f, path)
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("%s is damaged: %w", path, err), f.Close())
 	}
@@ -210,12 +210,12 @@ func openSnapshot(path string) (*snapshot, *payload, error) {
 	return snap, r, nil
 }
 
-func readHead(f *os.File) (*snapshot, *payload, error) {
-	info, err := f.Stat()
+func readHead(f storage.File, path string) (*snapshot, *payload, error) {
+	size, err := f.Size()
 	if err != nil {
 		return nil, nil, err
 	}
-	p := &payload{f: f, sum: crc32.New(castagnoli), left: info.Size() - 4, end: info.Size() - 4}
+	p := &payload{f: f, path: path, size: size, sum: crc32.New(castagnoli)}
 	var length [4]byte
 	if _, err := io.ReadFull(p, length[:]); err != nil {
 		return nil, nil, err
@@ -233,24 +233,25 @@ func readHead(f *os.File) (*snapshot, *payload, error) {
 }
 
 // payload reads a snapshot up to its checksum, and returns an error if the checksum is wrong.
-// It does not embed the file: io.Copy would then use the file's WriteTo, which skips the check.
 type payload struct {
-	f    *os.File
+	f    storage.File
+	path string
+	size int64
+	at   int64 // the next byte to read
 	sum  hash.Hash32
-	left int64
-	end  int64 // offset of the checksum
 }
 
 func (p *payload) Read(b []byte) (int, error) {
-	if p.left <= 0 {
+	end := p.size - 4 // of the payload
+	if p.at >= end {
 		var sum [4]byte
-		if _, err := p.f.ReadAt(sum[:], max(p.end, 0)); err != nil || binary.LittleEndian.Uint32(sum[:]) != p.sum.Sum32() {
-			return 0, fmt.Errorf("%s is damaged", p.f.Name())
+		if _, err := p.f.ReadAt(sum[:], max(end, 0)); err != nil || binary.LittleEndian.Uint32(sum[:]) != p.sum.Sum32() {
+			return 0, fmt.Errorf("%s is damaged", p.path)
 		}
 		return 0, io.EOF
 	}
-	n, err := p.f.Read(b[:min(int64(len(b)), p.left)])
-	p.left -= int64(n)
+	n, err := p.f.ReadAt(b[:min(int64(len(b)), end-p.at)], p.at)
+	p.at += int64(n)
 	_, _ = p.sum.Write(b[:n]) // never fails
 	return n, err
 }
