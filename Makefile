@@ -24,14 +24,14 @@ lint-tools: ## the same for the modules under tools/, which need many others
 
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
-lint test test-long procedures: export CGO_ENABLED = 0
+lint test test-long test-simulated simulate procedures: export CGO_ENABLED = 0
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
 # the go command are in memory, if programs can run from there and 8 GB are free.
 MEMORY = $(shell f=$$(mktemp -p /dev/shm 2>/dev/null) && chmod +x $$f && test -x $$f && \
   df -Pk /dev/shm | awk 'END {if ($$4 > 8e6) print "/dev/shm"}'; rm -f $$f)
-test test-race test-long procedures: export TMPDIR := $(or $(MEMORY),$(TMPDIR))
-test test-race test-long procedures: export GOTMPDIR := $(if $(MEMORY),,$(GOTMPDIR))
+test test-race test-long test-simulated procedures: export TMPDIR := $(or $(MEMORY),$(TMPDIR))
+test test-race test-long test-simulated procedures: export GOTMPDIR := $(if $(MEMORY),,$(GOTMPDIR))
 
 # 'make lint' runs vet. 'go test' caches the results of packages that have not changed, and
 # not if it gets -exec, which the race detector needs: it cannot do without cgo, but the
@@ -63,6 +63,13 @@ test-long: ## what make test leaves out
 	cd $(OUTSIDE) && $(GO) test $(AS_TESTS) ./...
 	$(GO) test $(AS_TESTS) -p 1 $(call marked,alone)
 	$(GO) test $(AS_TESTS) $(call marked,releases) -long -short
+
+SIMULATED = $(GO) test -vet=off -count=1 -v -run '^TestShipped$$' ./clustersim
+test-simulated: ## whole clusters in simulated time, always the same seeds: two minutes on two cores
+	CLUSTERSIM='seeds=1-120' $(SIMULATED) -timeout 30m
+
+simulate: ## new seeds for ten minutes, from where it last stopped; CLUSTERSIM='time=2h workers=4' changes that
+	CLUSTERSIM='time=10m "dir=$(CURDIR)/bin/simulate" $(CLUSTERSIM)' $(SIMULATED) -timeout 0
 
 procedures: ## those of docs/operations.md at full length, on real processes under load: five minutes
 	$(GO) test $(AS_TESTS) $(call marked,procedure) -long

@@ -28,7 +28,9 @@ func describe(o outcome, again, account string) (file, summary string) {
 	}
 	rest := part("To run it again", again) + part(fmt.Sprintf("The cluster of seed %d", o.plan.Seed), setup(o.plan.Setup)) +
 		part("The steps", account+"\n"+steps(o))
-	events, state := timeline(o.lines), part("The state at the failure", listing(o.lines, trace.State))
+	named := nodeNames(o.lines).Replace
+	verdict = named(verdict)
+	events, state := named(timeline(o.lines)), named(part("The state at the failure", listing(o.lines, trace.State)))
 	summary = clip(verdict, 60, 20) + rest + part("Timeline", clip(events, 30, 120)) + state
 
 	stored, _ := json.Marshal(o.plan) // a plan has nothing that JSON lacks

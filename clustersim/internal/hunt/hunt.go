@@ -4,10 +4,12 @@ package hunt
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"iter"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -44,6 +46,11 @@ func Test(t *testing.T, s Simulator) {
 		t.Fatal(err)
 	}
 	h.run = newRunner(t, call).run
+	if o.time > 0 { // Ctrl-C ends such a hunt with its summary, and a second one at once
+		ctx, restore := signal.NotifyContext(context.Background(), os.Interrupt)
+		defer restore()
+		defer context.AfterFunc(ctx, func() { restore(); h.check(errInterrupted) })()
+	}
 	h.all()
 }
 
@@ -142,7 +149,9 @@ func newHunt(t reporter, s Simulator, o options) (*hunt, error) {
 			return nil, err
 		}
 	}
-	h.totals.skipTo(o.first)
+	if h.totals.skipTo(o.first); h.totals.Next > o.last {
+		return nil, fmt.Errorf("%s says that the seeds below %d are done: ask for higher ones, or for another dir", h.stored, h.totals.Next)
+	}
 	return h, nil
 }
 
@@ -183,7 +192,9 @@ func (h *hunt) all() {
 	for seed := range h.seeds() {
 		left := h.repeat
 		for range h.repeat {
-			jobs <- job{seed, &left}
+			if !h.isBroken() {
+				jobs <- job{seed, &left}
+			}
 		}
 	}
 	close(jobs)
@@ -255,7 +266,7 @@ func (h *hunt) explain(o outcome) {
 	if end := time.Now().Add(budget); budget > 0 {
 		h.t.Logf("seed %d fails the check %q; looking for fewer steps for up to %v", o.plan.Seed, o.check, budget.Round(time.Second))
 		s := shrink(o, func(p plan.Plan) (outcome, bool) {
-			if time.Now().After(end) {
+			if time.Now().After(end) || h.isBroken() {
 				return outcome{}, false
 			}
 			o, err := h.run(p)

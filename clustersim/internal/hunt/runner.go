@@ -2,11 +2,13 @@ package hunt
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -66,8 +68,22 @@ func (r runner) run(p plan.Plan) (outcome, error) {
 	}
 	go func() { _ = json.NewEncoder(in).Encode(p) }() // a worker that does not read it fails
 	stopped, exit := r.wait(cmd, out)
+	if interrupted(cmd.ProcessState) {
+		return outcome{}, errInterrupted
+	}
 	output, err := io.ReadAll(io.NewSectionReader(out, 0, 2*mostOutput))
 	return judge(p, string(output), stopped, exit), err
+}
+
+var errInterrupted = errors.New("it was interrupted")
+
+// interrupted reports whether a worker has got a signal that a person has sent to the whole test.
+func interrupted(s *os.ProcessState) bool {
+	if s == nil {
+		return false
+	}
+	status, ok := s.Sys().(syscall.WaitStatus)
+	return ok && status.Signaled() && slices.Contains([]syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP}, status.Signal())
 }
 
 // wait waits for a worker's end. If it has to stop the worker, it says why.

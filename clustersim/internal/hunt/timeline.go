@@ -3,6 +3,7 @@ package hunt
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +18,8 @@ var (
 	notable = regexp.MustCompile(`^(WARN|ERROR)|^INFO msg="[^"]*\blead`)
 	// number matches what differs between repeats, but not the digit of a name such as n1.
 	number = regexp.MustCompile(`\b[0-9][0-9.a-zµ]*`)
+	// identity matches the line of a log that has a node's name and its ID.
+	identity = regexp.MustCompile(`^INFO msg="gossip runs" name=(\S+) node=(\S+)`)
 )
 
 // timeline returns the steps, and the warnings, errors and changes of leader, up to the failure.
@@ -32,6 +35,7 @@ func timeline(lines []trace.Line) string {
 	for _, l := range lines {
 		key := l.Who + " " + l.Text
 		if l.Kind == trace.Log && notable.MatchString(l.Text) {
+			l.Text = strings.Replace(l.Text, " node="+l.Who, "", 1)
 			key = l.Who + " " + number.ReplaceAllString(l.Text, "")
 		} else if l.Kind != trace.Step && l.Kind != trace.Failure {
 			continue
@@ -55,4 +59,22 @@ func timeline(lines []trace.Line) string {
 		b.WriteByte('\n')
 	}
 	return b.String()
+}
+
+// nodeNames replaces the IDs of nodes with their names. A second node of the name n1 is n1#2.
+func nodeNames(lines []trace.Line) *strings.Replacer {
+	var pairs []string
+	nodes := map[string]int{}
+	for _, l := range lines {
+		m := identity.FindStringSubmatch(l.Text)
+		if m == nil || slices.Contains(pairs, m[2]) {
+			continue
+		}
+		name := m[1]
+		if nodes[m[1]]++; nodes[m[1]] > 1 {
+			name += fmt.Sprint("#", nodes[m[1]])
+		}
+		pairs = append(pairs, m[2], name)
+	}
+	return strings.NewReplacer(pairs...)
 }

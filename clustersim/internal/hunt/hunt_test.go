@@ -1,0 +1,201 @@
+package hunt
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+)
+
+var fakeSimulator = Simulator{
+	Engines:  []plan.Engine{{Name: "e"}},
+	Kinds:    []plan.Kind{{Name: "power cut", OneIn: 1, Most: 1}, {Name: "cut link", OneIn: 1, Most: 1}, {Name: "rare", OneIn: 1 << 30, Most: 1}},
+	Counters: []string{"common path", "rare path"},
+}
+
+// recorder is a test that only takes notes.
+type recorder struct {
+	mu           sync.Mutex
+	logs, errors string
+	plans        []plan.Plan
+	cleanups     []func()
+}
+
+func (r *recorder) Name() string                { return "TestIt" }
+func (r *recorder) Deadline() (time.Time, bool) { return time.Now().Add(time.Hour), true }
+func (r *recorder) Cleanup(f func())            { r.cleanups = append(r.cleanups, f) }
+
+func (r *recorder) Logf(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.logs += fmt.Sprintf(format+"\n", args...)
+}
+
+func (r *recorder) Errorf(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.errors += fmt.Sprintf(format+"\n", args...)
+}
+
+// hunted hunts with runs that fail the check that "fails" returns, or cannot be made if that is "error".
+func hunted(dir, text string, fails func(plan.Plan) string) (*recorder, error) {
+	r := &recorder{}
+	defer func() {
+		for _, f := range r.cleanups {
+			f()
+		}
+	}()
+	o, err := parseOptions(fmt.Sprintf(`"dir=%s"  workers=3 %s`, dir, text))
+	if err != nil {
+		return r, err
+	}
+	h, err := newHunt(r, fakeSimulator, o)
+	if err != nil {
+		return r, err
+	}
+	h.run = func(p plan.Plan) (outcome, error) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.plans = append(r.plans, p)
+		output := "S\t0\trun\tthe faults begin\nC\t0\t2\tcommon path\nP\t60000000\t\t\n"
+		if check := fails(p); check == "error" {
+			return outcome{}, errors.New("no more processes")
+		} else if check != "" {
+			output += "F\t60000000\t" + check + "\tit does not\n"
+		}
+		return judge(p, output, "", nil), nil
+	}
+	h.all()
+	return r, nil
+}
+
+func mustHunt(t *testing.T, dir, text string, fails func(plan.Plan) string) *recorder {
+	t.Helper()
+	r, err := hunted(dir, text, fails)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func passes(plan.Plan) string { return "" }
+
+func (r *recorder) seeds() (seeds []uint64) {
+	for _, p := range r.plans {
+		seeds = append(seeds, p.Seed)
+	}
+	slices.Sort(seeds)
+	return seeds
+}
+
+func contains(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, p := range parts {
+		if !strings.Contains(text, p) {
+			t.Errorf("%q is missing in\n%s", p, text)
+		}
+	}
+}
+
+func TestAHuntGoesOnWhereItStopped(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "my runs")
+	r := mustHunt(t, dir, "time=30m seeds=1-6", func(p plan.Plan) string { return map[uint64]string{3: "error"}[p.Seed] })
+	contains(t, r.errors, "cannot go on: no more processes")
+	more := mustHunt(t, dir, "time=30m seeds=1-9", passes)
+	r.plans = append(r.plans, more.plans...)
+	if want := []uint64{1, 2, 3, 3, 4, 5, 6, 7, 8, 9}; !slices.Equal(r.seeds(), want) || more.errors != "" {
+		t.Errorf("seeds %v were run; %s", r.seeds(), more.errors)
+	}
+	contains(t, more.logs, "9 runs in", "never happened: rare path\n", "the next seed is 10")
+
+	_, err := hunted(dir, "time=1m seeds=2", passes)
+	contains(t, fmt.Sprint(err), "ask for higher ones")
+	if r := mustHunt(t, dir, "seeds=2 repeat=2", passes); !slices.Equal(r.seeds(), []uint64{2, 2}) {
+		t.Errorf("without a time, seeds %v were run", r.seeds())
+	}
+	if err := os.WriteFile(filepath.Join(dir, "testit", "totals.json"), []byte(`{"Failures":{"a":null}}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, err = hunted(dir, "time=1m", passes)
+	contains(t, fmt.Sprint(err), "remove it to begin again")
+}
+
+func TestEachCheckGetsOneFileThatRunsAgain(t *testing.T) {
+	dir := t.TempDir()
+	fails := func(p plan.Plan) string {
+		if p.Seed%2 == 0 && strings.Contains(kindsOf(p), "power cut") {
+			return "it holds"
+		}
+		return ""
+	}
+	r := mustHunt(t, dir, "time=30m seeds=1-6", fails)
+	path := filepath.Join(dir, "testit", "it-holds.txt")
+	contains(t, r.errors, "FAILED: it holds", "The 1 below were enough", path)
+	contains(t, r.logs, "6 runs in", "3 FAILED: it holds", path)
+	if n := strings.Count(r.errors, "== Timeline"); n != 1 {
+		t.Errorf("%d failures were explained", n)
+	}
+
+	r = mustHunt(t, dir, "time=30m seeds=1-8", fails)
+	if contains(t, r.errors, "as in an earlier hunt"); len(r.plans) != 2 {
+		t.Errorf("%d runs for two more seeds", len(r.plans))
+	}
+
+	r = mustHunt(t, t.TempDir(), `"file=`+path+`" repeat=5 shrink=0`, fails)
+	if contains(t, r.logs, "5 FAILED: it holds"); len(r.plans) != 5 || kindsOf(r.plans[0]) != "power cut" {
+		t.Errorf("the file was run as %+v", r.plans)
+	}
+}
+
+func TestAKnownFailureIsOnlyCounted(t *testing.T) {
+	known["it is known"] = "nobody has mended it"
+	defer delete(known, "it is known")
+	fails := func(plan.Plan) string { return "it is known" }
+	r := mustHunt(t, t.TempDir(), "", fails)
+	if contains(t, r.logs, "4 known: it is known"); r.errors != "" {
+		t.Error(r.errors)
+	}
+	contains(t, mustHunt(t, t.TempDir(), "known=fail", fails).errors, "FAILED: it is known", "nobody has mended it")
+}
+
+func TestOptionsChooseTheKindsAndKeepRuns(t *testing.T) {
+	dir := t.TempDir()
+	for text, want := range map[string]string{"kinds=rare": "rare", "without=power-cut": "cut link"} {
+		if r := mustHunt(t, dir, text+" seeds=7 keep=all", passes); kindsOf(r.plans[0]) != want {
+			t.Errorf("%s gives %v", text, r.plans[0].Steps)
+		}
+	}
+	text, _ := os.ReadFile(filepath.Join(dir, "testit", "seed-7-run-1.txt"))
+	contains(t, string(text), "PASSED", "== Timeline")
+}
+
+func TestWrongOptionsNameTheNextStep(t *testing.T) {
+	for text, want := range map[string]string{
+		"help":               "takes these options",
+		"seed=1":             "no such option",
+		"seeds=5-1":          "from the lower to the higher",
+		"seeds=5-":           "add a time",
+		"time=10":            "such as 90s",
+		"time=2h":            "add -timeout 0",
+		"workers=0":          "a number from 1",
+		"file=":              "the value is missing",
+		"file=x seeds=1":     "leave out seeds",
+		"file=missing":       "a relative path begins at",
+		"file=hunt_test.go":  "it has no plan",
+		"keep=1":             "the only value is all",
+		"kinds=power,x":      "choose from power-cut, cut-link, rare",
+		`dir="a b" shrink=0`: "in double quotes",
+	} {
+		r, err := hunted(t.TempDir(), text, passes)
+		if contains(t, fmt.Sprint(err), want); len(r.plans) > 0 {
+			t.Errorf("%s has made runs", text)
+		}
+	}
+}

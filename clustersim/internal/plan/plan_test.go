@@ -1,0 +1,49 @@
+package plan
+
+import (
+	"cmp"
+	"encoding/json"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+)
+
+var (
+	engines = []Engine{{Name: "a"}, {Name: "b"}}
+	always  = Kind{Name: "always", OneIn: 1, Most: 3, Shortest: time.Millisecond, Longest: time.Second}
+	rarely  = Kind{Name: "rarely", OneIn: 4, Most: 1, Shortest: time.Second, Longest: time.Second}
+	never   = Kind{Name: "never"}
+)
+
+func TestASeedFixesItsPlan(t *testing.T) {
+	rare := 0
+	for seed := range uint64(400) {
+		p := Draw(seed, engines, []Kind{never, rarely, always})
+		if !slices.IsSortedFunc(p.Steps, func(a, b Step) int { return cmp.Compare(a.At, b.At) }) {
+			t.Fatalf("the steps are not in order: %v", p.Steps)
+		}
+		var stored Plan
+		if text, _ := json.Marshal(p); json.Unmarshal(text, &stored) != nil || !reflect.DeepEqual(stored, p) {
+			t.Fatalf("%+v is stored as %s", p, text)
+		}
+
+		all := len(p.Steps)
+		p.Steps = slices.DeleteFunc(p.Steps, func(s Step) bool { return s.Kind == rarely.Name })
+		rare += all - len(p.Steps)
+		if alone := Draw(seed, engines, []Kind{always}); !reflect.DeepEqual(alone, p) {
+			t.Fatalf("other kinds have changed\n%+v into\n%+v", alone, p)
+		}
+		if n := len(p.Steps); n < 1 || n > always.Most {
+			t.Fatalf("%d steps of one kind", n)
+		}
+		for _, s := range p.Steps {
+			if s.At < 0 || s.At > Length+time.Second || s.For < always.Shortest || s.For > always.Longest {
+				t.Fatalf("%+v is outside its limits", s)
+			}
+		}
+	}
+	if rare < 70 || rare > 130 {
+		t.Errorf("%d of 400 runs have a kind that one in four should have", rare)
+	}
+}
