@@ -1,6 +1,7 @@
 package framework_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -124,5 +125,67 @@ func TestDrainOfADeadNode(t *testing.T) {
 			t.Fatalf("the cluster has %v", got)
 		}
 		r.propose(alive, "notes", "after")
+	})
+}
+
+// A node has lost its disk, and its successor is drained before it has taken any place.
+func TestLostReplicaWhoseSuccessorHasLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		r.atLevel(level.Max, nodes...)
+		r.stop("n3")
+		successor, err := r.tryStart("n3", t.TempDir())
+		r.must(err)
+		r.must(successor.Join(r.ctx(time.Second), nodes[0].Cluster()))
+		r.registered(successor)
+		r.drainAll(nodes[0], service.DrainRequest{Node: string(successor.id)})
+		lost := "n3~" + string(nodes[2].id[:8])
+		r.eventually("the problem names a command that works", func() bool {
+			s, _ := nodes[0].GroupStatus(r.ctx(5*time.Second), "system")
+			return strings.Contains(strings.Join(s.Problems, "\n"), "'diarchy node drain "+lost+"'")
+		})
+		r.drainAll(nodes[0], service.DrainRequest{Node: lost, Shrink: true})
+	})
+}
+
+func TestMoveEndsWhenItsGroupIsDestroyed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "lost", Machine: "builtin:notes", Nodes: []NodeID{nodes[2].id}, Replicas: 1})
+		r.must(err)
+		r.stop("n3")
+		r.create(nodes[0], "other", 1) // the catalogue has a leader again
+		ended, ctx := make(chan error, 2), r.ctx(5*time.Minute)
+		go func() { ended <- nodes[0].Replace(ctx, "lost", "n3", "n1", false) }()
+		go func() { ended <- nodes[0].ChangeMembership(ctx, "lost", ChangeRequest{Op: AddLearner, Node: "n3"}) }()
+		time.Sleep(20 * time.Second) // in the bubble: both wait for the lost replica now
+		r.must(nodes[0].DestroyGroup(r.ctx(30*time.Second), "lost", "lost"))
+		for range 2 {
+			if err := <-ended; !errors.Is(err, ErrNoSuchGroup) || ctx.Err() != nil {
+				t.Errorf("the move ended with %v, and its time: %v", err, ctx.Err())
+			}
+		}
+	})
+}
+
+func TestOutdatedAddLearnerPlacesNoReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(2)
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id}, Replicas: 1})
+		r.must(err)
+		r.propose(nodes[0], "notes", "x")
+		add := ChangeRequest{Op: AddLearner, Node: "n2", BasedOn: 1 << 60}
+		if err := nodes[0].ChangeMembership(r.ctx(30*time.Second), "notes", add); !errors.Is(err, ErrMembershipChanged) {
+			t.Fatalf("an outdated step: %v", err)
+		}
+		s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
+		if err != nil || len(s.Placed) != 1 {
+			t.Fatalf("the group is placed on %v: %v", s.Placed, err)
+		}
+		add.BasedOn = s.Membership.ID
+		r.must(nodes[0].ChangeMembership(r.ctx(30*time.Second), "notes", add))
 	})
 }

@@ -160,12 +160,15 @@ func (v *catalogueView) replicaProblems(gs *service.GroupStatus, r *service.Repl
 	member := r.Suffrage != "none" && r.Suffrage != ""
 	switch {
 	case !r.Reachable && member:
-		if successor := v.successor(r.Node); successor != "" {
+		switch successor := v.successor(r.Node); {
+		case successor == "":
+			add("replica %s cannot be reached", r.Name)
+		case v.state.NodeNamed(successor) == nil:
+			add("replica %s is gone, and the node that had taken over its name has left the cluster; run 'diarchy node drain %s'", r.Name, r.Name)
+		default:
 			add("replica %s is gone: its node's name now belongs to a node with a new data directory, which cannot vote in its place; run 'diarchy group replace %s %s %s'",
 				r.Name, gs.Name, successor, successor)
-			return
 		}
-		add("replica %s cannot be reached", r.Name)
 		return
 	case !r.Reachable:
 		add("node %s cannot be reached, and has a replica according to the catalogue", r.Name)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -51,6 +52,29 @@ func (mv *mover) change(ctx context.Context, group string, r service.ChangeReque
 	if err != nil {
 		return err
 	}
+	return mv.whileExists(ctx, t, func(ctx context.Context) error { return mv.changeIn(ctx, t, r) })
+}
+
+// whileExists ends a change when its group is destroyed. The change would otherwise wait for a
+// leader until its time is over, and keep the moves of other groups waiting.
+func (mv *mover) whileExists(ctx context.Context, t target, change func(context.Context) error) error {
+	if mv.views.get().byID[t.info.ID] == nil {
+		return change(ctx) // the catalogue has lost the group, or has not seen it yet
+	}
+	destroyed := func(v *catalogueView) bool { return v.byID[t.info.ID] == nil }
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { mv.catalogue.await(ctx, destroyed); cancel() })
+	err := change(ctx)
+	cancel()
+	watching.Wait()
+	if err != nil && destroyed(mv.views.get()) {
+		return engine.ErrNoSuchGroup.Because("group %q has been destroyed meanwhile", t.info.Name)
+	}
+	return err
+}
+
+func (mv *mover) changeIn(ctx context.Context, t target, r service.ChangeRequest) error {
 	id, err := mv.memberNamed(ctx, t.info, r.Node, r.Op == engine.AddLearner)
 	if err != nil {
 		return mv.router.clientError(err)
@@ -115,6 +139,15 @@ func (mv *mover) memberNamed(ctx context.Context, info *service.GroupInfo, name 
 // addLearner places a replica on the node, waits until the replica runs, and makes it a
 // member.
 func (mv *mover) addLearner(ctx context.Context, t target, c engine.Change, r service.ChangeRequest) error {
+	if r.BasedOn != 0 { // the leader would refuse only when the node has its replica
+		gs, err := mv.awaitStableStatus(ctx, t)
+		if err != nil {
+			return err
+		}
+		if gs.Membership.ID != r.BasedOn {
+			return engine.ErrMembershipChanged
+		}
+	}
 	if err := mv.awaitPlaced(ctx, t.info, c.Node); err != nil {
 		return err
 	}
@@ -271,6 +304,10 @@ func (mv *mover) replaceNamed(ctx context.Context, group, oldNode, newNode strin
 	if err != nil {
 		return err
 	}
+	return mv.whileExists(ctx, t, func(ctx context.Context) error { return mv.replaceIn(ctx, t, oldNode, newNode, force) })
+}
+
+func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode string, force bool) (err error) {
 	var old, fresh engine.NodeID
 	for begun := time.Now(); ; {
 		if fresh, err = mv.catalogue.nodeNamed(ctx, newNode); err == nil {

@@ -47,13 +47,16 @@ func (pl *planner) drain(ctx context.Context, r service.DrainRequest) (rep servi
 	if r.Cancel {
 		return rep, nil
 	}
-	groups := pl.views.get().state.GroupsOn(id)
+	v := pl.views.get()
+	groups := v.state.GroupsOn(id)
 	if len(groups) == 0 {
 		return service.DrainReport{Done: true}, pl.dismiss(ctx, id)
 	}
 	g := nextToDrain(groups)
 	rep.Group, rep.Left = g.Name, len(groups)-1
 	rep.To, err = pl.moveAway(ctx, g, id, r.Shrink)
+	// The catalogue forgets a node that has lost its name together with its last replica.
+	rep.Done = err == nil && rep.Left == 0 && v.successor(id) != ""
 	return rep, err
 }
 
