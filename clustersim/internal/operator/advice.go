@@ -39,7 +39,25 @@ const (
 // undisturbed reports whether nothing but the caller's task can explain what has happened since
 // a moment.
 func (o *Operator) undisturbed(since time.Time) bool {
-	return o.w.Steps.Alone(since.Add(-settling)) && !slices.ContainsFunc(o.w.Computers, func(c *world.Computer) bool { return !c.Disk.Intact() })
+	if since = since.Add(-settling); since.Before(o.cameBack) {
+		since = o.cameBack
+	}
+	return o.w.Steps.Alone(since) && !slices.ContainsFunc(o.w.Computers, func(c *world.Computer) bool { return !c.Disk.Intact() })
+}
+
+// Rehearse takes one more task in a cluster that has come back. Among the faults, one of them
+// would usually excuse a wrong answer.
+func (o *Operator) Rehearse() {
+	if !o.w.Plan.Setup.Rehearse {
+		return
+	}
+	r := plan.Rand(o.w.Plan.Seed, "rehearsal")
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	defer cancel()
+	end := o.w.Steps.Begin()
+	plan.OneOf(r, o.restartNode, o.rehearseLoss, o.makeMistake)(ctx, r)
+	end()
+	o.Mend()
 }
 
 func (o *Operator) restartNode(ctx context.Context, r *rand.Rand) {
@@ -74,7 +92,7 @@ func (o *Operator) restart(ctx context.Context, r *rand.Rand, nodes ...*world.Co
 		release := c.Hold()
 		c.Stop()
 		o.judge(cl, canStop, asked, c.Name, before...)
-		world.Sleep(ctx, plan.Spread(r, 10*time.Millisecond, 3*time.Second))
+		world.Sleep(ctx, plan.Spread(r, 10*time.Millisecond, 2*time.Second))
 		o.w.Say("operator", "starts %s again", c.Name)
 		release()
 		if !o.checkReady(ctx, c, before) {

@@ -35,6 +35,7 @@ func (o *Operator) Mend() {
 		switch {
 		case wrong == nil:
 			o.w.Say("operator", "the cluster has come back")
+			o.cameBack = time.Now()
 			o.sufferDisaster()
 			return
 		case time.Since(began) > comeBackWithin:
@@ -138,15 +139,19 @@ func (m *mending) isWell(s *pb.GroupStatusResponse) error {
 	return nil
 }
 
-// problems leaves out the remark about an even number of voters, which is the operator's choice.
+// problems leaves out what no command should mend: an even number of voters is the operator's
+// choice, and a group's time stays ahead after a leader's clock was.
 func problems(s *pb.GroupStatusResponse) []string {
-	return slices.DeleteFunc(slices.Clone(s.GetProblems()), func(p string) bool { return strings.Contains(p, "an even number") })
+	return slices.DeleteFunc(slices.Clone(s.GetProblems()), func(p string) bool {
+		return strings.Contains(p, "an even number") || strings.Contains(p, "behind the group's time")
+	})
 }
 
 // The problems that name a command.
 var (
 	replaceIt = regexp.MustCompile(`'diarchy group replace (\S+) (\S+) (\S+)'`)
 	removeIt  = regexp.MustCompile(`'diarchy group remove (\S+) (\S+)'`)
+	drainIt   = regexp.MustCompile(`'diarchy node drain (\S+)'`)
 	rebuildIt = regexp.MustCompile(`^replica (\S+) is quarantined: .*'diarchy group rebuild'`)
 )
 
@@ -157,6 +162,8 @@ func (o *Operator) advice(s *pb.GroupStatusResponse) (all []command) {
 			all = append(all, o.replace(words[1], words[2], words[3]))
 		} else if words := removeIt.FindStringSubmatch(p); words != nil {
 			all = append(all, o.change(words[1], pb.ChangeOp_CHANGE_OP_REMOVE, words[2]))
+		} else if words := drainIt.FindStringSubmatch(p); words != nil {
+			all = append(all, o.drain(words[1], true))
 		} else if words := rebuildIt.FindStringSubmatch(p); words != nil {
 			all = append(all, rebuild(nameOf(s), words[1]))
 		}

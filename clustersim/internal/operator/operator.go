@@ -25,6 +25,7 @@ import (
 type Operator struct {
 	w *world.World
 
+	cameBack   time.Time  // when Mend has last found all well
 	restarting sync.Mutex // the manual restarts one node at a time
 
 	mu         sync.Mutex

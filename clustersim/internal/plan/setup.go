@@ -22,6 +22,8 @@ type Setup struct {
 	// Level is the feature level at which the cluster forms, as if an earlier release had formed
 	// it. Level 1 cannot be had: there raft's log needs real files.
 	Level int
+	// Rehearse makes the operator try the cluster's advice once more after it has come back.
+	Rehearse bool
 
 	// Delay is the time from one computer to another, and Sync that of a disk's sync, while
 	// there is no fault.
@@ -77,6 +79,7 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 	default:
 		s.Hasty = r.IntN(50) == 0
 	}
+	s.Rehearse = r.IntN(4) == 0
 	return s
 }
 

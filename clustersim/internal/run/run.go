@@ -92,6 +92,7 @@ func course(w *world.World, planted []world.Kind) {
 		users.Start,
 		func() { takeSteps(w, all) },
 		op.Mend,
+		op.Rehearse,
 		users.Stop,
 		users.Check,
 	} {
