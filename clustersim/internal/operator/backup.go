@@ -23,6 +23,7 @@ import (
 const (
 	BackupIsWhole  = "a backup has all that was acknowledged"
 	RestoreIsExact = "a restore gives the backup's state"
+	ClusterReturns = "a lost cluster can be restored"
 )
 
 // The counters of backups.

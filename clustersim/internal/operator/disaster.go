@@ -81,9 +81,11 @@ func (o *Operator) loseCluster(ctx context.Context, r *rand.Rand) {
 	for _, c := range first {
 		c.Enable()
 	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
 	for !b.restore(ctx, r, b.groups) { // clients write as soon as a group exists, so it must replace
 		if !world.Sleep(ctx, time.Second) {
-			w.Fail("a lost cluster is restored", "no attempt has restored all groups")
+			w.Fail(ClusterReturns, "no attempt has restored all groups")
 			return
 		}
 	}

@@ -1,0 +1,36 @@
+package clustersim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/operator"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/planted"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+)
+
+func TestChecksOfDisksAndDisasters(t *testing.T) {
+	const soon = 2 * time.Second
+	for _, c := range []struct {
+		check, fault string
+		at           time.Duration
+		task         string
+	}{
+		{world.CalledDamaged, "unannounced rot", soon, ""},
+		{world.StopsForCause, "odd digests", plan.BeforeStart, ""},
+		{operator.BackupIsWhole, "forgotten restore", soon, "backup of a group"},
+		{operator.RestoreIsExact, "empty snapshots", plan.BeforeStart, "lost cluster"},
+		{operator.ClusterReturns, "unreadable snapshots", plan.BeforeStart, "lost cluster"},
+		{operator.RecoverWorks, "recovery that fails", plan.BeforeStart, "lost quorum"},
+		{operator.RecoverKeeps, "recovery that overstates", plan.BeforeStart, "lost quorum"},
+	} {
+		t.Run(c.fault, func(t *testing.T) {
+			p := smallPlan("raft", plan.Step{Kind: c.fault, At: c.at})
+			if c.task != "" {
+				p.Steps = append(p.Steps, plan.Step{Kind: c.task, At: soon + time.Millisecond, For: 3 * time.Second})
+			}
+			expect(t, c.check, p, planted.Disks()...)
+		})
+	}
+}
