@@ -40,16 +40,21 @@ func (l *diskLog) load(path string, first, last bool) error {
 	if number != l.next {
 		return fmt.Errorf("the file before it is missing or ends too early; replace this replica")
 	}
-	data, err := storage.ReadFile(l.fs, path)
-	if err != nil {
-		return err
-	}
 	f, err := l.open(l.fs, path)
 	if err != nil {
 		return err
 	}
 	s := &segment{file: f, path: path}
 	l.segments = append(l.segments, s)
+	if last {
+		if err := l.settle(s); err != nil {
+			return err
+		}
+	}
+	data, err := storage.ReadFile(l.fs, path)
+	if err != nil {
+		return err
+	}
 	for rest := data; len(rest) > 0; rest = data[s.size:] {
 		unit := unitAt(rest, l.next)
 		if unit == nil {
@@ -60,6 +65,17 @@ func (l *diskLog) load(path string, first, last bool) error {
 		}
 	}
 	return nil
+}
+
+// settle makes sure that what is read from the newest segment is durable. A process that was
+// killed leaves bytes that are not synced yet. A sync that failed leaves bytes in the system's cache
+// that will never reach the disk.
+func (l *diskLog) settle(s *segment) error {
+	size, err := s.Size()
+	if err = errors.Join(err, s.Sync(), l.fs.SyncDir(l.dir)); err == nil {
+		s.Uncache(0, size)
+	}
+	return err
 }
 
 // unitAt returns the unit (the records of one write, see log.go) at the start of data. It returns

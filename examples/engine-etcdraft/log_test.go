@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/memfs"
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 )
@@ -219,5 +220,35 @@ func TestLogDamaged(t *testing.T) {
 	}
 	if err := l.close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// A process that is killed, or whose sync fails, leaves a unit that can be read but is not durable.
+// Raft will acknowledge whatever the reopened log has, so a power cut must not take that away.
+func TestAReopenedLogIsDurable(t *testing.T) {
+	for _, name := range []string{"killed before the sync", "failed sync"} {
+		for seed := range uint64(20) {
+			disk := memfs.New()
+			open := func(open opener) *diskLog {
+				l, err := openLog(disk, ".", 2000, open)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return l
+			}
+			l := open(openUnsynced)
+			if name == "failed sync" {
+				l = open(openFile)
+				disk.Fail(memfs.Sync, "", errors.New("planted"))
+			}
+			one := uint64(1)
+			_ = l.store([]*pb.Entry{{Index: &one, Term: &one, Data: []byte("x")}}, hardState(1, 0, 0))
+
+			reopened := held(t, open(openFile)).String()
+			disk = disk.Crash(rand.New(rand.NewPCG(seed, 1)))
+			if left := held(t, open(openFile)).String(); left != reopened {
+				t.Fatalf("%s: the log had\n%s\nand after a power cut\n%s", name, reopened, left)
+			}
+		}
 	}
 }
