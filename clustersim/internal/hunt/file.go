@@ -31,9 +31,8 @@ func describe(o outcome, again, account string) (file, summary string) {
 	named := nodeNames(o.lines).Replace
 	verdict = named(verdict)
 	events, state := named(timeline(o.lines)), named(part("The state at the failure", listing(o.lines, trace.State)))
-	summary = clip(verdict, 60, 20) + rest + part("Timeline", clip(events, 30, 120)) + state
-
 	stored, _ := json.Marshal(o.plan) // a plan has nothing that JSON lacks
+	summary = clip(verdict, 60, 20) + rest + part("Timeline", clip(events, 30, 120)) + clip(state, 60, 0) + part(planTitle, string(stored))
 	return verdict + rest + part("Timeline", events) + state +
 		part("What the process has printed", o.printed) +
 		part("Logs of all nodes", listing(o.lines, trace.Log, trace.Step, trace.Failure)) +
@@ -44,13 +43,14 @@ func describe(o outcome, again, account string) (file, summary string) {
 		part(planTitle, string(stored)), summary
 }
 
-// readPlan returns the plan in a file's text.
+// readPlan returns the last plan in a file's text, which may also be the output of a test.
 func readPlan(file string) (p plan.Plan, err error) {
-	at := strings.LastIndex(file, heading(planTitle))
+	title := strings.TrimSpace(heading(planTitle))
+	at := strings.LastIndex(file, title)
 	if at < 0 {
 		return p, errors.New("it has no plan at its end; give a file that the simulator has written")
 	}
-	d := json.NewDecoder(strings.NewReader(file[at+len(heading(planTitle)):]))
+	d := json.NewDecoder(strings.NewReader(file[at+len(title):]))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&p); err != nil {
 		return p, fmt.Errorf("its plan is damaged, or of another release; run its seed instead: %w", err)

@@ -59,7 +59,7 @@ Why these:
   13.000s  n2        is switched off
 `
 	rest, ok := strings.CutPrefix(file, want)
-	if summary != want || !ok {
+	if !strings.HasPrefix(summary, want) || !ok {
 		t.Fatalf("the summary is\n%s\nand the file\n%s", summary, file)
 	}
 	for _, text := range []string{"replica is follower", "an effect", "put k", "command 7"} {
@@ -67,10 +67,12 @@ Why these:
 			t.Errorf("the file lacks %q", text)
 		}
 	}
-	if read, err := readPlan(file); err != nil || !reflect.DeepEqual(read, p) {
-		t.Errorf("its plan is %+v, %v", read, err)
+	for _, text := range []string{file, strings.ReplaceAll(summary, "\n", "\n    ") + "FAIL\n"} {
+		if read, err := readPlan(text); err != nil || !reflect.DeepEqual(read, p) {
+			t.Errorf("the plan is %+v, %v in\n%s", read, err, text)
+		}
 	}
-	for _, bad := range []string{"", summary, file[:len(file)-5], strings.Replace(file, `"Nodes"`, `"Knots"`, 1)} {
+	for _, bad := range []string{"", want, file[:len(file)-5], strings.Replace(file, `"Nodes"`, `"Knots"`, 1)} {
 		if _, err := readPlan(bad); err == nil {
 			t.Errorf("a plan was found in\n%s", bad)
 		}

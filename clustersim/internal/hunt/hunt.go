@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -280,7 +281,12 @@ func (h *hunt) explain(o outcome) {
 // write writes a run's file.
 func (h *hunt) write(name string, o outcome, account string) (path, summary string) {
 	path, err := h.path(name)
-	again := fmt.Sprintf("cd '%s'\n%s='\"file=%s\" repeat=10 shrink=0 known=fail' go test -count=1 -v -run '%s'", packageDir, variable, path, pattern(h.t.Name()))
+	option := "file=" + path
+	if strings.Contains(option, " ") {
+		option = `"` + option + `"`
+	}
+	again := fmt.Sprintf("%s='%s repeat=10 shrink=0 known=fail' go test -count=1 -v -run '%s' %s",
+		variable, option, pattern(h.t.Name()), strings.TrimSuffix(buildInfo().Path, ".test"))
 	file, summary := describe(o, again, account)
 	if h.check(err) {
 		h.check(replaceFile(path, []byte(file)))

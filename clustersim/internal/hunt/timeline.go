@@ -10,8 +10,12 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 )
 
-// foldWithin is the longest pause between two lines of which the second counts as a repeat.
-const foldWithin = 5 * time.Second
+const (
+	// foldWithin is the longest pause between two lines of which the second counts as a repeat.
+	foldWithin = 5 * time.Second
+	// longestLine is where the timeline cuts a line of a log off.
+	longestLine = 400
+)
 
 var (
 	// notable matches the lines of a log that belong into a timeline.
@@ -52,6 +56,9 @@ func timeline(lines []trace.Line) string {
 	}
 	var b strings.Builder
 	for _, e := range events {
+		if text := []rune(e.Text); e.Kind == trace.Log && len(text) > longestLine {
+			e.Text = string(text[:longestLine]) + "..."
+		}
 		b.WriteString(row(e.Line))
 		if e.repeats > 0 {
 			fmt.Fprintf(&b, "  [and %d more until %s]", e.repeats, seconds(e.last))

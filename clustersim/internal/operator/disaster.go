@@ -111,6 +111,8 @@ func (o *Operator) loseQuorum(ctx context.Context, r *rand.Rand) {
 		switch left := slices.DeleteFunc(slices.Clone(before), isLost); {
 		case len(left) == 0:
 			return // there would be nothing to recover from
+		case 2*len(left) <= len(before) && w.Drivers[s.GetInfo().GetSpec().GetEngine()].Recover == nil:
+			return // or nothing to recover with
 		case 2*len(left) <= len(before):
 			recoveries = append(recoveries, &recovery{w: w, group: nameOf(s), id: s.GetInfo().GetId(), survivors: left})
 		}
