@@ -29,7 +29,7 @@ const (
 // cluster's problems ask for and nothing else, and returns when the cluster has come back.
 func (o *Operator) Mend() {
 	began := time.Now()
-	m := &mending{Operator: o, r: plan.Rand(o.w.Plan.Seed, "mend"), began: began, committed: map[string]uint64{}}
+	m := &mending{Operator: o, r: plan.Rand(o.w.Plan.Seed, "mend"), began: began, leaders: map[string]*pb.ReplicaStatus{}}
 	for {
 		wrong := m.look()
 		switch {
@@ -59,9 +59,9 @@ type mending struct {
 	r     *rand.Rand
 	began time.Time
 
-	seen      []*pb.GroupStatusResponse
-	advised   map[string]time.Time // since when a command has been advised without a break
-	committed map[string]uint64    // by a group's id
+	seen    []*pb.GroupStatusResponse
+	advised map[string]time.Time         // since when a command has been advised without a break
+	leaders map[string]*pb.ReplicaStatus // by a group's id
 }
 
 // look looks at the cluster once, and acts. It returns what is still wrong.
@@ -116,24 +116,21 @@ func (m *mending) repeatUnfinished() error {
 }
 
 // isWell checks that a group has a leader and no problem, and that every replica is current:
-// its machine has executed what was committed at the previous look.
+// it is as far as the leader was at the previous look.
 func (m *mending) isWell(s *pb.GroupStatusResponse) error {
 	id, leader := s.GetInfo().GetId(), leaderOf(s)
-	due, known := m.committed[id]
-	delete(m.committed, id)
-	if leader != nil {
-		m.committed[id] = leader.GetCommit()
-	}
+	due := m.leaders[id]
+	m.leaders[id] = leader
 	if p := problems(s); len(p) > 0 {
 		return fmt.Errorf("%s: %s", nameOf(s), strings.Join(p, "; "))
 	}
-	if leader == nil || !known || !s.GetMembership().GetCommitted() {
+	if leader == nil || due == nil || !s.GetMembership().GetCommitted() {
 		return fmt.Errorf("%s has no steady leader and members", nameOf(s))
 	}
 	for _, r := range s.GetReplicas() {
-		if r.GetApplied() < due || r.GetLeader() != s.GetLeader() || r.GetMachine().GetState() != "running" {
-			return fmt.Errorf("%s: replica %s is not current: it has applied %d of %d, follows %q, and its machine is %s",
-				nameOf(s), r.GetName(), r.GetApplied(), due, r.GetLeader(), r.GetMachine().GetState())
+		if r.GetCommit() < due.GetCommit() || r.GetNumber() < due.GetNumber() || r.GetLeader() != s.GetLeader() || r.GetMachine().GetState() != "running" {
+			return fmt.Errorf("%s: replica %s is not current: it is at position %d of %d and command %d of %d, follows %q, and its machine is %s",
+				nameOf(s), r.GetName(), r.GetCommit(), due.GetCommit(), r.GetNumber(), due.GetNumber(), r.GetLeader(), r.GetMachine().GetState())
 		}
 	}
 	return nil

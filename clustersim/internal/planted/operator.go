@@ -1,0 +1,79 @@
+package planted
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+)
+
+// Operator returns the faults that make the cluster's advice wrong, or keep it from coming back.
+func Operator() []world.Kind {
+	return []world.Kind{
+		{Kind: plan.Kind{Name: "last disk hangs for ever"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+			w.Computers[len(w.Computers)-1].Disk.Hang()
+		}},
+		{Kind: plan.Kind{Name: "disks hang after a stop"}, Do: func(ctx context.Context, w *world.World, _ *rand.Rand) {
+			if stopped := awaitStop(ctx, w); stopped != nil {
+				hangOthers(w, stopped)
+			}
+		}},
+		{Kind: plan.Kind{Name: "disks hang after a restart"}, Do: hangAfterRestart},
+		{Kind: plan.Kind{Name: "stranger removes a voter"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
+			return g.ChangeMembership(ctx, pb.ChangeOp_CHANGE_OP_REMOVE, "n3", 0, false)
+		})},
+		{Kind: plan.Kind{Name: "stranger upgrades the machine"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
+			_, err := g.Upgrade(ctx, ledger.NewMachine)
+			return err
+		})},
+	}
+}
+
+// awaitStop returns the first computer whose agent does not run, or nil if ctx ends first.
+func awaitStop(ctx context.Context, w *world.World) *world.Computer {
+	for world.Sleep(ctx, time.Millisecond) {
+		if i := slices.IndexFunc(w.Computers, func(c *world.Computer) bool { return c.Process() == nil }); i >= 0 {
+			return w.Computers[i]
+		}
+	}
+	return nil
+}
+
+func hangOthers(w *world.World, but *world.Computer) {
+	for _, c := range w.Computers {
+		if c != but {
+			c.Disk.Hang()
+		}
+	}
+}
+
+// hangAfterRestart strikes just before a restarted node can say that it is ready.
+func hangAfterRestart(ctx context.Context, w *world.World, _ *rand.Rand) {
+	c := awaitStop(ctx, w)
+	serves := func(group string) bool {
+		s, _ := c.Replica(group)
+		return s.Leader != "" && s.Machine.State == "running"
+	}
+	for c != nil && world.Sleep(ctx, time.Millisecond) {
+		if serves("g1") && serves("system") {
+			hangOthers(w, c)
+			return
+		}
+	}
+}
+
+// stranger changes the group g1 without the operator's knowledge.
+func stranger(change func(context.Context, *client.Group) error) func(context.Context, *world.World, *rand.Rand) {
+	return func(ctx context.Context, w *world.World, _ *rand.Rand) {
+		cl := w.NewClient("stranger", client.Config{}, w.Computers...)
+		defer cl.Close()
+		for change(ctx, cl.Group("g1")) != nil && world.Sleep(ctx, 10*time.Millisecond) {
+		}
+	}
+}

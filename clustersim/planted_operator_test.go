@@ -1,0 +1,48 @@
+package clustersim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/planted"
+)
+
+// atSecond returns a step that begins when the new group has its leader, and is not interrupted.
+func atSecond(second float64, kind string) plan.Step {
+	return plan.Step{Kind: kind, At: time.Duration(second * float64(time.Second)), For: time.Minute, Seed: 1}
+}
+
+func TestWrongAdviceIsFound(t *testing.T) {
+	for _, c := range []struct {
+		check       string
+		fault, task plan.Step
+	}{
+		{`"can stop" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "restart a node")},
+		{`"no problem" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "rehearse a loss")},
+		{`"ready" serves`, atSecond(3, "disks hang after a restart"), atSecond(3, "restart a node")},
+		{"a refused command changes nothing", atSecond(3.2, "stranger upgrades the machine"), atSecond(3, "make a mistake")},
+		{"a group keeps its voters", atSecond(2, "stranger removes a voter"), atSecond(3, "take a snapshot")},
+	} {
+		t.Run(c.check, func(t *testing.T) {
+			p := smallPlan("vsr", c.fault, c.task)
+			p.Length = 10 * time.Second
+			expect(t, c.check, p, planted.Operator()...)
+		})
+	}
+}
+
+func TestClusterThatDoesNotFormIsFound(t *testing.T) {
+	p := smallPlan("raft", plan.Step{Kind: "last disk hangs for ever", At: plan.BeforeStart})
+	expect(t, "the cluster forms", p, planted.Operator()...)
+}
+
+func TestReplicaThatStaysBehindIsFound_long(t *testing.T) {
+	expect(t, "it comes back", smallPlan("vsr", atSecond(2, "last disk hangs for ever")), planted.Operator()...)
+}
+
+func TestNodeThatIsNotReplacedIsFound_long(t *testing.T) {
+	p := smallPlan("vsr", atSecond(0, "add a node"), atSecond(4, "last disk hangs for ever"), atSecond(4.5, "lose a node for good"))
+	p.Setup.Spare, p.Setup.ReplaceAfter = 1, 5*time.Second
+	expect(t, "a node that is gone is replaced", p, planted.Operator()...)
+}
