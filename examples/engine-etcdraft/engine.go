@@ -83,7 +83,7 @@ func start(c engine.Config, open opener) (*replica, error) {
 	e.Inbox, e.Reads = enginekit.NewInbox(&c, set.entryBytes, e.wake), enginekit.NewReads(e.wake)
 	e.writes.wake = make(chan struct{}, 1)
 	fsys, dir := c.Storage()
-	if e.snaps, err = openSnapshots(fsys, dir); err != nil {
+	if e.snaps, err = openSnapshots(fsys, dir, e.Stop); err != nil {
 		return nil, err
 	}
 	if e.disk, err = openLog(fsys, dir, set.segmentBytes, withFaults(c.DiskFaults, open)); err != nil {

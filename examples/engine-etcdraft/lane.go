@@ -176,6 +176,9 @@ func (e *replica) trySnapshot(to engine.NodeID, m *pb.Message) error {
 		return err
 	}
 	defer c.close()
+	if _, err := io.Copy(io.Discard, r); err != nil { // or a damaged snapshot would be sent for ever
+		return err
+	}
 	b, err := appendMessage(nil, m)
 	if err != nil {
 		return err

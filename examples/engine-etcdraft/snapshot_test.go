@@ -12,11 +12,12 @@ import (
 	"github.com/diarchy/diarchy/storage"
 )
 
-// TestSnapshotDamaged changes bytes of a snapshot. Reading it must fail, and another replica
-// must refuse it.
+// TestSnapshotDamaged changes bytes of a snapshot. Reading it must fail and stop the replica, and
+// another replica must refuse it.
 func TestSnapshotDamaged(t *testing.T) {
 	dir := t.TempDir()
-	store, err := openSnapshots(storage.OS, dir)
+	var stopped error
+	store, err := openSnapshots(storage.OS, dir, func(err error) { stopped = err })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,11 +43,15 @@ func TestSnapshotDamaged(t *testing.T) {
 		if err := os.WriteFile(snap.path, bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
+		if _, err := openSnapshots(storage.OS, dir, nil); err == nil || !strings.Contains(err.Error(), "replace this replica") {
+			t.Errorf("byte %d of %d changed, and the replica starts: %v", at, len(sound), err)
+		}
+		stopped = nil
 		_, r, err := store.open()
 		if err == nil {
 			_, err = io.ReadAll(r)
 		}
-		if err == nil || !strings.Contains(err.Error(), "damaged") {
+		if err == nil || stopped != err || !strings.Contains(err.Error(), "damaged") {
 			t.Errorf("byte %d of %d changed: %v", at, len(sound), err)
 		}
 		if _, err := store.receive(bytes.NewReader(bad)); err == nil {

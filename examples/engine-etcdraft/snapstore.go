@@ -27,6 +27,9 @@ type snapshots struct {
 	fs     storage.FS
 	dir    string
 	newest atomic.Pointer[snapshot]
+	// stop is called if the newest snapshot cannot be read. This engine repairs nothing, so the
+	// replica stops and does not start again. The group's status then tells the operator to replace it.
+	stop func(error)
 
 	mu     sync.Mutex // held while the field "newest" changes
 	closed bool
@@ -57,19 +60,18 @@ func (s *snapshot) message() *pb.Snapshot {
 
 // openSnapshots finds the newest snapshot, and deletes older ones and those that a crash left
 // unfinished.
-func openSnapshots(fsys storage.FS, dir string) (*snapshots, error) {
+func openSnapshots(fsys storage.FS, dir string, stop func(error)) (*snapshots, error) {
 	left, err := filesIn(fsys, dir, unfinished+"*")
 	found, err2 := filesIn(fsys, dir, snapshotPrefix+"*") // sorted by name, which means by position
 	if err := errors.Join(err, err2); err != nil {
 		return nil, err
 	}
-	s := &snapshots{fs: fsys, dir: dir}
+	s := &snapshots{fs: fsys, dir: dir, stop: stop}
 	if n := len(found); n > 0 {
-		newest, r, err := s.openFile(found[n-1])
+		newest, err := s.verify(found[n-1])
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w; replace this replica", err)
 		}
-		_ = r.Close()
 		s.newest.Store(newest)
 		left = append(left, found[:n-1]...)
 	}
@@ -109,15 +111,21 @@ func (s *snapshots) receive(r io.Reader) (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	whole, payload, err := s.openFile(snap.path)
-	if err == nil {
-		_, err = io.Copy(io.Discard, payload)
-		err = errors.Join(err, payload.Close())
-	}
+	whole, err := s.verify(snap.path)
 	if err != nil {
 		return nil, errors.Join(err, s.fs.Remove(snap.path))
 	}
 	return whole, nil
+}
+
+// verify reads a whole snapshot.
+func (s *snapshots) verify(path string) (*snapshot, error) {
+	snap, payload, err := s.openFile(path)
+	if err != nil {
+		return nil, err
+	}
+	_, err = io.Copy(io.Discard, payload)
+	return snap, errors.Join(err, payload.Close())
 }
 
 func (s *snapshots) file(snap *snapshot, fill func(io.Writer) error) error {
@@ -192,7 +200,12 @@ func (s *snapshots) open() (*snapshot, *payload, error) {
 		if errors.Is(err, fs.ErrNotExist) && s.newest.Load() != newest {
 			continue // a newer snapshot has replaced it
 		}
-		return snap, r, err
+		if err != nil {
+			s.stop(err)
+			return nil, nil, err
+		}
+		r.failed = s.stop
+		return snap, r, nil
 	}
 }
 
@@ -234,14 +247,23 @@ func readHead(f storage.File, path string) (*snapshot, *payload, error) {
 
 // payload reads a snapshot up to its checksum, and returns an error if the checksum is wrong.
 type payload struct {
-	f    storage.File
-	path string
-	size int64
-	at   int64 // the next byte to read
-	sum  hash.Hash32
+	f      storage.File
+	path   string
+	size   int64
+	at     int64 // the next byte to read
+	sum    hash.Hash32
+	failed func(error) // may be nil
 }
 
 func (p *payload) Read(b []byte) (int, error) {
+	n, err := p.read(b)
+	if err != nil && err != io.EOF && p.failed != nil {
+		p.failed(err)
+	}
+	return n, err
+}
+
+func (p *payload) read(b []byte) (int, error) {
 	end := p.size - 4 // of the payload
 	if p.at >= end {
 		var sum [4]byte
