@@ -12,6 +12,7 @@ import (
 
 const (
 	// foldWithin is the longest pause between two lines of which the second counts as a repeat.
+	// Retries come ever more slowly, so the pause may grow with the time since the first.
 	foldWithin = 5 * time.Second
 	// longestLine is where the timeline cuts a line of a log off.
 	longestLine = 400
@@ -45,7 +46,7 @@ func timeline(lines []trace.Line) string {
 			continue
 		}
 		// A step that is taken twice is two events, unless nothing lies between them.
-		if e := latest[key]; e != nil && l.At-e.last <= foldWithin && (l.Kind == trace.Log || e == events[len(events)-1]) {
+		if e := latest[key]; e != nil && l.At-e.last <= max(foldWithin, 2*(e.last-e.At)) && (l.Kind == trace.Log || e == events[len(events)-1]) {
 			e.repeats, e.last = e.repeats+1, l.At
 			continue
 		}
