@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -48,6 +49,16 @@ type memoryNode struct {
 	t *testing.T
 }
 
+// noFileIsDamaged is a log that fails the test if the node calls one of its records damaged.
+type noFileIsDamaged struct{ t *testing.T }
+
+func (l noFileIsDamaged) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "a damaged file is restored") {
+		l.t.Errorf("%s", line)
+	}
+	return len(line), nil
+}
+
 // runOn starts a node in a synctest bubble, calls the function and closes the node.
 func runOn(t *testing.T, disk *memfs.FS, dir, engineName string, use func(memoryNode)) {
 	t.Helper()
@@ -58,6 +69,7 @@ func runOn(t *testing.T, disk *memfs.FS, dir, engineName string, use func(memory
 		}
 		n, err := OpenNode(t.Context(), NodeConfig{
 			ID: id, Name: "n1", FS: disk, DataDir: dir, Streams: offline{}, Engines: realEngines, SystemEngine: engineName,
+			Logger: slog.New(slog.NewTextHandler(noFileIsDamaged{t}, nil)),
 			Machines: func(string, string) (fsm.Factory, error) {
 				return func(context.Context) (fsm.Machine, error) { return new(adder), nil }, nil
 			},

@@ -282,7 +282,9 @@ func (d *dataDir) openRecords(self engine.NodeID, v *catalogueView, hosted bool)
 				r.Group, r.Created = g.GroupInfo, g.Created
 			}
 		case !d.copyIsEqual(path):
-			if _, err := d.readGroupRecord(path, r.Group.ID); err != nil {
+			_, err := d.readGroupRecord(path, r.Group.ID)
+			interrupted := errors.Is(err, fs.ErrNotExist) && d.isEmpty(filepath.Join(d.groupPath(r.Group.ID), replicaDir))
+			if err != nil && !interrupted { // a creation writes the copy first
 				d.log.Warn("a damaged file is restored from its copy", "group", r.Group.Name, "err", err)
 			}
 			if err := d.writeGroupRecord(*r); err != nil {
