@@ -2,15 +2,20 @@ package operator
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm/kv"
 )
 
 // The counters of disasters.
@@ -66,7 +71,11 @@ func (o *Operator) loseCluster(ctx context.Context, r *rand.Rand) {
 	if b == nil || w.Plan.Setup.Level != 0 || !slices.Equal(o.nodes(), first) { // the new nodes have the configuration of the first
 		return
 	}
-	world.Sleep(ctx, plan.Spread(r, time.Millisecond, time.Second))
+	cl := o.client(r)
+	for _, name := range b.groups {
+		o.scribble(ctx, cl, name)
+	}
+	_ = cl.Close()
 	w.Say("fault", "all nodes are lost, and new ones start")
 	w.Count(clusterLost)
 	for _, name := range w.Ledger.Groups() {
@@ -140,11 +149,18 @@ func (o *Operator) loseQuorum(ctx context.Context, r *rand.Rand) {
 
 // strike ends the lost nodes, and then stops the others. Before that, a survivor may fall behind.
 func (o *Operator) strike(r *rand.Rand, recoveries []*recovery, lost, survivors []*world.Computer) {
+	cl := o.client(r)
+	defer cl.Close()
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	release := plan.OneOf(r, survivors...).Disk.Slow(plan.Spread(r, time.Millisecond, time.Second))
 	for range 20 {
 		time.Sleep(50 * time.Millisecond)
 		for _, rec := range recoveries {
 			rec.watch()
+			writing.Go(func() { o.scribble(ctx, cl, rec.group) })
 		}
 	}
 	for _, c := range lost {
@@ -158,6 +174,13 @@ func (o *Operator) strike(r *rand.Rand, recoveries []*recovery, lost, survivors 
 		o.w.Say("operator", "stops %s", c.Name)
 		c.Disable()
 		plan.OneOf(r, c.Stop, c.Kill, c.PowerCut)()
+	}
+}
+
+// scribble writes a command that differs from all others. The clients have stopped writing by now.
+func (o *Operator) scribble(ctx context.Context, cl *client.Client, group string) {
+	if group != service.SystemGroup {
+		_, _ = cl.Group(group).ProposeWithoutSession(ctx, kv.Delete(fmt.Sprintf("operator/%s/%v", group, o.w.Trace.Now())))
 	}
 }
 
