@@ -11,6 +11,8 @@ import (
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
@@ -19,14 +21,19 @@ func crashes() []world.Kind {
 	kind := func(name string, oneIn, most int, do func(context.Context, *world.World, *rand.Rand)) world.Kind {
 		return world.Kind{Kind: plan.Kind{Name: name, OneIn: oneIn, Most: most, Shortest: 50 * time.Millisecond, Longest: 10 * time.Second}, Do: do}
 	}
+	ahead := kind("crash of a leader that is ahead", 4, 3, crashLeaderAhead)
+	ahead.Shortest = 2 * time.Second
 	aimed := kind("crash at the disk", 3, 5, crashAtTheDisk)
 	aimed.Shortest = time.Second
+	behind := kind("return after a long time", 3, 2, returnLate)
+	behind.Shortest, behind.Longest = 4*time.Second, 25*time.Second
 	return []world.Kind{
 		kind("crash", 3, 4, func(ctx context.Context, w *world.World, r *rand.Rand) { crashFor(ctx, w, r, anyRunning(w, r)) }),
 		kind("crash of a leader", 3, 4, func(ctx context.Context, w *world.World, r *rand.Rand) { crashFor(ctx, w, r, anyLeader(w, r)) }),
 		kind("crash of several", 4, 2, crashSeveral),
 		kind("crashes during the start", 5, 2, crashDuringStart),
-		aimed,
+		ahead, aimed, behind,
+		{Kind: plan.Kind{Name: "images of power cuts", OneIn: 2, Most: 1, Early: true}, Do: examineImages},
 		{Kind: plan.Kind{Name: "crash while the cluster forms", OneIn: 6, Most: 3, Early: true}, Do: crashWhileForming},
 	}
 }
@@ -40,11 +47,12 @@ const (
 	allCrashed     = "all nodes crash at once"
 	startCrashed   = "a crash during the start"
 	formingCrashed = "a crash in a node's first moments"
+	catchUpBroken  = "connections break just after a snapshot"
 	crashedAt      = "a crash beside " // and the name of a target
 )
 
 func crashCounters() []string {
-	names := []string{killed, powerLost, powerLostOff, tornSectors, allCrashed, startCrashed, formingCrashed}
+	names := []string{killed, powerLost, powerLostOff, tornSectors, allCrashed, startCrashed, formingCrashed, catchUpBroken, imageExamined}
 	for _, t := range targets {
 		names = append(names, crashedAt+t.name)
 	}
@@ -101,6 +109,58 @@ func crashSeveral(ctx context.Context, w *world.World, r *rand.Rand) {
 		w.Count(allCrashed)
 	}
 	crashFor(ctx, w, r, computers...)
+}
+
+// crashLeaderAhead lets a leader store entries that reach no other disk. Then all nodes crash, and
+// the others begin without it.
+func crashLeaderAhead(ctx context.Context, w *world.World, r *rand.Rand) {
+	group := plan.OneOf(r, w.Plan.Setup.Groups...).Name
+	leader, k := leaderOf(w, r, group), drawCrash(r)
+	others := slices.DeleteFunc(slices.Clone(w.Computers), func(c *world.Computer) bool { return c == leader })
+	w.Say("fault", "all disks hang but that of %s", leader.Name)
+	var undo []func()
+	for _, c := range others {
+		undo = append(undo, c.Disk.Hang())
+	}
+	for range plan.Between(r, 2, 30) { // the clients soon wait for their answers
+		if p := leader.Process(); world.Sleep(ctx, 30*time.Millisecond) && p != nil && p.Agent() != nil {
+			go p.Agent().Node().ProposeAsync(ctx, group, []service.Command{{Data: kv.Delete("fault")}}, func(int, service.Receipt, error) {})
+		}
+	}
+	defer k.hit(w, leader, "")()
+	for i, c := range others {
+		up := k.hit(w, c, "")
+		undo[i]()
+		up()
+	}
+	<-ctx.Done()
+}
+
+// returnLate keeps a node down until it may need a snapshot. When it has stored one, it loses its
+// connections during its next syncs of a log, so that nobody hears what it has stored.
+func returnLate(ctx context.Context, w *world.World, r *rand.Rand) {
+	c := anyRunning(w, r)
+	release := drawCrash(r).hit(w, c, "")
+	<-ctx.Done()
+	var left atomic.Int64
+	times := plan.Between[int64](r, 1, 6)
+	defer c.Disk.Add(func(op memfs.Op, _ <-chan struct{}) error {
+		if op.Kind == memfs.Rename && strings.Contains(op.Name, "snap") {
+			left.CompareAndSwap(0, times)
+		} else if op.Kind == memfs.Sync && strings.Contains(op.Name, "/log/") && left.Load() > 0 {
+			if left.Add(-1) == 0 {
+				left.Store(-1)
+			}
+			w.Say("fault", "the connections of %s to other nodes are reset", c.Name)
+			w.Count(catchUpBroken)
+			for _, other := range w.Computers {
+				w.Net.Reset(c.Host, other.Host)
+			}
+		}
+		return nil
+	})()
+	release()
+	time.Sleep(1500 * time.Millisecond)
 }
 
 // crashDuringStart ends several processes in a row, each at one of its first changes to the disk.
@@ -208,6 +268,10 @@ func anyLeader(w *world.World, r *rand.Rand) *world.Computer {
 	if groups := w.Plan.Setup.Groups; len(groups) > 0 && r.IntN(4) != 0 {
 		group = plan.OneOf(r, groups...).Name
 	}
+	return leaderOf(w, r, group)
+}
+
+func leaderOf(w *world.World, r *rand.Rand, group string) *world.Computer {
 	return preferring(w, r, func(c *world.Computer) bool {
 		s, ok := c.Replica(group)
 		return ok && s.Leader == s.Node

@@ -77,11 +77,8 @@ func (rec *recovery) run(ctx context.Context, r *rand.Rand) {
 		if h := (holding{engine.Term(term), engine.Position(position)}); h.term > rec.best.term || h.term == rec.best.term && h.position > rec.best.position {
 			rec.best = h
 		}
-		if _, damage, found := strings.Cut(report, "\ndamage "); found {
+		if c.JudgeRecovery(rec.group, report) {
 			rec.w.Count(survivorDamaged)
-			if c.Disk.Intact() {
-				rec.w.Fail(world.CalledDamaged, "'group recover %s' on %s says: %s", rec.group, c.Name, damage)
-			}
 		}
 	}
 	for _, c := range rec.survivors {

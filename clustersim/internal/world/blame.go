@@ -33,4 +33,13 @@ func (c *Computer) Judge(text string) {
 	}
 }
 
+// JudgeRecovery checks a report of 'group recover', and returns whether it names damage.
+func (c *Computer) JudgeRecovery(group, report string) bool {
+	_, said, found := strings.Cut(report, "\ndamage ")
+	if said, _, _ = strings.Cut(said, "\n"); found && !harmed(c) {
+		c.w.Fail(CalledDamaged, "'group recover %s' says of the disk of %s: %s", group, c.Name, strings.TrimSpace(said))
+	}
+	return found
+}
+
 func harmed(c *Computer) bool { return !c.Disk.Intact() }

@@ -121,6 +121,13 @@ func (d *Disk) Wipe() {
 	d.replace(func(*memfs.FS) *memfs.FS { return memfs.New() })
 }
 
+// Image returns what a power cut would leave now, on a disk with enough room. This one is not affected.
+func (d *Disk) Image(r *rand.Rand) storage.FS {
+	image := d.FS().Crash(r)
+	image.Space(-1)
+	return attached{image, d.w.Plan.Setup.LogFileBytes}
+}
+
 // Attach gives the disk to a new process: the agent, or a command while the agent is held down.
 func (d *Disk) Attach() storage.FS {
 	d.mu.Lock()
