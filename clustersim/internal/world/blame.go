@@ -34,10 +34,13 @@ func (c *Computer) Judge(text string) {
 }
 
 // JudgeRecovery checks a report of 'group recover', and returns whether it names damage.
-func (c *Computer) JudgeRecovery(group, report string) bool {
-	_, said, found := strings.Cut(report, "\ndamage ")
-	if said, _, _ = strings.Cut(said, "\n"); found && !harmed(c) {
-		c.w.Fail(CalledDamaged, "'group recover %s' says of the disk of %s: %s", group, c.Name, strings.TrimSpace(said))
+func (c *Computer) JudgeRecovery(group, report string) (found bool) {
+	for line := range strings.Lines(report) {
+		said, ok := strings.CutPrefix(line, "damage ")
+		found = found || ok
+		if ok && !harmed(c) && !strings.Contains(said, "or missing") { // a replica that catches up may have a gap
+			c.w.Fail(CalledDamaged, "'group recover %s' says of the disk of %s: %s", group, c.Name, strings.TrimSpace(said))
+		}
 	}
 	return found
 }
