@@ -1,6 +1,9 @@
 package memnet
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // Fault is a fault of some links. Faults may overlap: a link is cut while any of them cuts it,
 // their delays and chances add up, and the lowest bandwidth counts.
@@ -26,6 +29,33 @@ func (n *Network) Inject(f Fault) (undo func()) {
 
 // Broken returns how many connections Quality.Break has ended.
 func (n *Network) Broken() int { return int(n.broken.Load()) }
+
+// Carried returns how many bytes the links to a host have sent while they had a Bandwidth.
+func (n *Network) Carried(to string) (bytes int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for p, l := range n.links {
+		if p.to == to {
+			l.wire.Lock()
+			bytes += l.carried
+			l.wire.Unlock()
+		}
+	}
+	return bytes
+}
+
+// InFlight returns how long it takes until all that connections have sent is due. The end of a fault
+// does not hurry what it has delayed.
+func (n *Network) InFlight() (longest time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for s := range n.streams {
+		s.in.mu.Lock()
+		longest = max(longest, time.Until(s.in.lastDue))
+		s.in.mu.Unlock()
+	}
+	return longest
+}
 
 // addTo adds the fault to the state of a link, if it is one of its links.
 func (f *Fault) addTo(p pair, s *linkState) {

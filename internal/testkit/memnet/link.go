@@ -55,8 +55,9 @@ type link struct {
 	own    bool       // SetQuality has set the quality of this link
 	usual  Quality    // what SetQuality has set
 
-	wire      sync.Mutex
-	busyUntil time.Time // the link has then sent all that it has begun; guarded by wire
+	wire      sync.Mutex // guards the fields below
+	busyUntil time.Time  // the link has then sent all that it has begun
+	carried   int        // bytes that it has sent while it had a Bandwidth
 }
 
 type linkState struct {
@@ -79,6 +80,7 @@ func (l *link) occupy(bytes, bandwidth int) time.Time {
 	if now := time.Now(); l.busyUntil.Before(now) {
 		l.busyUntil = now
 	}
+	l.carried += bytes
 	l.busyUntil = l.busyUntil.Add(time.Duration(bytes) * time.Second / time.Duration(bandwidth))
 	return l.busyUntil
 }
