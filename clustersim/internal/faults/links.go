@@ -34,12 +34,13 @@ func links() []world.Kind {
 		link("broken connections", 4, 3, 200*ms, 15*s, anyOf(anywhere, clientsOfNode), breakConnections),
 		{Kind: plan.Kind{Name: "flapping link", OneIn: 10, Most: 2, Shortest: 2 * s, Longest: 20 * s}, Do: flap(between)},
 		{Kind: plan.Kind{Name: "reset", OneIn: 6, Most: 8}, Do: reset},
+		{Kind: plan.Kind{Name: "lasting slow link", OneIn: 10, Most: 1, Shortest: 2 * plan.Length, Longest: 2 * plan.Length}, Do: lastingSlowLink},
 	}
 }
 
 const brokeInWrite = "a connection breaks in a write"
 
-func linkCounters() []string { return []string{brokeInWrite} }
+func linkCounters() []string { return []string{brokeInWrite, caughtUp} }
 
 // A place chooses links, and names them.
 type place func(w *world.World, r *rand.Rand) (memnet.Fault, string)
@@ -58,6 +59,7 @@ func link(name string, oneIn, most int, shortest, longest time.Duration, where p
 		undo := w.Net.Inject(f)
 		<-ctx.Done()
 		undo()
+		time.Sleep(w.Net.InFlight())
 		w.Say("fault", "%s: the end of %q", links, name)
 		if f.Break > 0 && w.Net.Broken() > broken {
 			w.Count(brokeInWrite)

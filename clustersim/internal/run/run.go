@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/clustersim/internal/bounds"
 	"github.com/diarchy/diarchy/clustersim/internal/clients"
 	"github.com/diarchy/diarchy/clustersim/internal/faults"
 	"github.com/diarchy/diarchy/clustersim/internal/operator"
@@ -42,6 +43,7 @@ func Counters() []string {
 	for _, k := range Kinds() {
 		names = append(names, stepCounter(k.Name))
 	}
+	names = append(names, world.Counters()...)
 	names = append(names, faults.Counters()...)
 	names = append(names, operator.Counters()...)
 	names = append(names, clients.Counters()...)
@@ -95,6 +97,8 @@ func course(w *world.World, planted []world.Kind) {
 		op.Rehearse,
 		users.Stop,
 		users.Check,
+		func() { bounds.Check(w) },
+		func() { bounds.Stop(w) },
 	} {
 		if part(); failed(w) {
 			return

@@ -35,6 +35,7 @@ type Computer struct {
 	holds   int
 	process *Process // nil while none runs
 	failure error
+	stopped []*Process // gracefully
 }
 
 func newComputer(w *World, i int) *Computer {

@@ -12,7 +12,6 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/agent"
 	"github.com/diarchy/diarchy/internal/member"
-	"github.com/diarchy/diarchy/storage"
 )
 
 // Process is one life of an agent.
@@ -23,13 +22,17 @@ import (
 type Process struct {
 	Computer *Computer
 
-	fs        storage.FS
+	name      string
+	fs        *files
 	net       *sockets
 	agent     atomic.Pointer[agent.Agent]
 	terminate context.CancelFunc
 	ending    sync.Once
 	dead      atomic.Bool
 	ended     chan struct{}
+	// lastly is called with the result of a graceful stop, before the process ends.
+	lastly  atomic.Pointer[func(error)]
+	counted sync.Map // the names of rareMetrics
 }
 
 // An ending is the way in which a process ends.
@@ -44,7 +47,7 @@ const (
 // startProcess does not block.
 func startProcess(c *Computer) *Process {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Process{Computer: c, fs: c.Disk.Attach(), net: newSockets(c), terminate: cancel, ended: make(chan struct{})}
+	p := &Process{Computer: c, name: newProcessName(c), fs: newFiles(c.Disk), net: newSockets(c), terminate: cancel, ended: make(chan struct{})}
 	go p.run(ctx)
 	return p
 }
@@ -62,6 +65,7 @@ func (p *Process) Alive() bool { return !p.dead.Load() }
 // run does what 'diarchy agent' does. The end of ctx is the signal.
 func (p *Process) run(ctx context.Context) {
 	c := p.Computer
+	p.label()
 	a, err := agent.Start(ctx, agent.Options{
 		Config: c.config(), Program: agent.Program{Engines: c.w.Drivers}, Log: (*processLog)(p),
 		Simulated: &agent.Simulated{Listen: p.net.listen, Adjust: p.adjust},
@@ -83,7 +87,12 @@ func (p *Process) run(ctx context.Context) {
 			c.Disable()
 		}
 	}
-	p.end(errors.Join(a.Err(), a.Close()), exited)
+	if !p.Alive() {
+		p.Metrics()
+	}
+	err = errors.Join(a.Err(), a.Close())
+	p.noteStop(err)
+	p.end(err, exited)
 }
 
 func (p *Process) adjust(m *member.Config) {
@@ -119,6 +128,7 @@ func (l *processLog) Write(line []byte) (int, error) {
 	if p := (*Process)(l); p.Alive() {
 		_, text, _ := bytes.Cut(bytes.TrimSpace(line), []byte(" level="))
 		p.Computer.w.Trace.Printf(trace.Log, p.Computer.Name, "%s", text)
+		p.Computer.w.countRareLine(string(text))
 		if !bytes.HasPrefix(text, []byte("INFO")) {
 			p.Computer.Judge(string(text))
 		}

@@ -1,0 +1,140 @@
+package faults
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
+)
+
+// CatchesUp is the name of the check of this file.
+const CatchesUp = "a replica catches up over a link that is faster than the writes"
+
+const (
+	writeEvery = 50 * time.Millisecond
+	itemBytes  = 32 << 10
+)
+
+// A straggler is a replica at the end of a slow link, in a group that has a steady writer.
+type straggler struct {
+	w         *world.World
+	c         *world.Computer
+	group     string
+	bandwidth int
+	committed engine.Position // at the previous look
+}
+
+// lastingSlowLink lets a follower fall behind, and gives it a link of which the steady writer needs at
+// most a quarter. The link stays until the follower has caught up, even if all other faults have
+// ended: a slow link that ends by itself cannot show a replica that would stay behind for ever.
+func lastingSlowLink(ctx context.Context, w *world.World, r *rand.Rand) {
+	s := &straggler{w: w, group: plan.OneOf(r, w.Plan.Setup.Groups...).Name, bandwidth: plan.Spread(r, 60, 250) * 1000}
+	s.c = preferring(w, r, func(c *world.Computer) bool {
+		status, runs := c.Replica(s.group)
+		return runs && status.Leader != status.Node
+	})
+	if _, runs := s.c.Replica(s.group); !runs || len(shuffled(w, r)) < 3 {
+		return
+	}
+	writing, stop := context.WithCancel(context.Background())
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer stop()
+	items, each := plan.Between(r, 2, 16), plan.Spread(r, 16, s.bandwidth/4/int(time.Second/writeEvery))
+	writer.Go(func() { s.write(writing, items, each) })
+
+	f, links := apart(w, []*world.Computer{s.c})
+	f.Cut = true
+	w.Say("fault", "%s: cut, while %s gets %d kB more state, and then %d bytes every %v", links, s.group, items*itemBytes/1000, each, writeEvery)
+	undo := w.Net.Inject(f)
+	world.Sleep(ctx, plan.Between(r, time.Second, 5*time.Second))
+	defer w.Net.Inject(memnet.Fault{From: f.To, To: f.From, OneWay: true, Quality: memnet.Quality{Bandwidth: s.bandwidth}})()
+	undo()
+	w.Say("fault", "each link to %s has %d kB a second, until it has caught up", s.c.Name, s.bandwidth/1000)
+	s.await(ctx)
+	w.Say("fault", "the links to %s are fast again", s.c.Name)
+}
+
+// write makes the state larger, and then overwrites one key.
+func (s *straggler) write(ctx context.Context, items, each int) {
+	cl := s.w.NewClient("writer", client.Config{}, slices.DeleteFunc(slices.Clone(s.w.Computers), func(c *world.Computer) bool { return c == s.c })...)
+	defer cl.Close()
+	for i := 0; world.Sleep(ctx, writeEvery); i++ {
+		size := each
+		if i < items {
+			size = itemBytes
+		}
+		limited, cancel := context.WithTimeout(ctx, time.Second)
+		_, _ = cl.Group(s.group).KV().Put(limited, fmt.Sprint("slow/", min(i, items)), make([]byte, size), 0)
+		cancel()
+	}
+}
+
+// await returns when the replica has caught up, or waits for something other than the link.
+//
+// It judges only once ctx has ended, because then the other faults and the clients have ended too. The
+// replica fails if the link stays busy, and has carried many times what the replica can lack.
+func (s *straggler) await(ctx context.Context) {
+	for world.Sleep(ctx, time.Second) {
+		if s.hasCaughtUp() {
+			return
+		}
+	}
+	const round = 10
+	allowed := 4*s.stored() + 30*s.bandwidth
+	began := s.w.Net.Carried(s.c.Host)
+	for {
+		before := s.w.Net.Carried(s.c.Host)
+		for range round {
+			if time.Sleep(time.Second); s.hasCaughtUp() {
+				return
+			}
+		}
+		switch now := s.w.Net.Carried(s.c.Host); {
+		case now-before < round*s.bandwidth/2 || s.committed == 0:
+			return // the operator's check that the cluster comes back follows
+		case now-began > allowed:
+			status, _ := s.c.Replica(s.group)
+			s.w.Fail(CatchesUp, "%s of %s has applied %d of %d, though it was sent %d kB since the other faults have ended; the snapshots of a node have at most %d kB",
+				s.c.Name, s.group, status.Applied, s.committed, (now-began)/1000, s.stored()/1000)
+			return
+		}
+	}
+}
+
+// hasCaughtUp reports whether the replica has applied what was committed at the previous look.
+func (s *straggler) hasCaughtUp() bool {
+	due := s.committed
+	s.committed = 0
+	for _, c := range s.w.Computers {
+		if status, runs := c.Replica(s.group); runs && status.Leader == status.Node {
+			s.committed = max(s.committed, status.Commit)
+		}
+	}
+	status, runs := s.c.Replica(s.group)
+	if runs && due > 0 && status.Applied >= due {
+		s.w.Count(caughtUp)
+		return true
+	}
+	return false
+}
+
+// stored returns the size of all snapshots on the node that has most.
+func (s *straggler) stored() (most int) {
+	for _, c := range s.w.Computers {
+		if p := c.Process(); p != nil && p.Agent() != nil {
+			most = max(most, int(p.Metrics()["diarchy_snapshot_size_bytes"]))
+		}
+	}
+	return most
+}
+
+const caughtUp = "a replica catches up over a slow link"

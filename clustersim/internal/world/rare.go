@@ -1,0 +1,78 @@
+package world
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// rareLines are rare paths of the product, each with a part of the line that it logs.
+var rareLines = map[string]string{
+	"raft's transfer of a snapshot fails":       "failed to send snapshot to",
+	"raft asks twice for one snapshot":          "asks again for a snapshot",
+	"raft replaces the end of a log":            "clearing log suffix",
+	"raft steps down without a quorum":          "failed to contact quorum",
+	"raft restarts after a snapshot":            "restarting raft",
+	"raft removes a log behind its snapshot":    "removing a log that is older",
+	"raft repairs its log from another replica": "damaged entries were restored",
+	"raft cuts off its damaged log":             "truncated before its first damaged entry",
+	"raft's snapshot covers damaged entries":    "the newest snapshot covers them",
+	"raft withdraws while its disk hangs":       "a storage call hangs",
+	"vsr withdraws while its disk hangs":        "this replica hangs",
+	"vsr withdraws while its disk is full":      "the disk is full: this replica",
+	"vsr fetches an entry that it cannot read":  "an entry cannot be read",
+	"a damaged record is found":                 "a record is damaged",
+	"a damaged snapshot is passed over":         "a snapshot is damaged",
+	"a torn note is dropped":                    "is torn or damaged",
+	"a file is restored from its copy":          "restored from its copy",
+	"a snapshot cannot be written":              "snapshot failed",
+	"a stopped replica is opened again":         "it will be tried again",
+	"a replica is rebuilt from nothing":         "to start it again without data",
+	"a replica's old data is set aside":         "data is set aside",
+	"a replica is found to make no progress":    "makes no progress",
+	"a node is replaced without the operator":   "has been gone for long",
+	"a node misses the end of its group":        "destroyed while this node was away",
+	"a leader hands over because of its clock":  `handing leadership over.*clock`,
+	"a node stops as a leader":                  "not handed over before closing",
+	"an upgrade's outcome is asked for again":   "outcome of an upgrade is unknown",
+	"gossip refutes the death of its node":      "Refuting a dead message",
+	"a connection ends by TCP's timers":         "connection timed out",
+}
+
+// rareMetrics are rare paths that log nothing, each with the counter that shows it.
+var rareMetrics = map[string]string{
+	"raft installs a snapshot":           "diarchy_raft_snapshots_installed_total",
+	"vsr installs a snapshot":            "diarchy_vsr_snapshots_installed_total",
+	"vsr drops a message":                "diarchy_vsr_messages_dropped_total",
+	"vsr changes its view":               "diarchy_vsr_view",
+	"vsr changes its epoch":              "diarchy_vsr_epoch",
+	"the queue of commands is full":      "diarchy_proposals_refused_total",
+	"a node refuses another's handshake": "diarchy_peer_refused_total",
+}
+
+// Counters returns the names of the rare paths.
+func Counters() []string {
+	return slices.AppendSeq(slices.Collect(maps.Keys(rareLines)), maps.Keys(rareMetrics))
+}
+
+// countRareLine counts the rare paths that a line of the log shows.
+func (w *World) countRareLine(line string) {
+	for name, sign := range rareLines {
+		if begin, end, _ := strings.Cut(sign, ".*"); strings.Contains(line, begin) && strings.Contains(line, end) {
+			w.Count(name)
+		}
+	}
+}
+
+// countRareMetrics counts each path once that the metrics of a process show. They are read when it
+// has crashed and when the run is over, so those of a replica that was closed before are missed.
+func (p *Process) countRareMetrics(metrics map[string]float64) {
+	for name, metric := range rareMetrics {
+		if metrics[metric] == 0 {
+			continue
+		}
+		if _, counted := p.counted.LoadOrStore(name, true); !counted {
+			p.Computer.w.Count(name)
+		}
+	}
+}
