@@ -55,9 +55,21 @@ type mix struct {
 	reads     int           // of 10 operations
 	burstIn   int           // one turn in so many is a burst
 	bulk      int           // number of large items in each group
-	followers int           // of a group, at most
+	followers int           // of each group
 	// All users are quiet for a while, so that groups rest.
 	quietFrom, quietUntil time.Time
+}
+
+func drawMix(r *rand.Rand, groups int) mix {
+	m := mix{
+		pause: plan.Spread(r, 60*time.Millisecond, 600*time.Millisecond) * time.Duration(groups),
+		reads: plan.Between(r, 1, 6), burstIn: plan.OneOf(r, 10, 30, 1000), bulk: plan.OneOf(r, 0, 0, 0, 4, 12), followers: plan.OneOf(r, 1, 1, 2, 2, 3, len(ways)),
+	}
+	if r.IntN(3) == 0 {
+		m.quietFrom = time.Now().Add(plan.Between(r, time.Second, plan.Length))
+		m.quietUntil = m.quietFrom.Add(plan.Between(r, 3*time.Second, 15*time.Second))
+	}
+	return m
 }
 
 // New returns clients that do nothing yet.
@@ -68,14 +80,7 @@ func New(w *world.World) *Clients {
 // Start makes the clients use each group whose creation is announced, until just after the faults.
 func (c *Clients) Start() {
 	r := plan.Rand(c.w.Plan.Seed, "clients")
-	c.mix = mix{
-		pause: plan.Spread(r, 60*time.Millisecond, 600*time.Millisecond) * time.Duration(len(c.w.Plan.Setup.Groups)),
-		reads: plan.Between(r, 1, 6), burstIn: plan.OneOf(r, 10, 30, 1000), bulk: plan.OneOf(r, 0, 0, 0, 4, 12), followers: plan.Between(r, 1, 4),
-	}
-	if r.IntN(3) == 0 {
-		c.mix.quietFrom = time.Now().Add(plan.Between(r, time.Second, plan.Length))
-		c.mix.quietUntil = c.mix.quietFrom.Add(plan.Between(r, 3*time.Second, 15*time.Second))
-	}
+	c.mix = drawMix(r, len(c.w.Plan.Setup.Groups))
 	for i := range plan.Between(r, 1, 3) {
 		name, known := fmt.Sprintf("client%d", i+1), append([]*world.Computer(nil), c.w.Computers...)
 		r.Shuffle(len(known), func(a, b int) { known[a], known[b] = known[b], known[a] })
@@ -110,10 +115,10 @@ func (c *Clients) use(name string) *group {
 			u.run()
 		})
 	}
-	for range plan.Between(r, 1, c.mix.followers) {
+	for _, way := range r.Perm(len(ways))[:c.mix.followers] {
 		f := &follower{user: c.newUser(name, r)}
 		g.followers = append(g.followers, f)
-		c.running.Go(f.run)
+		c.running.Go(func() { f.run(ways[way]) })
 	}
 	return g
 }

@@ -45,10 +45,12 @@ func (f *follower) hasReached(last client.Token, since time.Time) bool {
 	return f.seen.History == last.History && f.seen.Number >= last.Number
 }
 
-func (f *follower) run() {
-	follow := plan.OneOf(f.r, f.tail, f.tail, f.watchPrefix, f.watchKey, f.wait)
+// ways are the ways to follow. Each returns after an error, or when the follower has had enough.
+var ways = []func(*follower) error{(*follower).tail, (*follower).tail, (*follower).watchPrefix, (*follower).watchKey, (*follower).wait}
+
+func (f *follower) run(follow func(*follower) error) {
 	for f.life.Err() == nil {
-		err := follow()
+		err := follow(f)
 		if err == nil || f.life.Err() != nil {
 			f.judge.left(f.call)
 			continue
@@ -147,15 +149,20 @@ func (f *follower) wait() error {
 	if err != nil {
 		return err
 	}
-	// Numbers jump without a command in a recovered group, and where a history begins.
-	executed := f.w.Ledger.At(now.History, now.Number)
-	mayJump := f.w.Ledger.Identity(now.History).Incarnation > 0 || f.seen == (client.Token{})
-	if executed == nil || now.Number <= f.seen.Number || now.History != cmp.Or(f.seen.History, now.History) || executed.Number != now.Number && !mayJump {
-		f.judge.fail(f.call, checkWait, "has ended with %s", text(now))
-	}
+	f.judge.waited(f.call, f.seen, now)
 	f.see(now)
 	f.consume(f.mix.pause)
 	return nil
+}
+
+// waited judges the end of a wait. Numbers jump without a command in a recovered group, and where a
+// history begins.
+func (j *judge) waited(c *call, after, now client.Token) {
+	e := j.l.At(now.History, now.Number)
+	mayJump := j.l.Identity(now.History).Incarnation > 0 || after == (client.Token{})
+	if e == nil || now.Number <= after.Number || now.History != cmp.Or(after.History, now.History) || e.Number != now.Number && !mayJump {
+		j.fail(c, checkWait, "has ended with %s", text(now))
+	}
 }
 
 func (f *follower) watchPrefix() error {

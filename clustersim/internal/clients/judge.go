@@ -24,7 +24,8 @@ import (
 // The names of the checks.
 const (
 	checkLinearizable = "linearizable"
-	checkStale        = "a read is as new as its token"
+	checkRead         = "a read is true"
+	checkToken        = "a read includes its token"
 	checkOnce         = "exactly once"
 	checkOrder        = "an ordered session keeps its order"
 	checkDenied       = "what did not happen never shows"
@@ -226,7 +227,7 @@ func (j *judge) read(c *call, key string, o client.ReadOptions, item kv.Item, a 
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.ended(c, "%s, %s", text(a.Token), itemText(item))
-	check, least := checkStale, o.After
+	check, least := checkToken, o.After
 	if o.Consistency == client.Linearizable {
 		check, least = checkLinearizable, c.floors[j.l.Identity(a.Token.History)].Token
 	}
@@ -238,7 +239,7 @@ func (j *judge) read(c *call, key string, o client.ReadOptions, item kv.Item, a 
 	i := slices.IndexFunc(path, func(e *ledger.Entry) bool { return same(j.stateAt(e)[key], item) })
 	switch {
 	case i < 0:
-		j.fail(c, check, "got %s, which the key has not had since %s", itemText(item), text(a.Token))
+		j.fail(c, checkRead, "got %s, which the key has not had since %s", itemText(item), text(a.Token))
 	case a.Time.IsZero(): // an event of a watch
 	case a.Time.UnixNano() < path[0].Time:
 		j.fail(c, ledger.Time, "has a time before that of %s", path[0])

@@ -1,0 +1,172 @@
+package planted
+
+import (
+	"bytes"
+	"context"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"sync/atomic"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/kv"
+)
+
+// Answers returns faults that the ledger and the clients must notice, in the group g1. Those of
+// machines and engines begin at plan.BeforeStart.
+func Answers() []world.Kind {
+	return slices.Concat(faultyInputs(), faultyAnswers(), []world.Kind{
+		proposing("engine repeats commands", func(e engine.Engine, _ engine.Host, p engine.Proposal) {
+			e.Propose([]engine.Proposal{p, {Kind: p.Kind, Data: p.Data}})
+		}),
+		proposing("engine refuses, and commits", func(e engine.Engine, h engine.Host, p engine.Proposal) {
+			h.Resolve([]engine.Outcome{{Ref: p.Ref, Err: engine.ErrConflict}})
+			e.Propose([]engine.Proposal{p})
+		}),
+		{Kind: plan.Kind{Name: "kill n1"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) { w.Computers[0].Kill() }},
+		unannounced("secret destruction", func(ctx context.Context, c *client.Client) { _ = c.DestroyGroup(ctx, "g1", "g1") }),
+		unannounced("secret restore", func(ctx context.Context, c *client.Client) {
+			var backup bytes.Buffer
+			_, _ = c.Group("g1").SaveSnapshot(ctx, &backup)
+			_, _ = c.Group("g1").RestoreSnapshot(ctx, &backup)
+		}),
+	})
+}
+
+func faultyInputs() []world.Kind {
+	var started atomic.Int32
+	return []world.Kind{
+		applying("n2 has another state", func(m *faultyMachine, _ *fsm.Batch) {
+			if m.node == "n2" {
+				_ = m.Machine.Machine.Apply(context.Background(), fsm.Batch{Entries: []fsm.Entry{{Data: kv.Put("x", nil, 0)}}}, make([]fsm.Result, 1))
+			}
+		}, nil),
+		applying("a restart forgets a command", func(_ *faultyMachine, b *fsm.Batch) {
+			if b.Entries[0].Index == 1 && started.Add(1) > 1 {
+				b.Entries = slices.Clone(b.Entries)
+				b.Entries[0].Data = kv.Delete("x")
+			}
+		}, nil),
+		applying("time runs backwards", func(_ *faultyMachine, b *fsm.Batch) { b.Entries[0].Time = -1 }, nil),
+		applying("wrong sums", nil, func(b fsm.Batch, results []fsm.Result) {
+			if value := slices.Clone(results[0].Value); kv.Op(b.Entries[0].Data[0]) == kv.OpAdd {
+				value[len(value)-1] ^= 2
+				results[0].Value = value
+			}
+		}),
+		applying("the tail has other commands", nil, func(b fsm.Batch, _ []fsm.Result) { b.Entries[0].Data = nil }),
+	}
+}
+
+func faultyAnswers() []world.Kind {
+	value := regexp.MustCompile(`v(\d+\.)`)
+	fromEmpty := func(ctx context.Context, q fsm.Query, _ []byte) ([]byte, error) { return kv.New().Query(ctx, q) }
+	return []world.Kind{
+		answering("reads miss writes", kv.OpGet, fromEmpty),
+		answering("reads hang", kv.OpGet, func(ctx context.Context, _ fsm.Query, _ []byte) ([]byte, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}),
+		answering("watches get other values", kv.OpWatch, func(_ context.Context, _ fsm.Query, right []byte) ([]byte, error) {
+			return value.ReplaceAll(right, []byte("w$1")), nil
+		}),
+		answering("watches fail", kv.OpWatch, func(context.Context, fsm.Query, []byte) ([]byte, error) { return nil, fsm.ErrLost }),
+	}
+}
+
+// faultyMachine lies between a replica and the ledger's machine.
+type faultyMachine struct {
+	*ledger.Machine
+	node   string
+	before func(*faultyMachine, *fsm.Batch)
+	after  func(fsm.Batch, []fsm.Result)
+	query  kv.Op
+	answer func(ctx context.Context, q fsm.Query, right []byte) ([]byte, error)
+}
+
+func (m *faultyMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	if m.before != nil && len(b.Entries) > 0 {
+		m.before(m, &b)
+	}
+	err := m.Machine.Apply(ctx, b, results)
+	if m.after != nil && len(b.Entries) > 0 {
+		m.after(b, results)
+	}
+	return err
+}
+
+func (m *faultyMachine) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
+	right, err := m.Machine.Query(ctx, q)
+	if kv.Op(q.Data[0]) == m.query {
+		return m.answer(ctx, q, right)
+	}
+	return right, err
+}
+
+func applying(name string, before func(*faultyMachine, *fsm.Batch), after func(fsm.Batch, []fsm.Result)) world.Kind {
+	return faultyMachine{before: before, after: after}.kind(name)
+}
+
+func answering(name string, query kv.Op, answer func(context.Context, fsm.Query, []byte) ([]byte, error)) world.Kind {
+	return faultyMachine{query: query, answer: answer}.kind(name)
+}
+
+// kind makes every machine like this one.
+func (m faultyMachine) kind(name string) world.Kind {
+	return world.Kind{Kind: plan.Kind{Name: name}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+		sound := w.Machines
+		w.Machines = func(p *world.Process, group, machine string) (fsm.Factory, error) {
+			factory, err := sound(p, group, machine)
+			return func(ctx context.Context) (fsm.Machine, error) {
+				inner, err := factory(ctx)
+				faulty := m
+				faulty.Machine, faulty.node = inner.(*ledger.Machine), p.Computer.Name
+				return &faulty, err
+			}, err
+		}
+	}}
+}
+
+// faultyProposer is an engine that treats each command in its own way.
+type faultyProposer struct {
+	engine.Engine
+	host    engine.Host
+	propose func(engine.Engine, engine.Host, engine.Proposal)
+}
+
+func (e faultyProposer) Propose(batch []engine.Proposal) {
+	for _, p := range batch {
+		if p.Kind == engine.KindCommand {
+			e.propose(e.Engine, e.host, p)
+		} else {
+			e.Engine.Propose([]engine.Proposal{p})
+		}
+	}
+}
+
+// proposing changes the engine vsr.
+func proposing(name string, propose func(engine.Engine, engine.Host, engine.Proposal)) world.Kind {
+	return world.Kind{Kind: plan.Kind{Name: name}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+		driver := w.Drivers["vsr"]
+		sound := driver.New
+		driver.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
+			e, err := sound(ctx, c)
+			return faultyProposer{e, c.Host, propose}, err
+		}
+		w.Drivers["vsr"] = driver
+	}}
+}
+
+// unannounced is an administrator who tells the ledger nothing.
+func unannounced(name string, do func(context.Context, *client.Client)) world.Kind {
+	return world.Kind{Kind: plan.Kind{Name: name}, Do: func(ctx context.Context, w *world.World, _ *rand.Rand) {
+		c := w.NewClient("stranger", client.Config{}, w.Computers...)
+		defer c.Close()
+		do(ctx, c)
+	}}
+}

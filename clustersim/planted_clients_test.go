@@ -1,0 +1,40 @@
+package clustersim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/planted"
+)
+
+func TestWrongAnswersAreFound(t *testing.T) {
+	always := func(kind string) plan.Step { return plan.Step{Kind: kind, At: plan.BeforeStart} }
+	later := func(kind string) plan.Step { return plan.Step{Kind: kind, At: 2 * time.Second, For: time.Second} }
+	for _, c := range []struct {
+		check string
+		nodes int
+		steps []plan.Step
+	}{
+		{"replicas agree", 2, []plan.Step{always("n2 has another state")}},
+		{"nothing acknowledged is lost", 1, []plan.Step{always("a restart forgets a command"), later("kill n1")}},
+		{"a new history has a cause", 1, []plan.Step{later("secret restore")}},
+		{"time never runs backwards", 1, []plan.Step{always("time runs backwards")}},
+		{"linearizable", 1, []plan.Step{always("wrong sums")}},
+		{"a read is true", 1, []plan.Step{always("reads miss writes")}},
+		{"exactly once", 1, []plan.Step{always("engine repeats commands")}},
+		{"what did not happen never shows", 1, []plan.Step{always("engine refuses, and commits")}},
+		{"an error is true", 1, []plan.Step{later("secret destruction")}},
+		{"every operation ends", 1, []plan.Step{always("reads hang")}},
+		{"a tail misses nothing", 1, []plan.Step{always("the tail has other commands")}},
+		{"a watch misses nothing", 1, []plan.Step{always("watches get other values")}},
+		{"every follower reaches the end", 1, []plan.Step{always("watches fail")}},
+	} {
+		t.Run(c.steps[0].Kind, func(t *testing.T) {
+			p := smallPlan("vsr", c.steps...)
+			p.Seed = 82 // its clients are busy, and follow in every way
+			p.Setup.Nodes, p.Setup.Groups[0].Replicas = c.nodes, c.nodes
+			expect(t, c.check, p, planted.Answers()...)
+		})
+	}
+}
