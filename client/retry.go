@@ -10,7 +10,8 @@ import (
 
 // try is the state of one call and its retries.
 type try struct {
-	g *Group // nil for calls that concern no group
+	g       *Group   // nil for calls that concern no group
+	session *Session // nil unless the call is a command in a session
 	// toLeader: only the leader can answer. Other nodes are told not to forward the request,
 	// so that the client learns the leader's address.
 	toLeader bool
@@ -295,8 +296,14 @@ func (g *Group) callStream(ctx context.Context, t *try, r request) (answer, *Err
 			t.succeeded(g.c, n, noForward)
 			return ans, nil
 		}
+		if t.session != nil {
+			e = t.session.unlessBehindGap(r.seq, e)
+		}
 		if end := t.afterFailure(ctx, g.c, n, e); end != nil {
 			return answer{}, end
+		}
+		if t.session != nil {
+			r.acked = t.session.window.AckedBelow()
 		}
 		if g.c.cfg.OnRetry != nil {
 			g.c.cfg.OnRetry(e)

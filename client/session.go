@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -30,6 +31,9 @@ type Session struct {
 
 	turn       chan struct{} // a lock with a timeout: held while the session is being registered
 	registered atomic.Bool
+
+	mu        sync.Mutex
+	abandoned uint64 // the first command of an ordered session that its caller has given up; 0 for none
 }
 
 // OpenSession makes a session. You need one only to execute commands in order, because
@@ -73,6 +77,7 @@ func (s *Session) propose(ctx context.Context, command []byte) (Result, *propose
 		return Result{}, &proposeError{err: err}
 	}
 	t := s.g.c.newTry(s.g, true, true)
+	t.session = s
 	ans, e := s.g.callStream(ctx, t, request{data: command, session: s.id, seq: seq, acked: acked})
 	s.leave(seq, e)
 	res, rerr := resultOf(ans, e)
@@ -127,13 +132,34 @@ func (s *Session) enter(ctx context.Context) (seq, ackedBelow uint64, _ *Error) 
 }
 
 // leave removes a command from the window. In an ordered session an abandoned command
-// leaves a gap that no later command can pass, so the session ends.
+// leaves a gap that no later command may pass. So it is never acknowledged, and the session ends.
 func (s *Session) leave(seq uint64, e *Error) {
-	if s.ordered && e != nil && e.Happened != Yes {
-		s.window.End(&Error{Code: pb.CodeSessionExpired,
-			Message: fmt.Sprintf("command %d of this ordered session was abandoned (%s), so no later command can be executed; open another session. This command was not executed", seq, e.Code)})
+	if !s.ordered || e == nil || e.Happened == Yes {
+		s.window.Leave(seq)
+		return
 	}
-	s.window.Leave(seq)
+	s.mu.Lock()
+	if s.abandoned == 0 || seq < s.abandoned {
+		s.abandoned = seq
+	}
+	s.mu.Unlock()
+	s.window.End(afterGap(seq))
+}
+
+// unlessBehindGap returns the error of an attempt. If the command waits for an earlier one that was
+// abandoned, it returns an error that ends the retries.
+func (s *Session) unlessBehindGap(seq uint64, e *Error) *Error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.abandoned != 0 && s.abandoned < seq && (e.Code == pb.CodeSessionOrder || e.Code == pb.CodeSessionWindow) {
+		return afterGap(s.abandoned)
+	}
+	return e
+}
+
+func afterGap(abandoned uint64) *Error {
+	return &Error{Code: pb.CodeSessionExpired,
+		Message: fmt.Sprintf("command %d of this ordered session was abandoned, so no later command can be executed; open another session", abandoned)}
 }
 
 // Close removes the session from the group. Later commands in the session fail.

@@ -5,12 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/server"
 )
 
 // Within a session a command is executed once and its result is returned, even if
@@ -253,5 +257,76 @@ func TestCloseEndsSessions(t *testing.T) {
 	}
 	if n := c.Sessions(); n != 0 {
 		t.Errorf("%d sessions are left", n)
+	}
+}
+
+// narrow is a group whose sessions have room for one command. It holds back the first command of
+// a session.
+type narrow struct {
+	service.Service
+	held    chan func() // executes the first command
+	refused atomic.Bool
+}
+
+func (n *narrow) ProposeAsync(ctx context.Context, group string, cs []service.Command, done func(int, service.Receipt, error)) {
+	for i, c := range cs {
+		execute := func() {
+			r, err := n.Propose(ctx, group, c)
+			done(i, r, err)
+		}
+		switch {
+		case c.Session.Seq > c.Session.AckedBelow:
+			n.refused.Store(true)
+			done(i, service.Receipt{}, engine.ErrWindow)
+		case c.Session.Seq == 1:
+			n.held <- sync.OnceFunc(execute)
+		default:
+			execute()
+		}
+	}
+}
+
+// The group's window is smaller than the client's, so a second command must wait for the first.
+func TestCommandThatWaitsForAnEarlierOne(t *testing.T) {
+	for _, c := range []struct {
+		name               string
+		ordered, abandoned bool
+		want               error
+	}{
+		{"the first is executed", false, false, nil},
+		{"the first is abandoned", false, true, nil},
+		{"the first is executed in order", true, false, nil},
+		{"the first is abandoned in order", true, true, client.ErrSessionExpired},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			n := &narrow{held: make(chan func(), 1)}
+			g := start(t, 1, func(cfg *server.Config) { n.Service, cfg.Service = cfg.Service, n }).group(func(cfg *client.Config) { cfg.DeadAfter = time.Minute })
+			s, err := g.OpenSession(client.SessionOptions{Ordered: c.ordered})
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, abandon := context.WithCancel(t.Context())
+			defer abandon()
+			first, second := make(chan error, 1), make(chan error, 1)
+			propose := func(ctx context.Context, result chan error) {
+				_, err := s.Propose(ctx, kv.Put("k", nil, 0))
+				result <- err
+			}
+			go propose(ctx, first)
+			eventually.True(t, "the first command has arrived", func() bool { return len(n.held) > 0 })
+			execute := <-n.held
+			defer execute()
+			go propose(within(t, 20*time.Second), second)
+			eventually.True(t, "the second command is refused", n.refused.Load)
+			if c.abandoned {
+				abandon()
+			} else {
+				execute()
+			}
+			<-first
+			if err := <-second; !errors.Is(err, c.want) {
+				t.Errorf("the second command: %v, want %v", err, c.want)
+			}
+		})
 	}
 }

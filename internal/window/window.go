@@ -90,6 +90,14 @@ func (w *Window) Leave(seq uint64) {
 	w.notify()
 }
 
+// AckedBelow returns the number below which all commands are finished now. A retry sends it,
+// because the group's window may be smaller than this one.
+func (w *Window) AckedBelow() uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.low
+}
+
 // End makes every later Enter fail with err. Only the first End has an effect.
 func (w *Window) End(err error) {
 	w.mu.Lock()
