@@ -132,8 +132,6 @@ func (u *user) writeBulk() {
 
 // writeInOrder sends several commands in an ordered session, without waiting for their answers.
 func (u *user) writeInOrder() {
-	ctx, cancel := u.deadline()
-	defer cancel()
 	n := plan.Between(u.r, 2, orderedMax)
 	if u.ordered == nil {
 		u.ordered, _ = u.group.OpenSession(client.SessionOptions{Ordered: true})
@@ -145,10 +143,13 @@ func (u *user) writeInOrder() {
 	for i := range n {
 		w := u.drawWrite()
 		w.after, before = before, w
-		sending.Go(func() { _, errs[i] = u.write(ctx, w, u.ordered.Propose) })
+		ctx, cancel := u.deadline()
+		sending.Go(func() { defer cancel(); _, errs[i] = u.write(ctx, w, u.ordered.Propose) })
 		time.Sleep(time.Microsecond) // time passes only when that call has gone as far as it can
 	}
 	if sending.Wait(); errors.Join(errs...) != nil {
+		ctx, cancel := context.WithTimeout(u.life, 100*time.Millisecond)
+		defer cancel()
 		_ = u.ordered.Close(ctx)
 		u.ordered = nil
 	}

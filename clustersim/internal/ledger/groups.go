@@ -120,7 +120,7 @@ func (g *group) unexplained(newest engine.GroupIdentity) string {
 		}
 	}
 	switch {
-	case len(created) > g.expected[Create]:
+	case len(created) > g.expected[Create] && g.expected[Destroy] == 0:
 		return "creation"
 	case restored > g.expected[Restore]:
 		return "restore"
