@@ -193,9 +193,7 @@ func (h *hunt) all() {
 	for seed := range h.seeds() {
 		left := h.repeat
 		for range h.repeat {
-			if !h.isBroken() {
-				jobs <- job{seed, &left}
-			}
+			jobs <- job{seed, &left}
 		}
 	}
 	close(jobs)
@@ -225,6 +223,9 @@ func (h *hunt) seeds() iter.Seq[uint64] {
 
 // one makes one run of a seed, of which so many are left.
 func (h *hunt) one(seed uint64, left *int) {
+	if h.isBroken() {
+		return
+	}
 	o, err := h.run(h.draw(seed))
 	if !h.check(err) {
 		return

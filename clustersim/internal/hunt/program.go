@@ -35,7 +35,7 @@ func program(t *testing.T) (string, error) {
 	if built.file != nil {
 		return openPath(built.file), nil
 	}
-	dir, err := os.MkdirTemp("", "clustersim-")
+	dir, err := os.MkdirTemp(os.Getenv("GOTMPDIR"), "clustersim-") // programs can run from there
 	if err != nil {
 		return "", err
 	}

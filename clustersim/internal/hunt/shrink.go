@@ -84,7 +84,9 @@ func (s *shrinker) try(steps []plan.Step, tries, enough int) (r rate) {
 // account says how the steps were found.
 func (s shrunk) account() string {
 	text := fmt.Sprintf("Of the plan's %d steps, %d had begun at the first failure. They %v.", s.drawn, s.begun, s.before)
-	if n := len(s.plan.Steps); n < s.begun {
+	if n := len(s.plan.Steps); n == 0 && s.begun > 0 {
+		text += fmt.Sprintf("\nThe run in this file needed none of them. Runs without steps %v.", s.after)
+	} else if n < s.begun {
 		text += fmt.Sprintf("\nThe %d below were enough for the run in this file, and %v.", n, s.after)
 	}
 	if s.cutShort {
