@@ -355,8 +355,16 @@ func (l raftLog) GetLog(index uint64, into *raft.Log) error {
 		*into = raft.Log{Index: index, Type: logNotRead}
 		return nil
 	}
-	return l.exitBeforePanic(l.get(index, into))
+	err := l.exitBeforePanic(l.get(index, into))
+	if err != nil && !l.scanning.Load() {
+		time.Sleep(unreadablePause)
+	}
+	return err
 }
+
+// unreadablePause follows each entry that raft cannot get. While raft hands leadership over, it would
+// otherwise ask again without any pause, and log each failure, if it has no snapshot to send instead.
+const unreadablePause = 5 * time.Millisecond
 
 func (l raftLog) StoreLog(log *raft.Log) error { return l.append([]*raft.Log{log}) }
 

@@ -394,3 +394,15 @@ func must[T any](v T, err error) T {
 	}
 	return v
 }
+
+// During a transfer of leadership, raft repeats a failed read at once. In a bubble, a loop without a
+// pause would keep the time from passing, and so the transfer from ending.
+func TestFailedReadOfRaftPauses(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		c.Start()
+		log, began := raftLog{c.Leader().E.store}, time.Now()
+		if err := log.GetLog(1000, new(raft.Log)); err == nil || time.Now().Equal(began) {
+			t.Errorf("the read has ended after %s with the error %v", time.Since(began), err)
+		}
+	})
+}
