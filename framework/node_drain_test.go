@@ -189,3 +189,25 @@ func TestOutdatedAddLearnerPlacesNoReplica(t *testing.T) {
 		r.must(nodes[0].ChangeMembership(r.ctx(30*time.Second), "notes", add))
 	})
 }
+
+func TestRemovedReplicaIsNotQuarantined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		r.create(nodes[0], "notes", 3)
+		r.stop("n3")
+		r.propose(nodes[0], "notes", "x")
+		time.Sleep(10 * time.Second) // in the bubble: the replicas have compared their results
+		quarantined := func() bool {
+			s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
+			r.must(err)
+			return strings.Contains(strings.Join(s.Problems, "\n"), "n3 is quarantined")
+		}
+		if err := nodes[0].Rebuild(r.ctx(5*time.Second), "notes", "n3"); err == nil {
+			t.Fatal("a replica that is down was rebuilt")
+		}
+		r.eventually("the rebuild has quarantined the replica", quarantined)
+		r.must(nodes[0].ChangeMembership(r.ctx(30*time.Second), "notes", ChangeRequest{Op: Remove, Node: "n3"}))
+		r.eventually("the problem has gone with the replica", func() bool { return !quarantined() })
+	})
+}

@@ -94,7 +94,8 @@ func (v *catalogueView) replicaStatus(id engine.NodeID, reports map[engine.NodeI
 // findings describes the differences between the machines' results. A missing comparison
 // is reported only for a replica that can be reached, because the method "problems" already
 // lists the replicas that cannot be reached.
-func (v *catalogueView) findings(d *service.DigestReport, reports map[engine.NodeID]replicaReport) (p []string) {
+func (v *catalogueView) findings(leader replicaReport, reports map[engine.NodeID]replicaReport) (p []string) {
+	d := leader.Status.Digests
 	if d == nil {
 		return nil
 	}
@@ -103,7 +104,8 @@ func (v *catalogueView) findings(d *service.DigestReport, reports map[engine.Nod
 		s := &d.Standings[i]
 		name := v.nodeName(s.Node)
 		_, reached := reports[s.Node]
-		switch {
+		switch _, member := leader.Membership.Find(s.Node); {
+		case !member: // only the next comparison drops a former member, and an idle group makes none
 		case s.Differs != 0:
 			p = append(p, fmt.Sprintf("replica %s is quarantined: %s", name, s))
 		case s.Disputed != 0:

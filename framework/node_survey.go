@@ -61,7 +61,7 @@ func (sv *survey) statusOf(ctx context.Context, info *service.GroupInfo) service
 	for _, id := range service.SortedIDs(asked) {
 		gs.Replicas = append(gs.Replicas, v.replicaStatus(id, reports, from))
 	}
-	gs.Problems = append(v.problems(&gs), v.findings(from.Status.Digests, reports)...)
+	gs.Problems = append(v.problems(&gs), v.findings(from, reports)...)
 	return gs
 }
 
