@@ -118,8 +118,8 @@ func (o *Operator) loseQuorum(ctx context.Context, r *rand.Rand) {
 	for _, s := range all {
 		before := o.votersOf(s)
 		switch left := slices.DeleteFunc(slices.Clone(before), isLost); {
-		case len(left) == 0:
-			return // there would be nothing to recover from
+		case len(left) == 0 || nameOf(s) == inMemory:
+			return // such a group has no log to recover from
 		case 2*len(left) <= len(before) && w.Drivers[s.GetInfo().GetSpec().GetEngine()].Recover == nil:
 			return // or nothing to recover with
 		case 2*len(left) <= len(before):

@@ -74,6 +74,7 @@ func (m *mending) look() error {
 	if m.seen, err = statuses(ctx, cl); err != nil || len(m.seen) == 0 {
 		return errors.Join(fmt.Errorf("the status of the groups: %v", err), m.repeatUnfinished())
 	}
+	m.renewInMemory()
 	if err := m.settleLostNode(); err != nil {
 		return err
 	}

@@ -32,6 +32,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("make a mistake", 6, 3, 5*s, 10*s, o.makeMistake),
 		task("backup of a group", 5, 3, 1*s, 20*s, o.saveAndRestoreGroup),
 		task("backup of the cluster", 10, 2, 1*s, 20*s, o.saveAndRestoreCluster),
+		task("create a group in memory", 6, 1, 5*s, 10*s, o.createInMemory),
 		task("lost quorum", 4, 1, 0, 0, o.afterwards(o.loseQuorum)),
 		task("lost cluster", 25, 1, 0, 0, o.afterwards(o.loseCluster)),
 	}
@@ -54,7 +55,7 @@ func Counters() []string {
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused",
 		groupSaved, groupRestored, restoreUncertain, clusterRestored,
-		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut,
+		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, memoryCreated, memoryLost,
 	}
 }
 
