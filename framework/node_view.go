@@ -101,6 +101,9 @@ func (v *catalogueView) groupsOn(id engine.NodeID) []string {
 // needsLevel returns an error if the cluster has not reached the feature level that a
 // request needs.
 func (v *catalogueView) needsLevel(what string, least int) error {
+	if v.state.Cluster == (engine.UUID{}) {
+		return engine.ErrNoQuorum.Because("this node has not seen the catalogue yet, so it does not know the cluster's feature level")
+	}
 	if now := v.state.FeatureLevel(); now < least {
 		return engine.ErrUnsupported.Because("the cluster is at feature level %d, and %s needs level %d: see 'diarchy upgrade status'", now, what, least)
 	}

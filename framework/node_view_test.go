@@ -3,6 +3,7 @@ package framework
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -23,6 +24,20 @@ func formAlone(t *testing.T, n *Node) {
 	if err := n.AwaitRegistered(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestNodeWithoutCatalogueDoesNotBlameTheLevel(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		n := loneNode(t, dir, map[string]*failingEngine{"raft": newFailingEngine()})
+		defer closeNode(t, n)
+		_, drain := n.DrainNode(t.Context(), service.DrainRequest{Node: "n2"})
+		for _, err := range []error{drain, n.RemoveAccess(t.Context(), "ann")} {
+			if !errors.Is(err, engine.ErrNoQuorum) {
+				t.Errorf("got %v, expected an error that passes", err)
+			}
+		}
+	})
 }
 
 // If the caller that started a fetch of the catalogue has a short deadline, the caller
