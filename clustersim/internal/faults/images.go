@@ -16,7 +16,8 @@ const imageExamined = "the image of a disk is examined"
 
 // examineImages disturbs nobody. A run has few starts, and only a start shows what a log's files
 // really say. So whenever a replica of one group has shortened its log, this step asks
-// 'group recover --dry-run' about the disk that a power cut would leave.
+// 'group recover --dry-run' about the disk that a power cut would leave. It also judges the
+// replicas' status.
 func examineImages(ctx context.Context, w *world.World, r *rand.Rand) {
 	ctx, cancel := context.WithTimeout(ctx, plan.Length+5*time.Second)
 	defer cancel()
@@ -24,7 +25,7 @@ func examineImages(ctx context.Context, w *world.World, r *rand.Rand) {
 	for world.Sleep(ctx, 500*time.Millisecond) {
 		for _, c := range w.Computers {
 			s, ok := c.Replica(group)
-			if !ok || s.First <= max(1, examined[c]) || !c.Disk.Intact() {
+			if c.Judge(s.Warning + "\n" + s.Err); !ok || s.First <= max(1, examined[c]) || !c.Disk.Intact() {
 				continue
 			}
 			examined[c] = s.First
