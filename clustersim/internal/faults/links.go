@@ -34,7 +34,7 @@ func links() []world.Kind {
 		link("broken connections", 4, 3, 200*ms, 15*s, anyOf(anywhere, clientsOfNode), breakConnections),
 		{Kind: plan.Kind{Name: "flapping link", OneIn: 10, Most: 2, Shortest: 2 * s, Longest: 20 * s}, Do: flap(between)},
 		{Kind: plan.Kind{Name: "reset", OneIn: 6, Most: 8}, Do: reset},
-		{Kind: plan.Kind{Name: "lasting slow link", OneIn: 10, Most: 1, Shortest: 2 * plan.Length, Longest: 2 * plan.Length}, Do: lastingSlowLink},
+		{Kind: plan.Kind{Name: "lasting slow link", OneIn: 8, Most: 1, Shortest: 2 * plan.Length, Longest: 2 * plan.Length}, Do: lastingSlowLink},
 	}
 }
 

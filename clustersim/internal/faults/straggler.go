@@ -36,29 +36,33 @@ type straggler struct {
 // most a quarter. The link stays until the follower has caught up, even if all other faults have
 // ended: a slow link that ends by itself cannot show a replica that would stay behind for ever.
 func lastingSlowLink(ctx context.Context, w *world.World, r *rand.Rand) {
-	s := &straggler{w: w, group: plan.OneOf(r, w.Plan.Setup.Groups...).Name, bandwidth: plan.Spread(r, 60, 250) * 1000}
+	groups := slices.DeleteFunc(slices.Clone(w.Plan.Setup.Groups), func(g plan.Group) bool { return g.Replicas < 3 })
+	if len(groups) == 0 {
+		return
+	}
+	s := &straggler{w: w, group: plan.OneOf(r, groups...).Name, bandwidth: plan.Spread(r, 50, 150) * 1000}
 	s.c = preferring(w, r, func(c *world.Computer) bool {
 		status, runs := c.Replica(s.group)
 		return runs && status.Leader != status.Node
 	})
-	if _, runs := s.c.Replica(s.group); !runs || len(shuffled(w, r)) < 3 {
+	if _, runs := s.c.Replica(s.group); !runs {
 		return
 	}
 	writing, stop := context.WithCancel(context.Background())
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	defer stop()
-	items, each := plan.Between(r, 2, 16), plan.Spread(r, 16, s.bandwidth/4/int(time.Second/writeEvery))
+	items, each := plan.Between(r, 4, 24), s.bandwidth*plan.Between(r, 5, 25)/100/int(time.Second/writeEvery)
 	writer.Go(func() { s.write(writing, items, each) })
 
-	f, links := apart(w, []*world.Computer{s.c})
-	f.Cut = true
-	w.Say("fault", "%s: cut, while %s gets %d kB more state, and then %d bytes every %v", links, s.group, items*itemBytes/1000, each, writeEvery)
-	undo := w.Net.Inject(f)
-	world.Sleep(ctx, plan.Between(r, time.Second, 5*time.Second))
+	w.Say("fault", "%s is killed, while %s gets %d kB more state, and then %d bytes every %v", s.c.Name, s.group, items*itemBytes/1000, each, writeEvery)
+	release := s.c.Hold()
+	s.c.Kill() // after a mere cut, it would get what has waited in the connections
+	world.Sleep(ctx, plan.Between(r, 2*time.Second, 5*time.Second))
+	f, _ := apart(w, []*world.Computer{s.c})
 	defer w.Net.Inject(memnet.Fault{From: f.To, To: f.From, OneWay: true, Quality: memnet.Quality{Bandwidth: s.bandwidth}})()
-	undo()
-	w.Say("fault", "each link to %s has %d kB a second, until it has caught up", s.c.Name, s.bandwidth/1000)
+	release()
+	w.Say("fault", "%s may start again; each link to it has %d kB a second, until it has caught up", s.c.Name, s.bandwidth/1000)
 	s.await(ctx)
 	w.Say("fault", "the links to %s are fast again", s.c.Name)
 }
