@@ -30,17 +30,17 @@ func (g *Group) ownClock() clockView {
 		return clockView{}
 	}
 	return clockView{
-		warning: fmt.Sprintf("this node's clock is %s behind the group's time; check its time service", lag.Round(time.Millisecond)),
+		warning: fmt.Sprintf("this node's clock is %s behind the group's time; check its time service. If it is right, an earlier leader's clock was ahead, and the group's time stands still for so long", lag.Round(time.Millisecond)),
 		accepts: func(p service.ReplicaStatus) bool { return p.ClockAhead != nil && lag-*p.ClockAhead <= ClockBound },
 	}
 }
 
 // clockAmongPeers compares a leader's clock with those of the other voters. With three or
 // more clocks, the median counts as correct. All replicas use the same rule, so that they
-// do not pass leadership round in a circle.
-func (g *Group) clockAmongPeers(s engine.Status) clockView {
+// do not pass leadership round in a circle. The second result says whether there are so many.
+func (g *Group) clockAmongPeers(s engine.Status) (view clockView, majority bool) {
 	if g.cfg.PeerState == nil {
-		return clockView{}
+		return clockView{}, false
 	}
 	ahead := []time.Duration{0} // this node's clock
 	for _, m := range s.Membership.Members {
@@ -56,14 +56,14 @@ func (g *Group) clockAmongPeers(s engine.Status) clockView {
 	middle := ahead[len(ahead)/2]
 	switch {
 	case len(ahead) == 2 && apart > ClockBound:
-		return clockView{warning: fmt.Sprintf("this node's clock and the other's differ by %s; check their time services", apart.Round(time.Millisecond))}
+		view = clockView{warning: fmt.Sprintf("this node's clock and the other's differ by %s; check their time services", apart.Round(time.Millisecond))}
 	case len(ahead) > 2 && middle.Abs() > ClockBound:
-		return clockView{
+		view = clockView{
 			warning: fmt.Sprintf("this node's clock differs from its peers' by %s; check its time service", middle.Abs().Round(time.Millisecond)),
 			accepts: func(p service.ReplicaStatus) bool {
 				return p.ClockAhead != nil && (*p.ClockAhead-middle).Abs() <= ClockBound
 			},
 		}
 	}
-	return clockView{}
+	return view, len(ahead) > 2
 }

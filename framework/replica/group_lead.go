@@ -164,10 +164,12 @@ func (g *Group) whyNotLead(s engine.Status) (why string, accepts func(service.Re
 	if !g.a.state.healthy(g.cfg.MachineStallAfter) {
 		return "its machine is " + g.a.state.status(g.cfg.MachineStallAfter).State, nil
 	}
-	c := g.ownClock()
-	if c.warning == "" {
-		c = g.clockAmongPeers(s)
-		g.peerClocks.Store(&c.warning)
+	c, majority := g.clockAmongPeers(s)
+	g.peerClocks.Store(&c.warning)
+	// The majority of the clocks outranks the group's time, which a wrong clock may have set. A replica
+	// that fits only that time would hand leadership back.
+	if own := g.ownClock(); !majority && own.warning != "" {
+		c = own
 	}
 	switch may := g.cfg.MayLead; {
 	case c.accepts != nil:

@@ -184,7 +184,10 @@ func TestClockSkew(t *testing.T) {
 		"all clocks equal":                 {peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(up, 0), "c": ahead(up, time.Millisecond)}},
 		"behind, other clocks not known":   {lag: off, peers: map[engine.NodeID]service.ReplicaStatus{"b": up, "c": up}, warned: true},
 		"all clocks behind":                {lag: off, peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(up, 0), "c": ahead(up, 0)}, warned: true},
-		"all but one behind":               {lag: off, peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(up, 0), "c": ahead(up, off)}, warned: true, to: []engine.NodeID{"c"}},
+		"all but one behind":               {lag: off, peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(up, 0), "c": ahead(up, off)}, warned: true}, // c would hand back
+		"only this clock is behind":        {lag: off, peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(down(), off), "c": ahead(up, off)}, warned: true, to: []engine.NodeID{"c"}},
+		"the other of two is not behind":   {lag: off, peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(up, off)}, warned: true, to: []engine.NodeID{"b"}},
+		"ahead of the others, and behind":  {lag: off, peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(up, -off), "c": ahead(down(), -off)}, warned: true, to: []engine.NodeID{"b"}},
 		"a follower's clock differs":       {peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(up, off), "c": ahead(up, 0)}},
 		"the leader's clock differs":       {peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(up, -off), "c": ahead(down(), -off)}, warned: true, to: []engine.NodeID{"b"}},
 		"no other replica can lead":        {peers: map[engine.NodeID]service.ReplicaStatus{"b": ahead(down(), -off), "c": ahead(down(), -off)}, warned: true},
