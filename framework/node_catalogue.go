@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -36,7 +37,7 @@ func (cc *catalogueClient) resolve(ctx context.Context, name string) (target, er
 	if t, ok := cc.router.lookup(name); ok {
 		return t, nil
 	}
-	cc.fetch(ctx)
+	isNewest := cc.fetch(ctx)
 	if t, ok := cc.router.lookup(name); ok {
 		return t, nil
 	}
@@ -45,8 +46,25 @@ func (cc *catalogueClient) resolve(ctx context.Context, name string) (target, er
 		return target{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet, so it does not know whether group %q exists", name)
 	case cc.views.get().state.Cluster == (engine.UUID{}):
 		return target{}, engine.ErrNoQuorum.Because("this node has not seen the catalogue yet, so it does not know whether group %q exists", name)
+	case !isNewest:
+		return target{}, engine.ErrNoQuorum.Because("this node has not heard of a group %q, but it does not reach the leader of the system group, so the group may be new", name)
 	}
 	return target{}, engine.ErrNoSuchGroup.Because("no such group: %q; see 'diarchy group list'", name)
+}
+
+// confirmEnded returns err, unless that wrongly says that a history has ended. The history may
+// belong to a new group of the target's name, of which this node has not heard.
+func (cc *catalogueClient) confirmEnded(ctx context.Context, t target, err error) error {
+	if !errors.Is(err, engine.ErrOtherHistory) || t.info.System {
+		return err
+	}
+	if !cc.fetch(ctx) {
+		return engine.ErrNoQuorum.Because("group %q has another history here, but this node does not reach the leader of the system group, so it may be behind", t.info.Name)
+	}
+	if now, ok := cc.router.lookup(t.info.Name); ok && now.info.ID != t.info.ID {
+		return engine.ErrStopped.Because("group %q was created again, and this node has only just heard of that; retry", t.info.Name)
+	}
+	return err
 }
 
 // nodeNamed finds a node by name or id. An unknown node may just have joined, so the
@@ -163,7 +181,7 @@ func (cc *catalogueClient) refresh(ctx context.Context) {
 		if time.Since(cc.refreshed) >= refreshEvery {
 			return cc.fetchNow(), nil
 		}
-		return time.Time{}, nil
+		return fetchResult{}, nil
 	})
 	select {
 	case <-fetched:
@@ -172,8 +190,9 @@ func (cc *catalogueClient) refresh(ctx context.Context) {
 }
 
 // fetch is like refresh, but it returns only after a fetch that began after the call. If the
-// catalogue was fetched within the last refreshEvery, it waits until this time has passed.
-func (cc *catalogueClient) fetch(ctx context.Context) {
+// catalogue was fetched within the last refreshEvery, it waits until this time has passed. The
+// result says whether the fetch has succeeded.
+func (cc *catalogueClient) fetch(ctx context.Context) bool {
 	called := time.Now()
 	for cc.ctx.Err() == nil {
 		fetched := cc.lookups.DoChan("catalogue", func() (any, error) {
@@ -182,39 +201,46 @@ func (cc *catalogueClient) fetch(ctx context.Context) {
 		})
 		select {
 		case f := <-fetched:
-			if began, _ := f.Val.(time.Time); !began.Before(called) {
-				return
+			if r, _ := f.Val.(fetchResult); !r.began.Before(called) {
+				return r.ok
 			}
 		case <-ctx.Done():
-			return
+			return false
 		}
 	}
+	return false
 }
 
-// fetchNow fetches the newest catalogue, and returns when it began to do so.
-func (cc *catalogueClient) fetchNow() (began time.Time) {
-	began = time.Now()
-	cc.renew(cc.ctx)
+type fetchResult struct {
+	began time.Time
+	ok    bool
+}
+
+func (cc *catalogueClient) fetchNow() fetchResult {
+	r := fetchResult{began: time.Now()}
+	r.ok = cc.renew(cc.ctx)
 	cc.refreshed = time.Now()
-	return began
+	return r
 }
 
 // renew fetches the newest catalogue from the system group's leader, within
-// CallTimeout.
-func (cc *catalogueClient) renew(ctx context.Context) {
+// CallTimeout. It reports whether it has got it.
+func (cc *catalogueClient) renew(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, cc.cfg.CallTimeout)
 	defer cancel()
 	t, err := cc.router.target(cc.identity.systemID(), service.SystemGroup)
 	if err != nil {
-		return
+		return false
 	}
 	a, err := cc.router.query(ctx, t, service.ReadQuery{Consistency: service.Linearizable})
 	if err != nil {
-		return
+		return false
 	}
-	if s, err := catalogue.Decode(a.Value); err == nil {
+	s, err := catalogue.Decode(a.Value)
+	if err == nil {
 		cc.views.offer(cc.replicas.systemIncarnation(), s)
 	}
+	return err == nil
 }
 
 const viewWait = 20 * time.Second

@@ -54,7 +54,7 @@ func (n *Node) TailFrom(ctx context.Context, group string, from service.Token, e
 	case ctx.Err() != nil:
 		return ctx.Err()
 	}
-	return n.followError(t, err)
+	return n.followError(ctx, t, from.History, err)
 }
 
 // WaitIndex implements Service.
@@ -74,7 +74,7 @@ func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token)
 	defer context.AfterFunc(n.ctx, cancel)()
 	if t.local != nil {
 		if now, err := t.local.WaitAfter(ctx, after); !errors.Is(err, engine.ErrNotLeader) {
-			return now, n.followError(t, err)
+			return now, n.followError(ctx, t, after.History, err)
 		}
 	}
 	var reached service.Token
@@ -98,7 +98,7 @@ func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token)
 	if reached != (service.Token{}) && errors.Is(err, engine.ErrDeadline) { // a timeout is no error
 		err = nil
 	}
-	return reached, n.followError(t, err)
+	return reached, n.followError(ctx, t, after.History, err)
 }
 
 // followRemote follows a group on other nodes: this node has no replica of it, or one that may be too
@@ -165,11 +165,14 @@ func (n *Node) pickReplica(ctx context.Context, info *service.GroupInfo, history
 // followError is the error for a caller that has followed a group. A replica that stops because its
 // group was destroyed must not say ErrStopped: clients would continue on another node, and perhaps
 // in a new group of the same name.
-func (n *Node) followError(t target, err error) error {
+func (n *Node) followError(ctx context.Context, t target, seen engine.UUID, err error) error {
 	v, id := n.views.get(), t.info.ID
 	// A tombstone lasts only until all replicas of the group are removed.
 	if err != nil && v.byID[id] == nil && (v.state.Tombstone(id) != nil || n.replicas.get(id) == nil) {
 		return engine.ErrNoSuchGroup.Because("group %q was destroyed", t.info.Name)
+	}
+	if seen != (engine.UUID{}) { // a wait that has timed out needs the right error too
+		err = n.catalogue.confirmEnded(context.WithoutCancel(ctx), t, err)
 	}
 	return n.router.clientError(err)
 }

@@ -84,6 +84,13 @@ func TestLaggingReplicaAsksTheOthersAboutAHistory(t *testing.T) {
 		if now, err := n.WaitAfter(r.ctx(10*time.Second), "notes", seen); err != nil || now != next {
 			t.Errorf("wait: %v, %v; expected %v", now, err, next)
 		}
+		stale := ReadQuery{Consistency: Stale, After: next}
+		if a, err := n.Query(r.ctx(10*time.Second), "notes", stale); err != nil || a.Token != next {
+			t.Errorf("stale read: %v, %v; expected %v", a.Token, err, next)
+		}
+		if a, err := queryInBatch(r, n, "notes", stale); err != nil || a.Token != next {
+			t.Errorf("stale read in a batch: %v, %v; expected %v", a.Token, err, next)
+		}
 		enough := errors.New("enough")
 		if err := n.TailFrom(r.ctx(10*time.Second), "notes", next, func(TailEntry) error { return enough }); !errors.Is(err, enough) {
 			t.Errorf("tail: %v", err)
@@ -91,6 +98,48 @@ func TestLaggingReplicaAsksTheOthersAboutAHistory(t *testing.T) {
 		next.History = UUID{1}
 		if _, err := n.WaitAfter(r.ctx(10*time.Second), "notes", next); !errors.Is(err, engine.ErrOtherHistory) {
 			t.Errorf("a history that the group does not have: %v", err)
+		}
+	})
+}
+
+func queryInBatch(r *rig, n *rigNode, group string, q ReadQuery) (a Answer, err error) {
+	done := make(chan struct{})
+	n.QueryAsync(r.ctx(10*time.Second), group, []ReadQuery{q}, func(_ int, got Answer, failure error) {
+		a, err = got, failure
+		close(done)
+	})
+	<-done
+	return a, err
+}
+
+// A node that is cut off cannot know of new groups. So it must not say that a group does not exist,
+// or that the history of a token has ended. A client would believe that, and ask no other node.
+func TestCutOffNodeKnowsNothingOfNewGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "x")
+		old := r.propose(nodes[0], "notes", "y").Token
+		system := r.leaderOf(nodes[0], "system")
+		n := nodes[slices.IndexFunc(nodes, func(n *rigNode) bool { return n.id != system })]
+		if _, err := n.Query(r.ctx(10*time.Second), "notes", ReadQuery{Consistency: Stale, After: old}); err != nil {
+			t.Fatal(err)
+		}
+		for _, other := range nodes {
+			if other != n {
+				n.member.Faults.Cut(other.id, BothWays)
+			}
+		}
+		ofNewGroup := ReadQuery{Consistency: Stale, After: Token{History: UUID{1}, Number: 1}}
+		_, read := n.Query(r.ctx(time.Minute), "notes", ofNewGroup)
+		_, batched := queryInBatch(r, n, "notes", ofNewGroup)
+		_, wait := n.WaitAfter(r.ctx(time.Minute), "notes", ofNewGroup.After)
+		_, unknown := n.Query(r.ctx(time.Minute), "new", ReadQuery{})
+		for i, err := range []error{read, batched, wait, unknown} {
+			if !errors.Is(err, engine.ErrNoQuorum) {
+				t.Errorf("request %d: %v", i, err)
+			}
 		}
 	})
 }

@@ -2,6 +2,8 @@ package framework
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -31,6 +33,7 @@ func (n *Node) Query(ctx context.Context, group string, q service.ReadQuery) (a 
 	t, err := n.catalogue.resolve(ctx, group)
 	if err == nil {
 		a, err = n.router.query(ctx, t, q)
+		err = n.catalogue.confirmEnded(ctx, t, err)
 	}
 	if ended != nil {
 		ended(service.Stages{}, err)
@@ -44,21 +47,26 @@ func (r *router) query(ctx context.Context, t target, q service.ReadQuery) (serv
 	case q.Consistency != service.Stale:
 		return routeOne(ctx, r, t, reads, q)
 	case t.local != nil:
-		a, err := t.local.Query(ctx, q)
-		return a, r.clientError(err)
+		if a, err := t.local.Query(ctx, q); q.NoForward || !errors.Is(err, engine.ErrNotLeader) {
+			return a, r.clientError(err)
+		} // only other replicas can know the token's history
 	case q.NoForward:
 		return service.Answer{}, r.clientError(&engine.Error{Code: engine.CodeNotLeader, Message: "this node has no replica of the group", Leader: r.leaderHint(t.info.ID)})
 	}
-	return anyReplica(ctx, r, t, func(ctx context.Context, p *peer.Peer) (service.Answer, error) {
+	a, err := anyReplica(ctx, r, t, func(ctx context.Context, p *peer.Peer) (service.Answer, error) {
 		return p.QueryGroup(ctx, t.info.ID, q)
 	})
+	if errors.Is(err, engine.ErrNotLeader) {
+		err = engine.ErrNoQuorum.Because("no replica that this node reaches can answer: %v", err)
+	}
+	return a, err
 }
 
 // QueryAsync implements service.AsyncReader.
 func (n *Node) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(i int, a service.Answer, err error)) {
 	b := readBatch{queries, n.watcher.watchReads(ctx, group, len(queries), done)}
 	if t, ok := n.router.lookup(group); ok {
-		n.router.queryAll(ctx, t, b)
+		n.router.queryAll(ctx, t, n.confirmingEnds(ctx, t, b))
 		return
 	}
 	go func() { // rare: the node may have to ask other nodes about the group
@@ -67,8 +75,22 @@ func (n *Node) QueryAsync(ctx context.Context, group string, queries []service.R
 			b.fail(err)
 			return
 		}
-		n.router.queryAll(ctx, t, b)
+		n.router.queryAll(ctx, t, n.confirmingEnds(ctx, t, b))
 	}()
+}
+
+// confirmingEnds passes the errors of reads with a token through catalogueClient.confirmEnded.
+func (n *Node) confirmingEnds(ctx context.Context, t target, b readBatch) readBatch {
+	if !slices.ContainsFunc(b.requests, func(q service.ReadQuery) bool { return q.After.History != (engine.UUID{}) }) {
+		return b
+	}
+	return readBatch{b.requests, func(i int, a service.Answer, err error) {
+		if !errors.Is(err, engine.ErrOtherHistory) {
+			b.done(i, a, err)
+			return
+		}
+		go func() { b.done(i, service.Answer{}, n.catalogue.confirmEnded(ctx, t, err)) }()
+	}}
 }
 
 // queryAll is like query, for the reads of a stream. It does not block.
@@ -78,7 +100,16 @@ func (r *router) queryAll(ctx context.Context, t target, b readBatch) {
 	switch {
 	case len(stale.requests) == 0:
 	case t.local != nil:
-		t.local.QueryAsync(ctx, stale.requests, func(i int, a service.Answer, err error) { stale.done(i, a, r.clientError(err)) })
+		t.local.QueryAsync(ctx, stale.requests, func(i int, a service.Answer, err error) {
+			if err == nil || stale.requests[i].NoForward || !errors.Is(err, engine.ErrNotLeader) {
+				stale.done(i, a, r.clientError(err))
+				return
+			}
+			go func() { // see query
+				a, err := r.query(ctx, target{info: t.info}, stale.requests[i])
+				stale.done(i, a, err)
+			}()
+		})
 	default:
 		stale.goEach(func(q service.ReadQuery) (service.Answer, error) { return r.query(ctx, t, q) })
 	}

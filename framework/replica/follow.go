@@ -63,19 +63,13 @@ func (g *Group) enter(ctx context.Context, seen service.Token) (service.Token, e
 	if err != nil || seen.History == (engine.UUID{}) || now.History == seen.History {
 		return now, err
 	}
-	// Numbers never fall within a group. So only a replica that has not passed the subscriber's
-	// number can still come to the subscriber's history. A follower does not know how much it lacks.
-	if now.Number <= seen.Number {
-		limited, cancel := context.WithTimeout(ctx, g.patience())
-		defer cancel()
-		if g.awaitReadIndex(limited) != nil {
-			return now, engine.ErrNotLeader.Because("this replica of group %q does not have the history %s, perhaps because it is behind", g.cfg.Identity.Name, seen.History)
-		}
-		if _, now.Number, _, now.History = g.a.progress.get(); now.History == seen.History {
-			return now, nil
-		}
+	if err := g.checkEnded(ctx, seen); errors.Is(err, engine.ErrNotLeader) {
+		return now, err
 	}
-	return now, service.HistoryEnded(g.cfg.Identity.Name)
+	if _, now.Number, _, now.History = g.a.progress.get(); now.History != seen.History {
+		return now, service.HistoryEnded(g.cfg.Identity.Name)
+	}
+	return now, nil
 }
 
 // awaitState waits until the function accepts this replica's state. It returns the newest

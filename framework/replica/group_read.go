@@ -57,7 +57,7 @@ func (g *Group) awaitReadIndex(ctx context.Context) error {
 
 // awaitToken waits until the client's own writes are applied on this replica.
 func (g *Group) awaitToken(ctx context.Context, t service.Token) error {
-	if err := g.awaitHistory(ctx, t.History); err != nil {
+	if err := g.awaitHistory(ctx, t); err != nil {
 		return err
 	}
 	if err := g.awaitApplied(ctx, func() error { return g.a.progress.waitNumber(ctx, t.Number) }); err != nil {
@@ -68,18 +68,33 @@ func (g *Group) awaitToken(ctx context.Context, t service.Token) error {
 	return g.sameHistory(t.History)
 }
 
-// awaitHistory returns nil if h is this replica's current history. If it is not, awaitHistory
-// waits until all entries known to be committed are applied, because one of them may begin h. If
-// h is still not the current history then, it returns ErrOtherHistory.
-func (g *Group) awaitHistory(ctx context.Context, h engine.UUID) error {
-	if g.sameHistory(h) == nil {
+// awaitHistory returns nil if the token is of this replica's current history. If it is not,
+// awaitHistory waits until all entries known to be committed are applied, because one of them may
+// begin that history. Its errors are then those of checkEnded.
+func (g *Group) awaitHistory(ctx context.Context, t service.Token) error {
+	if g.sameHistory(t.History) == nil {
 		return nil
 	}
 	committed := max(g.consensus.status().Commit, g.a.ring.committed())
 	if err := g.awaitApplied(ctx, func() error { return g.a.progress.waitAt(ctx, committed) }); err != nil {
 		return err
 	}
-	return g.sameHistory(h)
+	return g.checkEnded(ctx, t)
+}
+
+// checkEnded returns nil if this replica is in the token's history, and ErrOtherHistory if that has
+// ended. The error is ErrNotLeader if this replica cannot tell whether the history is still to come.
+func (g *Group) checkEnded(ctx context.Context, t service.Token) error {
+	// Numbers never fall within a group. So only a replica that has not passed the token's number
+	// can still come to its history. A follower does not know how much it lacks.
+	if _, number, _, history := g.a.progress.get(); history != t.History && number <= t.Number {
+		limited, cancel := context.WithTimeout(ctx, g.patience())
+		defer cancel()
+		if g.awaitReadIndex(limited) != nil {
+			return engine.ErrNotLeader.Because("this replica of group %q does not have the history %s, perhaps because it is behind", g.cfg.Identity.Name, t.History)
+		}
+	}
+	return g.sameHistory(t.History)
 }
 
 func (g *Group) sameHistory(h engine.UUID) error {

@@ -76,7 +76,11 @@ func (u *user) draw() func() {
 			o.After = u.token
 			u.mu.Unlock()
 		}
-		return func() { defer cancel(); _ = u.read(ctx, key, o) }
+		if o.Consistency == client.Stale && u.r.IntN(4) == 0 {
+			at := plan.OneOf(u.r, u.w.Computers...)
+			return func() { defer cancel(); u.visit(ctx, at, key, o) }
+		}
+		return func() { defer cancel(); _ = u.read(ctx, u.group, key, o) }
 	}
 	w, propose := u.drawWrite(), plan.OneOf[proposer](u.r, u.group.Propose, u.group.Propose, u.group.ProposeWithoutSession)
 	return func() { defer cancel(); _, _ = u.write(ctx, w, propose) }
@@ -171,9 +175,22 @@ func (u *user) write(ctx context.Context, w *write, propose proposer) (client.To
 	return res.Token, err
 }
 
-func (u *user) read(ctx context.Context, key string, o client.ReadOptions) error {
+// visit reads through a new client that knows one node. The usual client avoids nodes that have
+// failed, and those are the ones that lag.
+func (u *user) visit(ctx context.Context, at *world.Computer, key string, o client.ReadOptions) {
+	if at.Process() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 6*time.Second)
+	defer cancel()
+	c := u.w.NewClient(u.host, client.Config{}, at)
+	defer c.Close()
+	_ = u.read(ctx, c.Group(u.group.Name()), key, o)
+}
+
+func (u *user) read(ctx context.Context, g *client.Group, key string, o client.ReadOptions) error {
 	c := u.judge.begin(ctx, u, fmt.Sprintf("get %s (%s, after %s)", key, o.Consistency, text(o.After)))
-	a, err := u.group.Query(ctx, kv.GetQuery(key), o)
+	a, err := g.Query(ctx, kv.GetQuery(key), o)
 	var item kv.Item
 	if err == nil {
 		item, _, err = kv.DecodeItem(a.Value)
@@ -201,7 +218,7 @@ func (u *user) readAll(ctx context.Context) (client.Token, error) {
 	for {
 		last, err := u.write(ctx, u.put(watchedKey, 0), u.group.Propose)
 		for i := 0; i < len(keys) && err == nil; i++ {
-			err = u.read(ctx, keys[i], client.ReadOptions{})
+			err = u.read(ctx, u.group, keys[i], client.ReadOptions{})
 		}
 		if errors.Is(err, client.ErrNoSuchGroup) {
 			return client.Token{}, err
