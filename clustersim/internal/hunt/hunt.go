@@ -231,6 +231,7 @@ func (h *hunt) one(seed uint64, left *int) {
 		return
 	}
 	_, isKnown := known[o.check]
+	fails := o.check != "" && (h.knownFail || !isKnown)
 	var run int
 	var first, described bool
 	h.change(func() {
@@ -239,13 +240,13 @@ func (h *hunt) one(seed uint64, left *int) {
 			h.totals.done(seed)
 		}
 		run = h.totals.Runs
-		if o.check != "" && (h.knownFail || !isKnown) && !h.reported[o.check] {
+		if fails && !h.reported[o.check] {
 			first, h.reported[o.check] = true, true
 			_, err := os.Stat(h.totals.Failures[o.check].File)
 			described = err == nil
 		}
 	})
-	if h.keep {
+	if h.keep == "all" || h.keep == "failures" && fails {
 		path, _ := h.write(fmt.Sprintf("seed-%d-run-%d", o.plan.Seed, run), o, "")
 		h.t.Logf("%s: %s", cmp.Or(o.check, "passed"), path)
 	}

@@ -174,6 +174,12 @@ func TestOptionsChooseTheKindsAndKeepRuns(t *testing.T) {
 	}
 	text, _ := os.ReadFile(filepath.Join(dir, "testit", "seed-7-run-1.txt"))
 	contains(t, string(text), "PASSED", "== Timeline")
+
+	dir = t.TempDir()
+	mustHunt(t, dir, "seeds=1-3 shrink=0 keep=failures", func(p plan.Plan) string { return map[uint64]string{1: "it works", 3: "it works"}[p.Seed] })
+	if kept, _ := filepath.Glob(filepath.Join(dir, "testit", "seed-*")); len(kept) != 2 {
+		t.Errorf("two failures of one check have left %v", kept)
+	}
 }
 
 func TestWrongOptionsNameTheNextStep(t *testing.T) {
@@ -189,7 +195,7 @@ func TestWrongOptionsNameTheNextStep(t *testing.T) {
 		"file=x seeds=1":     "leave out seeds",
 		"file=missing":       "a relative path begins at",
 		"file=hunt_test.go":  "it has no plan",
-		"keep=1":             "the only value is all",
+		"keep=1":             "must be failures or all",
 		"kinds=power,x":      "choose from power-cut, cut-link, rare",
 		`dir="a b" shrink=0`: "in double quotes",
 	} {

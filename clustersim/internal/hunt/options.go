@@ -25,6 +25,7 @@ const usage = variable + ` takes these options, with spaces between them:
   kinds=a,b            draw only these kinds of steps, written as in power-cut
   without=a,b          draw all kinds but these
   shrink=30s           the time for shortening a failure's steps (default 1m); 0 turns it off
+  keep=failures        write a file for every failure, not only for the first of each check
   keep=all             write a file for every run, also if it passes
   known=fail           treat the known failures like others
   workers=2            so many runs at once (default: one for each core)
@@ -38,7 +39,8 @@ type options struct {
 	file, dir       string
 	repeat, workers int
 	kinds, without  []string
-	keep, knownFail bool
+	keep            string
+	knownFail       bool
 }
 
 func parseOptions(text string) (options, error) {
@@ -94,9 +96,9 @@ func (o *options) set(name, value string) (err error) {
 	case "without":
 		o.without = strings.Split(value, ",")
 	case "keep":
-		o.keep, err = true, only(value, "all")
+		o.keep, err = value, oneOf(value, "failures", "all")
 	case "known":
-		o.knownFail, err = true, only(value, "fail")
+		o.knownFail, err = true, oneOf(value, "fail")
 	default:
 		return errors.New("there is no such option")
 	}
@@ -137,9 +139,9 @@ func parseCount(text string) (int, error) {
 	return n, nil
 }
 
-func only(value, allowed string) error {
-	if value != allowed {
-		return fmt.Errorf("the only value is %s", allowed)
+func oneOf(value string, allowed ...string) error {
+	if !slices.Contains(allowed, value) {
+		return fmt.Errorf("the value must be %s", strings.Join(allowed, " or "))
 	}
 	return nil
 }
