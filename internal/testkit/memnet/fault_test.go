@@ -124,6 +124,21 @@ func TestAConnectionBreaksAfterAnyByte(t *testing.T) {
 	})
 }
 
+func TestARefusedWriteEndsTheRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New(1)
+		a, _ := mustConnect(t, n)
+		n.Inject(memnet.Fault{Quality: memnet.Quality{Break: 1, Delay: time.Second}})
+		mustWrite(t, a, "this breaks it")
+		if _, err := a.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
+			t.Fatalf("the next write: %v", err)
+		}
+		if d := took(func() { _, _ = a.Read(make([]byte, 1)) }); d != 0 {
+			t.Errorf("the reader has learnt of the reset %v after the writer", d)
+		}
+	})
+}
+
 // twoProcesses connects a process on "a" with one on "b". Keep-alive probes after 15 s, and gives up
 // after 30 s.
 func twoProcesses(t *testing.T) (n *memnet.Network, pa, pb *memnet.Process, a, b net.Conn) {

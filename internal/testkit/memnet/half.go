@@ -323,6 +323,18 @@ func (h *half) reset() {
 	h.cond.Broadcast()
 }
 
+// noteReset is called when the reader's end has been refused a write. If the other end has finished,
+// that was a reset, and what is still on its way is lost. Programs rely on it: gRPC leaves a
+// connection that cannot be written to its reader, and retries without a pause until that has noticed.
+func (h *half) noteReset() {
+	h.mu.Lock()
+	onItsWay := h.ended != nil && (len(h.unsent) > 0 || h.endDue.After(time.Now()) || h.link.isCut(h.port))
+	h.mu.Unlock()
+	if onItsWay {
+		h.reset()
+	}
+}
+
 // setDeadline sets the given alarm, which is readBy or writeBy. It fails for readBy if the reader
 // has closed its end, and for writeBy if the writer has closed its end.
 func (h *half) setDeadline(a *alarm, t time.Time) error {

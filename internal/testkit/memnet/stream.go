@@ -48,6 +48,9 @@ func (s *stream) Write(p []byte) (int, error) {
 		s.in.finish(syscall.ECONNRESET, syscall.ECONNRESET)
 		return len(p), nil
 	}
+	if err == syscall.ECONNRESET || err == syscall.EPIPE {
+		s.in.noteReset()
+	}
 	return n, s.failed("write", err)
 }
 
