@@ -154,7 +154,7 @@ func (d *LostEnd) Warning() string {
 	case IsRecoveryTerm(lost.Term) || lost == survivorsEnd:
 		return "the group is being recovered: waiting until every voter on the new list runs, and the one with the most complete log leads"
 	default:
-		return fmt.Sprintf("this replica has lost the end of its log, up to entry %d: until another replica has sent it again, this one cannot lead and votes only for candidates that have it", lost.Index)
+		return fmt.Sprintf("this replica is new, or has lost the end of its log: until another replica has sent it the entries up to %d, it cannot lead and votes only for candidates that have them", lost.Index)
 	}
 	return ""
 }
