@@ -186,7 +186,11 @@ func (v *catalogueView) replicaProblems(gs *service.GroupStatus, r *service.Repl
 	}
 	switch r.Machine.State {
 	case "down", "slow", "halted":
-		add("the machine of replica %s is %s: %s", r.Name, r.Machine.State, r.Machine.Err)
+		next := ""
+		if r.Err == "" && strings.Contains(r.Machine.Err, replica.NotCovered) {
+			next = remedy(gs, r)
+		}
+		add("the machine of replica %s is %s: %s%s", r.Name, r.Machine.State, r.Machine.Err, next)
 	}
 	if r.Lag > lagWarnMin {
 		add("replica %s is %d entries behind", r.Name, r.Lag)

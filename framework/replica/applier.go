@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -277,10 +278,14 @@ func (a *applier) reloadFromSnapshot(gone *engine.CompactedError) error {
 		_ = r.Close()
 	}
 	if err != nil || at <= a.at {
-		return fmt.Errorf("entries after %d are gone and no snapshot covers them: %w", a.at, errors.Join(gone, err))
+		return fmt.Errorf("entries after %d %s (%w; %v)", a.at, NotCovered, gone, cmp.Or[any](err, "the newest is too old"))
 	}
 	return a.reload()
 }
+
+// NotCovered is part of the error of a machine whose state this replica cannot build again, because
+// its snapshots are damaged. The engine has delivered those entries, so it asks nobody for them.
+const NotCovered = "are gone and no snapshot covers them"
 
 const catchUpBytes = 4 << 20
 
