@@ -25,8 +25,8 @@ func examineImages(ctx context.Context, w *world.World, r *rand.Rand) {
 	for world.Sleep(ctx, 500*time.Millisecond) {
 		for _, c := range w.Computers {
 			s, ok := c.Replica(group)
-			if c.Judge(s.Warning + "\n" + s.Err); !ok || s.First <= max(1, examined[c]) || !c.Disk.Intact() {
-				continue
+			if c.Judge(s.Warning + "\n" + s.Err); !ok || s.First <= max(1, examined[c]) || !c.Disk.Intact() || s.Warning != "" {
+				continue // a new replica warns until it is current, because it cannot know whether it has lost a log
 			}
 			examined[c] = s.First
 			var report strings.Builder

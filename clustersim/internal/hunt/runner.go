@@ -19,7 +19,7 @@ import (
 
 const (
 	// patience is how many seconds a worker may write nothing. A whole run takes about one.
-	patience = 120
+	patience = 40
 	// mostOutput is the size at which a trace is taken to be endless.
 	mostOutput = 256 << 20
 )

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"path"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -59,10 +60,13 @@ func (c *Computer) Rot(r *rand.Rand, file string, at []byte) bool {
 	return c.Disk.FS().FlipAll(file, int64(off), masks)
 }
 
-// breakBlock makes a block unreadable until it is written, or its file is replaced.
+// breakBlock makes a block unreadable until it is written, or its file or directory is replaced.
 func (d *Disk) breakBlock(file string, off int64) {
 	var healed atomic.Bool
 	d.Add(func(op memfs.Op, _ <-chan struct{}) error {
+		if op.Kind == memfs.Rename && strings.HasPrefix(file, op.Name+"/") {
+			healed.Store(true)
+		}
 		if op.Name != file || healed.Load() {
 			return nil
 		}
