@@ -328,7 +328,8 @@ func (h *half) reset() {
 // connection that cannot be written to its reader, and retries without a pause until that has noticed.
 func (h *half) noteReset() {
 	h.mu.Lock()
-	onItsWay := h.ended != nil && (len(h.unsent) > 0 || h.endDue.After(time.Now()) || h.link.isCut(h.port))
+	onItsWay := h.ended != nil && (h.last == nil || len(h.unsent) > 0 || h.endDue.After(time.Now()) || h.link.isCut(h.port))
+	h.cond.Broadcast()
 	h.mu.Unlock()
 	if onItsWay {
 		h.reset()
