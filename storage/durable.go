@@ -1,9 +1,7 @@
 package storage
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -35,30 +33,6 @@ func writeSynced(fsys FS, name string, content []byte) error {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
-}
-
-// WriteJSON replaces a file by the JSON of v; see [WriteFile].
-func WriteJSON(fsys FS, name string, v any) error {
-	b, err := json.MarshalIndent(v, "", "  ")
-	if err != nil {
-		return fmt.Errorf("encode %s: %w", filepath.Base(name), err)
-	}
-	if err := WriteFile(fsys, name, append(b, '\n')); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	return nil
-}
-
-// ReadJSON reads a file written by [WriteJSON].
-func ReadJSON(fsys FS, name string, into any) error {
-	b, err := ReadFile(fsys, name)
-	if err != nil {
-		return err
-	}
-	if err := json.Unmarshal(b, into); err != nil {
-		return fmt.Errorf("%s is damaged: %w", name, err)
-	}
-	return nil
 }
 
 // MkdirAll is like os.MkdirAll, but also makes the directories' names durable. It syncs the
