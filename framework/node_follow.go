@@ -146,20 +146,31 @@ func (n *Node) pickReplica(ctx context.Context, info *service.GroupInfo, history
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.cfg.CallTimeout)
 	defer cancel()
 	f, err := anyReplica(ctx, n.router, target{info: info}, func(ctx context.Context, p *peer.Peer) (found, error) {
-		s, err := n.others.replicaState(ctx, p.Node, info.ID)
-		switch {
-		case err != nil || history == (engine.UUID{}) || history == s.History:
-		case s.Leader == p.Node:
-			err = service.HistoryEnded(info.Name)
-		default: // the replica may be behind, so only the leader's word counts
-			err = engine.ErrNotLeader
-		}
-		return found{p, service.Token{History: s.History, Number: s.Number}}, err
+		now, err := stateIn(ctx, info.Name, history, n.cfg.Tick/20, func() (service.ReplicaStatus, error) { return n.others.replicaState(ctx, p.Node, info.ID) })
+		return found{p, now}, err
 	})
 	if mayRetryElsewhere(err) || errors.Is(err, engine.ErrDeadline) {
 		err = engine.ErrNoQuorum.Because("this node reaches no replica of group %q that can be followed (%v)", info.Name, err)
 	}
 	return f.p, f.now, err
+}
+
+// stateIn returns the state of a replica if it is in the given history, or if that is zero. Another
+// history may only mean that the replica is behind. So the given one has ended only if a leader says so
+// that has executed all that it had at the first question.
+func stateIn(ctx context.Context, group string, history engine.UUID, pause time.Duration, ask func() (service.ReplicaStatus, error)) (service.Token, error) {
+	s, err := ask()
+	for first := s; ; s, err = ask() {
+		switch {
+		case err != nil || history == (engine.UUID{}) || history == s.History:
+			return service.Token{History: s.History, Number: s.Number}, err
+		case s.Role != engine.RoleLeader.String() || s.Term != first.Term || ctx.Err() != nil:
+			return service.Token{}, engine.ErrNotLeader
+		case s.Applied >= first.Last:
+			return service.Token{}, service.HistoryEnded(group)
+		}
+		sleep(ctx, pause)
+	}
 }
 
 // followError is the error for a caller that has followed a group. A replica that stops because its

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -102,6 +103,15 @@ func (r *router) allDown(info *service.GroupInfo, reports map[engine.NodeID]repl
 		}
 	}
 	return engine.ErrGroupDown.Because("group %q cannot serve: none of its replicas starts (%s)", info.Name, why)
+}
+
+// lastError is the error of a request that no further node will get. Another node says ErrNoSuchGroup
+// if it has no replica, but a client would conclude that the group is gone.
+func (r *router) lastError(t target, err error) error {
+	if errors.Is(err, engine.ErrNoSuchGroup) && r.views.get().byID[t.info.ID] != nil {
+		return engine.ErrStopped.Because("group %q has moved or was destroyed just now (%v); retry", t.info.Name, err)
+	}
+	return r.clientError(err)
 }
 
 // clientError adds the address at which the leader serves clients, and makes every error an

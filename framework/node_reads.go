@@ -154,5 +154,5 @@ func anyReplica[T any](ctx context.Context, r *router, t target, ask func(contex
 			err = got.err
 		}
 	}
-	return out, r.clientError(err)
+	return out, r.lastError(t, err)
 }

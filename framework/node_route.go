@@ -115,7 +115,7 @@ func (j journey[Q, A]) send(b batch[Q, A], to engine.NodeID, err error) {
 		p, err = j.others.peers.Get(to)
 	}
 	if err != nil {
-		b.fail(j.clientError(err))
+		b.fail(j.lastError(j.t, err))
 		return
 	}
 	a := &attempt[Q, A]{journey: j, sent: b, to: to}
@@ -148,7 +148,7 @@ func (a *attempt[Q, A]) answer(i int, v A, err error) {
 	j := &a.journey
 	f := failure{err: err, forwarded: a.to != j.cfg.ID, noForward: j.kind.noForward(&a.sent.requests[i]), inOrder: j.inOrder(), retries: j.retries}
 	if !f.mayRetry() {
-		a.sent.done(i, v, j.clientError(err))
+		a.sent.done(i, v, j.lastError(j.t, err))
 		return
 	}
 	if f.inOrder {
@@ -157,7 +157,7 @@ func (a *attempt[Q, A]) answer(i int, v A, err error) {
 		if to := j.successor(j.t, a.to, err); to != "" {
 			next.send(a.sent.only([]int{i}), to, nil)
 		} else {
-			a.sent.done(i, v, j.clientError(err))
+			a.sent.done(i, v, j.lastError(j.t, err))
 		}
 		return
 	}

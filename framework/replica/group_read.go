@@ -57,7 +57,7 @@ func (g *Group) awaitReadIndex(ctx context.Context) error {
 
 // awaitToken waits until the client's own writes are applied on this replica.
 func (g *Group) awaitToken(ctx context.Context, t service.Token) error {
-	if err := g.awaitHistory(ctx, t); err != nil {
+	if err := g.checkEnded(ctx, t); err != nil {
 		return err
 	}
 	if err := g.awaitApplied(ctx, func() error { return g.a.progress.waitNumber(ctx, t.Number) }); err != nil {
@@ -68,29 +68,15 @@ func (g *Group) awaitToken(ctx context.Context, t service.Token) error {
 	return g.sameHistory(t.History)
 }
 
-// awaitHistory returns nil if the token is of this replica's current history. If it is not,
-// awaitHistory waits until all entries known to be committed are applied, because one of them may
-// begin that history. Its errors are then those of checkEnded.
-func (g *Group) awaitHistory(ctx context.Context, t service.Token) error {
-	if g.sameHistory(t.History) == nil {
-		return nil
-	}
-	committed := max(g.consensus.status().Commit, g.a.ring.committed())
-	if err := g.awaitApplied(ctx, func() error { return g.a.progress.waitAt(ctx, committed) }); err != nil {
-		return err
-	}
-	return g.checkEnded(ctx, t)
-}
-
 // checkEnded returns nil if this replica is in the token's history, and ErrOtherHistory if that has
 // ended. The error is ErrNotLeader if this replica cannot tell whether the history is still to come.
 func (g *Group) checkEnded(ctx context.Context, t service.Token) error {
 	// Numbers never fall within a group. So only a replica that has not passed the token's number
 	// can still come to its history. A follower does not know how much it lacks.
-	if _, number, _, history := g.a.progress.get(); history != t.History && number <= t.Number {
+	if _, number, _, history := g.a.progress.get(); t.History != (engine.UUID{}) && history != t.History && number <= t.Number {
 		limited, cancel := context.WithTimeout(ctx, g.patience())
 		defer cancel()
-		if g.awaitReadIndex(limited) != nil {
+		if g.awaitReadIndex(limited) != nil && g.sameHistory(t.History) != nil {
 			return engine.ErrNotLeader.Because("this replica of group %q does not have the history %s, perhaps because it is behind", g.cfg.Identity.Name, t.History)
 		}
 	}
