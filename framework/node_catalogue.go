@@ -251,6 +251,11 @@ const viewWait = 20 * time.Second
 func (cc *catalogueClient) follow(ctx context.Context) {
 	pause := cc.cfg.Tick / 4
 	for ctx.Err() == nil {
+		if cc.replicas.systemIsLive() && cc.replicas.systemIncarnation() > cc.views.get().incarnation {
+			cc.renew(ctx) // see views.offerApplied
+			sleep(ctx, cc.cfg.Tick/4)
+			continue
+		}
 		if cc.identity.cluster() == (engine.UUID{}) || cc.replicas.systemIsLive() {
 			sleep(ctx, cc.cfg.Tick)
 			continue

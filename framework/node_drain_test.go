@@ -2,6 +2,8 @@ package framework_test
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,6 +14,7 @@ import (
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/vsrengine"
 )
 
 // drainAll calls DrainNode until the node has left the cluster, and returns the number
@@ -209,5 +212,70 @@ func TestRemovedReplicaIsNotQuarantined(t *testing.T) {
 		r.eventually("the rebuild has quarantined the replica", quarantined)
 		r.must(nodes[0].ChangeMembership(r.ctx(30*time.Second), "notes", ChangeRequest{Op: Remove, Node: "n3"}))
 		r.eventually("the problem has gone with the replica", func() bool { return !quarantined() })
+	})
+}
+
+// An add-learner is interrupted when the node has its place in the catalogue, and the node never returns.
+func TestDrainOfAReplicaThatIsNoMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(4)
+		r.atLevel(level.Max, nodes...)
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id}, Replicas: 1})
+		r.must(err)
+		r.stop("n4")
+		r.create(nodes[0], "other", 1) // the catalogue has a leader again
+		if err := nodes[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: AddLearner, Node: "n4"}); err == nil {
+			t.Fatal("a node that is down was added")
+		}
+		rep, err := nodes[0].DrainNode(r.ctx(time.Minute), service.DrainRequest{Node: "n4"})
+		if err != nil || rep.Group != "notes" || rep.To != "" {
+			t.Errorf("the drain: %+v, %v", rep, err)
+		}
+	})
+}
+
+// A replica is removed while its node is away, and then the group is destroyed. Its tombstone lasts
+// only while a node that had a replica at the end is away too.
+func TestRemovedReplicaOfADestroyedGroupStaysStopped(t *testing.T) {
+	for _, tombstone := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, newSharedWorld().driver())
+			nodes := r.form(5)
+			r.atLevel(level.Max, nodes...)
+			info, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
+			r.must(err)
+			r.eventually("n3 has its replica", func() bool { return slices.Contains(nodes[2].Self().Groups, "notes") })
+			r.stop("n3")
+			r.must(nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: Remove, Node: "n3"}))
+			if tombstone {
+				r.stop("n2")
+			}
+			r.must(nodes[0].DestroyGroup(r.ctx(time.Minute), "notes", "notes"))
+			time.Sleep(time.Minute) // in the bubble: the running nodes have cleaned up
+			r.start("n3")
+			r.eventually("the replica is marked as removed", func() bool {
+				b, _ := os.ReadFile(filepath.Join(nodes[2].dir, "groups", info.ID.String(), "group.json"))
+				return strings.Contains(string(b), `"removed": true`)
+			})
+		})
+	}
+}
+
+func TestReplaceAmongAsManyVotersAsVSRHasRoomFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, vsrengine.Driver())
+		nodes := r.form(8)
+		spec := GroupSpec{Name: "notes", Machine: "builtin:notes", Replicas: 7}
+		for _, n := range nodes[:7] {
+			spec.Nodes = append(spec.Nodes, n.id)
+		}
+		_, err := nodes[0].CreateGroup(r.ctx(time.Minute), spec)
+		r.must(err)
+		r.must(nodes[0].Replace(r.ctx(time.Minute), "notes", "n7", "n8", false))
+		s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
+		if _, old := s.Membership.Find(nodes[6].id); err != nil || old || s.Membership.Voters() != 7 {
+			t.Errorf("the members are %v: %v", s.Membership, err)
+		}
 	})
 }

@@ -142,6 +142,10 @@ func (v *catalogueView) problems(gs *service.GroupStatus) []string {
 	haltedProblem(gs, add)
 	if gs.Leader == "" {
 		add("the group has no leader: it takes no commands now")
+		if gs.Durability == "memory" && slices.ContainsFunc(gs.Replicas, func(r service.ReplicaStatus) bool { return v.successor(r.Node) != "" }) {
+			add("the group's log is in memory, and a replica that is gone cannot help to elect a leader: if none is elected, " +
+				"save the state of a replica that still runs (group snapshot save --stale) and restore it into a new group")
+		}
 	}
 	switch need := voters/2 + 1; {
 	case voters == 0:
@@ -187,8 +191,8 @@ func (v *catalogueView) replicaProblems(gs *service.GroupStatus, r *service.Repl
 	switch r.Machine.State {
 	case "down", "slow", "halted":
 		next := ""
-		if r.Err == "" && strings.Contains(r.Machine.Err, replica.NotCovered) {
-			next = remedy(gs, r)
+		if len(gs.Placed) > 1 && strings.Contains(r.Machine.Err, replica.NotCovered) {
+			next = fmt.Sprintf("; 'diarchy group rebuild %s %s' gives it the leader's state", gs.Name, r.Name)
 		}
 		add("the machine of replica %s is %s: %s%s", r.Name, r.Machine.State, r.Machine.Err, next)
 	}

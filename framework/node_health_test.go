@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
@@ -15,8 +16,19 @@ func TestMachineWithoutSnapshotsNamesTheNextStep(t *testing.T) {
 			Name: "n3", Reachable: true, Suffrage: "voter", Machine: service.MachineStatus{State: "down", Err: why},
 		}}}
 		gs.Name, gs.Placed = "g", []engine.NodeID{"a", "b", "c"}
-		if p := new(catalogueView).problems(gs); strings.Contains(p[0], "'diarchy group replace g n3 n3'") != want {
+		if p := new(catalogueView).problems(gs); strings.Contains(p[0], "'diarchy group rebuild g n3'") != want {
 			t.Errorf("%s: %q", why, p)
+		}
+	}
+}
+
+func TestGroupInMemoryWithoutALeaderNamesTheWayBack(t *testing.T) {
+	v := newCatalogueView(0, &catalogue.State{Nodes: []catalogue.Node{{ID: "a", Former: "n1"}}})
+	for durability, want := range map[string]bool{"memory": true, "disk": false} {
+		gs := &service.GroupStatus{Replicas: []service.ReplicaStatus{{Node: "a", Suffrage: "voter"}}}
+		gs.Durability = durability
+		if p := v.problems(gs); strings.Contains(strings.Join(p, " "), "save --stale") != want {
+			t.Errorf("%s: %q", durability, p)
 		}
 	}
 }

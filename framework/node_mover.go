@@ -336,6 +336,10 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 	}
 }
 
+// votersMany is a number of voters at which an engine may refuse one more, as vsr does. Then the old
+// replica of a replacement goes before the new one votes.
+const votersMany = 7
+
 // replace makes one membership step after another, until the new replica is a voter and the
 // old replica is no longer a member.
 func (mv *mover) replace(ctx context.Context, t target, old, fresh engine.NodeID, force bool) error {
@@ -356,6 +360,11 @@ func (mv *mover) replace(ctx context.Context, t target, old, fresh engine.NodeID
 			err = mv.addLearner(ctx, t, step, service.ChangeRequest{Force: force})
 		} else {
 			err = mv.changeAtLeader(ctx, t, step, 0, force)
+		}
+		if step.Op == engine.Promote && errors.Is(err, engine.ErrConflict) && gs.Membership.Voters() >= votersMany {
+			if _, member := gs.Membership.Find(old); member {
+				err = mv.changeAtLeader(ctx, t, engine.Change{Op: engine.Remove, Node: old}, gs.Membership.ID, force)
+			}
 		}
 		if step.Op == engine.Remove && err != nil && engine.AsError(err).Code == engine.CodeNoSuchNode {
 			// The previous round removed the member, but the replica that reported the

@@ -65,7 +65,11 @@ func (pl *planner) drain(ctx context.Context, r service.DrainRequest) (rep servi
 func (pl *planner) moveAway(ctx context.Context, g *catalogue.Group, from engine.NodeID, shrink bool) (string, error) {
 	known := pl.gossip.roster(pl.views.get())
 	to, err := known.destination(g, from, shrink)
+	gs := pl.mover.survey.statusOf(ctx, &g.GroupInfo)
+	_, member := gs.Membership.Find(from)
 	switch {
+	case !member && gs.Leader != "" && gs.Membership.Committed: // an interrupted change has left the replica
+		return "", pl.mover.change(ctx, g.Name, service.ChangeRequest{Op: engine.Remove, Node: string(from), BasedOn: gs.Membership.ID})
 	case err != nil:
 		return "", err
 	case to == "":

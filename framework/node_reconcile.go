@@ -33,7 +33,7 @@ func (rc *reconciler) run(ctx context.Context) {
 	tick := time.NewTicker(rc.cfg.Tick)
 	defer tick.Stop()
 	var kept *catalogueView
-	for {
+	for ctx.Err() == nil {
 		views, own, members := rc.views.wait(), rc.changed.Wait(), rc.gossip.changed()
 		v := rc.views.get()
 		if err := rc.identity.prepareLevel(v.state.FeatureLevel()); err != nil {
@@ -155,17 +155,23 @@ var errLeftByRecovery = errors.New("the group was recovered without this replica
 // recovery. A tombstone is the catalogue's record of a destroyed group: if the group has one,
 // the replica is stopped. If the catalogue has neither the group nor a tombstone, there are two
 // cases. Normally the replica keeps running, and the group is added to the catalogue again. But
-// if the group is so old that its tombstone may have been dropped, the replica is stopped and its
+// if its tombstone may have been dropped (see hasDestroyed), the replica is stopped and its
 // data is kept.
 func (rc *reconciler) reconcileReplica(ctx context.Context, v *catalogueView, r *hosted) {
-	if t := v.state.Tombstone(r.id); t != nil {
+	record := r.currentRecord()
+	switch t := v.state.Tombstone(r.id); {
+	case t == nil:
+	case slices.Contains(t.Nodes, rc.cfg.ID):
 		rc.log.Info("the group was destroyed: its replica is removed", "group", t.Name)
 		rc.replicas.stop(ctx, r)
 		return
+	default:
+		rc.log.Info("this node's replica was no longer a member when the group was destroyed: it is stopped and its data kept", "group", t.Name)
+		rc.retire(ctx, r, record)
+		return
 	}
-	record := r.currentRecord()
 	g := v.byID[r.id]
-	if g == nil && v.state.MayBeDestroyed(record.Created) {
+	if g == nil && v.hasDestroyed(record) {
 		rc.log.Warn("the catalogue does not have this group: it was probably destroyed while this node was away, so its replica is stopped and its data kept",
 			"group", record.Group.Name, "in", rc.dir.groupPath(r.id))
 		rc.retire(ctx, r, record)

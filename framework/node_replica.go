@@ -218,7 +218,7 @@ func (h *replicaHost) machine(info service.GroupInfo) (fsm.Factory, error) {
 	}
 	incarnation := info.Incarnation
 	return func(context.Context) (fsm.Machine, error) {
-		return catalogue.New(func(s *catalogue.State) { h.views.offer(incarnation, s) }), nil
+		return catalogue.New(func(s *catalogue.State) { h.views.offerApplied(incarnation, s) }), nil
 	}, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/notify"
 )
 
@@ -44,6 +45,14 @@ func (v *catalogueView) newerThan(incarnation uint32, number uint64) bool {
 	return v.state.Number > number
 }
 
+// hasDestroyed says of a group that the view lacks whether it was probably destroyed, and not lost. A
+// catalogue that has got past a group's creation loses it only by a recovery, or by an earlier
+// release's restore.
+func (v *catalogueView) hasDestroyed(r groupRecord) bool {
+	return v.state.MayBeDestroyed(r.Created) ||
+		r.Group.Level >= level.CatalogueStays && v.incarnation == 0 && r.Created != 0 && r.Created <= v.state.Number
+}
+
 // nodeName is a node's name for messages, or its id if the name is unknown.
 func (v *catalogueView) nodeName(id engine.NodeID) string {
 	if n := v.nodes[id]; n != nil {
@@ -78,6 +87,15 @@ func (vs *views) offer(incarnation uint32, s *catalogue.State) bool {
 	vs.now.Store(newCatalogueView(incarnation, s))
 	vs.changed.Raise()
 	return true
+}
+
+// offerApplied is offer for the states that this node's replica of the system group goes through. After a
+// recovery, its replay begins with old states, by which the node would start destroyed groups again. So
+// the first view of a new incarnation must come from the leader (see catalogueClient.follow).
+func (vs *views) offerApplied(incarnation uint32, s *catalogue.State) {
+	if incarnation <= vs.get().incarnation {
+		vs.offer(incarnation, s)
+	}
 }
 
 func (v *catalogueView) nodeNamed(name string) (engine.NodeID, bool) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // formAlone forms a cluster that has only the node n.
@@ -156,5 +159,67 @@ func TestCatalogueFromUnregisteredNodeIsIgnored(t *testing.T) {
 	}
 	if _, err := readCatalogue(b, "refused", s.Cluster); err == nil {
 		t.Error("taken from a node that the cluster has refused")
+	}
+}
+
+func TestReplayAfterARecoveryDoesNotTakeTheViewBack(t *testing.T) {
+	vs := newViews()
+	vs.offer(0, &catalogue.State{Number: 20})
+	for _, step := range []struct {
+		offer        func(uint32, *catalogue.State)
+		number, want uint64
+	}{
+		{vs.offerApplied, 5, 20},
+		{func(i uint32, s *catalogue.State) { vs.offer(i, s) }, 18, 18}, // from the leader; two commands are lost
+		{vs.offerApplied, 6, 18},
+		{vs.offerApplied, 19, 19},
+	} {
+		if step.offer(1, &catalogue.State{Number: step.number}); vs.get().state.Number != step.want {
+			t.Errorf("after %d the view is at %d", step.number, vs.get().state.Number)
+		}
+	}
+}
+
+func TestNodeThatCannotStoreItsLevelCloses(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		n := loneNode(t, dir, map[string]*failingEngine{"raft": newFailingEngine()})
+		defer closeNode(t, n)
+		obstacle := filepath.Join(dir, nodeFile+copySuffix)
+		if err := errors.Join(os.Remove(obstacle), os.MkdirAll(filepath.Join(obstacle, "full"), 0o700)); err != nil {
+			t.Fatal(err)
+		}
+		n.views.offer(0, &catalogue.State{Number: 1, Level: level.Max})
+		if synctest.Wait(); n.identity.level() == level.Max {
+			t.Error("the level was stored")
+		}
+	})
+}
+
+// A peer has no replica of a group that the catalogue has.
+func TestPeerWithoutAReplicaDoesNotEndTheGroup(t *testing.T) {
+	r := &router{views: newViews()}
+	known, unknown := service.GroupInfo{ID: engine.UUID{1}}, service.GroupInfo{ID: engine.UUID{2}}
+	r.views.offer(0, &catalogue.State{Number: 1, Groups: []catalogue.Group{{GroupInfo: known}}})
+	for info, want := range map[*service.GroupInfo]error{&known: engine.ErrStopped, &unknown: engine.ErrNoSuchGroup} {
+		if err := r.lastError(target{info: info}, engine.ErrNoSuchGroup); !errors.Is(err, want) {
+			t.Errorf("got %v, expected %v", err, want)
+		}
+	}
+}
+
+func TestLeaderThatIsBehindEndsNoHistory(t *testing.T) {
+	old, newest := engine.UUID{1}, engine.UUID{2}
+	for reached, want := range map[engine.UUID]error{newest: nil, old: engine.ErrOtherHistory} {
+		s := service.ReplicaStatus{Role: "leader", History: old, Last: 3}
+		_, err := stateIn(t.Context(), "g", newest, 0, func() (service.ReplicaStatus, error) {
+			if s.Applied++; s.Applied == 3 {
+				s.History = reached
+			}
+			return s, nil
+		})
+		if !errors.Is(err, want) {
+			t.Errorf("got %v, expected %v", err, want)
+		}
 	}
 }

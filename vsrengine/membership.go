@@ -83,6 +83,8 @@ func (e *replica) tryChange(change engine.Change, basedOn uint64) (done bool, er
 		return false, e.notLeader("")
 	case change.Op == engine.AddLearner && now != 0, change.Op == engine.Promote && now == 0, change.Op == engine.Demote && now == 0:
 		return false, engine.ErrConflict.Because("%s does not fit the present role of node %s: check the membership", change.Op, change.Node)
+	case change.Op == engine.Promote && st.Members.Voters() >= vsr.VotersMax:
+		return false, engine.ErrConflict.Because("a group on vsr has at most %d voters: remove or demote one first", vsr.VotersMax)
 	}
 	if !e.journal.Admits((len(st.Members.Members) + 1) * memberBytesMax) {
 		return false, engine.ErrBusy.Because("the log is reserving room on the disk; try again")
