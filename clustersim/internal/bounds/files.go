@@ -1,6 +1,7 @@
 package bounds
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io/fs"
@@ -28,6 +29,9 @@ func openFiles(n *node, _ *look) string {
 // files looks at the directories of the replicas that run, and for those of destroyed groups. The
 // data of a removed replica, and what is set aside, stay until the operator deletes them.
 func files(n *node, l *look) (excess string) {
+	if n.Computer.Disk.RefusedRemoval.Load() {
+		return "" // such a file stays until the replica is opened again
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	groups, err := n.Agent().Node().Groups(ctx)
@@ -41,7 +45,8 @@ func files(n *node, l *look) (excess string) {
 			continue
 		}
 		i := slices.IndexFunc(groups, func(g service.GroupInfo) bool { return g.ID == id })
-		if i < 0 && !l.ledger.Expected(service.SystemGroup, ledger.Disaster, ledger.Recover, ledger.Restore) {
+		removed := bytes.Contains(n.Computer.Disk.FS().Bytes(path.Join(all, entry.Name(), "group.json")), []byte(`"removed": true`))
+		if i < 0 && !removed && !l.ledger.Expected(service.SystemGroup, ledger.Disaster, ledger.Recover, ledger.Restore) {
 			return "the directory of a destroyed group, " + path.Join(all, entry.Name())
 		}
 		if i < 0 {

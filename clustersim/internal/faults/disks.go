@@ -79,6 +79,9 @@ func failDisk(ctx context.Context, w *world.World, r *rand.Rand, c *world.Comput
 		if n < first+3 {
 			w.Say("fault", "the disk of %s fails when it %s %s", c.Name, verbs[op.Kind], op.Name)
 		}
+		if op.Kind == memfs.Remove {
+			c.Disk.RefusedRemoval.Store(true)
+		}
 		if op.Kind == memfs.Sync || op.Kind == memfs.SyncDir {
 			w.Count(syncFails)
 		} else {

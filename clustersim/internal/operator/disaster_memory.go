@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -39,7 +40,7 @@ func (o *Operator) createCache(ctx context.Context, cl *client.Client, replicas 
 // renewInMemory follows "Memory mode with too many replicas lost" in docs/troubleshooting.md.
 func (m *mending) renewInMemory() {
 	for _, s := range m.seen {
-		if leaderOf(s) != nil || !strings.Contains(strings.Join(s.GetProblems(), " "), "group snapshot save --stale") {
+		if leaderOf(s) != nil || time.Since(m.began) < outage || !strings.Contains(strings.Join(s.GetProblems(), " "), "group snapshot save --stale") {
 			continue
 		}
 		m.w.Count(memoryLost)

@@ -10,6 +10,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
 // moves is what the operator remembers of the commands that change members.
@@ -62,6 +63,9 @@ func (o *Operator) checkVoters(s *pb.GroupStatusResponse) {
 		return
 	}
 	should := int(s.GetInfo().GetSpec().GetReplicas())
+	if s.GetInfo().GetSpec().GetEngine() == "vsr" {
+		should = min(should, vsr.VotersMax-1) // a replacement has no room for one more
+	}
 	if s.GetInfo().GetSystem() {
 		should = min(should, 3)
 	}

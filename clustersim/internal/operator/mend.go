@@ -150,7 +150,7 @@ var (
 	replaceIt = regexp.MustCompile(`'diarchy group replace (\S+) (\S+) (\S+)'`)
 	removeIt  = regexp.MustCompile(`'diarchy group remove (\S+) (\S+)'`)
 	drainIt   = regexp.MustCompile(`'diarchy node drain (\S+)'`)
-	rebuildIt = regexp.MustCompile(`^replica (\S+) is quarantined: .*'diarchy group rebuild'`)
+	rebuildIt = regexp.MustCompile(`replica (\S+) is (?:quarantined|down): .*'diarchy group rebuild[' ]`)
 )
 
 // advice returns the commands that a group's problems name.
@@ -163,6 +163,7 @@ func (o *Operator) advice(s *pb.GroupStatusResponse) (all []command) {
 		} else if words := drainIt.FindStringSubmatch(p); words != nil {
 			all = append(all, o.drain(words[1], true))
 		} else if words := rebuildIt.FindStringSubmatch(p); words != nil {
+			o.w.Rebuilt.Store(true)
 			all = append(all, rebuild(nameOf(s), words[1]))
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
@@ -13,6 +14,9 @@ import (
 
 // Disk is a computer's disk. It outlives processes, and so do its faults.
 type Disk struct {
+	// RefusedRemoval is set once a fault has kept a file from being removed.
+	RefusedRemoval atomic.Bool
+
 	w *World
 
 	mu      sync.Mutex
