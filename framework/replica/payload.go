@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"io"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -125,6 +126,13 @@ type payloadWriter struct {
 	progress    func(written int64)
 }
 
+// encoders are kept, because a new one clears 8 MiB, which takes longer than a small snapshot. Each
+// has only one goroutine, because equal states must give equal bytes.
+var encoders = sync.Pool{New: func() any {
+	enc, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest)) // only a wrong option is an error
+	return enc
+}}
+
 // WriteTo writes the payload. It stops with an error when ctx ends.
 func (p *payloadWriter) WriteTo(w io.Writer) (int64, error) {
 	out := &progressWriter{ctx: p.ctx, w: w, progress: p.progress}
@@ -133,13 +141,11 @@ func (p *payloadWriter) WriteTo(w io.Writer) (int64, error) {
 		return out.written, err
 	}
 	chunks := &chunkWriter{w: out, buf: make([]byte, 0, chunkBytes)}
-	// Use only one encoder goroutine, because equal states must give equal bytes.
-	enc, err := zstd.NewWriter(chunks, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
-	if err != nil {
-		return out.written, err
-	}
-	defer enc.Close()
+	enc := encoders.Get().(*zstd.Encoder)
+	enc.Reset(chunks)
+	defer func() { enc.Reset(nil); encoders.Put(enc) }()
 	info := p.info.append(nil)
+	var err error
 	if _, err = enc.Write(binary.LittleEndian.AppendUint32(nil, uint32(len(info)))); err == nil {
 		_, err = enc.Write(info)
 	}
