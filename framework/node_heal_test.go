@@ -7,6 +7,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -36,5 +37,25 @@ func TestGoneNodeIsReplaced(t *testing.T) {
 		r.propose(alive, "notes", "after")
 		r.start(gone.name) // the returning node must not bring its old replicas back
 		r.propose(alive, "notes", "after its return")
+	})
+}
+
+// The node that is to take a replica fails too, after the choice has fallen on it.
+func TestMoveEndsWhenItsNewNodeIsGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(4)
+		r.atLevel(level.Max, nodes...)
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
+		r.must(err)
+		for _, n := range nodes[:3] {
+			n.member.Faults.Cut(nodes[3].id, BothWays)
+		}
+		r.create(nodes[0], "other", 1) // the catalogue has a leader among the three
+		time.AfterFunc(30*time.Second, func() { r.miss(nodes[3]) })
+		ctx := r.ctx(5 * time.Minute)
+		if _, err := nodes[0].DrainNode(ctx, service.DrainRequest{Node: "n3"}); err == nil || ctx.Err() != nil {
+			t.Errorf("the move ended with %v, and its time: %v", err, ctx.Err())
+		}
 	})
 }

@@ -176,6 +176,9 @@ func (v *catalogueView) replicaProblems(gs *service.GroupStatus, r *service.Repl
 				r.Name, gs.Name, successor, successor)
 		}
 		return
+	case !r.Reachable && len(gs.Membership.Members) > 0:
+		add("node %s cannot be reached, and has a replica according to the catalogue that is not a member: a membership change was interrupted; repeat it, or 'diarchy group remove %s %s'", r.Name, gs.Name, r.Name)
+		return
 	case !r.Reachable:
 		add("node %s cannot be reached, and has a replica according to the catalogue", r.Name)
 		return

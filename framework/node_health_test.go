@@ -32,3 +32,11 @@ func TestGroupInMemoryWithoutALeaderNamesTheWayBack(t *testing.T) {
 		}
 	}
 }
+
+func TestLostReplicaThatIsNoMemberNamesTheNextStep(t *testing.T) {
+	gs := &service.GroupStatus{Replicas: []service.ReplicaStatus{{Name: "n2", Suffrage: "none"}}}
+	gs.Name, gs.Membership.Members = "g", []engine.Member{{ID: "a", Suffrage: engine.Voter}}
+	if p := new(catalogueView).problems(gs); !strings.Contains(p[0], "'diarchy group remove g n2'") {
+		t.Errorf("%q", p)
+	}
+}

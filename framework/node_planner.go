@@ -75,6 +75,8 @@ func (pl *planner) moveAway(ctx context.Context, g *catalogue.Group, from engine
 	case to == "":
 		return "", pl.mover.change(ctx, g.Name, service.ChangeRequest{Op: engine.Remove, Node: string(from)})
 	}
+	ctx, end := peer.WaitUnless(ctx, func() bool { return pl.gossip.gone(to) }) // the next move chooses another node
+	defer end()
 	return known.view.nodeName(to), pl.mover.replaceNamed(ctx, g.Name, string(from), string(to), false)
 }
 

@@ -248,6 +248,9 @@ func (r *Replica) trouble() string {
 		if len(r.voters)-lost < meetQuorum(len(r.voters)) {
 			return "too many memory-mode replicas have restarted at once, so their data is lost. If a replica is still running, save its state (group snapshot save --stale) and restore it into a new group; otherwise use group recover"
 		}
+		if len(r.voters)-lost <= len(r.voters)/2 {
+			return "restarted empty, as half of the voters have: if the primary was among them, save a running replica's state (group snapshot save --stale) and restore it into a new group"
+		}
 		return "restarted empty: asking the others for the log"
 	case ViewChange:
 		if r.precedesRecovery(r.logView) {
