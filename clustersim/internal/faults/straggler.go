@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 )
 
@@ -102,16 +103,26 @@ func (s *straggler) await(ctx context.Context) {
 				return
 			}
 		}
+		status, runs := s.c.Replica(s.group)
 		switch now := s.w.Net.Carried(s.c.Host); {
-		case now-before < round*s.bandwidth/2 || s.committed == 0:
+		case now-before < round*s.bandwidth/2 || s.committed == 0 || !runs || s.isStock():
 			return // the operator's check that the cluster comes back follows
 		case now-began > allowed:
-			status, _ := s.c.Replica(s.group)
 			s.w.Fail(CatchesUp, "%s of %s has applied %d of %d, though it was sent %d kB since the other faults have ended; the snapshots of a node have at most %d kB",
 				s.c.Name, s.group, status.Applied, s.committed, (now-began)/1000, s.stored()/1000)
 			return
 		}
 	}
+}
+
+// isStock reports whether the group runs raft as the library has it, which keeps no log for a slow replica.
+func (s *straggler) isStock() bool {
+	p := s.c.Process()
+	if p == nil || p.Agent() == nil {
+		return false
+	}
+	groups, _ := p.Agent().Node().Groups(context.Background())
+	return slices.ContainsFunc(groups, func(g service.GroupInfo) bool { return g.Name == s.group && g.Options["stock"] == "true" })
 }
 
 // hasCaughtUp reports whether the replica has applied what was committed at the previous look.

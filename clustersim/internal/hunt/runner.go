@@ -58,7 +58,7 @@ func (r runner) run(p plan.Plan) (outcome, error) {
 
 	cmd := exec.Command(r.program, "-test.run="+r.pattern)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = packageDir, out, out
-	cmd.Env = append(cmd.Environ(), workerVariable+"="+r.call, "GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=1GiB", "GOTRACEBACK=single")
+	cmd.Env = append(cmd.Environ(), workerVariable+"="+r.call, "GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=1GiB", "GODEBUG=gcshrinkstackoff=1", "GOTRACEBACK=single")
 	in, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
