@@ -25,7 +25,9 @@ func disks() []world.Kind {
 			},
 		}
 	}
-	return []world.Kind{kind("slow disk", slowDisk), kind("hanging disk", hangDisk), kind("full disk", fillDisk), kind("failing disk", failDisk)}
+	hanging := kind("hanging disk", hangDisk)
+	hanging.OneIn, hanging.Shortest, hanging.Longest = 4, 2*time.Second, 30*time.Second // a node notices it only after seconds
+	return []world.Kind{kind("slow disk", slowDisk), hanging, kind("full disk", fillDisk), kind("failing disk", failDisk)}
 }
 
 // The counters of disks.

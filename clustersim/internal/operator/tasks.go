@@ -24,7 +24,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("add a node", 3, 2, 5*s, 20*s, o.addNode),
 		task("change members", 4, 4, 50*ms, 30*s, o.changeMembers),
 		task("replace a replica", 6, 2, 50*ms, 30*s, o.replaceReplica),
-		task("drain a node", 5, 3, 500*ms, 60*s, o.drainNode),
+		task("drain a node", 4, 4, 500*ms, 60*s, o.drainNode),
 		task("lose a node for good", 6, 1, 1*s, 30*s, o.loseNode),
 		task("restart a node", 3, 3, 1*s, 15*s, o.restartNode),
 		task("restart all nodes", 8, 1, 10*s, 30*s, o.restartAll),

@@ -56,6 +56,10 @@ type Kind struct {
 // Draw returns the plan of a seed. A new kind leaves the steps of the other kinds as they are.
 func Draw(seed uint64, engines []Engine, kinds []Kind) Plan {
 	p := Plan{Seed: seed, Setup: drawSetup(Rand(seed, "setup"), engines)}
+	// Steps that are spread over the whole run seldom meet. So some runs begin all of them in a short time.
+	r := Rand(seed, "crowd")
+	window := OneOf(r, Length, Length, Length, 10*time.Second, 4*time.Second, 200*time.Millisecond)
+	first := Between(r, 0, (Length-window)/2)
 	for _, k := range kinds {
 		r := Rand(seed, k.Name)
 		if k.OneIn == 0 || r.IntN(k.OneIn) != 0 {
@@ -63,8 +67,8 @@ func Draw(seed uint64, engines []Engine, kinds []Kind) Plan {
 		}
 		var at time.Duration
 		for i := range 1 + r.IntN(k.Most) {
-			if i == 0 || r.IntN(3) != 0 { // the others come at nearly the same time as the one before
-				at = Between(r, 0, Length)
+			if i == 0 || r.IntN(2) != 0 { // the others come at nearly the same time as the one before
+				at = first + Between(r, 0, window)
 			}
 			at += Between(r, 0, 20*time.Millisecond)
 			if k.Early {
