@@ -133,7 +133,7 @@ HUNT ?= 1m
 hunt: ## how long the simulator takes to find each defect that can be put back: the table of vsrengine/DESIGN.md
 	VSRSIM_HUNT=$(HUNT) $(GO) test ./vsrengine/vsrsim -run '^TestHunt$$' -v -timeout 10h
 
-chaos: ## three agents under kills, stops, cuts and damage, at full length: an hour; CHAOS='-run TestFailover' for a part
+chaos: ## three agents under kills, stops, cuts and damage, at full length; CHAOS='-run TestFailover' for a part
 	$(GO) test ./internal/testkit/chaos -v -timeout 3h $(CHAOS) -long
 
 damage: ## every damage to every file of a replica, on every engine: ten minutes; ENGINETEST_SEED=n draws other bytes

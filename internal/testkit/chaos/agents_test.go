@@ -43,13 +43,15 @@ func newNode(t *testing.T, name, addr string) *node {
 	return &node{name, addr, rpc}
 }
 
-// cluster is three nodes with one group.
-type cluster struct {
-	t     *testing.T
-	nodes []*node
+// agents is a cluster of three processes with one group.
+type agents struct {
+	t             *testing.T
+	nodes, spares []*node
+	tree          *dev.Tree
+	of            map[*node]*agent
 }
 
-func (c *cluster) addresses() []string {
+func (c *agents) addresses() []string {
 	var out []string
 	for _, n := range c.nodes {
 		out = append(out, n.client)
@@ -59,7 +61,7 @@ func (c *cluster) addresses() []string {
 
 // status returns the group's status from the first node that answers. It skips the given
 // nodes.
-func (c *cluster) status(away ...*node) (*pb.GroupStatusResponse, error) {
+func (c *agents) status(away ...*node) (*pb.GroupStatusResponse, error) {
 	err := errors.New("no node was asked")
 	for _, n := range c.nodes {
 		if slices.Contains(away, n) {
@@ -78,7 +80,7 @@ func (c *cluster) status(away ...*node) (*pb.GroupStatusResponse, error) {
 
 // leader waits until a node leads the group, and returns that node. It ignores the given
 // nodes.
-func (c *cluster) leader(away ...*node) *node {
+func (c *agents) leader(away ...*node) *node {
 	c.t.Helper()
 	var found *node
 	eventually.NoError(c.t, "the group has a leader", func() error {
@@ -100,7 +102,7 @@ func (c *cluster) leader(away ...*node) *node {
 	return found
 }
 
-func (c *cluster) named(name string) *node {
+func (c *agents) named(name string) *node {
 	for _, n := range c.nodes {
 		if n.name == name {
 			return n
@@ -109,14 +111,14 @@ func (c *cluster) named(name string) *node {
 	return nil
 }
 
-func (c *cluster) others(n *node) []*node {
+func (c *agents) others(n *node) []*node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(x *node) bool { return x == n })
 }
 
 // settled waits until every replica runs and has applied all commands that the leader had
 // applied at the beginning of the wait. It does not wait for later commands, because
 // under load there are always more.
-func (c *cluster) settled() {
+func (c *agents) settled() {
 	c.t.Helper()
 	want, known := uint64(0), false
 	eventually.NoError(c.t, "every replica is back and has caught up", func() error {
@@ -142,7 +144,7 @@ func (c *cluster) settled() {
 
 // The method "same" fails the test unless all replicas have the same state at the same
 // command number. No client may write meanwhile.
-func (c *cluster) same() {
+func (c *agents) same() {
 	c.t.Helper()
 	eventually.NoError(c.t, "the replicas have executed the same commands", func() error {
 		var first *pb.ChecksumResponse
@@ -200,14 +202,6 @@ type options struct {
 	env []string
 }
 
-// agents is a cluster of processes.
-type agents struct {
-	cluster
-	spares []*node
-	tree   *dev.Tree
-	of     map[*node]*agent
-}
-
 // agent is the process of one node.
 type agent struct {
 	dir     string
@@ -223,7 +217,7 @@ func (a *agent) log() string  { return filepath.Join(a.dir, "node.log") }
 func startAgents(t *testing.T, o options) *agents {
 	t.Helper()
 	dir := keptDir(t)
-	c := &agents{cluster: cluster{t: t}, tree: dev.NewTree(), of: map[*node]*agent{}}
+	c := &agents{t: t, tree: dev.NewTree(), of: map[*node]*agent{}}
 	t.Cleanup(c.tree.Kill)
 	c.prepare(t, dir, o)
 	for _, n := range c.nodes {

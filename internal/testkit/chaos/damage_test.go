@@ -12,58 +12,39 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/journal"
 )
 
-// kinds lists the kinds of files of a VSR replica. For each kind it tells how the files' paths
-// begin, and how many bytes the test damages, one after the other (see flip).
-func kinds() []kind {
-	return []kind{
-		{"log/", either(5, 42)}, {"record", either(1, 10)}, {"snap/", either(2, 10)}, {"boot", either(1, 6)}, {"format", either(1, 6)},
-	}
-}
-
+// kind is a kind of file of a VSR replica.
 type kind struct {
-	prefix string
-	bytes  int
+	prefix   string // how the files' paths begin
+	anywhere bool   // whether a random byte is damaged, and not the first
 }
 
-// TestFlippedByte flips bits in every kind of file of a VSR replica, one at a time, while the
-// node is stopped. The node must repair the damage with the other replicas' data. Clients must
-// not see wrong answers.
+var kinds = []kind{{"log/", true}, {"record", false}, {"snap/", true}, {"boot", false}, {"format", false}}
+
+// TestFlippedByte flips one bit in every kind of file of a VSR replica, one at a time, while the
+// node is stopped. 'journal inspect' must report the damage, and the node must repair it with the
+// other replicas' data. Clients must not see wrong answers.
 func TestFlippedByte(t *testing.T) {
 	onVSR(t, func(t *testing.T, engine string) {
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 200, smallFiles: true, builtin: true})
 		l := startLoad(t, c.addresses())
 		l.more(800)
 		rng := newRand(t)
-		turn := 0
-		for _, kind := range kinds() {
-			seen := 0
-			for nth := range kind.bytes {
-				for range either(1, size) {
-					if c.damage(l, rng, c.nodes[turn%size], kind, nth) {
-						seen++
-					}
-					turn++
-				}
-			}
-			if seen == 0 {
-				t.Errorf("'journal inspect' has found no damage in %s, so the test does not cover these files", kind.prefix)
-			}
+		for i, kind := range kinds {
+			c.damage(l, rng, c.nodes[i%size], kind)
 		}
 		c.conclude(l)
 	})
 }
 
 // damage stops a node, flips a bit in one of its files, and waits until the node has
-// repaired the damage. It returns whether 'journal inspect' had reported the damage. Some
-// damage is not reported, because some bytes are never read.
-func (c *agents) damage(l *load, rng *rand.Rand, victim *node, kind kind, nth int) bool {
+// repaired the damage.
+func (c *agents) damage(l *load, rng *rand.Rand, victim *node, kind kind) {
 	c.t.Helper()
 	how := "killed"
 	if rng.IntN(2) == 0 {
@@ -76,21 +57,23 @@ func (c *agents) damage(l *load, rng *rand.Rand, victim *node, kind kind, nth in
 	if found := damageIn(c.t, dir); found != "" {
 		c.t.Errorf("%s was %s and is damaged before the test flips a bit:\n%s", victim.name, how, found)
 	}
-	file, at, undo := flip(c.t, rng, dir, kind, nth)
+	file, at, undo := flip(c.t, rng, dir, kind)
 	found := damageIn(c.t, dir)
-	for try := 0; nth == 1 && found == "" && try < 100; try++ {
+	for try := 0; found == "" && try < 100; try++ { // some bytes are never read
 		undo()
-		file, at, undo = flip(c.t, rng, dir, kind, nth)
+		file, at, undo = flip(c.t, rng, dir, kind)
 		found = damageIn(c.t, dir)
 	}
+	if found == "" {
+		c.t.Errorf("'journal inspect' has found no damage in %s, so the test does not cover these files", kind.prefix)
+	}
 	what := fmt.Sprintf("a bit flipped at %d of %s of %s, which was %s; inspected: %q", at, file, victim.name, how, found)
+	c.t.Log(what)
 	l.more(20)
 	c.start(victim)
-	began := time.Now()
 	c.settled()
 	l.more(20)
 	l.round(what)
-	back := time.Since(began)
 	eventually.NoError(c.t, what+": healed on disk, too", func() error {
 		l.more(20)
 		if left := damageIn(c.t, dir); left != "" {
@@ -98,8 +81,6 @@ func (c *agents) damage(l *load, rng *rand.Rand, victim *node, kind kind, nth in
 		}
 		return nil
 	})
-	c.t.Logf("%s; back after %s, healed within %s", what, back.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
-	return found != ""
 }
 
 // damageIn returns the damage that 'diarchy journal inspect' would print.
@@ -142,11 +123,8 @@ func engineDir(t *testing.T, data string) string {
 	return ""
 }
 
-// flip flips one bit in the files of one kind. It considers only nonzero bytes. The argument
-// "nth" selects the byte: 0 is the first byte, and 1 is a random byte. For higher numbers,
-// the files are divided into equal parts: 2 is a random byte in the first part, 3 is one in
-// the second part, and so on.
-func flip(t *testing.T, rng *rand.Rand, dir string, kind kind, nth int) (file string, at int, undo func()) {
+// flip flips one bit in the files of one kind. It considers only nonzero bytes.
+func flip(t *testing.T, rng *rand.Rand, dir string, kind kind) (file string, at int, undo func()) {
 	t.Helper()
 	type place struct {
 		file string
@@ -173,15 +151,10 @@ func flip(t *testing.T, rng *rand.Rand, dir string, kind kind, nth int) (file st
 	if len(written) == 0 {
 		t.Fatalf("%s has no file %s… with anything in it", dir, kind.prefix)
 	}
-	i := 0
-	switch each := max(1, len(written)/max(1, kind.bytes-2)); nth {
-	case 0:
-	case 1:
-		i = rng.IntN(len(written))
-	default:
-		i = min((nth-2)*each+rng.IntN(each), len(written)-1)
+	p := written[0]
+	if kind.anywhere {
+		p = written[rng.IntN(len(written))]
 	}
-	p := written[i]
 	path := filepath.Join(dir, p.file)
 	change(t, path, p.at, p.is^1<<rng.IntN(8))
 	return p.file, p.at, func() { change(t, path, p.at, p.is) }

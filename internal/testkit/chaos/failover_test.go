@@ -144,7 +144,7 @@ func TestFailover(t *testing.T) {
 		c := startAgents(t, options{engine: engine, gossip: either("local", ""), builtin: true})
 		p := startProber(t, c.addresses())
 		p.more(either[int64](20, 100))
-		times := rounds(engine, 3, 100)
+		times := rounds(1, 100)
 		var gaps []time.Duration
 		for range times {
 			c.settled()

@@ -93,24 +93,18 @@ func (l *load) end() {
 	l.all.Wait()
 }
 
-// The method "more" waits until n further operations are answered, and returns the time
-// until the first answer.
-func (l *load) more(n int64) time.Duration {
+// The method "more" waits until n further operations are answered.
+func (l *load) more(n int64) {
 	l.t.Helper()
 	l.hurry.Store(true)
 	defer l.hurry.Store(false)
-	began, from, first := time.Now(), l.count.Load(), time.Duration(0)
+	from := l.count.Load()
 	eventually.NoError(l.t, fmt.Sprintf("%d more answers", n), func() error {
-		got := l.count.Load() - from
-		if got > 0 && first == 0 {
-			first = time.Since(began)
-		}
-		if got < n {
+		if got := l.count.Load() - from; got < n {
 			return fmt.Errorf("%d came", got)
 		}
 		return nil
 	})
-	return first
 }
 
 // round ends the current round, waits for its running operations and checks its
@@ -181,7 +175,7 @@ func (l *load) verify(addresses []string) {
 
 // conclude ends a scenario. It checks that no acknowledged write is missing, and that all
 // replicas have the same state.
-func (c *cluster) conclude(l *load) {
+func (c *agents) conclude(l *load) {
 	c.t.Helper()
 	l.verify(c.addresses())
 	c.settled()

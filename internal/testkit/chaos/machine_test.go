@@ -22,7 +22,7 @@ func TestMachineKilledAndStopped(t *testing.T) {
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 1000, batchDeadline: 3 * time.Second})
 		l := startLoad(t, c.addresses())
 		l.more(100)
-		for i := range rounds(engine, 2, 20) {
+		for i := range rounds(2, 20) {
 			fault := []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP}[i%2]
 			victim := c.leader()
 			pid, before := c.machine(victim)
@@ -75,7 +75,7 @@ func (l *load) silence() (over func() time.Duration) {
 }
 
 // machine returns the process of a node's machine and the number of its restarts.
-func (c *cluster) machine(n *node) (pid int, restarts int64) {
+func (c *agents) machine(n *node) (pid int, restarts int64) {
 	s, err := c.status()
 	if err != nil {
 		return 0, 0
@@ -98,7 +98,7 @@ func TestMachineSlow(t *testing.T) {
 		c := startAgents(t, options{engine: engine, gossip: "local", batchDeadline: 3 * time.Second})
 		l := startLoad(t, c.addresses())
 		l.more(100)
-		for range rounds(engine, 1, 10) {
+		for range rounds(1, 10) {
 			victim := c.leader()
 			pid, _ := c.machine(victim)
 			silence := l.silence()
@@ -133,7 +133,7 @@ func TestMachineAnswersTooMuch(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer asker.Close()
-		for range rounds(engine, 1, 10) {
+		for range rounds(1, 10) {
 			silence := l.silence()
 			_, err := asker.Group(group).KV().Put(t.Context(), dev.LoudWord, nil, 0)
 			if client.HappenedOf(err) != client.Yes || !strings.Contains(fmt.Sprint(err), "too large") {

@@ -22,7 +22,7 @@ import (
 
 var (
 	long    = flag.Bool("long", false, "run the scenarios at full length")
-	times   = flag.Int("times", 0, "how often each fault is injected (0: each scenario's own number)")
+	times   = flag.Int("times", 0, "how often the scenarios with several rounds inject their fault (0: each scenario's own number)")
 	engines = flag.String("engine", "vsr,raft", "the engines to run on")
 	seed    = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the random numbers")
 	keep    = flag.Bool("keep", false, "keep the nodes' files even if no test fails")
@@ -87,7 +87,7 @@ func onlyLong(t *testing.T) {
 	}
 }
 
-// onVSR runs a scenario that only VSR promises to survive.
+// onVSR runs a scenario only for VSR.
 func onVSR(t *testing.T, scenario func(t *testing.T, engine string)) {
 	t.Parallel()
 	if !slices.Contains(strings.Split(*engines, ","), "vsr") {
@@ -112,18 +112,12 @@ func newRand(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(*seed, uint64(len(t.Name()))))
 }
 
-// rounds returns how often a fault is injected. Without the flag -long, VSR gets most of
-// the faults.
-func rounds(engine string, short, full int) int {
-	switch {
-	case *times > 0:
+// rounds returns how often a fault is injected.
+func rounds(short, full int) int {
+	if *times > 0 {
 		return *times
-	case *long:
-		return full
-	case engine != "vsr":
-		return max(2, short/3)
 	}
-	return short
+	return either(short, full)
 }
 
 // keptDir returns a new directory. It is removed at the end of the test, unless the test has

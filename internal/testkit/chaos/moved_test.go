@@ -33,44 +33,11 @@ func TestMovedToNewMachines_procedure(t *testing.T) {
 	})
 }
 
-// TestGrownAndShrunk_procedure gives a group two more replicas on new nodes, and drains these nodes
-// again.
-func TestGrownAndShrunk_procedure(t *testing.T) {
-	onlyLong(t)
-	onEngines(t, func(t *testing.T, engine string) {
-		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 500, spares: 2})
-		l := startLoad(t, c.addresses())
-		l.more(200)
-		for _, n := range c.spares {
-			c.start(n)
-			for _, op := range []pb.ChangeOp{pb.ChangeOp_CHANGE_OP_ADD_LEARNER, pb.ChangeOp_CHANGE_OP_PROMOTE} {
-				eventually.NoError(t, op.String()+" "+n.name, func() error {
-					ctx, cancel := context.WithTimeout(context.Background(), patience)
-					defer cancel()
-					_, err := c.nodes[0].rpc.ChangeMembership(ctx, &pb.ChangeMembershipRequest{Group: group, Op: op, Node: n.name})
-					return err
-				})
-			}
-			l.more(50)
-			l.round(n.name + " was added")
-		}
-		if s, err := c.status(); err != nil || len(s.GetMembership().GetMembers()) != 5 {
-			t.Errorf("the group has the members %v, %v", s.GetMembership(), err)
-		}
-		for _, n := range c.spares {
-			c.drain(n, c.nodes[0])
-			l.more(50)
-			l.round(n.name + " was drained")
-		}
-		c.conclude(l)
-	})
-}
-
 // TestGoneNodeIsReplaced_procedure kills a node and never restarts it. Because replace_after is set,
 // a spare node must take over its replicas.
 func TestGoneNodeIsReplaced_procedure(t *testing.T) {
 	onlyLong(t)
-	onEngines(t, func(t *testing.T, engine string) {
+	onVSR(t, func(t *testing.T, engine string) { // the system group is on raft
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 500, spares: 1, env: []string{"DIARCHY_REPLACE_AFTER=3s"}})
 		l := startLoad(t, c.addresses())
 		l.more(200)

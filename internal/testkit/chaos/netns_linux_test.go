@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // network gives each node its own network namespace. A bridge connects the namespaces. The
@@ -28,10 +29,10 @@ var networks atomic.Int32
 func newNetwork(t *testing.T) *network {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("only root can create network namespaces; TestCutStreams cuts links without them")
+		t.Skip("only root can create network namespaces")
 	}
 	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skipf("no ip program: %v; TestCutStreams cuts links without it", err)
+		t.Skipf("no ip program: %v", err)
 	}
 	k := int(networks.Add(1))
 	w := &network{t: t, cutter: "nft", id: fmt.Sprintf("dch%d-%d", os.Getpid()%100000, k), of: map[*node]int{}}
@@ -48,7 +49,7 @@ func newNetwork(t *testing.T) *network {
 		_ = exec.Command("ip", "link", "del", w.id).Run()
 	})
 	if err := w.make(); err != nil {
-		t.Skipf("no network namespaces here: %v; TestCutStreams cuts links without them", err)
+		t.Skipf("no network namespaces here: %v", err)
 	}
 	return w
 }
@@ -115,7 +116,8 @@ func (w *network) heal() {
 	}
 }
 
-// TestCutBetweenNamespaces drops the packets of real processes, including gossip.
+// TestCutBetweenNamespaces drops all packets between the leader and the other nodes, including
+// gossip. The other two must keep answering, and the leader must come back.
 func TestCutBetweenNamespaces(t *testing.T) {
 	onVSRFirst(t, func(t *testing.T, engine string) {
 		w := newNetwork(t)
@@ -128,6 +130,18 @@ func TestCutBetweenNamespaces(t *testing.T) {
 		for i, n := range c.nodes {
 			w.of[n] = i
 		}
-		cutAll(&c.cluster, w, engine, true)
+		l := startLoad(t, c.addresses())
+		l.more(100)
+		leader := c.leader()
+		for _, n := range c.others(leader) {
+			w.cut(leader, n)
+			w.cut(n, leader)
+		}
+		time.Sleep(either(1500*time.Millisecond, 8*time.Second)) // part of the fault: TCP retransmits ever more slowly
+		l.more(60)
+		w.heal()
+		l.more(30)
+		c.settled()
+		c.conclude(l)
 	})
 }

@@ -98,7 +98,7 @@ type secured struct {
 }
 
 func startSecured(t *testing.T, engine string) *secured {
-	s := &secured{agents: &agents{cluster: cluster{t: t}, tree: dev.NewTree(), of: map[*node]*agent{}}, dir: keptDir(t)}
+	s := &secured{agents: &agents{t: t, tree: dev.NewTree(), of: map[*node]*agent{}}, dir: keptDir(t)}
 	t.Cleanup(s.tree.Kill)
 	s.prepare(t, s.dir, options{engine: engine, gossip: "local", blocks: func(name string) string {
 		file := func(f string) string { return filepath.Join(s.dir, name, f) }

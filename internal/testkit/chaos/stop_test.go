@@ -18,7 +18,7 @@ func TestStopped(t *testing.T) {
 		l := startLoad(t, c.addresses())
 		l.more(100)
 		pause := either(3*time.Second, 10*time.Second)
-		for i := range rounds(engine, 2, 6) {
+		for i := range rounds(2, 6) {
 			victim, role := c.leader(), "leader"
 			if i%2 == 1 {
 				victim, role = c.others(victim)[0], "follower"
