@@ -301,3 +301,32 @@ func TestOpenGroupTimeoutSaysWhatIsMissing(t *testing.T) {
 		t.Errorf("OpenGroup on a closed node: %v", err)
 	}
 }
+
+// A handle remembers the window of the group that it was opened for.
+func TestGroupCreatedAgainWithASmallerWindow(t *testing.T) {
+	n, ctx := open(t, config(t.TempDir(), "n1", 1)), within(t)
+	spec := diarchy.GroupSpec{Name: "counts", Machine: "tally"}
+	g, err := diarchy.OpenGroup[string, int](ctx, n, spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	status, err := n.Framework().GroupStatus(ctx, spec.Name)
+	if err == nil {
+		err = n.Framework().DestroyGroup(ctx, spec.Name, spec.Name)
+	}
+	if status.Limits.SessionWindow = 1; err == nil {
+		_, err = n.Framework().CreateGroup(ctx, status.GroupSpec)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	var writing sync.WaitGroup
+	for i := range 6 {
+		writing.Go(func() {
+			if _, err := g.Propose(ctx, fmt.Sprint(i)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	writing.Wait()
+}

@@ -67,7 +67,7 @@ func (g *group) propose(ctx context.Context, command []byte) ([]byte, error) {
 // send executes one command in a session. sentBefore is true if a try before the last one may
 // have executed the command.
 func (g *group) send(ctx context.Context, s *session, command []byte) (r service.Receipt, sentBefore bool, err error) {
-	seq, ackedBelow, err := s.window.Enter(ctx, g.n.retrying.Done())
+	seq, _, err := s.window.Enter(ctx, g.n.retrying.Done())
 	if errors.Is(err, window.ErrClosed) {
 		return r, false, g.n.closed()
 	}
@@ -75,8 +75,9 @@ func (g *group) send(ctx context.Context, s *session, command []byte) (r service
 		return r, false, fmt.Errorf("group %q: %w: %w", g.name, err, engine.ErrDeadline.Because("%d commands are in flight, and this one was not sent", g.window))
 	}
 	defer s.window.Leave(seq)
-	c := service.Command{Data: command, Session: service.Session{ID: s.id, Seq: seq, AckedBelow: ackedBelow}}
+	c := service.Command{Data: command, Session: service.Session{ID: s.id, Seq: seq}}
 	sentBefore, err = g.n.persist(ctx, true, func() (err error) {
+		c.Session.AckedBelow = s.window.AckedBelow() // a full window has room once it hears of the earlier commands
 		r, err = g.n.Framework().Propose(ctx, g.name, c)
 		return err
 	})
