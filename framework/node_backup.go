@@ -114,7 +114,7 @@ func (n *Node) Restore(ctx context.Context, group string, r io.Reader, o service
 		return service.SnapshotReport{}, err
 	}
 	rep, err := restore()
-	return rep, n.router.clientError(err)
+	return rep, n.router.lastError(t, err)
 }
 
 // restore restores a backup on the leader. The backup is checked and stored (staged)

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"golang.org/x/sync/singleflight"
 )
@@ -46,6 +47,8 @@ func (cc *catalogueClient) resolve(ctx context.Context, name string) (target, er
 		return target{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet, so it does not know whether group %q exists", name)
 	case cc.views.get().state.Cluster == (engine.UUID{}):
 		return target{}, engine.ErrNoQuorum.Because("this node has not seen the catalogue yet, so it does not know whether group %q exists", name)
+	case !isNewest && ctx.Err() != nil:
+		return target{}, engine.ErrDeadline.Because("this node has not heard of a group %q, and the time ran out before it could ask whether that is new", name)
 	case !isNewest:
 		return target{}, engine.ErrNoQuorum.Because("this node has not heard of a group %q, but it does not reach the leader of the system group, so the group may be new", name)
 	}
@@ -54,11 +57,14 @@ func (cc *catalogueClient) resolve(ctx context.Context, name string) (target, er
 
 // confirmEnded returns err, unless that wrongly says that a history has ended. The history may
 // belong to a new group of the target's name, of which this node has not heard.
-func (cc *catalogueClient) confirmEnded(ctx context.Context, t target, err error) error {
-	if !errors.Is(err, engine.ErrOtherHistory) || t.info.System {
+func (cc *catalogueClient) confirmEnded(ctx context.Context, t target, history engine.UUID, err error) error {
+	if !errors.Is(err, engine.ErrOtherHistory) || t.info.System || history == replica.FirstHistory(t.info.ID) || t.local != nil && t.local.HasHad(history) {
 		return err
 	}
-	if !cc.fetch(ctx) {
+	switch fetched := cc.fetch(ctx); {
+	case !fetched && ctx.Err() != nil:
+		return engine.ErrDeadline.Because("group %q has another history here, and the time ran out before this node could ask whether it is behind", t.info.Name)
+	case !fetched:
 		return engine.ErrNoQuorum.Because("group %q has another history here, but this node does not reach the leader of the system group, so it may be behind", t.info.Name)
 	}
 	if now, ok := cc.router.lookup(t.info.Name); ok && now.info.ID != t.info.ID {
@@ -226,13 +232,7 @@ func (cc *catalogueClient) fetchNow() fetchResult {
 // renew fetches the newest catalogue from the system group's leader, within
 // CallTimeout. It reports whether it has got it.
 func (cc *catalogueClient) renew(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, cc.cfg.CallTimeout)
-	defer cancel()
-	t, err := cc.router.target(cc.identity.systemID(), service.SystemGroup)
-	if err != nil {
-		return false
-	}
-	a, err := cc.router.query(ctx, t, service.ReadQuery{Consistency: service.Linearizable})
+	a, err := cc.read(ctx)
 	if err != nil {
 		return false
 	}
@@ -241,6 +241,29 @@ func (cc *catalogueClient) renew(ctx context.Context) bool {
 		cc.views.offer(cc.replicas.systemIncarnation(), s)
 	}
 	return err == nil
+}
+
+func (cc *catalogueClient) read(ctx context.Context) (service.Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, cc.cfg.CallTimeout)
+	defer cancel()
+	t, err := cc.router.target(cc.identity.systemID(), service.SystemGroup)
+	if err != nil {
+		return service.Answer{}, err
+	}
+	return cc.router.query(ctx, t, service.ReadQuery{Consistency: service.Linearizable})
+}
+
+// hasDestroyed says of a group that a view lacks whether it was probably destroyed, and not lost. A
+// catalogue that has got past the command that created a group loses it only when its history changes.
+func (cc *catalogueClient) hasDestroyed(ctx context.Context, v *catalogueView, created uint64) bool {
+	if v.state.MayBeDestroyed(created) {
+		return true
+	}
+	if created == 0 || created > v.state.Number || v.incarnation != 0 {
+		return false
+	}
+	a, err := cc.read(ctx)
+	return err == nil && a.Token.History == replica.FirstHistory(cc.identity.systemID())
 }
 
 const viewWait = 20 * time.Second

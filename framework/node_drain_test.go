@@ -279,3 +279,18 @@ func TestReplaceAmongAsManyVotersAsVSRHasRoomFor(t *testing.T) {
 		}
 	})
 }
+
+func TestLearnerIsReplacedByALearner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id}, Replicas: 1})
+		r.must(err)
+		r.must(nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: AddLearner, Node: "n2"}))
+		r.must(nodes[0].Replace(r.ctx(time.Minute), "notes", "n2", "n3", false))
+		s, err := nodes[0].GroupStatus(r.ctx(5*time.Second), "notes")
+		if _, moved := s.Membership.Find(nodes[2].id); err != nil || !moved || s.Membership.Voters() != 1 {
+			t.Errorf("the members are %v: %v", s.Membership, err)
+		}
+	})
+}

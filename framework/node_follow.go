@@ -183,7 +183,7 @@ func (n *Node) followError(ctx context.Context, t target, seen engine.UUID, err 
 		return engine.ErrNoSuchGroup.Because("group %q was destroyed", t.info.Name)
 	}
 	if seen != (engine.UUID{}) { // a wait that has timed out needs the right error too
-		err = n.catalogue.confirmEnded(context.WithoutCancel(ctx), t, err)
+		err = n.catalogue.confirmEnded(context.WithoutCancel(ctx), t, seen, err)
 	}
 	return n.router.clientError(err)
 }

@@ -119,7 +119,16 @@ func TestCutOffNodeKnowsNothingOfNewGroups(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(3)
 		r.create(nodes[0], "notes", 3)
-		r.propose(nodes[0], "notes", "x")
+		var ended []Token
+		for range 2 {
+			ended = append(ended, r.propose(nodes[0], "notes", "x").Token)
+			var archive bytes.Buffer
+			_, err := nodes[0].Backup(r.ctx(10*time.Second), "notes", &archive)
+			r.must(err)
+			_, err = nodes[0].RestoreBackup(r.ctx(10*time.Second), "notes", &archive)
+			r.must(err)
+			time.Sleep(time.Second) // in the bubble: every replica has been in each history
+		}
 		old := r.propose(nodes[0], "notes", "y").Token
 		system := r.leaderOf(nodes[0], "system")
 		n := nodes[slices.IndexFunc(nodes, func(n *rigNode) bool { return n.id != system })]
@@ -139,6 +148,11 @@ func TestCutOffNodeKnowsNothingOfNewGroups(t *testing.T) {
 		for i, err := range []error{read, batched, wait, unknown} {
 			if !errors.Is(err, engine.ErrNoQuorum) {
 				t.Errorf("request %d: %v", i, err)
+			}
+		}
+		for _, token := range ended { // it needs nobody for those that it has seen end
+			if _, err := n.Query(r.ctx(time.Minute), "notes", ReadQuery{Consistency: Stale, After: token}); !errors.Is(err, engine.ErrOtherHistory) {
+				t.Errorf("after %v: %v", token, err)
 			}
 		}
 	})

@@ -53,9 +53,9 @@ func TestMoveEndsWhenItsNewNodeIsGone(t *testing.T) {
 		}
 		r.create(nodes[0], "other", 1) // the catalogue has a leader among the three
 		time.AfterFunc(30*time.Second, func() { r.miss(nodes[3]) })
-		ctx := r.ctx(5 * time.Minute)
-		if _, err := nodes[0].DrainNode(ctx, service.DrainRequest{Node: "n3"}); err == nil || ctx.Err() != nil {
-			t.Errorf("the move ended with %v, and its time: %v", err, ctx.Err())
+		ctx, began := r.ctx(5*time.Minute), time.Now()
+		if _, err := nodes[0].DrainNode(ctx, service.DrainRequest{Node: "n3"}); err == nil || ctx.Err() != nil || time.Since(began) < 30*time.Second {
+			t.Errorf("the move ended with %v after %v in the bubble", err, time.Since(began))
 		}
 	})
 }

@@ -343,16 +343,20 @@ const votersMany = 7
 // replace makes one membership step after another, until the new replica is a voter and the
 // old replica is no longer a member.
 func (mv *mover) replace(ctx context.Context, t target, old, fresh engine.NodeID, force bool) error {
+	wasLearner := false // then the new replica stays one
 	for {
 		gs, err := mv.awaitStableStatus(ctx, t)
 		if err != nil {
 			return mv.router.clientError(err)
 		}
+		if m, member := gs.Membership.Find(old); member {
+			wasLearner = m.Suffrage == engine.Learner
+		}
 		step, done, err := mv.views.get().nextStep(&gs, old, fresh)
 		switch {
 		case err != nil:
 			return mv.router.clientError(err)
-		case done:
+		case done, wasLearner && step.Op == engine.Promote:
 			return mv.router.clientError(mv.recordPlacement(ctx, t, old, fresh))
 		}
 		mv.log.Info("replacing a replica", "group", t.info.Name, "old", old, "new", fresh, "step", step.Op, "of", step.Node)

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -67,7 +68,10 @@ func (pl *planner) moveAway(ctx context.Context, g *catalogue.Group, from engine
 	to, err := known.destination(g, from, shrink)
 	gs := pl.mover.survey.statusOf(ctx, &g.GroupInfo)
 	_, member := gs.Membership.Find(from)
+	learner := slices.IndexFunc(gs.Membership.Members, func(m engine.Member) bool { return m.Suffrage == engine.Learner })
 	switch {
+	case !member && learner >= 0 && gs.Membership.Voters() == votersMany-1: // see there; the new replica has no vote yet
+		to = gs.Membership.Members[learner].ID
 	case !member && gs.Leader != "" && gs.Membership.Committed: // an interrupted change has left the replica
 		return "", pl.mover.change(ctx, g.Name, service.ChangeRequest{Op: engine.Remove, Node: string(from), BasedOn: gs.Membership.ID})
 	case err != nil:

@@ -33,7 +33,7 @@ func (n *Node) Query(ctx context.Context, group string, q service.ReadQuery) (a 
 	t, err := n.catalogue.resolve(ctx, group)
 	if err == nil {
 		a, err = n.router.query(ctx, t, q)
-		err = n.catalogue.confirmEnded(ctx, t, err)
+		err = n.catalogue.confirmEnded(ctx, t, q.After.History, err)
 	}
 	if ended != nil {
 		ended(service.Stages{}, err)
@@ -89,7 +89,9 @@ func (n *Node) confirmingEnds(ctx context.Context, t target, b readBatch) readBa
 			b.done(i, a, err)
 			return
 		}
-		go func() { b.done(i, service.Answer{}, n.catalogue.confirmEnded(ctx, t, err)) }()
+		go func() {
+			b.done(i, service.Answer{}, n.catalogue.confirmEnded(ctx, t, b.requests[i].After.History, err))
+		}()
 	}}
 }
 
@@ -149,7 +151,7 @@ func anyReplica[T any](ctx context.Context, r *router, t target, ask func(contex
 		case got := <-replies:
 			asked--
 			if got.err == nil || ctx.Err() != nil || !(failure{err: got.err, forwarded: true}).mayRetry() {
-				return got.out, r.clientError(got.err)
+				return got.out, r.lastError(t, got.err)
 			}
 			err = got.err
 		}

@@ -171,7 +171,7 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *catalogueView, r 
 		return
 	}
 	g := v.byID[r.id]
-	if g == nil && v.hasDestroyed(record) {
+	if g == nil && rc.catalogue.hasDestroyed(ctx, v, record.Created) {
 		rc.log.Warn("the catalogue does not have this group: it was probably destroyed while this node was away, so its replica is stopped and its data kept",
 			"group", record.Group.Name, "in", rc.dir.groupPath(r.id))
 		rc.retire(ctx, r, record)

@@ -139,6 +139,9 @@ func (d *dataDir) claim(id engine.NodeID, name string) (nodeRecord, error) {
 	named := r.Name != ""
 	r.Name = name
 	if !named || !d.copyIsEqual(d.join(nodeFile)) {
+		if _, err := d.readNodeRecord(d.join(nodeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			d.log.Warn("a damaged file is restored from its copy", "err", err)
+		}
 		if err := d.writeNodeRecord(r); err != nil && !named {
 			return r, err
 		}

@@ -7,7 +7,6 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/notify"
 )
 
@@ -45,14 +44,6 @@ func (v *catalogueView) newerThan(incarnation uint32, number uint64) bool {
 	return v.state.Number > number
 }
 
-// hasDestroyed says of a group that the view lacks whether it was probably destroyed, and not lost. A
-// catalogue that has got past a group's creation loses it only by a recovery, or by an earlier
-// release's restore.
-func (v *catalogueView) hasDestroyed(r groupRecord) bool {
-	return v.state.MayBeDestroyed(r.Created) ||
-		r.Group.Level >= level.CatalogueStays && v.incarnation == 0 && r.Created != 0 && r.Created <= v.state.Number
-}
-
 // nodeName is a node's name for messages, or its id if the name is unknown.
 func (v *catalogueView) nodeName(id engine.NodeID) string {
 	if n := v.nodes[id]; n != nil {
@@ -65,6 +56,7 @@ func (v *catalogueView) nodeName(id engine.NodeID) string {
 type views struct {
 	now     atomic.Pointer[catalogueView]
 	mu      sync.Mutex
+	early   *catalogueView // the newest that offerApplied has held back
 	changed *notify.Signal
 }
 
@@ -78,23 +70,34 @@ func (vs *views) get() *catalogueView   { return vs.now.Load() }
 func (vs *views) wait() <-chan struct{} { return vs.changed.Wait() }
 
 // offer stores a view if it is newer than the present one.
-func (vs *views) offer(incarnation uint32, s *catalogue.State) bool {
+func (vs *views) offer(incarnation uint32, s *catalogue.State) {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
-	if have := vs.get(); incarnation < have.incarnation || incarnation == have.incarnation && s.Number <= have.state.Number {
-		return false
+	if e := vs.early; e != nil && e.incarnation == incarnation {
+		if vs.early = nil; e.state.Number > s.Number {
+			s = e.state
+		}
 	}
-	vs.now.Store(newCatalogueView(incarnation, s))
-	vs.changed.Raise()
-	return true
+	vs.store(incarnation, s)
 }
 
 // offerApplied is offer for the states that this node's replica of the system group goes through. After a
 // recovery, its replay begins with old states, by which the node would start destroyed groups again. So
 // the first view of a new incarnation must come from the leader (see catalogueClient.follow).
 func (vs *views) offerApplied(incarnation uint32, s *catalogue.State) {
-	if incarnation <= vs.get().incarnation {
-		vs.offer(incarnation, s)
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	if incarnation > vs.get().incarnation {
+		vs.early = &catalogueView{incarnation: incarnation, state: s}
+		return
+	}
+	vs.store(incarnation, s)
+}
+
+func (vs *views) store(incarnation uint32, s *catalogue.State) {
+	if have := vs.get(); incarnation > have.incarnation || incarnation == have.incarnation && s.Number > have.state.Number {
+		vs.now.Store(newCatalogueView(incarnation, s))
+		vs.changed.Raise()
 	}
 }
 

@@ -170,7 +170,8 @@ func TestReplayAfterARecoveryDoesNotTakeTheViewBack(t *testing.T) {
 		number, want uint64
 	}{
 		{vs.offerApplied, 5, 20},
-		{func(i uint32, s *catalogue.State) { vs.offer(i, s) }, 18, 18}, // from the leader; two commands are lost
+		{vs.offerApplied, 18, 20},
+		{vs.offer, 17, 18}, // from the leader, a moment ago; two commands are lost
 		{vs.offerApplied, 6, 18},
 		{vs.offerApplied, 19, 19},
 	} {

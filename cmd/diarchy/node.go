@@ -49,18 +49,20 @@ func drain(ctx context.Context, cmd *cobra.Command, t *target, r *pb.DrainNodeRe
 			return err
 		case r.Cancel:
 			return done(cmd, map[string]string{"stays": r.GetNode()}, "%s stays and gets new replicas again", r.GetNode())
-		case s.GetDone():
+		}
+		if s.GetGroup() != "" {
+			moves = append(moves, move{s.GetGroup(), s.GetTo()})
+			what := "the replica of " + s.GetGroup() + " has moved to " + s.GetTo()
+			if s.GetTo() == "" {
+				what = s.GetGroup() + " has one replica fewer"
+			}
+			if !jsonOutput(cmd) {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s; %d left\n", what, s.GetLeft())
+			}
+		}
+		if s.GetDone() {
 			return done(cmd, map[string]any{"gone": r.GetNode(), "moved": moves},
 				"%s has left the cluster for good; its data directory is not needed any more", r.GetNode())
 		}
-		moves = append(moves, move{s.GetGroup(), s.GetTo()})
-		if jsonOutput(cmd) {
-			continue
-		}
-		what := "the replica of " + s.GetGroup() + " has moved to " + s.GetTo()
-		if s.GetTo() == "" {
-			what = s.GetGroup() + " has one replica fewer"
-		}
-		fmt.Fprintf(cmd.OutOrStdout(), "%s; %d left\n", what, s.GetLeft())
 	}
 }

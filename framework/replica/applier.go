@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -277,8 +276,11 @@ func (a *applier) reloadFromSnapshot(gone *engine.CompactedError) error {
 	if err == nil {
 		_ = r.Close()
 	}
-	if err != nil || at <= a.at {
-		return fmt.Errorf("entries after %d %s (%w; %v)", a.at, NotCovered, gone, cmp.Or[any](err, "the newest is too old"))
+	switch {
+	case err != nil && !errors.Is(err, engine.ErrNoSnapshot):
+		return fmt.Errorf("open snapshot: %w", err)
+	case at <= a.at:
+		return fmt.Errorf("entries after %d %s: %w", a.at, NotCovered, gone)
 	}
 	return a.reload()
 }
@@ -371,6 +373,11 @@ const (
 	backoffMax  = 10 * time.Second
 	steadyAfter = 30 * time.Second
 )
+
+// FirstHistory is a group's history until it is restored or recovered.
+func FirstHistory(group engine.UUID) engine.UUID {
+	return firstHistory(engine.GroupIdentity{ID: group})
+}
 
 // firstHistory is the history that a group starts with.
 func firstHistory(g engine.GroupIdentity) engine.UUID {

@@ -57,6 +57,14 @@ func (g *Group) awaitReadIndex(ctx context.Context) error {
 
 // awaitToken waits until the client's own writes are applied on this replica.
 func (g *Group) awaitToken(ctx context.Context, t service.Token) error {
+	if g.sameHistory(t.History) != nil { // the replay, or an entry that is known to be committed, may begin that history
+		if err := g.awaitApplied(ctx, g.checkHalted); err != nil {
+			return err
+		}
+		limited, cancel := context.WithTimeout(ctx, g.patience())
+		defer cancel()
+		_ = g.a.progress.waitAt(limited, max(g.consensus.status().Commit, g.a.ring.committed()))
+	}
 	if err := g.checkEnded(ctx, t); err != nil {
 		return err
 	}

@@ -18,12 +18,23 @@ type appliedProgress struct {
 	time     int64
 	history  engine.UUID
 	begunAt  uint64        // the first number that this replica has published in the history
+	former   []engine.UUID // the last histories that this replica has had before, since it was opened
 	known    bool          // the replica has loaded its state, so number and history are its own
 	moved    chan struct{} // closed when number or history change; nil while no subscriber waits
 	byAt     waitList
 	byNumber waitList
 	ended    bool
 	awaited  func() // called when a goroutine begins to wait
+}
+
+const formerMax = 16
+
+// HasHad reports whether this replica remembers a history as one of its own that has ended.
+func (g *Group) HasHad(history engine.UUID) bool {
+	p := &g.a.progress
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Contains(p.former, history)
 }
 
 func (p *appliedProgress) init(history engine.UUID) { p.history = history }
@@ -39,7 +50,7 @@ func (p *appliedProgress) set(at engine.Position, number uint64, time int64, his
 	p.mu.Lock()
 	if at >= p.at {
 		if history != p.history {
-			p.begunAt = number
+			p.begunAt, p.former = number, append(p.former[max(0, len(p.former)-formerMax+1):], p.history)
 		}
 		if p.moved != nil && (!p.known || number != p.number || history != p.history) {
 			close(p.moved)

@@ -53,8 +53,6 @@ const (
 	BackupIDs = 3
 	// RaftStock: groups on raft may have the option "stock".
 	RaftStock = 3
-	// CatalogueStays: no node replaces the catalogue by a backup.
-	CatalogueStays = 3
 )
 
 // Check returns an error if this release does not support the given level. The error begins
