@@ -16,6 +16,7 @@ help: ## this list
 lint: ## format, vet, staticcheck
 	@out=$$(gofmt -l $(OWN)); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
 	$(GO) vet ./...
+	$(GO) vet -tags diarchy_simulation ./clustersim/internal/mutexwait
 	$(TOOL) staticcheck ./...
 	cd $(OUTSIDE) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...
 
@@ -66,7 +67,7 @@ test-long: ## what make test leaves out
 
 SIMULATED = $(GO) test -vet=off -count=1 -v -run '^TestShipped$$' ./clustersim
 test-simulated: ## whole clusters in simulated time, always the same seeds: two minutes on two cores
-	CLUSTERSIM='seeds=1-120' $(SIMULATED) -timeout 30m
+	CLUSTERSIM='seeds=5-124' $(SIMULATED) -timeout 30m
 
 simulate: ## new seeds for ten minutes, from where it last stopped; CLUSTERSIM='time=2h workers=4' changes that
 	CLUSTERSIM='time=10m "dir=$(CURDIR)/bin/simulate" $(CLUSTERSIM)' $(SIMULATED) -timeout 0

@@ -12,7 +12,7 @@ import (
 // Engine is an engine that the simulated groups use.
 type Engine struct {
 	Name string
-	// Driver must keep its files on engine.Config.FS, and reach other nodes through
+	// Driver must keep its files on engine.Config.Storage, and reach other nodes through
 	// engine.Config.Streams.
 	Driver engine.Driver
 	// Options draws the options of a group. Small limits make rare paths common. It may be nil.

@@ -34,10 +34,7 @@ func files(n *node, l *look) (excess string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	groups, err := n.Agent().Node().Groups(ctx)
-	if err != nil {
-		return "" // after a disaster; otherwise the operator has just had an answer
-	}
+	groups, _ := n.Agent().Node().Groups(ctx) // a node always lists what it knows
 	const all = world.DataDir + "/groups"
 	for _, entry := range n.list(all) {
 		id, err := engine.ParseUUID(entry.Name())
@@ -46,7 +43,7 @@ func files(n *node, l *look) (excess string) {
 		}
 		i := slices.IndexFunc(groups, func(g service.GroupInfo) bool { return g.ID == id })
 		removed := bytes.Contains(n.Computer.Disk.FS().Bytes(path.Join(all, entry.Name(), "group.json")), []byte(`"removed": true`))
-		if i < 0 && !removed && !l.ledger.Expected(service.SystemGroup, ledger.Disaster, ledger.Recover, ledger.Restore) {
+		if i < 0 && !removed && !l.ledger.Expected(service.SystemGroup, ledger.Recover) {
 			return "the directory of a destroyed group, " + path.Join(all, entry.Name())
 		}
 		if i < 0 {

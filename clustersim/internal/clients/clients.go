@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 )
@@ -65,9 +64,13 @@ func drawMix(r *rand.Rand, groups int) mix {
 		pause: plan.Spread(r, 60*time.Millisecond, 600*time.Millisecond) * time.Duration(groups),
 		reads: plan.Between(r, 1, 6), burstIn: plan.OneOf(r, 10, 30, 1000), bulk: plan.OneOf(r, 0, 0, 0, 4, 12), followers: plan.OneOf(r, 1, 1, 2, 2, 3, len(ways)),
 	}
-	if r.IntN(3) == 0 {
+	switch r.IntN(3) {
+	case 0:
 		m.quietFrom = time.Now().Add(plan.Between(r, time.Second, plan.Length))
 		m.quietUntil = m.quietFrom.Add(plan.Between(r, 3*time.Second, 15*time.Second))
+	case 1: // for good, so that no later snapshot helps a replica that is stuck
+		m.quietFrom = time.Now().Add(plan.Between(r, plan.Length/3, plan.Length))
+		m.quietUntil = m.quietFrom.Add(plan.Length)
 	}
 	return m
 }
@@ -146,17 +149,10 @@ func (c *Clients) Stop() {
 }
 
 func (c *Clients) finish(g *group) {
-	l, limit := c.w.Ledger, patience
-	mayBeDown := l.Expected(g.name, ledger.Disaster, ledger.ReportedLoss) || l.Expected("system", ledger.Disaster)
-	if mayBeDown {
-		limit = 3 * time.Second
-	}
-	ctx, cancel := context.WithTimeout(c.life, limit)
+	ctx, cancel := context.WithTimeout(c.life, patience)
 	defer cancel()
 	fail := func(check, format string, args ...any) {
-		if !mayBeDown {
-			l.Fail(g.name, check, "%s, %s after the cluster has come back: %s", g.name, limit, fmt.Sprintf(format, args...))
-		}
+		c.w.Fail(check, "%s, %s after the cluster has come back: %s", g.name, patience, fmt.Sprintf(format, args...))
 	}
 	idle := make(chan struct{})
 	c.running.Go(func() { g.users.Wait(); close(idle) })

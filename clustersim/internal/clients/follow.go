@@ -118,8 +118,10 @@ func (f *follower) tail() error {
 func (j *judge) tailed(c *call, needs client.Token, got client.Entry) {
 	path := j.l.From(needs.History, needs.Number-1)
 	switch at := text(client.Token{History: got.History, Number: got.Number}); {
-	case got.History != needs.History || len(path) < 2:
+	case got.History != needs.History:
 		j.fail(c, checkTail, "needs %s, and got %s", text(needs), at)
+	case len(path) < 2:
+		j.fail(c, checkTail, "got %s, but that history has no command after number %d", at, needs.Number-1)
 	case got.Number != path[1].Number || !bytes.Equal(got.Data, path[1].Command) || got.Time.UnixNano() != path[1].Time:
 		j.fail(c, checkTail, "needs %s, and got %s with the time %d and the command %.40q", path[1], at, got.Time.UnixNano(), got.Data)
 	}

@@ -120,7 +120,7 @@ func (j *judge) beginWrite(ctx context.Context, u *user, w *write) *call {
 }
 
 func (j *judge) fail(c *call, check, format string, args ...any) {
-	j.l.Fail(c.group, check, "%s %s", c, fmt.Sprintf(format, args...))
+	j.w.Fail(check, "%s %s", c, fmt.Sprintf(format, args...))
 }
 
 // ended puts a call into the trace. The caller holds mu.
@@ -273,7 +273,7 @@ func (j *judge) surelyExists(c *call) bool {
 	for group := range c.floors {
 		served = served || group.Name == c.group
 	}
-	return served && !j.l.Expected(c.group, ledger.Destroy, ledger.Disaster) && !j.l.Expected("system", ledger.Recover, ledger.Disaster)
+	return served && !j.l.Expected(c.group, ledger.Destroy) && !j.l.Expected("system", ledger.Recover)
 }
 
 // surelyLasts reports whether a history has served, and no later one has begun. After a recovery
@@ -281,5 +281,5 @@ func (j *judge) surelyExists(c *call) bool {
 func (j *judge) surelyLasts(group string, id ledger.ID) bool {
 	all := j.l.Histories(group)
 	return len(all) > 0 && all[len(all)-1] == id && j.l.Acknowledged(id) > 0 &&
-		!j.l.Expected(group, ledger.Recover) && !j.l.Expected("system", ledger.Recover, ledger.Disaster)
+		!j.l.Expected(group, ledger.Recover) && !j.l.Expected("system", ledger.Recover)
 }

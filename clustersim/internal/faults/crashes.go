@@ -21,11 +21,11 @@ func crashes() []world.Kind {
 	kind := func(name string, oneIn, most int, do func(context.Context, *world.World, *rand.Rand)) world.Kind {
 		return world.Kind{Kind: plan.Kind{Name: name, OneIn: oneIn, Most: most, Shortest: 50 * time.Millisecond, Longest: 10 * time.Second}, Do: do}
 	}
-	ahead := kind("crash of a leader that is ahead", 4, 3, crashLeaderAhead)
-	ahead.Shortest = 2 * time.Second
+	ahead := kind("crash of a leader that is ahead", 3, 4, crashLeaderAhead)
+	ahead.Shortest, ahead.Longest = 1500*time.Millisecond, 4*time.Second
 	aimed := kind("crash at the disk", 3, 5, crashAtTheDisk)
 	aimed.Shortest = time.Second
-	behind := kind("return after a long time", 3, 2, returnLate)
+	behind := kind("return after a long time", 2, 3, returnLate)
 	behind.Shortest, behind.Longest = 4*time.Second, 25*time.Second
 	return []world.Kind{
 		kind("crash", 3, 4, func(ctx context.Context, w *world.World, r *rand.Rand) { crashFor(ctx, w, r, anyRunning(w, r)) }),
@@ -33,7 +33,7 @@ func crashes() []world.Kind {
 		kind("crash of several", 4, 2, crashSeveral),
 		kind("crashes during the start", 5, 2, crashDuringStart),
 		ahead, aimed, behind,
-		{Kind: plan.Kind{Name: "images of power cuts", OneIn: 2, Most: 1, Early: true}, Do: examineImages},
+		{Kind: plan.Kind{Name: "images of power cuts", OneIn: 1, Most: 1, Early: true}, Do: examineImages},
 		{Kind: plan.Kind{Name: "crash while the cluster forms", OneIn: 6, Most: 3, Early: true}, Do: crashWhileForming},
 	}
 }

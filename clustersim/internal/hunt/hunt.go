@@ -5,6 +5,7 @@ package hunt
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -325,7 +326,7 @@ func (h *hunt) check(err error) bool {
 	if err != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if !h.broken {
+		if !h.broken && (h.time == 0 || !errors.Is(err, errInterrupted)) {
 			h.t.Errorf("the hunt cannot go on: %v", err)
 		}
 		h.broken = true

@@ -58,7 +58,8 @@ func (r runner) run(p plan.Plan) (outcome, error) {
 
 	cmd := exec.Command(r.program, "-test.run="+r.pattern)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = packageDir, out, out
-	cmd.Env = append(cmd.Environ(), workerVariable+"="+r.call, "GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=1GiB", "GODEBUG=gcshrinkstackoff=1", "GOTRACEBACK=single")
+	cmd.Env = append(cmd.Environ(), workerVariable+"="+r.call, "GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=1GiB", "GOTRACEBACK=single",
+		"GODEBUG=gcshrinkstackoff=1,"+os.Getenv("GODEBUG")) // stacks that shrink would be copied again and again
 	in, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()

@@ -14,7 +14,6 @@ import (
 
 	"github.com/diarchy/diarchy/clustersim/internal/mutexwait"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
-	_ "github.com/diarchy/diarchy/internal/testkit/onethread" // as every package with bubbles
 )
 
 // A worker is a process of the test program that carries out one plan. Engines and planted faults

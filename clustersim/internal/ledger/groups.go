@@ -15,12 +15,6 @@ const (
 	Destroy
 	Restore
 	Recover
-	// Disaster is a fault beyond the fault model, such as the loss of a majority's disks. The group
-	// may stay down or vanish. It must still not go on in the same history without its commands.
-	Disaster
-	// ReportedLoss means that the cluster has said that the group has lost or may have lost
-	// commands, within a history. Nothing is checked in that group any more.
-	ReportedLoss
 	events
 )
 
@@ -76,19 +70,6 @@ func (l *Ledger) Identity(id ID) engine.GroupIdentity {
 	return engine.GroupIdentity{}
 }
 
-// Fail reports a failed check of a group, unless the group has a ReportedLoss.
-func (l *Ledger) Fail(name, check, format string, args ...any) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.failIn(name, check, format, args...)
-}
-
-func (l *Ledger) failIn(name, check, format string, args ...any) {
-	if l.group(name).expected[ReportedLoss] == 0 {
-		l.fail(check, format, args...)
-	}
-}
-
 func (l *Ledger) group(name string) *group {
 	if l.groups[name] == nil {
 		l.groups[name] = &group{}
@@ -101,10 +82,10 @@ func (l *Ledger) enter(m *Machine, of engine.GroupIdentity, id ID) *history {
 	if h := l.histories[id]; h != nil {
 		return h
 	}
-	h, g := &history{id: id, group: of, first: m.at, path: l.entries[:1:1]}, l.group(m.group)
+	h, g := &history{id: id, group: of, path: l.entries[:1:1]}, l.group(m.group)
 	l.histories[id], g.histories = h, append(g.histories, h)
 	if lacks := g.unexplained(of); lacks != "" && g.expected[Create] > 0 { // the cluster makes groups of its own, to verify backups
-		l.failIn(m.group, Caused, "%s is in the new history %x, which no %s explains", m, id[:4], lacks)
+		l.fail(Caused, "%s is in the new history %x, which no %s explains", m, id[:4], lacks)
 	}
 	return h
 }

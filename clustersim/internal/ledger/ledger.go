@@ -62,7 +62,6 @@ func (e *Entry) ancestor(depth int) *Entry {
 type history struct {
 	id    ID
 	group engine.GroupIdentity
-	first *Entry   // the earliest state in which a machine was
 	path  []*Entry // from the root on
 	acked uint64
 }
@@ -112,17 +111,6 @@ func (l *Ledger) At(id ID, number uint64) *Entry {
 	return nil
 }
 
-// First returns the earliest state in which a machine of a history was, or nil. After a restore it
-// is the state of the backup.
-func (l *Ledger) First(id ID) *Entry {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if h := l.histories[id]; h != nil {
-		return h.first
-	}
-	return nil
-}
-
 // Has reports whether a history has an entry, and so all commands before it.
 func (l *Ledger) Has(id ID, e *Entry) bool { return e != nil && l.At(id, e.Number) == e }
 
@@ -157,7 +145,7 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 	for _, e := range m.at.children {
 		if e.Number == c.Index && e.Time == c.Time && e.version == m.version && bytes.Equal(e.Command, c.Data) {
 			if !bytes.Equal(e.result.Value, result.Value) || e.result.Err != result.Err {
-				l.failIn(m.group, Agree, "%s has the result %q %q for %s, another replica had %q %q", m, result.Value, result.Err, e, e.result.Value, e.result.Err)
+				l.fail(Agree, "%s has the result %q %q for %s, another replica had %q %q", m, result.Value, result.Err, e, e.result.Value, e.result.Err)
 			}
 			return e
 		}
@@ -171,9 +159,9 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 	l.trace.Printf(trace.Input, m.group, "#%d follows #%d: number %d, time %d, command %q", e.serial, m.at.serial, e.Number, e.Time, e.Command)
 	switch {
 	case e.Number <= m.at.Number:
-		l.failIn(m.group, Agree, "%s was given %s after %s", m, e, m.at)
+		l.fail(Agree, "%s was given %s after %s", m, e, m.at)
 	case e.Time < m.at.Time:
-		l.failIn(m.group, Time, "%s was given %s with a time %d ns before that of %s", m, e, m.at.Time-e.Time, m.at)
+		l.fail(Time, "%s was given %s with a time %d ns before that of %s", m, e, m.at.Time-e.Time, m.at)
 	}
 	return e
 }
@@ -182,9 +170,6 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 // holds mu.
 func (l *Ledger) place(m *Machine) {
 	h := m.history
-	if m.at.depth < h.first.depth {
-		h.first = m.at
-	}
 	var beyond []*Entry
 	e := m.at
 	for ; e.depth >= len(h.path); e = e.Parent {
@@ -199,9 +184,9 @@ func (l *Ledger) place(m *Machine) {
 		e = e.Parent
 	}
 	if other := h.path[e.depth]; other.Number <= h.acked {
-		l.failIn(m.group, NotLost, "%s has executed %s in the place of %s, but commands up to %d were acknowledged", m, e, other, h.acked)
+		l.fail(NotLost, "%s has executed %s in the place of %s, but commands up to %d were acknowledged", m, e, other, h.acked)
 	} else {
-		l.failIn(m.group, Agree, "%s has executed %s in the place of %s", m, e, other)
+		l.fail(Agree, "%s has executed %s in the place of %s", m, e, other)
 	}
 }
 
@@ -211,6 +196,6 @@ func (l *Ledger) compare(m *Machine, digest []byte) {
 	if m.at.digest == nil {
 		m.at.digest = digest
 	} else if !bytes.Equal(m.at.digest, digest) {
-		l.failIn(m.group, Agree, "%s has the digest %x at %s, another replica had %x", m, digest, m.at, m.at.digest)
+		l.fail(Agree, "%s has the digest %x at %s, another replica had %x", m, digest, m.at, m.at.digest)
 	}
 }

@@ -150,7 +150,7 @@ func (m *Machine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reade
 	digest, err := m.Digest(ctx)
 	m.record(func() {
 		if serial >= uint64(len(m.l.entries)) {
-			m.l.failIn(m.group, Agree, "%s was given a snapshot that no machine has written", m)
+			m.l.fail(Agree, "%s was given a snapshot that no machine has written", m)
 			return
 		}
 		m.l.flush()
@@ -158,7 +158,7 @@ func (m *Machine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reade
 		m.traced = m.at
 		m.l.trace.Printf(trace.Input, m.node, "%s: loads the snapshot of #%d, as number %d, time %d", m.group, serial, info.Index, info.Time)
 		if info.Index < m.at.Number {
-			m.l.failIn(m.group, Agree, "%s was given the snapshot of %s as that of number %d", m, m.at, info.Index)
+			m.l.fail(Agree, "%s was given the snapshot of %s as that of number %d", m, m.at, info.Index)
 		}
 		m.l.compare(m, digest)
 	})

@@ -113,6 +113,9 @@ func mayStop(ctx context.Context, cl *client.Client, node string) bool {
 // rehearseLoss cuts the power of one voter of a group that has no problem.
 func (o *Operator) rehearseLoss(ctx context.Context, r *rand.Rand) {
 	asked, s := time.Now(), o.anyGroup(ctx, r)
+	for len(problems(s)) > 0 && world.Sleep(ctx, time.Second) {
+		asked, s = time.Now(), o.anyGroup(ctx, r)
+	}
 	if len(voters(s)) < 3 || len(problems(s)) > 0 {
 		return
 	}
@@ -149,7 +152,11 @@ func (o *Operator) judge(cl *client.Client, claim string, asked time.Time, node 
 			if what, who := overlooked(s, after, node); what != "" {
 				o.w.Fail(claim+what, "%s takes no write without %s, because of %s", nameOf(s), node, who)
 			} else if o.undisturbed(asked) {
-				if err := write(ctx, cl, s.GetInfo(), outage); err != nil && o.undisturbed(asked) {
+				longer := outage
+				if claim == canStop {
+					longer = 2 * pause // the node hands its leaderships over, so an election is the exception
+				}
+				if err := write(ctx, cl, s.GetInfo(), longer); err != nil && o.undisturbed(asked) {
 					o.w.Fail(claim+holds, "%s takes no write without %s: %v", nameOf(s), node, err)
 				}
 			}

@@ -56,7 +56,7 @@ func (o *Operator) beginBackup(group string) (check func(saved moment)) {
 		for _, m := range acknowledged[i:] {
 			replaced := m.history != saved.history && m.number > 0 && l.Identity(m.history) == l.Identity(saved.history)
 			if replaced || m.history == saved.history && m.number > saved.number {
-				l.Fail(group, BackupIsWhole, "the backup of %s ends at %d of history %x, but %d of history %x was acknowledged before it began",
+				o.w.Fail(BackupIsWhole, "the backup of %s ends at %d of history %x, but %d of history %x was acknowledged before it began",
 					group, saved.number, saved.history[:4], m.number, m.history[:4])
 			}
 		}
@@ -69,7 +69,7 @@ func (o *Operator) checkRestore(group string, saved moment, restored ledger.ID) 
 	l := o.w.Ledger
 	want, got := l.At(saved.history, saved.number), l.From(restored, saved.number)
 	if want != nil && got != nil && (got[0] != want || len(got) > 1 && l.Has(saved.history, got[1])) {
-		l.Fail(group, RestoreIsExact, "the backup has the state %s, but %s goes on from %v", want, group, got[:min(2, len(got))])
+		o.w.Fail(RestoreIsExact, "the backup has the state %s, but %s goes on from %v", want, group, got[:min(2, len(got))])
 	}
 }
 

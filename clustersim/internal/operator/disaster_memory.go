@@ -2,6 +2,7 @@ package operator
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -43,8 +44,12 @@ func (m *mending) renewInMemory() {
 		if leaderOf(s) != nil || time.Since(m.began) < outage || !strings.Contains(strings.Join(s.GetProblems(), " "), "group snapshot save --stale") {
 			continue
 		}
+		running := slices.DeleteFunc(slices.Clone(s.GetReplicas()), func(r *pb.ReplicaStatus) bool { return !r.GetReachable() || m.w.Computer(r.GetName()) == nil })
+		if len(running) == 0 {
+			continue
+		}
 		m.w.Count(memoryLost)
-		best := slices.MaxFunc(s.GetReplicas(), func(a, b *pb.ReplicaStatus) int { return int(a.GetNumber() - b.GetNumber()) })
+		best := slices.MaxFunc(running, func(a, b *pb.ReplicaStatus) int { return cmp.Compare(a.GetNumber(), b.GetNumber()) })
 		_ = m.attempt(commandf(func(ctx context.Context, cl *client.Client) error {
 			survivor := m.clientOf(m.w.Computer(best.GetName()))
 			defer survivor.Close()

@@ -172,7 +172,7 @@ func (o *Operator) checkRecovery(ctx context.Context, r *rand.Rand, rec *recover
 	for _, s := range slices.Backward(rec.seen) {
 		// A log that ends in a term has all that was committed up to that term.
 		if e := l.At(s.History, s.Number); s.Term <= rec.best.term && s.Applied <= rec.best.position && e != nil && !l.Has(now, e) {
-			l.Fail(rec.group, RecoverKeeps, "a survivor of %s was said to hold position %d of term %d, but the group lacks %s, which was executed by position %d",
+			o.w.Fail(RecoverKeeps, "a survivor of %s was said to hold position %d of term %d, but the group lacks %s, which was executed by position %d",
 				rec.group, rec.best.position, rec.best.term, e, s.Applied)
 		}
 	}

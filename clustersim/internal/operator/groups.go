@@ -154,12 +154,12 @@ func (o *Operator) takeSnapshot(ctx context.Context, r *rand.Rand, group, node s
 }
 
 func (o *Operator) rebuildReplica(ctx context.Context, r *rand.Rand, group, node string) {
-	o.w.Rebuilt.Store(true)
-	o.count("a replica is rebuilt", o.finish(ctx, r, rebuild(group, node)))
+	o.count("a replica is rebuilt", o.finish(ctx, r, o.rebuild(group, node)))
 }
 
-func rebuild(group, node string) command {
+func (o *Operator) rebuild(group, node string) command {
 	return commandf(func(ctx context.Context, cl *client.Client) error {
+		o.w.Rebuild(group)
 		return cl.Group(group).Rebuild(ctx, node)
 	}, "group rebuild %s %s", group, node)
 }

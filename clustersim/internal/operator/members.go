@@ -1,10 +1,11 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -15,36 +16,34 @@ import (
 
 // moves is what the operator remembers of the commands that change members.
 type moves struct {
-	// given has the votes that the operator has given up. The group "" stands for all groups.
-	given map[vote]bool
-	// open has the commands that have begun, and have neither succeeded nor been refused.
-	open map[*command]bool
-	// atOnce names the last moves that were open at the same time.
-	atOnce string
+	// given has the votes that the operator has given up, and when each came back, if it has.
+	given map[vote]time.Time
+	// open has the commands that have begun, and have neither succeeded nor been refused, with their group.
+	open map[*command]string
+	// atOnce names, for each group, the last moves that were open at the same time.
+	atOnce map[string]string
 	// drained has the nodes that may be marked as draining.
 	drained map[string]bool
 }
 
+// allGroups stands for the groups of a drain.
+const allGroups = ""
+
 type vote struct{ group, node string }
 
-// move notes when a command that changes members is open, and which votes it gives up.
-func (o *Operator) move(c command, givesUp ...vote) command {
+// move notes when a command that changes the members of a group is open, and whose votes it gives up.
+func (o *Operator) move(c command, group string, givesUp ...string) command {
 	return command{c.line, func(ctx context.Context, cl *client.Client) error {
 		o.mu.Lock()
-		for _, v := range givesUp {
-			o.given[v] = true
+		for _, node := range givesUp {
+			o.given[vote{group, node}] = time.Time{}
 		}
-		o.open[&c] = true
-		var lines []string
-		for other := range o.open {
-			lines = append(lines, other.line)
+		for other, its := range o.open {
+			if other != &c && (its == group || its == allGroups || group == allGroups) {
+				o.atOnce[cmp.Or(group, its)] = other.line + ", " + c.line
+			}
 		}
-		if o.w.Plan.Setup.ReplaceAfter > 0 {
-			lines = append(lines, "replace_after")
-		}
-		if len(lines) > 1 {
-			o.atOnce = strings.Join(lines, ", ")
-		}
+		o.open[&c] = group
 		o.mu.Unlock()
 		err := c.do(ctx, cl)
 		if err == nil || refused(err) {
@@ -54,6 +53,15 @@ func (o *Operator) move(c command, givesUp ...vote) command {
 		}
 		return err
 	}}
+}
+
+// regain notes that a vote has come back, unless another command may take it away.
+func (o *Operator) regain(v vote) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if _, given := o.given[v]; given && len(o.open) == 0 {
+		o.given[v] = time.Now()
+	}
 }
 
 // checkVoters checks that a group has the voters that it was created with, but for those that
@@ -71,15 +79,19 @@ func (o *Operator) checkVoters(s *pb.GroupStatusResponse) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for v := range o.given {
-		if v.group == "" || v.group == nameOf(s) {
+	for v, back := range o.given {
+		if (v.group == allGroups || v.group == nameOf(s)) && (back.IsZero() || time.Since(back) <= 2*lookFor) { // the status may be so old
 			should--
 		}
 	}
+	atOnce := cmp.Or(o.atOnce[nameOf(s)], o.atOnce[allGroups])
+	if o.w.Counted(world.ReplacedUnasked) {
+		atOnce = cmp.Or(atOnce, "replace_after and a command, or two leaders of system")
+	}
 	switch has := len(voters(s)); {
 	case has >= should:
-	case o.atOnce != "":
-		o.w.Fail("moves at once keep the voters", "%s has %d voters and should have %d; open at the same time were: %s", nameOf(s), has, should, o.atOnce)
+	case atOnce != "":
+		o.w.Fail("moves at once keep the voters", "%s has %d voters and should have %d; open at the same time were: %s", nameOf(s), has, should, atOnce)
 	default:
 		o.w.Fail("a group keeps its voters", "%s has %d voters and should have %d", nameOf(s), has, should)
 	}
@@ -95,9 +107,9 @@ func (o *Operator) change(group string, op pb.ChangeOp, node string) command {
 		return cl.Group(group).ChangeMembership(ctx, op, node, 0, false)
 	}, "group %s %s %s", verbs[op], group, node)
 	if op == pb.ChangeOp_CHANGE_OP_DEMOTE || op == pb.ChangeOp_CHANGE_OP_REMOVE {
-		return o.move(c, vote{group, node})
+		return o.move(c, group, node)
 	}
-	return o.move(c)
+	return o.move(c, group)
 }
 
 func (o *Operator) replace(group, old, fresh string) command {
@@ -105,9 +117,9 @@ func (o *Operator) replace(group, old, fresh string) command {
 		return cl.Group(group).Replace(ctx, old, fresh, false)
 	}, "group replace %s %s %s", group, old, fresh)
 	if old == fresh { // the old replica goes first
-		return o.move(c, vote{group, old})
+		return o.move(c, group, old)
 	}
-	return o.move(c)
+	return o.move(c, group)
 }
 
 // changeMembers takes a node one or two steps into a group or out of it.
@@ -129,7 +141,9 @@ func (o *Operator) changeMembers(ctx context.Context, r *rand.Rand) {
 		if (op == demote || op == remove) && !o.w.Spend(world.FewerVoters) || o.finish(ctx, r, o.change(nameOf(s), op, node)) != nil {
 			return
 		}
-		o.w.Count("group " + verbs[op])
+		if o.w.Count("group " + verbs[op]); op == promote {
+			o.regain(vote{nameOf(s), node})
+		}
 	}
 }
 

@@ -163,8 +163,7 @@ func (o *Operator) advice(s *pb.GroupStatusResponse) (all []command) {
 		} else if words := drainIt.FindStringSubmatch(p); words != nil {
 			all = append(all, o.drain(words[1], true))
 		} else if words := rebuildIt.FindStringSubmatch(p); words != nil {
-			o.w.Rebuilt.Store(true)
-			all = append(all, rebuild(nameOf(s), words[1]))
+			all = append(all, o.rebuild(nameOf(s), words[1]))
 		}
 	}
 	return all

@@ -60,9 +60,9 @@ func (o *Operator) drain(node string, shrink bool) command {
 	}, "node drain %s", node)
 	if shrink {
 		c.line += " --shrink"
-		return o.move(c, vote{"", node})
+		return o.move(c, allGroups, node)
 	}
-	return o.move(c)
+	return o.move(c, allGroups)
 }
 
 // loseNode switches a node off for good. Its replicas are left to replace_after, or drained.

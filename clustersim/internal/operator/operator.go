@@ -38,7 +38,7 @@ type Operator struct {
 
 // New returns an operator. The world is nil if only the names of the kinds are needed.
 func New(w *world.World) *Operator {
-	return &Operator{w: w, moves: moves{given: map[vote]bool{}, open: map[*command]bool{}, drained: map[string]bool{}}}
+	return &Operator{w: w, moves: moves{given: map[vote]time.Time{}, open: map[*command]string{}, atOnce: map[string]string{}, drained: map[string]bool{}}}
 }
 
 // A command is one call of the program diarchy.

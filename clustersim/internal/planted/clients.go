@@ -1,3 +1,4 @@
+// Package planted has faults that make each check fail. Only tests import it.
 package planted
 
 import (

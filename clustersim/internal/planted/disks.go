@@ -37,7 +37,9 @@ func Disks() []world.Kind {
 		kind("forgotten restore", forgetRestore),
 		kind("recovery that fails", func(w *world.World) {
 			d := w.Drivers["raft"]
-			d.Recover = nil
+			d.Recover = func(context.Context, engine.Config, []engine.Member) (engine.RecoverReport, error) {
+				return engine.RecoverReport{}, errors.New("planted")
+			}
 			w.Drivers["raft"] = d
 		}),
 		kind("recovery that overstates", overstate),

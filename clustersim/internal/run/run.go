@@ -93,6 +93,7 @@ func course(w *world.World, planted []world.Kind) {
 		op.Install,
 		users.Start,
 		func() { takeSteps(w, all) },
+		users.Check,
 		op.Mend,
 		op.Rehearse,
 		users.Stop,
@@ -110,6 +111,7 @@ func course(w *world.World, planted []world.Kind) {
 func plant(w *world.World, kinds map[string]world.Kind) {
 	for _, s := range w.Plan.Steps {
 		if s.At == plan.BeforeStart {
+			w.Count(stepCounter(s.Kind))
 			go kinds[s.Kind].Do(context.Background(), w, s.Rand())
 			time.Sleep(time.Nanosecond) // until it waits or has returned
 		}

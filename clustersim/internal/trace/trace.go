@@ -61,8 +61,10 @@ func (w *Writer) Printf(kind Kind, who, format string, args ...any) {
 	text := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", lineBreak)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	fmt.Fprintf(w.out, "%c\t%d\t%s\t%s\n", kind, w.Now().Microseconds(), who, text)
-	if kind != History && kind != Input {
+	line := fmt.Sprintf("%c\t%d\t%s\t%s\n", kind, w.Now().Microseconds(), who, text)
+	fits := len(line) <= w.out.Available()
+	_, _ = w.out.WriteString(line)
+	if !fits || kind != History && kind != Input { // a panic must not begin in the middle of a line
 		_ = w.out.Flush() // a trace without its last line counts as a failure
 	}
 }

@@ -15,7 +15,7 @@ const (
 var (
 	// damage matches the ways to say that the node's own disk has lost something.
 	damage = regexp.MustCompile(`(record|snapshot|log|log store|\.json) is damaged|damaged (on this disk|entr|file is)|are damaged|an entry cannot be read|` +
-		`(/\S+ is gone)|is missing from|disk was (wiped|rolled back)|or was wiped|as wiped|is an old copy|copy of this replica's disk`)
+		`damaged: |(/\S+ is gone)|is missing from|disk was (wiped|rolled back)|or was wiped|as wiped|is an old copy|copy of this replica's disk`)
 	// contradiction matches a replica that has a committed entry that its leader lacks.
 	contradiction = regexp.MustCompile(`contradicts this replica|lacks a committed entry|A disk that was rolled back`)
 	// misbehaviour matches a verdict on a machine. The simulated machines are deterministic and never die.
@@ -25,7 +25,7 @@ var (
 // Judge checks what a node says about itself: in its log, its status, or the error with which it exits.
 func (c *Computer) Judge(text string) {
 	switch w := c.w; {
-	case w.Rebuilt.Load() && strings.Contains(text, "replica quarantined"):
+	case strings.Contains(text, "replica quarantined") && w.isRebuilt(text):
 	case misbehaviour.MatchString(text), contradiction.MatchString(text) && !slices.ContainsFunc(w.Computers, harmed):
 		w.Fail(StopsForCause, "%s says: %s", c.Name, text)
 	case !harmed(c) && damage.MatchString(text):
@@ -38,11 +38,26 @@ func (c *Computer) JudgeRecovery(group, report string) (found bool) {
 	for line := range strings.Lines(report) {
 		said, ok := strings.CutPrefix(line, "damage ")
 		found = found || ok
-		if ok && !harmed(c) && !strings.Contains(said, "or missing") { // a replica that catches up may have a gap
+		gap := strings.Contains(said, "or missing") && !strings.Contains(report, "engine raft,") // on vsr, a replica that catches up has one
+		if ok && !harmed(c) && !gap {
 			c.w.Fail(CalledDamaged, "'group recover %s' says of the disk of %s: %s", group, c.Name, strings.TrimSpace(said))
 		}
 	}
 	return found
+}
+
+// Rebuild announces the rebuild of a replica, which begins with a quarantine.
+func (w *World) Rebuild(group string) { w.rebuilt.Store(group, true) }
+
+var groupOfLine = regexp.MustCompile(` group=(\S+)`)
+
+func (w *World) isRebuilt(line string) bool {
+	m := groupOfLine.FindStringSubmatch(line)
+	if m == nil {
+		return false
+	}
+	_, rebuilt := w.rebuilt.Load(m[1])
+	return rebuilt
 }
 
 func harmed(c *Computer) bool { return !c.Disk.Intact() }

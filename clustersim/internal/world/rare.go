@@ -6,10 +6,12 @@ import (
 	"strings"
 )
 
+// ReplacedUnasked is the counter of replace_after.
+const ReplacedUnasked = "a node is replaced without the operator"
+
 // rareLines are rare paths of the product, each with a part of the line that it logs.
 var rareLines = map[string]string{
 	"raft's transfer of a snapshot fails":       "failed to send snapshot to",
-	"raft asks twice for one snapshot":          "asks again for a snapshot",
 	"raft replaces the end of a log":            "clearing log suffix",
 	"raft steps down without a quorum":          "failed to contact quorum",
 	"raft restarts after a snapshot":            "restarting raft",
@@ -18,7 +20,6 @@ var rareLines = map[string]string{
 	"raft cuts off its damaged log":             "truncated before its first damaged entry",
 	"raft's snapshot covers damaged entries":    "the newest snapshot covers them",
 	"raft withdraws while its disk hangs":       "a storage call hangs",
-	"vsr withdraws while its disk hangs":        "this replica hangs",
 	"vsr withdraws while its disk is full":      "the disk is full: this replica",
 	"vsr fetches an entry that it cannot read":  "an entry cannot be read",
 	"a damaged record is found":                 "a record is damaged",
@@ -30,7 +31,7 @@ var rareLines = map[string]string{
 	"a replica is rebuilt from nothing":         "to start it again without data",
 	"a replica's old data is set aside":         "data is set aside",
 	"a replica is found to make no progress":    "makes no progress",
-	"a node is replaced without the operator":   "has been gone for long",
+	ReplacedUnasked:                             "has been gone for long",
 	"a node misses the end of its group":        "destroyed while this node was away",
 	"a leader hands over because of its clock":  `handing leadership over.*clock`,
 	"a node stops as a leader":                  "not handed over before closing",

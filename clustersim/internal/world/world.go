@@ -12,7 +12,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
@@ -38,11 +37,10 @@ type World struct {
 	// Ledger knows what the machines were given.
 	Ledger *ledger.Ledger
 	Steps  Steps
-	// Rebuilt is set once the operator has ordered a rebuild, which quarantines a replica.
-	Rebuilt atomic.Bool
 	// Machines is the nodes' framework.NodeConfig.Machines. A planted fault may wrap it before a node starts.
 	Machines func(p *Process, group, machine string) (fsm.Factory, error)
 
+	rebuilt  sync.Map // the names of groups
 	mu       sync.Mutex
 	counters map[string]int
 	failed   chan struct{}
@@ -113,6 +111,13 @@ func (w *World) Count(name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.counters[name]++
+}
+
+// Counted reports whether something has happened in this run.
+func (w *World) Counted(name string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.counters[name] > 0
 }
 
 // WriteCounters puts the counters into the trace.
