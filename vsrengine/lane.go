@@ -96,6 +96,8 @@ type lane struct {
 	deadlineSet time.Time // when the write deadline was last set
 	enc         wire.Encoder
 	bufs        net.Buffers
+	piece       net.Buffers // the memory of "writing", which a write uses up
+	writing     net.Buffers
 	rate        bucket
 }
 
@@ -119,9 +121,10 @@ func (p *outgoing) bytes() int {
 }
 
 const (
-	laneBytesMax  = 32 << 20 // most bytes queued for a slow peer
-	laneBytesDown = 1 << 20  // most bytes queued for a peer that is not connected
-	frameBytes    = 1 << 20  // a frame that has reached this size gets no further messages
+	laneBytesMax  = 32 << 20  // most bytes queued for a slow peer
+	laneBytesDown = 1 << 20   // most bytes queued for a peer that is not connected
+	frameBytes    = 1 << 20   // a frame that has reached this size gets no further messages
+	pieceBytes    = 128 << 10 // a connection ends if it takes less than this within writeTimeout
 	writeTimeout  = 10 * time.Second
 )
 
@@ -335,19 +338,38 @@ func (l *lane) flush() error {
 	return l.writeRest()
 }
 
-// writeRest writes the rest of a frame. It may block up to the write deadline.
-func (l *lane) writeRest() error {
+// writeRest writes the rest of a frame. Each piece has its own deadline. With one for the whole frame, a
+// slow link would lose a large frame each time that it is sent.
+func (l *lane) writeRest() (err error) {
 	conn := l.current().conn
-	err := l.extendDeadline(conn)
-	if w, ok := conn.(buffersWriter); err != nil {
-		return err
-	} else if ok {
-		_, err = w.WriteBuffers(&l.unsent)
-	} else {
-		_, err = l.unsent.WriteTo(conn)
+	for err == nil && len(l.unsent) > 0 {
+		if err = l.extendDeadline(conn); err != nil {
+			return err
+		}
+		l.takePiece()
+		if w, ok := conn.(buffersWriter); ok {
+			_, err = w.WriteBuffers(&l.writing)
+		} else {
+			_, err = l.writing.WriteTo(conn)
+		}
+		clear(l.piece)
 	}
 	l.resetFrame()
 	return err
+}
+
+// takePiece moves up to pieceBytes from l.unsent to l.writing.
+func (l *lane) takePiece() {
+	l.piece = l.piece[:0]
+	for room := pieceBytes; room > 0 && len(l.unsent) > 0; {
+		b := l.unsent[0]
+		n := min(len(b), room)
+		l.piece, room = append(l.piece, b[:n]), room-n
+		if l.unsent[0] = b[n:]; n == len(b) {
+			l.unsent = l.unsent[1:]
+		}
+	}
+	l.writing = l.piece
 }
 
 // resetFrame releases the frame that was sent.
