@@ -167,6 +167,8 @@ func (v *catalogueView) replicaProblems(gs *service.GroupStatus, r *service.Repl
 	switch {
 	case !r.Reachable && member:
 		switch successor := v.successor(r.Node); {
+		case successor == "" && !slices.Contains(gs.Placed, r.Node):
+			add("replica %s cannot be reached, and the catalogue gives that node no replica: if that lasts, run 'diarchy group remove %s %s'", r.Name, gs.Name, r.Name)
 		case successor == "":
 			add("replica %s cannot be reached", r.Name)
 		case v.state.NodeNamed(successor) == nil:

@@ -33,10 +33,12 @@ func TestGroupInMemoryWithoutALeaderNamesTheWayBack(t *testing.T) {
 	}
 }
 
-func TestLostReplicaThatIsNoMemberNamesTheNextStep(t *testing.T) {
-	gs := &service.GroupStatus{Replicas: []service.ReplicaStatus{{Name: "n2", Suffrage: "none"}}}
-	gs.Name, gs.Membership.Members = "g", []engine.Member{{ID: "a", Suffrage: engine.Voter}}
-	if p := new(catalogueView).problems(gs); !strings.Contains(p[0], "'diarchy group remove g n2'") {
-		t.Errorf("%q", p)
+func TestLostReplicaThatIsOnlyPlacedOrOnlyAMemberNamesTheNextStep(t *testing.T) {
+	for suffrage, placed := range map[string][]engine.NodeID{"none": {"a", "b"}, "voter": {"a"}} {
+		gs := &service.GroupStatus{Replicas: []service.ReplicaStatus{{Node: "b", Name: "n2", Suffrage: suffrage}}}
+		gs.Name, gs.Placed, gs.Membership.Members = "g", placed, []engine.Member{{ID: "a", Suffrage: engine.Voter}}
+		if p := new(catalogueView).problems(gs); !strings.Contains(p[0], "'diarchy group remove g n2'") {
+			t.Errorf("%q", p)
+		}
 	}
 }

@@ -133,6 +133,9 @@ func (mv *mover) memberNamed(ctx context.Context, info *service.GroupInfo, name 
 			return m, nil
 		}
 	}
+	if _, notID := engine.ParseUUID(name); notID == nil {
+		return engine.NodeID(name), nil // a member whose node has left the cluster
+	}
 	return id, err
 }
 

@@ -66,8 +66,7 @@ func (pl *planner) drain(ctx context.Context, r service.DrainRequest) (rep servi
 func (pl *planner) moveAway(ctx context.Context, g *catalogue.Group, from engine.NodeID, shrink bool) (string, error) {
 	known := pl.gossip.roster(pl.views.get())
 	to, err := known.destination(g, from, shrink)
-	gs := pl.mover.survey.statusOf(ctx, &g.GroupInfo)
-	_, member := gs.Membership.Find(from)
+	gs, member := pl.awaitMember(ctx, g, from)
 	learner := slices.IndexFunc(gs.Membership.Members, func(m engine.Member) bool { return m.Suffrage == engine.Learner })
 	switch {
 	case !member && learner >= 0 && gs.Membership.Voters() == votersMany-1: // see there; the new replica has no vote yet
@@ -82,6 +81,18 @@ func (pl *planner) moveAway(ctx context.Context, g *catalogue.Group, from engine
 	ctx, end := peer.WaitUnless(ctx, func() bool { return pl.gossip.gone(to) }) // the next move chooses another node
 	defer end()
 	return known.view.nodeName(to), pl.mover.replaceNamed(ctx, g.Name, string(from), string(to), false)
+}
+
+// awaitMember returns a group's status, and whether a node is a member. If it is not, and the node
+// runs, another change may be about to add it. So awaitMember waits for that a while.
+func (pl *planner) awaitMember(ctx context.Context, g *catalogue.Group, id engine.NodeID) (service.GroupStatus, bool) {
+	for began := time.Now(); ; sleep(ctx, pl.cfg.Tick/4) {
+		gs := pl.mover.survey.statusOf(ctx, &g.GroupInfo)
+		_, member := gs.Membership.Find(id)
+		if member || pl.gossip.gone(id) || ctx.Err() != nil || time.Since(began) > returnTimeout {
+			return gs, member
+		}
+	}
 }
 
 // dismiss makes a node without replicas leave the cluster and stop. If the node is dead,
