@@ -25,7 +25,7 @@ func Shipped() []Engine {
 }
 
 func raftOptions(r *rand.Rand) map[string]string {
-	options := map[string]string{"trailing_logs": plan.OneOf(r, "0", "1", "5", "20", "100", "10240")}
+	options := map[string]string{"trailing_logs": plan.OneOf(r, "0", "1", "1", "5", "5", "20", "100", "10240")}
 	if variant := plan.OneOf(r, "", "", "", "packed", "stock"); variant != "" {
 		options[variant] = "true" // on a simulated disk, stock keeps its log in the journal
 	}

@@ -69,7 +69,7 @@ func drawMix(r *rand.Rand, groups int) mix {
 		m.quietFrom = time.Now().Add(plan.Between(r, time.Second, plan.Length))
 		m.quietUntil = m.quietFrom.Add(plan.Between(r, 3*time.Second, 15*time.Second))
 	case 1: // for good, so that no later snapshot helps a replica that is stuck
-		m.quietFrom = time.Now().Add(plan.Between(r, plan.Length/3, plan.Length))
+		m.quietFrom = time.Now().Add(plan.Between(r, plan.Length/4, plan.Length*3/4))
 		m.quietUntil = m.quietFrom.Add(plan.Length)
 	}
 	return m

@@ -122,9 +122,10 @@ func crashLeaderAhead(ctx context.Context, w *world.World, r *rand.Rand) {
 	for _, c := range others {
 		undo = append(undo, c.Disk.Hang())
 	}
+	command := []service.Command{{Data: kv.Put("fault", make([]byte, plan.Spread(r, 200, 8000)), 0)}}
 	for range plan.Between(r, 2, 30) { // the clients soon wait for their answers
 		if p := leader.Process(); world.Sleep(ctx, 30*time.Millisecond) && p != nil && p.Agent() != nil {
-			go p.Agent().Node().ProposeAsync(ctx, group, []service.Command{{Data: kv.Delete("fault")}}, func(int, service.Receipt, error) {})
+			go p.Agent().Node().ProposeAsync(ctx, group, slices.Clone(command), func(int, service.Receipt, error) {})
 		}
 	}
 	defer k.hit(w, leader, "")()
@@ -139,7 +140,8 @@ func crashLeaderAhead(ctx context.Context, w *world.World, r *rand.Rand) {
 // returnLate keeps a node down until it may need a snapshot. When it has stored one, it loses its
 // connections during its next syncs of a log, so that nobody hears what it has stored.
 func returnLate(ctx context.Context, w *world.World, r *rand.Rand) {
-	c := anyRunning(w, r)
+	group := plan.OneOf(r, w.Plan.Setup.Groups...).Name
+	c := preferring(w, r, func(c *world.Computer) bool { _, has := c.Replica(group); return has })
 	release := drawCrash(r).hit(w, c, "")
 	<-ctx.Done()
 	var left atomic.Int64

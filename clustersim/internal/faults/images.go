@@ -15,30 +15,37 @@ import (
 const imageExamined = "the image of a disk is examined"
 
 // examineImages disturbs nobody. A run has few starts, and only a start shows what a log's files
-// really say. So whenever a replica of one group has shortened its log, this step asks
+// really say. So whenever a replica has shortened its log, this step asks
 // 'group recover --dry-run' about the disk that a power cut would leave. It also judges the
 // replicas' status.
 func examineImages(ctx context.Context, w *world.World, r *rand.Rand) {
 	ctx, cancel := context.WithTimeout(ctx, plan.Length+5*time.Second)
 	defer cancel()
-	group, examined := plan.OneOf(r, w.Plan.Setup.Groups...).Name, map[*world.Computer]engine.Position{}
-	for world.Sleep(ctx, 500*time.Millisecond) {
+	examined := map[[2]string]engine.Position{}
+	for world.Sleep(ctx, time.Second) {
 		for _, c := range w.Computers {
-			s, ok := c.Replica(group)
-			if c.Judge(s.Warning + "\n" + s.Err); !ok || s.First <= max(1, examined[c]) || !c.Disk.Intact() || s.Warning != "" {
-				continue // a new replica warns until it is current, because it cannot know whether it has lost a log
+			for _, g := range w.Plan.Setup.Groups {
+				s, runs := c.Replica(g.Name)
+				c.Judge(s.Warning + "\n" + s.Err + " group=" + g.Name)
+				// A new replica warns until it is current, because it cannot know whether it has lost a log.
+				if key := [2]string{c.Name, g.Name}; runs && s.First > max(1, examined[key]) && c.Disk.Intact() && s.Warning == "" {
+					examined[key] = s.First
+					examineImage(ctx, w, r, c, g.Name, s.Node)
+				}
 			}
-			examined[c] = s.First
-			var report strings.Builder
-			err := framework.RecoverGroup(ctx, framework.RecoverConfig{
-				DataDir: world.DataDir, FS: c.Disk.Image(r), Group: group, Peers: []engine.NodeID{s.Node}, DryRun: true, Engines: w.Drivers, Out: &report,
-			})
-			if err != nil {
-				c.Judge(err.Error())
-				continue
-			}
-			w.Count(imageExamined)
-			c.JudgeRecovery(group, report.String())
 		}
 	}
+}
+
+func examineImage(ctx context.Context, w *world.World, r *rand.Rand, c *world.Computer, group string, node engine.NodeID) {
+	var report strings.Builder
+	err := framework.RecoverGroup(ctx, framework.RecoverConfig{
+		DataDir: world.DataDir, FS: c.Disk.Image(r), Group: group, Peers: []engine.NodeID{node}, DryRun: true, Engines: w.Drivers, Out: &report,
+	})
+	if err != nil {
+		c.Judge(err.Error())
+		return
+	}
+	w.Count(imageExamined)
+	c.JudgeRecovery(group, report.String())
 }

@@ -60,7 +60,7 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 		Heartbeat:  OneOf(r, 100*time.Millisecond, 200*time.Millisecond),
 		StallAfter: OneOf(r, 0, 2*time.Second), ReplaceAfter: OneOf(r, 0, 0, 5*time.Second),
 		BalanceLeaders: r.IntN(4) == 0, ManualUpgrade: r.IntN(4) == 0,
-		Snapshots: replica.SnapshotPolicy{Entries: OneOf[int64](r, 5, 20, 50, 200, 0)},
+		Snapshots: replica.SnapshotPolicy{Entries: OneOf[int64](r, 5, 20, 20, 50, 50, 200, 0)},
 	}
 	s.Spare = min(7-s.Nodes, r.IntN(3))
 	s.Election = s.Heartbeat * Between[time.Duration](r, 3, 6)

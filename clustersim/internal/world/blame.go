@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 )
 
 // The checks of what a node says about itself.
@@ -25,7 +27,9 @@ var (
 // Judge checks what a node says about itself: in its log, its status, or the error with which it exits.
 func (c *Computer) Judge(text string) {
 	switch w := c.w; {
-	case strings.Contains(text, "replica quarantined") && w.isRebuilt(text):
+	case strings.Contains(text, "replica quarantined") && w.isRebuilt(groupOf(text)):
+	case strings.Contains(text, "/replica is gone") && w.Ledger.Expected(groupOf(text), ledger.Destroy):
+		// A full disk had no room for the catalogue that says so. The next one from another node ends this.
 	case misbehaviour.MatchString(text), contradiction.MatchString(text) && !slices.ContainsFunc(w.Computers, harmed):
 		w.Fail(StopsForCause, "%s says: %s", c.Name, text)
 	case !harmed(c) && damage.MatchString(text):
@@ -51,12 +55,15 @@ func (w *World) Rebuild(group string) { w.rebuilt.Store(group, true) }
 
 var groupOfLine = regexp.MustCompile(` group=(\S+)`)
 
-func (w *World) isRebuilt(line string) bool {
-	m := groupOfLine.FindStringSubmatch(line)
-	if m == nil {
-		return false
+func groupOf(line string) string {
+	if m := groupOfLine.FindStringSubmatch(line); m != nil {
+		return m[1]
 	}
-	_, rebuilt := w.rebuilt.Load(m[1])
+	return ""
+}
+
+func (w *World) isRebuilt(group string) bool {
+	_, rebuilt := w.rebuilt.Load(group)
 	return rebuilt
 }
 
