@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -72,7 +73,11 @@ func (pl *planner) moveAway(ctx context.Context, g *catalogue.Group, from engine
 	case !member && learner >= 0 && gs.Membership.Voters() == votersMany-1: // see there; the new replica has no vote yet
 		to = gs.Membership.Members[learner].ID
 	case !member && gs.Leader != "" && gs.Membership.Committed: // an interrupted change has left the replica
-		return "", pl.mover.change(ctx, g.Name, service.ChangeRequest{Op: engine.Remove, Node: string(from), BasedOn: gs.Membership.ID})
+		err := pl.mover.change(ctx, g.Name, service.ChangeRequest{Op: engine.Remove, Node: string(from), BasedOn: gs.Membership.ID})
+		if errors.Is(err, engine.ErrNoSuchNode) {
+			err = nil // the catalogue has learnt it meanwhile, as it does after a recovery
+		}
+		return "", err
 	case err != nil:
 		return "", err
 	case to == "":
@@ -83,13 +88,14 @@ func (pl *planner) moveAway(ctx context.Context, g *catalogue.Group, from engine
 	return known.view.nodeName(to), pl.mover.replaceNamed(ctx, g.Name, string(from), string(to), false)
 }
 
-// awaitMember returns a group's status, and whether a node is a member. If it is not, and the node
+// awaitMember returns a group's status, and whether a node is a member. If it is not, and its replica
 // runs, another change may be about to add it. So awaitMember waits for that a while.
 func (pl *planner) awaitMember(ctx context.Context, g *catalogue.Group, id engine.NodeID) (service.GroupStatus, bool) {
 	for began := time.Now(); ; sleep(ctx, pl.cfg.Tick/4) {
 		gs := pl.mover.survey.statusOf(ctx, &g.GroupInfo)
 		_, member := gs.Membership.Find(id)
-		if member || pl.gossip.gone(id) || ctx.Err() != nil || time.Since(began) > returnTimeout {
+		runs := slices.ContainsFunc(gs.Replicas, func(r service.ReplicaStatus) bool { return r.Node == id && r.Reachable })
+		if member || !runs || ctx.Err() != nil || time.Since(began) > returnTimeout {
 			return gs, member
 		}
 	}
