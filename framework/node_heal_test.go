@@ -9,6 +9,7 @@ import (
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/vsrengine"
 )
 
 func TestGoneNodeIsReplaced(t *testing.T) {
@@ -43,7 +44,7 @@ func TestGoneNodeIsReplaced(t *testing.T) {
 // The node that is to take a replica fails too, after the choice has fallen on it.
 func TestMoveEndsWhenItsNewNodeIsGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, newSharedWorld().driver())
+		r := newRig(t, vsrengine.Driver())
 		nodes := r.form(4)
 		r.atLevel(level.Max, nodes...)
 		_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
@@ -51,7 +52,10 @@ func TestMoveEndsWhenItsNewNodeIsGone(t *testing.T) {
 		for _, n := range nodes[:3] {
 			n.member.Faults.Cut(nodes[3].id, BothWays)
 		}
-		r.create(nodes[0], "other", 1) // the catalogue has a leader among the three
+		r.eventually("n1 reaches a leader of the catalogue", func() bool {
+			_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "other", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id}, Replicas: 1})
+			return err == nil
+		})
 		time.AfterFunc(30*time.Second, func() { r.miss(nodes[3]) })
 		ctx, began := r.ctx(5*time.Minute), time.Now()
 		if _, err := nodes[0].DrainNode(ctx, service.DrainRequest{Node: "n3"}); err == nil || ctx.Err() != nil || time.Since(began) < 30*time.Second {
