@@ -2,7 +2,10 @@ package replica
 
 import (
 	"bytes"
+	"errors"
+	"io"
 	"testing"
+	"testing/iotest"
 )
 
 // An encoder is used again, and remembers what it has compressed before.
@@ -19,5 +22,13 @@ func TestEqualStatesGiveEqualBytes(t *testing.T) {
 	write(300 << 10)
 	if !bytes.Equal(first, write(200<<10)) {
 		t.Error("the same state gives other bytes after another snapshot")
+	}
+}
+
+func TestBrokenConnectionIsNoDamage(t *testing.T) {
+	reset := errors.New("connection reset")
+	_, err := checked(t.Context(), iotest.ErrReader(reset), [32]byte{})(io.Discard)
+	if damaged := new(DamagedError); !errors.Is(err, reset) || errors.As(err, &damaged) {
+		t.Errorf("got %v", err)
 	}
 }

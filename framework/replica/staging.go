@@ -111,8 +111,9 @@ func (s *staging) put(fill func(io.Writer) ([32]byte, error), try func(io.Reader
 func checked(ctx context.Context, r io.Reader, want [32]byte) func(io.Writer) ([32]byte, error) {
 	return func(w io.Writer) (got [32]byte, err error) {
 		sum := sha256.New()
-		if err := checkPayload(io.TeeReader(r, io.MultiWriter(ctxWriter{ctx, w}, sum))); err != nil {
-			return got, err
+		from := &source{r: r}
+		if err := checkPayload(io.TeeReader(from, io.MultiWriter(ctxWriter{ctx, w}, sum))); err != nil {
+			return got, cmp.Or(from.err, err)
 		}
 		if copy(got[:], sum.Sum(nil)); got != want {
 			return got, &DamagedError{"the payload has another hash than the restore names"}
@@ -310,5 +311,19 @@ type diskWriter struct {
 func (d *diskWriter) Write(b []byte) (int, error) {
 	n, err := d.w.Write(b)
 	d.err = cmp.Or(d.err, err)
+	return n, err
+}
+
+// source keeps its first error, so that a broken connection is not reported as damaged input.
+type source struct {
+	r   io.Reader
+	err error
+}
+
+func (s *source) Read(b []byte) (int, error) {
+	n, err := s.r.Read(b)
+	if err != io.EOF && err != io.ErrUnexpectedEOF { // input that ends early is damaged
+		s.err = cmp.Or(s.err, err)
+	}
 	return n, err
 }
