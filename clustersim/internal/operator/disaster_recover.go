@@ -36,6 +36,8 @@ type recovery struct {
 	survivors []*world.Computer
 
 	seen []service.ReplicaStatus // shortly before the loss; they tell which command a position has
+	// said has each survivor's last word. A power cut since the one before may have taken entries that were not synced.
+	said map[*world.Computer]holding
 	best holding
 }
 
@@ -58,24 +60,19 @@ func (rec *recovery) watch() {
 // run recovers the group on its stopped survivors.
 func (rec *recovery) run(ctx context.Context, r *rand.Rand) {
 	rec.w.Ledger.Expect(ledger.Recover, rec.group)
+	rec.said = map[*world.Computer]holding{}
 	if r.IntN(2) == 0 {
 		rec.damage(r, plan.OneOf(r, rec.survivors...))
 	}
 	for _, c := range slices.Clone(rec.survivors) {
 		report, err := rec.command(ctx, c, true)
-		said := holdsLine.FindStringSubmatch(report)
 		if err != nil && !c.Disk.Intact() { // the manual says to leave it out
 			rec.survivors = slices.DeleteFunc(rec.survivors, func(other *world.Computer) bool { return other == c })
 			continue
 		}
-		if err != nil || said == nil {
+		if err != nil || !holdsLine.MatchString(report) {
 			rec.w.Fail(RecoverWorks, "the dry run for %s on %s: %v", rec.group, c.Name, err)
 			return
-		}
-		position, _ := strconv.ParseUint(said[1], 10, 64)
-		term, _ := strconv.ParseUint(said[2], 10, 64)
-		if h := (holding{engine.Term(term), engine.Position(position)}); h.term > rec.best.term || h.term == rec.best.term && h.position > rec.best.position {
-			rec.best = h
 		}
 		if c.JudgeRecovery(rec.group, report) {
 			rec.w.Count(survivorDamaged)
@@ -87,6 +84,9 @@ func (rec *recovery) run(ctx context.Context, r *rand.Rand) {
 		}
 		if _, err := rec.command(ctx, c, false); err != nil {
 			rec.w.Fail(RecoverWorks, "%s on %s: %v", rec.group, c.Name, err)
+		}
+		if h := rec.said[c]; h.term > rec.best.term || h.term == rec.best.term && h.position > rec.best.position {
+			rec.best = h
 		}
 		if r.IntN(2) == 0 {
 			c.PowerCut()
@@ -136,6 +136,11 @@ func (rec *recovery) command(ctx context.Context, c *world.Computer, dryRun bool
 	}
 	err = framework.RecoverGroup(ctx, conf)
 	report, _, _ = strings.Cut(out.String(), "\nmembers ")
+	if said := holdsLine.FindStringSubmatch(report); said != nil {
+		position, _ := strconv.ParseUint(said[1], 10, 64)
+		term, _ := strconv.ParseUint(said[2], 10, 64)
+		rec.said[c] = holding{engine.Term(term), engine.Position(position)}
+	}
 	rec.w.Say("operator", "diarchy group recover %s --peers %v --dry-run=%t, on %s: error %v\n%s", rec.group, conf.Peers, dryRun, c.Name, err, report)
 	return report, err
 }

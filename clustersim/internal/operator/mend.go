@@ -82,6 +82,9 @@ func (m *mending) look() error {
 	for _, s := range m.seen {
 		m.checkVoters(s)
 		wrong = append(wrong, m.isWell(s))
+		if time.Since(m.began) > outage && strings.Contains(strings.Join(s.GetProblems(), " "), "have not been compared") {
+			_ = write(ctx, cl, s.GetInfo(), pause) // after a rebuild, an idle group may have no point that all its replicas know
+		}
 	}
 	wrong = append(wrong, m.repeatUnfinished())
 	m.followAdvice()
