@@ -18,6 +18,8 @@ var (
 	// damage matches the ways to say that the node's own disk has lost something.
 	damage = regexp.MustCompile(`(record|snapshot|log|log store|\.json) is damaged|damaged (on this disk|entr|file is)|are damaged|an entry cannot be read|` +
 		`damaged: |(/\S+ is gone)|is missing from|disk was (wiped|rolled back)|or was wiped|as wiped|is an old copy|copy of this replica's disk`)
+	// quotation matches a line that may pass on what another node has said.
+	quotation = regexp.MustCompile(` (member|peer|replica)=|fetch from `)
 	// contradiction matches a replica that has a committed entry that its leader lacks.
 	contradiction = regexp.MustCompile(`contradicts this replica|lacks a committed entry|A disk that was rolled back`)
 	// misbehaviour matches a verdict on a machine. The simulated machines are deterministic and never die.
@@ -32,6 +34,7 @@ func (c *Computer) Judge(text string) {
 		// A full disk had no room for the catalogue that says so. The next one from another node ends this.
 	case misbehaviour.MatchString(text), contradiction.MatchString(text) && !slices.ContainsFunc(w.Computers, harmed):
 		w.Fail(StopsForCause, "%s says: %s", c.Name, text)
+	case quotation.MatchString(text) && slices.ContainsFunc(w.Computers, harmed):
 	case !harmed(c) && damage.MatchString(text):
 		w.Fail(CalledDamaged, "%s says: %s", c.Name, text)
 	}
