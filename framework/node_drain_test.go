@@ -294,3 +294,35 @@ func TestLearnerIsReplacedByALearner(t *testing.T) {
 		}
 	})
 }
+
+// An interrupted rebuild leaves its replica quarantined.
+func TestGroupIsNotLeftToAQuarantinedReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, vsrengine.Driver())
+		nodes := r.form(3)
+		r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "x")
+		r.stop("n3")
+		status := func(n *rigNode) string {
+			s, _ := n.GroupStatus(r.ctx(5*time.Second), "notes")
+			return strings.Join(s.Problems, "\n")
+		}
+		r.eventually("the rebuild has quarantined the replica", func() bool {
+			return nodes[0].Rebuild(r.ctx(5*time.Second), "notes", "n3") != nil && strings.Contains(status(nodes[0]), "n3 is quarantined")
+		})
+		n3 := r.start("n3")
+		remove := func(node string, force bool) error {
+			return n3.ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: Remove, Node: node, Force: force})
+		}
+		r.must(remove("n2", false))
+		if err := remove("n1", false); !errors.Is(err, ErrConflict) {
+			t.Fatalf("removing the last trusted voter: %v", err)
+		}
+		r.must(remove("n1", true))
+		r.must(n3.Rebuild(r.ctx(time.Minute), "notes", "n3"))
+		r.propose(n3, "notes", "y")
+		if got := r.read(n3, "notes"); got != "x y" {
+			t.Errorf("the group has %q", got)
+		}
+	})
+}

@@ -110,7 +110,7 @@ func (v *catalogueView) findings(leader replicaReport, reports map[engine.NodeID
 			p = append(p, fmt.Sprintf("replica %s is quarantined: %s", name, s))
 		case s.Disputed != 0:
 			disputed = append(disputed, name+s.AgreedUntil())
-		case s.Silent != 0 && reached:
+		case s.Silent != 0 && reached && len(leader.Membership.Members) > 1:
 			p = append(p, fmt.Sprintf("the results of replica %s have not been compared with the others' since command %d", name, s.Silent))
 		}
 	}

@@ -42,3 +42,14 @@ func TestLostReplicaThatIsOnlyPlacedOrOnlyAMemberNamesTheNextStep(t *testing.T) 
 		}
 	}
 }
+
+func TestOnlyReplicaNeedsNoComparison(t *testing.T) {
+	var leader replicaReport
+	leader.Status.Digests = &service.DigestReport{Standings: []service.Standing{{Node: "a", Silent: 85}}}
+	for want, member := range []engine.NodeID{"a", "b"} {
+		leader.Membership.Members = append(leader.Membership.Members, engine.Member{ID: member})
+		if p := new(catalogueView).findings(leader, map[engine.NodeID]replicaReport{"a": leader}); len(p) != want {
+			t.Errorf("with %d members: %q", want+1, p)
+		}
+	}
+}

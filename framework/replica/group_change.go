@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -31,7 +32,7 @@ func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, for
 		return err
 	}
 	if !force {
-		if err := g.keepsQuorum(s, c); err != nil {
+		if err := cmp.Or(g.keepsQuorum(s, c), g.keepsATrustedVoter(s, c)); err != nil {
 			return err
 		}
 	}
@@ -94,6 +95,22 @@ func (g *Group) keepsQuorum(s engine.Status, c engine.Change) error {
 		return engine.ErrWouldLoseQuorum.Because("after this step %d of %d voters would be live, fewer than a majority; --force does it anyway and may stop the group", live, voters)
 	}
 	return nil
+}
+
+// keepsATrustedVoter refuses to take the vote from the last live voter that is not quarantined. The
+// others would serve nobody, and could not be rebuilt.
+func (g *Group) keepsATrustedVoter(s engine.Status, c engine.Change) error {
+	d := g.a.compared.Load()
+	live := c.Node == g.cfg.Self || contactedRecently(s.Peers, c.Node)
+	if d == nil || c.Op != engine.Remove && c.Op != engine.Demote || d.Quarantined(c.Node) || !live {
+		return nil
+	}
+	for _, m := range s.Membership.Members {
+		if m.Suffrage == engine.Voter && m.ID != c.Node && !d.Quarantined(m.ID) {
+			return nil
+		}
+	}
+	return engine.ErrConflict.Because("after this step every voter would be quarantined: run 'diarchy group rebuild' first; --force does it anyway")
 }
 
 func contactedRecently(peers []engine.PeerProgress, id engine.NodeID) bool {

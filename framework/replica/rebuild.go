@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -14,12 +15,16 @@ import (
 // Rebuild, called on the leader, replaces another replica's state with the leader's. The
 // given function must call Group.TakeState on that replica. Rebuild quarantines the replica
 // first, so that it takes no snapshot of its old state. If Rebuild fails, the quarantine
-// remains until another call succeeds.
+// remains until another call succeeds. If all members are quarantined, there is no better state, and
+// a rebuild of the leader accepts its own.
 func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context.Context) error) error {
 	s := g.consensus.status()
 	switch _, member := s.Membership.Find(id); {
 	case s.Role != engine.RoleLeader:
 		return NotLeader(s)
+	case id == g.cfg.Self && g.allAreQuarantined(s.Membership):
+		_, err := g.controlUnchecked(ctx, append([]byte{byte(controlReadmit)}, id...))
+		return err
 	case id == g.cfg.Self:
 		return engine.ErrConflict.Because("the leader cannot be rebuilt from itself: hand leadership over first, see 'diarchy group transfer'")
 	case !member:
@@ -33,6 +38,11 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 	}
 	_, err := g.control(ctx, append([]byte{byte(controlReadmit)}, id...))
 	return err
+}
+
+func (g *Group) allAreQuarantined(ms engine.Membership) bool {
+	d := g.a.compared.Load()
+	return d != nil && !slices.ContainsFunc(ms.Members, func(m engine.Member) bool { return !d.Quarantined(m.ID) })
 }
 
 // TakeState replaces this replica's state with another replica's. The given function must
