@@ -322,14 +322,15 @@ func (c *Config) openSnapshots(seed uint64) (snaps []*snapshotFile, lost []strin
 	if err != nil {
 		return nil, nil, fmt.Errorf("list the snapshots: %w", err)
 	}
-	for _, n := range names {
-		name := filepath.Join(c.Dir, snapDir, n)
+	for _, n := range names { // first, so that an error leaves no file open
 		if strings.HasSuffix(n, tmpSuffix) {
-			if err := c.FS.Remove(name); err != nil {
+			if err := c.FS.Remove(filepath.Join(c.Dir, snapDir, n)); err != nil {
 				return nil, nil, fmt.Errorf("remove an unfinished snapshot: %w", err)
 			}
-			continue
 		}
+	}
+	for _, n := range names {
+		name := filepath.Join(c.Dir, snapDir, n)
 		op, ok := numberOf(n, snapSuffix)
 		if !ok {
 			continue
