@@ -101,8 +101,8 @@ func (g *Group) keepsQuorum(s engine.Status, c engine.Change) error {
 // others would serve nobody, and could not be rebuilt.
 func (g *Group) keepsATrustedVoter(s engine.Status, c engine.Change) error {
 	d := g.a.compared.Load()
-	live := c.Node == g.cfg.Self || contactedRecently(s.Peers, c.Node)
-	if d == nil || c.Op != engine.Remove && c.Op != engine.Demote || d.Quarantined(c.Node) || !live {
+	gone := g.cfg.Gone != nil && g.cfg.Gone(c.Node)
+	if d == nil || c.Op != engine.Remove && c.Op != engine.Demote || d.Quarantined(c.Node) || gone {
 		return nil
 	}
 	for _, m := range s.Membership.Members {
