@@ -36,7 +36,7 @@ type loopState struct {
 	memberships      []engine.Membership  // since the newest snapshot, by rising ID
 	inflight         []inflight           // proposals of this term that are not committed yet
 	changeInProgress *pendingChange       // nil if there is none
-	changeDone       *pendingChange       // answered once Status shows the change
+	changeDone       *pendingChange       // answered once Status shows the change, and its commit is durable
 	reading          *enginekit.ReadRound // the round of reads that raft is confirming
 	contacts         map[uint64]time.Time // when each replica was last heard from
 	heard            time.Time            // when the leader was last heard from
@@ -131,7 +131,7 @@ func (e *replica) turn(tick bool) (err error) {
 	e.handleReady()
 	e.publishStatus()
 	if c := e.loop.changeDone; c != nil {
-		c.result <- c.err
+		e.queueWrite(write{Message: &pb.Message{}, change: c})
 		e.loop.changeDone = nil
 	}
 	return nil

@@ -142,7 +142,7 @@ func (e *replica) startRaft() (err error) {
 		ID: e.id, Storage: &raftStorage{e.disk, e.snaps, e.conf.Withhold}, Applied: e.applied.Load(),
 		ElectionTick: e.set.electionTick, HeartbeatTick: 1, CheckQuorum: true, PreVote: true, StepDownOnRemoval: true,
 		AsyncStorageWrites: true, DisableProposalForwarding: true,
-		MaxSizePerMsg: messageBytes, MaxInflightMsgs: 256, MaxInflightBytes: inflightBytes, MaxCommittedSizePerReady: applyBytes,
+		MaxSizePerMsg: appendBytes, MaxInflightMsgs: 256, MaxInflightBytes: inflightBytes, MaxCommittedSizePerReady: applyBytes,
 		Logger: logger{e.log},
 	})
 	return err

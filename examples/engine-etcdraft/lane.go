@@ -90,6 +90,10 @@ func (l *lane) run() {
 	}
 }
 
+// appendBytes limits the entries in one message, unless it has only one. A follower answers only whole
+// messages, so even a slow link must carry one within patience, or the lane drops it each time.
+const appendBytes = 64 << 10
+
 // laneConn is a connection with a timeout for each write.
 type laneConn struct {
 	net.Conn

@@ -27,7 +27,7 @@ type settings struct {
 }
 
 const (
-	messageBytes  = 1 << 20  // largest size of the entries in one message; a larger entry is sent alone
+	messageBytes  = 1 << 20  // largest size of a message, unless it has one large entry
 	inflightBytes = 16 << 20 // largest size of the entries that were sent to a follower and not acknowledged yet
 	applyBytes    = 4 << 20  // largest size of the entries applied at once
 )

@@ -24,6 +24,9 @@ type writes struct {
 type write struct {
 	*pb.Message
 	arrived *snapshot
+	// change is answered once the commit index is durable. raft uses a membership only from its commit on.
+	// A leader that forgot the commit would wait for a removed voter, which has been stopped by then.
+	change *pendingChange
 }
 
 // store queues a message from raft for the writer.
@@ -32,6 +35,10 @@ func (e *replica) store(m *pb.Message) {
 	if m.GetSnapshot() != nil {
 		w.arrived, e.loop.arrived = e.loop.arrived, nil
 	}
+	e.queueWrite(w)
+}
+
+func (e *replica) queueWrite(w write) {
 	e.writes.mu.Lock()
 	e.writes.queue = append(e.writes.queue, w)
 	e.writes.mu.Unlock()
@@ -77,8 +84,12 @@ func (e *replica) write() {
 func (e *replica) writeAll(queue []write) error {
 	var entries []*pb.Entry
 	var answers []*pb.Message
+	var changes []*pendingChange
 	hard := e.disk.hard
 	for _, w := range queue {
+		if w.change != nil {
+			changes = append(changes, w.change)
+		}
 		if w.arrived != nil {
 			if err := e.snaps.adopt(w.arrived); err != nil {
 				return err
@@ -94,12 +105,15 @@ func (e *replica) writeAll(queue []write) error {
 		}
 		answers = append(answers, w.GetResponses()...)
 	}
-	if raft.MustSync(hard, e.disk.hard, len(entries)) {
+	if raft.MustSync(hard, e.disk.hard, len(entries)) || len(changes) > 0 {
 		if err := e.disk.store(entries, hard); err != nil {
 			return err
 		}
 	} else {
 		e.disk.hard = hard // only the commit index changed; the next write includes it
+	}
+	for _, c := range changes {
+		c.result <- c.err
 	}
 	e.in.mu.Lock()
 	e.in.messages = append(e.in.messages, answers...)
