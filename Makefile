@@ -66,7 +66,7 @@ test-long: ## what make test leaves out
 	$(GO) test $(AS_TESTS) $(call marked,releases) -long -short
 
 SIMULATED = $(GO) test -vet=off -count=1 -v -run '^TestShipped$$' ./clustersim
-test-simulated: ## whole clusters in simulated time, always the same seeds: two minutes on two cores
+test-simulated: ## whole clusters in simulated time, always the same seeds: up to two minutes on two cores
 	CLUSTERSIM='seeds=5-124' $(SIMULATED) -timeout 30m
 
 simulate: ## new seeds for ten minutes, from where it last stopped; CLUSTERSIM='time=2h workers=4' changes that

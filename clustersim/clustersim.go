@@ -11,6 +11,7 @@ package clustersim
 
 import (
 	"io"
+	"slices"
 	"testing"
 
 	"github.com/diarchy/diarchy/clustersim/internal/hunt"
@@ -38,6 +39,11 @@ func Test(t *testing.T, engines ...Engine) {
 			t.Fatalf("engine %q: each engine needs a Name of its own and a Driver", e.Name)
 		}
 		names[e.Name] = true
+		for _, kind := range e.Without {
+			if !slices.ContainsFunc(run.Kinds(), func(k plan.Kind) bool { return k.Name == kind }) {
+				t.Fatalf("engine %q: no kind of step is called %q", e.Name, kind)
+			}
+		}
 	}
 	hunt.Test(t, simulator(engines))
 }
@@ -45,8 +51,11 @@ func Test(t *testing.T, engines ...Engine) {
 // simulator puts the parts together. Only tests plant faults.
 func simulator(engines []Engine, planted ...world.Kind) hunt.Simulator {
 	drivers, drawn := split(engines)
+	kinds := slices.DeleteFunc(run.Kinds(planted...), func(k plan.Kind) bool {
+		return slices.ContainsFunc(engines, func(e Engine) bool { return slices.Contains(e.Without, k.Name) })
+	})
 	return hunt.Simulator{
-		Engines: drawn, Kinds: run.Kinds(planted...), Counters: run.Counters(),
+		Engines: drawn, Kinds: kinds, Counters: run.Counters(),
 		Run: func(p plan.Plan, out io.Writer) { run.Run(p, drivers, drawn, out, planted...) },
 	}
 }

@@ -17,11 +17,14 @@ type Engine struct {
 	Driver engine.Driver
 	// Options draws the options of a group. Small limits make rare paths common. It may be nil.
 	Options func(*rand.Rand) map[string]string
+	// Without names the kinds of steps that the engine is not made for, as a failure's file lists them. No run
+	// of the test has them.
+	Without []string
 }
 
 // Shipped returns the engines of the program diarchy.
 func Shipped() []Engine {
-	return []Engine{{"raft", raftengine.Driver(), raftOptions}, {"vsr", vsrengine.Driver(), vsrOptions}}
+	return []Engine{{Name: "raft", Driver: raftengine.Driver(), Options: raftOptions}, {Name: "vsr", Driver: vsrengine.Driver(), Options: vsrOptions}}
 }
 
 func raftOptions(r *rand.Rand) map[string]string {

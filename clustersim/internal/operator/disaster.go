@@ -107,7 +107,8 @@ func (o *Operator) loseQuorum(ctx context.Context, r *rand.Rand) {
 	cl := o.client(r)
 	all, err := statuses(ctx, cl)
 	_ = cl.Close()
-	if err != nil || !w.Spend(world.FewerVoters) {
+	leaderless := func(s *pb.GroupStatusResponse) bool { return leaderOf(s) == nil }
+	if err != nil || len(all) == 0 || slices.ContainsFunc(all, leaderless) || !w.Spend(world.FewerVoters) {
 		return
 	}
 	lost := o.votersOf(plan.OneOf(r, all...))
