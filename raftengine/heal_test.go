@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	"github.com/hashicorp/raft"
 )
 
 // flip changes one byte at each place where a replica's files contain the given text.
@@ -247,5 +248,32 @@ func TestReplicaThatLostItsDataDoesNotVote(t *testing.T) {
 		if w := wiped.E.Status().Warning; !strings.Contains(w, "lost what it kept") {
 			t.Errorf("the wiped replica says %q", w)
 		}
+	})
+}
+
+// An entry that only one replica has is damaged while that replica runs. As a leader it could never
+// commit again, so it stops. The next start removes the entry.
+func TestReplicaStopsForADamagedEntryThatNoOtherHas(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		l := c.Leader()
+		f := c.Others(l)[0]
+		f.Host.UntilThrough(l.Write("entry-a"))
+		end := f.E.store.end()
+		if err := f.E.store.append([]*raft.Log{{Index: end.Index + 1, Term: end.Term, Data: []byte("entry-alone")}}); err != nil {
+			t.Fatal(err)
+		}
+		waitForLogEnd()
+		flip(t, f, "entry-alone")
+		f.E.store.cache.mu.Lock()
+		f.E.store.cache.empty()
+		f.E.store.cache.mu.Unlock()
+		if err := f.E.healer.RepairEntry(end.Index + 1); err == nil {
+			t.Fatal("the entry was repaired")
+		}
+		c.Until("the replica stops", func() bool { return f.E.Status().Role == engine.RoleStopped })
+		f.Stop()
+		f.Start()
+		f.Host.UntilThrough(c.Leader().Write("entry-b"))
 	})
 }

@@ -248,6 +248,12 @@ func (r replies) safeEnd() (end entryID, known bool) {
 	return end, leads || r.allHeard()
 }
 
+// allEndBefore reports whether no other voter's log reaches an index, so that its entry is not committed.
+func (r replies) allEndBefore(index uint64) bool {
+	end, _ := r.safeEnd()
+	return r.allHeard() && end.Index < index
+}
+
 // leaderProbe asks for an entry that no replica holds. A leader answers it with verdictLeads,
 // and any other replica with verdictLacks.
 var leaderProbe = question{first: 1, last: 1, anchor: entryID{Index: 1, Term: ^uint64(0)}}
@@ -407,7 +413,7 @@ func (h *Healer) RepairEntry(index uint64) error {
 		return h.Disk.Repair([]*raft.Log{&l})
 	}
 	w := &logRepair{h: h, runs: []question{h.lostRunAround(index)}}
-	err := h.Disk.Repair(nil)
+	err, uncommitted := h.Disk.Repair(nil), false
 	if err == nil {
 		ctx, cancel := context.WithTimeout(h.Replica.Context(), repairPatience)
 		defer cancel()
@@ -419,14 +425,14 @@ func (h *Healer) RepairEntry(index uint64) error {
 			h.Logger.Warn("damaged entries were restored from another replica", "first", index)
 			return nil
 		}
-		err = fmt.Errorf("no other replica has a copy (%s)", heard)
+		err, uncommitted = fmt.Errorf("no other replica has a copy (%s)", heard), heard.allEndBefore(index)
 	}
 	lost, snapshot := w.runs[0], h.Snapshots.Newest().Index
-	if err = fmt.Errorf("%s: damaged on this disk, and %w", span(lost.first, lost.last), err); index > snapshot {
+	if err = fmt.Errorf("%s: damaged on this disk, and %w", span(lost.first, lost.last), err); index > snapshot && !uncommitted {
 		return err
-	} else if index == snapshot {
-		// A running raft needs this entry, so it cannot be deleted now. removeLostSnapshotEntry
-		// does that at the next start.
+	} else if index >= snapshot {
+		// A running raft needs this entry, so it cannot be deleted now. The next start does that. A
+		// leader that went on would never commit again.
 		return h.Log.Fail(err)
 	}
 	first, _ := h.Log.Bounds()
