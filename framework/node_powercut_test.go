@@ -53,7 +53,7 @@ type memoryNode struct {
 type noFileIsDamaged struct{ t *testing.T }
 
 func (l noFileIsDamaged) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "a damaged file is restored") {
+	if strings.Contains(string(line), "file is restored") {
 		l.t.Errorf("%s", line)
 	}
 	return len(line), nil

@@ -287,7 +287,11 @@ func (d *dataDir) openRecords(self engine.NodeID, v *catalogueView, hosted bool)
 		case !d.copyIsEqual(path):
 			_, err := d.readGroupRecord(path, r.Group.ID)
 			interrupted := errors.Is(err, fs.ErrNotExist) && d.isEmpty(filepath.Join(d.groupPath(r.Group.ID), replicaDir))
-			if err != nil && !interrupted { // a creation writes the copy first
+			switch {
+			case err == nil || interrupted: // a creation writes the copy first
+			case errors.Is(err, fs.ErrNotExist): // perhaps a full disk had room only for the copy
+				d.log.Warn("a missing file is restored from its copy", "group", r.Group.Name, "err", err)
+			default:
 				d.log.Warn("a damaged file is restored from its copy", "group", r.Group.Name, "err", err)
 			}
 			if err := d.writeGroupRecord(*r); err != nil {
