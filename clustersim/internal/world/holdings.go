@@ -83,7 +83,7 @@ func (p *Process) noteStop(result error) {
 	if lastly := p.lastly.Load(); lastly != nil {
 		(*lastly)(result)
 	}
-	if c := p.Computer; result == nil {
+	if c := p.Computer; result == nil && !p.gaveUp.Load() {
 		c.change(func() { c.stopped = append(c.stopped, p) })
 	}
 }

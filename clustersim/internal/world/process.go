@@ -29,6 +29,7 @@ type Process struct {
 	terminate context.CancelFunc
 	ending    sync.Once
 	dead      atomic.Bool
+	gaveUp    atomic.Bool // it has said that it leaves a replica behind, which waits for the disk
 	ended     chan struct{}
 	// lastly is called with the result of a graceful stop, before the process ends.
 	lastly  atomic.Pointer[func(error)]
@@ -129,6 +130,9 @@ func (l *processLog) Write(line []byte) (int, error) {
 		_, text, _ := bytes.Cut(bytes.TrimSpace(line), []byte(" level="))
 		p.Computer.w.Trace.Printf(trace.Log, p.Computer.Name, "%s", text)
 		p.Computer.w.countRareLine(string(text))
+		if bytes.Contains(text, []byte("not closed in time")) {
+			p.gaveUp.Store(true)
+		}
 		if !bytes.HasPrefix(text, []byte("INFO")) {
 			p.Computer.Judge(string(text))
 		}
