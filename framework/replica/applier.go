@@ -135,7 +135,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func(
 	s.snapshotBytes.Store(-1)
 	s.state.set(phaseStarting, nil)
 	s.level.Store(int32(max(1, c.CreatedLevel)))
-	s.progress.init(historyOf(c.Identity, firstHistory(c.Identity)))
+	s.progress.init(historyOf(c.Identity, FirstHistory(c.Identity.ID)))
 	s.skipped.Store(new([]uint64))
 	s.renumbering.Store(c.Identity.Incarnation != 0)
 	return s
@@ -376,12 +376,7 @@ const (
 
 // FirstHistory is a group's history until it is restored or recovered.
 func FirstHistory(group engine.UUID) engine.UUID {
-	return firstHistory(engine.GroupIdentity{ID: group})
-}
-
-// firstHistory is the history that a group starts with.
-func firstHistory(g engine.GroupIdentity) engine.UUID {
-	h := sha256.Sum256(append([]byte("diarchy history\x00"), g.ID[:]...))
+	h := sha256.Sum256(append([]byte("diarchy history\x00"), group[:]...))
 	return engine.UUID(h[:16])
 }
 

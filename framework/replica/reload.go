@@ -122,7 +122,7 @@ func (s *shared) closeHeld(h *heldMachine) {
 func (a *applier) restoreNewest() (engine.Position, error) {
 	a.st = replicatedState{sessions: newSessionTable(a.limits)}
 	a.setLevel(max(1, a.cfg.CreatedLevel))
-	a.setHistory(firstHistory(a.cfg.Identity))
+	a.setHistory(FirstHistory(a.cfg.Identity.ID))
 	at, r, err := a.consensus.openSnapshot()
 	if errors.Is(err, engine.ErrNoSnapshot) {
 		if err = a.open(); err == nil {

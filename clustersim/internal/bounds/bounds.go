@@ -98,7 +98,7 @@ func within(limit time.Duration, holds func() bool) bool {
 
 func running(w *world.World) (all []*world.Process) {
 	for _, c := range w.Computers {
-		if p := c.Process(); p != nil && p.Agent() != nil {
+		if p, _ := c.Running(); p != nil {
 			all = append(all, p)
 		}
 	}

@@ -117,11 +117,11 @@ func (s *straggler) await(ctx context.Context) {
 
 // isStock reports whether the group runs raft as the library has it, which keeps no log for a slow replica.
 func (s *straggler) isStock() bool {
-	p := s.c.Process()
-	if p == nil || p.Agent() == nil {
+	_, node := s.c.Running()
+	if node == nil {
 		return false
 	}
-	groups, _ := p.Agent().Node().Groups(context.Background())
+	groups, _ := node.Groups(context.Background())
 	return slices.ContainsFunc(groups, func(g service.GroupInfo) bool { return g.Name == s.group && g.Options["stock"] == "true" })
 }
 
@@ -145,7 +145,7 @@ func (s *straggler) hasCaughtUp() bool {
 // stored returns the size of all snapshots on the node that has most.
 func (s *straggler) stored() (most int) {
 	for _, c := range s.w.Computers {
-		if p := c.Process(); p != nil && p.Agent() != nil {
+		if p, _ := c.Running(); p != nil {
 			most = max(most, int(p.Metrics()["diarchy_snapshot_size_bytes"]))
 		}
 	}

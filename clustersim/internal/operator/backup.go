@@ -135,11 +135,8 @@ type clusterBackup struct {
 
 // connect chooses the node to work through.
 func (b *clusterBackup) connect(r *rand.Rand) bool {
-	if b.process = plan.OneOf(r, b.o.w.Computers[:b.o.w.Plan.Setup.Nodes]...).Process(); b.process == nil || b.process.Agent() == nil {
-		return false
-	}
-	b.Node = b.process.Agent().Node()
-	return true
+	b.process, b.Node = plan.OneOf(r, b.o.w.Computers[:b.o.w.Plan.Setup.Nodes]...).Running()
+	return b.process != nil
 }
 
 // saveCluster returns nil if it has no complete backup.

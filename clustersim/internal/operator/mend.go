@@ -197,11 +197,11 @@ func (m *mending) nodesAgree() error {
 	var running []*framework.Node
 	var alive []string
 	for _, c := range m.nodes() {
-		p := c.Process()
-		if p == nil || p.Agent() == nil {
+		_, node := c.Running()
+		if node == nil {
 			return fmt.Errorf("%s does not run: %v", c.Name, c.Failure())
 		}
-		running, alive = append(running, p.Agent().Node()), append(alive, c.Name)
+		running, alive = append(running, node), append(alive, c.Name)
 	}
 	for _, n := range running {
 		self := n.Self()

@@ -50,7 +50,7 @@ func newComputer(w *World, i int) *Computer {
 // ClientAddr is the address of the node's client port.
 func (c *Computer) ClientAddr() string { return net.JoinHostPort(c.Host, "7960") }
 
-func (c *Computer) gossipAddr() string { return net.JoinHostPort(c.Host, "7946") }
+func (c *Computer) gossipAddr() string { return net.JoinHostPort(c.Host, GossipPort) }
 
 // Process returns the agent's process, or nil if none runs.
 func (c *Computer) Process() *Process {
@@ -130,7 +130,7 @@ func (c *Computer) config() *config.Config {
 	conf.Name, conf.DataDir, conf.Zone = c.Name, DataDir, c.zone
 	conf.ReplaceAfter, conf.BalanceLeaders, conf.ManualUpgrade = s.ReplaceAfter, s.BalanceLeaders, s.ManualUpgrade
 	at := func(addr string) config.Listener { return config.Listener{Bind: addr, Advertise: addr} }
-	conf.Gossip.Listener, conf.Peer, conf.Client.Listener = at(c.gossipAddr()), at(net.JoinHostPort(c.Host, "7950")), at(c.ClientAddr())
+	conf.Gossip.Listener, conf.Peer, conf.Client.Listener = at(c.gossipAddr()), at(net.JoinHostPort(c.Host, PeerPort)), at(c.ClientAddr())
 	conf.Gossip.Timing, conf.Gossip.BootstrapExpect = "lan", 0
 	known := c.w.Computers // the first nodes may all be gone when a spare one starts
 	if first := known[:s.Nodes]; slices.Contains(first, c) {

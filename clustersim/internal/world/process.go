@@ -69,7 +69,7 @@ func (p *Process) run(ctx context.Context) {
 	p.label()
 	a, err := agent.Start(ctx, agent.Options{
 		Config: c.config(), Program: agent.Program{Engines: c.w.Drivers}, Log: (*processLog)(p),
-		Simulated: &agent.Simulated{Listen: p.net.listen, Adjust: p.adjust},
+		Simulated: &agent.Simulated{Listen: p.net.Listen, Adjust: p.adjust},
 	})
 	if err != nil {
 		p.end(err, exited)
@@ -98,7 +98,7 @@ func (p *Process) run(ctx context.Context) {
 
 func (p *Process) adjust(m *member.Config) {
 	w := p.Computer.w
-	m.Dial, m.Gossip.Listen, m.Gossip.Level = p.net.dial, p.net.gossip, w.Plan.Setup.Level
+	m.Dial, m.Gossip.Listen, m.Gossip.Level = p.net.Dial, p.net.gossip, w.Plan.Setup.Level
 	m.Node.FS, m.Node.Now, m.Node.Queues = p.fs, p.Computer.Clock.Now, w.Plan.Setup.Queues
 	m.Node.Machines = func(group, machine string) (fsm.Factory, error) { return w.Machines(p, group, machine) }
 }

@@ -33,10 +33,6 @@ type sockets struct{ *memnet.Process }
 
 func newSockets(c *Computer) *sockets { return &sockets{c.w.Net.Start(c.Host, keepAlive)} }
 
-func (s *sockets) listen(addr string) (net.Listener, error) { return s.Listen(addr) }
-
-func (s *sockets) dial(ctx context.Context, addr string) (net.Conn, error) { return s.Dial(ctx, addr) }
-
 func (s *sockets) close(powerCut bool) {
 	if powerCut {
 		s.PowerCut()
@@ -47,7 +43,7 @@ func (s *sockets) close(powerCut bool) {
 
 // gossip is discovery.Config.Listen.
 func (s *sockets) gossip(at netip.AddrPort) (discovery.Sockets, error) {
-	l, err := s.listen(at.String())
+	l, err := s.Listen(at.String())
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +102,7 @@ func (g *gossipSockets) WriteTo(b []byte, addr string) (time.Time, error) {
 func (g *gossipSockets) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return g.dial(ctx, addr)
+	return g.Dial(ctx, addr)
 }
 
 func (g *gossipSockets) PacketCh() <-chan *memberlist.Packet { return g.packets }
