@@ -33,7 +33,8 @@ type GroupStatus struct {
 	Membership engine.Membership `json:"membership"`
 	Replicas   []ReplicaStatus   `json:"replicas"`
 	// Problems has a sentence for each problem of the group.
-	Problems []string `json:"problems"`
+	Problems []string    `json:"problems"`
+	Health   GroupHealth `json:"health"`
 }
 
 // ReplicaStatus is the status of one replica.
@@ -66,6 +67,14 @@ type ReplicaStatus struct {
 	Lag     int64         `json:"lag"`
 	LagAge  time.Duration `json:"lag_age"`
 	Machine MachineStatus `json:"machine"`
+	// Condition is the replica's health. CatchUp is how long it takes to store what the group has
+	// committed. Both are set in a GroupStatus only.
+	Condition Condition     `json:"condition,omitempty"`
+	CatchUp   time.Duration `json:"catch_up,omitempty"`
+	// Disk describes the disk of the replica's node. It is zero for a group in memory.
+	Disk DiskStatus `json:"disk,omitzero"`
+	// Impaired is true if Warning comes from the engine.
+	Impaired bool `json:"impaired,omitempty"`
 	// Clock is the time of the replica's own clock when the replica answered. ClockAhead is
 	// how far this clock was ahead of the clock of the node that asked, or nil if unknown.
 	Clock      time.Time      `json:"clock"`
@@ -144,8 +153,10 @@ type MachineStatus struct {
 	Upgrade    *UpgradeStatus  `json:"upgrade,omitempty"`
 	Since      time.Time       `json:"since"`
 	Restarts   int             `json:"restarts"`
-	// Backlog is how many committed positions are not applied yet.
-	Backlog int64 `json:"backlog"`
+	// Backlog is how many committed positions are not applied yet, and CatchUp how long the machine
+	// takes to apply them.
+	Backlog int64         `json:"backlog"`
+	CatchUp time.Duration `json:"catch_up,omitempty"`
 	// Err is the reason why the machine is down, or the progress while it restores a
 	// snapshot.
 	Err string `json:"error,omitempty"`

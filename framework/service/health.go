@@ -1,0 +1,160 @@
+package service
+
+import (
+	"context"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+)
+
+// Health is for services that judge the health of their cluster. framework.Node implements it.
+// Package health has the rules.
+type Health interface {
+	// ClusterHealth asks every node once. It needs no quorum.
+	ClusterHealth(ctx context.Context) (ClusterHealth, error)
+	// Unready returns the reasons why this node answers a question with no; none for yes.
+	Unready(ctx context.Context, q Question) []string
+}
+
+// A Question is what a probe wants to know of a node.
+type Question string
+
+// The questions.
+const (
+	// ForClients: may clients be sent to this node? A group that has stopped does not count against it.
+	ForClients Question = "clients"
+	// ForRestart: is this node back, so that a rolling restart may go on? Its replicas must work, in
+	// all groups that serve.
+	ForRestart Question = "restart"
+	// ForAll: the node has been back once, and now each of its replicas knows a leader and has a
+	// running machine.
+	ForAll Question = ""
+)
+
+// A Condition is the health of a replica. If several apply, it is the first of this list.
+type Condition string
+
+// The conditions.
+const (
+	Unreachable Condition = "unreachable"
+	Stopped     Condition = "stopped"
+	Starting    Condition = "starting"
+	DiskHangs   Condition = "disk hangs"
+	DiskFull    Condition = "disk full"
+	// Impaired: its engine reports a trouble, see ReplicaStatus.Warning.
+	Impaired Condition = "impaired"
+	// CutOff: it answers, but its leader does not hear from it.
+	CutOff Condition = "cut off"
+	// Behind: it takes too long to store what the group has committed.
+	Behind Condition = "behind"
+	// MachineDown: its machine does not serve, see MachineStatus.State.
+	MachineDown Condition = "machine down"
+	MachineSlow Condition = "machine slow"
+	DiskSlow    Condition = "disk slow"
+	// Fit: nothing is wrong. The replica may lead.
+	Fit Condition = "fit"
+)
+
+// Works reports whether the group can rely on the replica for its quorum.
+func (c Condition) Works() bool { return c == Fit || c == DiskSlow || c == MachineSlow }
+
+// DiskStatus is what a node has measured with small writes to its data directory.
+type DiskStatus struct {
+	// Sync is the least time that the latest writes took until they were durable.
+	Sync time.Duration `json:"sync,omitempty"`
+	// Hangs is for how long a write has not returned; 0 until that is too long.
+	Hangs time.Duration `json:"hangs,omitempty"`
+}
+
+// GroupHealth is the health of a group as a whole.
+type GroupHealth struct {
+	// Serves is true if the group takes commands.
+	Serves bool `json:"serves"`
+	// Voters is how many voters the group has, Working how many of them work, and Wanted how many it
+	// should have at least.
+	Voters  int `json:"voters"`
+	Working int `json:"working"`
+	Wanted  int `json:"wanted"`
+	// Survives is how many more voters the group can lose; 0 if it does not serve.
+	Survives int `json:"survives"`
+	// Problems has the same problems as GroupStatus.Problems, the worst first.
+	Problems []Problem `json:"problems"`
+}
+
+// Severity says how bad a problem is.
+type Severity string
+
+// The severities, the worst first.
+const (
+	// Critical: a group takes no commands, or its replicas compute different results.
+	Critical Severity = "critical"
+	Warning  Severity = "warning"
+	// Note: the operator may have chosen this. The cluster still counts as well.
+	Note Severity = "note"
+)
+
+// A Problem is something that is wrong with a group or a node.
+type Problem struct {
+	// Name is a fixed word for the kind of problem, such as "too-few-voters".
+	Name     string   `json:"name"`
+	Severity Severity `json:"severity"`
+	// Node is the name of the node that the problem is about, if there is one.
+	Node string `json:"node,omitempty"`
+	// Groups are the groups that have the problem. Text and Command are those of the first one.
+	Groups []string `json:"groups,omitempty"`
+	Text   string   `json:"text"`
+	// Command is the command that helps, or else the one that says more.
+	Command string `json:"command"`
+}
+
+// ClusterHealth is the health of all nodes and groups.
+type ClusterHealth struct {
+	Cluster engine.UUID `json:"cluster"`
+	// Level is the cluster's feature level.
+	Level int `json:"level"`
+	// Well is true if there is no problem but notes.
+	Well bool `json:"well"`
+	// Problems has the worst first. A problem that several groups have with one node is listed once.
+	Problems []Problem `json:"problems"`
+	// Nodes and Groups are sorted by name.
+	Nodes  []NodeHealth   `json:"nodes"`
+	Groups []GroupSummary `json:"groups"`
+}
+
+// NodeHealth is one node in ClusterHealth.
+type NodeHealth struct {
+	ID        engine.NodeID `json:"id"`
+	Name      string        `json:"name"`
+	Zone      string        `json:"zone,omitempty"`
+	Version   string        `json:"version"`
+	Reachable bool          `json:"reachable"`
+	Draining  bool          `json:"draining,omitempty"`
+	// Replicas is how many replicas the node has, and Leads how many of them lead.
+	Replicas int `json:"replicas"`
+	Leads    int `json:"leads"`
+	// NeededBy are the groups that would lose their quorum if the node stopped now.
+	NeededBy []string `json:"needed_by"`
+}
+
+// GroupSummary is one group in ClusterHealth.
+type GroupSummary struct {
+	ID         engine.UUID `json:"id"`
+	Name       string      `json:"name"`
+	Engine     string      `json:"engine"`
+	Machine    string      `json:"machine"`
+	Durability string      `json:"durability"`
+	// Leader is the name of the leader's node; "" if there is none.
+	Leader string `json:"leader"`
+	// Number is the newest command that a replica has applied.
+	Number   uint64           `json:"number"`
+	Health   GroupHealth      `json:"health"`
+	Replicas []ReplicaSummary `json:"replicas"`
+}
+
+// ReplicaSummary is one replica in GroupSummary.
+type ReplicaSummary struct {
+	// Name is the name of the replica's node.
+	Name      string    `json:"name"`
+	Suffrage  string    `json:"suffrage"`
+	Condition Condition `json:"condition"`
+}
