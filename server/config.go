@@ -78,7 +78,9 @@ type Config struct {
 	// Debug returns further files about this node for /v1/debug, by name. They must have no
 	// secrets and none of the users' data. May be nil.
 	Debug func() map[string][]byte
-	// Missing returns further reasons why the node is not ready, for /readyz; may be nil.
+	// Missing returns further reasons why the node is not ready, for /readyz; may be nil. If the
+	// service has service.Health, they only add to the explanation of a failed /readyz/restart, and
+	// /readyz/clients ignores them.
 	Missing func() []string
 
 	// CommandBytesMax limits the size of a command or query before it reaches its group; the

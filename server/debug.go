@@ -3,6 +3,7 @@ package server
 import (
 	"archive/tar"
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -47,7 +48,7 @@ func (s *Server) getDebug(w http.ResponseWriter, r *request) error {
 		promhttp.HandlerFor(s.cfg.Gatherer, promhttp.HandlerOpts{DisableCompression: true}).ServeHTTP(page, &http.Request{Method: http.MethodGet, URL: &url.URL{}, Header: http.Header{}})
 		add("metrics.txt", page.Bytes(), nil)
 	}
-	status, err := json.MarshalIndent(s.statusWithoutData(), "", "  ")
+	status, err := json.MarshalIndent(s.statusWithoutData(r.Context()), "", "  ")
 	add("status.json", status, err)
 	cpu, err := cpuProfile(r, time.Duration(seconds)*time.Second)
 	add("cpu.pprof", cpu, err)
@@ -94,9 +95,9 @@ func cpuProfile(r *request, d time.Duration) ([]byte, error) {
 
 // statusWithoutData is the node's status without the texts of state machines, which may quote
 // users' data.
-func (s *Server) statusWithoutData() nodeStatus {
+func (s *Server) statusWithoutData(ctx context.Context) nodeStatus {
 	const leftOut = "left out, because it may contain users' data"
-	st := s.status()
+	st := s.status(ctx)
 	for name, r := range st.Replicas {
 		for _, text := range []*string{&r.Machine.Err, &r.Machine.Lost} {
 			if *text != "" {

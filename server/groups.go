@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/diarchy/diarchy/framework/service"
@@ -83,16 +84,16 @@ type nodeStatus struct {
 	Missing  []string                         `json:"missing"`
 }
 
-func (s *Server) getStatus(w http.ResponseWriter, _ *request) error {
-	writeJSON(w, http.StatusOK, s.status())
+func (s *Server) getStatus(w http.ResponseWriter, r *request) error {
+	writeJSON(w, http.StatusOK, s.status(r.Context()))
 	return nil
 }
 
-func (s *Server) status() nodeStatus {
+func (s *Server) status(ctx context.Context) nodeStatus {
 	names, replicas := s.localReplicas()
 	st := nodeStatus{
 		Node: s.svc.Self(), Version: s.cfg.Version,
-		Replicas: make(map[string]service.ReplicaStatus, len(names)), Missing: orEmpty(s.missing()),
+		Replicas: make(map[string]service.ReplicaStatus, len(names)), Missing: orEmpty(s.unready(ctx, service.ForAll)),
 	}
 	for i, name := range names {
 		st.Replicas[name] = replicas[i]

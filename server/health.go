@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,17 +22,38 @@ func (s *Server) healthz(w http.ResponseWriter, _ *request) error {
 	return err
 }
 
-func (s *Server) readyz(w http.ResponseWriter, _ *request) error {
-	if missing := s.missing(); len(missing) > 0 {
-		writeJSON(w, http.StatusServiceUnavailable, struct {
-			errorBody
-			Missing []string `json:"missing"`
-		}{bodyOf(&engine.Error{Code: pb.CodeNotReady, Message: strings.Join(missing, "; ")}), missing})
-		return nil
+// readyz returns the route that answers one question of a probe.
+func (s *Server) readyz(q service.Question) func(http.ResponseWriter, *request) error {
+	return func(w http.ResponseWriter, r *request) error {
+		if missing := s.unready(r.Context(), q); len(missing) > 0 {
+			writeJSON(w, http.StatusServiceUnavailable, struct {
+				errorBody
+				Missing []string `json:"missing"`
+			}{bodyOf(&engine.Error{Code: pb.CodeNotReady, Message: strings.Join(missing, "; ")}), missing})
+			return nil
+		}
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		_, err := io.WriteString(w, "ready\n")
+		return err
 	}
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	_, err := io.WriteString(w, "ready\n")
-	return err
+}
+
+func (s *Server) getHealth(w http.ResponseWriter, r *request) error {
+	judge, ok := s.svc.(service.Health)
+	if !ok {
+		return engine.ErrUnsupported.Because("this service does not judge the health of its cluster")
+	}
+	ctx, cancel, err := s.context(r)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	health, err := judge.ClusterHealth(ctx)
+	if err != nil {
+		return err
+	}
+	writeJSON(w, http.StatusOK, health)
+	return nil
 }
 
 // localReplicas returns this node's replicas and their groups.
@@ -45,13 +67,34 @@ func (s *Server) localReplicas() (groups []string, replicas []service.ReplicaSta
 	return groups, replicas
 }
 
-// missing lists the reasons why this node is not ready. A ready node belongs to a
-// cluster, and each of its replicas knows a leader and has a running machine.
-func (s *Server) missing() []string {
-	var out []string
+// missing lists the reasons why /readyz fails, for a caller that has no request.
+func (s *Server) missing() []string { return s.unready(s.stopping, service.ForAll) }
+
+// unready lists the reasons why this node answers a question with no.
+func (s *Server) unready(ctx context.Context, q service.Question) []string {
 	if s.isStopping() {
-		out = append(out, "the node is stopping")
+		return []string{"the node is stopping"}
 	}
+	var out []string
+	if judge, ok := s.svc.(service.Health); ok {
+		ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+		defer cancel()
+		out = judge.Unready(ctx, q)
+	} else {
+		q, out = service.ForAll, s.unreadyByStatus()
+	}
+	// Config.Missing explains why a node is not back, but does not decide it: a configured group
+	// that cannot be created would stop every rolling restart.
+	if s.cfg.Missing != nil && (q == service.ForAll || q == service.ForRestart && len(out) > 0) {
+		out = slices.Concat(out, s.cfg.Missing())
+	}
+	return out
+}
+
+// unreadyByStatus answers all questions for a service without service.Health. A ready node belongs
+// to a cluster, and each of its replicas knows a leader and has a running machine.
+func (s *Server) unreadyByStatus() []string {
+	var out []string
 	if s.svc.Self().Cluster == (engine.UUID{}) {
 		out = append(out, "the cluster has not formed yet")
 	}
@@ -72,9 +115,6 @@ func (s *Server) missing() []string {
 			out = append(out, m)
 		}
 	}
-	if s.cfg.Missing != nil {
-		out = append(out, s.cfg.Missing()...)
-	}
 	return out
 }
 
@@ -87,8 +127,14 @@ const (
 	healthEvery = time.Second
 )
 
-// healthHandler serves grpc.health.v1. The service names "" and diarchy.v1.Diarchy both
-// mean the whole node. SERVING means the same as ready in /readyz.
+// healthServices are the service names of grpc.health.v1. SERVING means that the node answers
+// the name's question with yes.
+var healthServices = map[string]service.Question{
+	"": service.ForAll, pb.DiarchyName: service.ForAll,
+	string(service.ForClients): service.ForClients, string(service.ForRestart): service.ForRestart,
+}
+
+// healthHandler serves grpc.health.v1.
 func (s *Server) healthHandler(o ...connect.HandlerOption) http.Handler {
 	check := connect.NewUnaryHandler(healthCheck, s.checkHealth, o...)
 	watch := connect.NewServerStreamHandler(healthWatch, s.watchHealth, o...)
@@ -101,18 +147,19 @@ func (s *Server) healthHandler(o ...connect.HandlerOption) http.Handler {
 	})
 }
 
-func (s *Server) healthOf(service string) (healthpb.HealthCheckResponse_ServingStatus, bool) {
-	if service != "" && service != pb.DiarchyName {
+func (s *Server) healthOf(ctx context.Context, name string) (healthpb.HealthCheckResponse_ServingStatus, bool) {
+	q, known := healthServices[name]
+	if !known {
 		return healthpb.HealthCheckResponse_SERVICE_UNKNOWN, false
 	}
-	if len(s.missing()) > 0 {
+	if len(s.unready(ctx, q)) > 0 {
 		return healthpb.HealthCheckResponse_NOT_SERVING, true
 	}
 	return healthpb.HealthCheckResponse_SERVING, true
 }
 
-func (s *Server) checkHealth(_ context.Context, r *connect.Request[healthpb.HealthCheckRequest]) (*connect.Response[healthpb.HealthCheckResponse], error) {
-	st, known := s.healthOf(r.Msg.Service)
+func (s *Server) checkHealth(ctx context.Context, r *connect.Request[healthpb.HealthCheckRequest]) (*connect.Response[healthpb.HealthCheckResponse], error) {
+	st, known := s.healthOf(ctx, r.Msg.Service)
 	if !known {
 		return nil, toConnect(&engine.Error{Code: pb.CodeNotFound, Message: "no service " + quote(r.Msg.Service)})
 	}
@@ -124,7 +171,7 @@ func (s *Server) watchHealth(ctx context.Context, r *connect.Request[healthpb.He
 	defer tick.Stop()
 	last := healthpb.HealthCheckResponse_UNKNOWN
 	for {
-		if st, _ := s.healthOf(r.Msg.Service); st != last {
+		if st, _ := s.healthOf(ctx, r.Msg.Service); st != last {
 			last = st
 			if err := out.Send(&healthpb.HealthCheckResponse{Status: st}); err != nil {
 				return err

@@ -10,6 +10,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/server/page"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
@@ -46,7 +47,10 @@ func (s *Server) routeTable() []route {
 		{"GET", "/page.css", public, "v", asset(page.ServeStyle)},
 		{"GET", "/page.js", public, "v", asset(page.ServeScript)},
 		{"GET", "/healthz", public, "", s.healthz},
-		{"GET", "/readyz", public, "", s.readyz},
+		{"GET", "/readyz", public, "", s.readyz(service.ForAll)},
+		{"GET", "/readyz/clients", public, "", s.readyz(service.ForClients)},
+		{"GET", "/readyz/restart", public, "", s.readyz(service.ForRestart)},
+		{"GET", "/v1/health", need{reader, clusterData}, "timeout", s.getHealth},
 		{"GET", "/v1/status", need{reader, clusterData}, "", s.getStatus},
 		{"GET", "/v1/debug", need{admin, clusterData}, "seconds", s.getDebug},
 		{"GET", "/v1/nodes", need{reader, clusterData}, "", s.getNodes},

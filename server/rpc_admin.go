@@ -271,9 +271,9 @@ func (p *rpc) PluginInfo(ctx context.Context, m *pb.PluginInfoRequest) (*pb.Plug
 	return &pb.PluginInfoResponse{Plugin: info}, nil
 }
 
-func (p *rpc) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+func (p *rpc) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	groups, replicas := p.s.localReplicas()
-	missing := p.s.missing()
+	missing := p.s.unready(ctx, service.ForAll)
 	return &pb.StatusResponse{
 		Node: nodePB(p.svc.Self()), Groups: groups, Replicas: each(replicas, replicaPB),
 		Ready: len(missing) == 0, Missing: missing,

@@ -12,22 +12,31 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/spf13/cobra"
 )
 
 func readyCommand(stdio) *cobra.Command {
 	var wait bool
+	var question string
 	cmd := targetFlags(&cobra.Command{
 		Use: "ready", Short: "Check whether the node is ready",
-		Long: "Check whether the node belongs to a cluster, and each of its replicas knows a leader and\n" +
-			"has a running machine. If not, print what it waits for, and exit with 1.",
-		Example: "  diarchy ready\n  diarchy ready --wait --timeout 2m",
+		Long: "Check whether the node is ready. If not, print what it waits for, and exit with 1.\n\n" +
+			"  --for clients   may clients be sent to it? A group that has stopped does not count against it\n" +
+			"  --for restart   is it back, so that a rolling restart may go on with the next node?\n" +
+			"  without --for   has it been back once, and does each of its replicas know a leader and have a\n" +
+			"                  running machine?",
+		Example: "  diarchy ready\n  diarchy ready --for restart --wait --timeout 10m",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			path, known := probes[service.Question(question)]
+			if !known {
+				return usagef("--for %q: expected clients or restart", question)
+			}
 			return withTarget(cmd, func(ctx context.Context, t *target) error {
 				ctx, cancel := context.WithTimeout(ctx, t.timeout)
 				defer cancel()
-				if err := t.awaitReady(ctx, wait); err != nil {
+				if err := t.awaitReady(ctx, path, wait); err != nil {
 					return err
 				}
 				return done(cmd, map[string]bool{"ready": true}, "ready")
@@ -35,7 +44,14 @@ func readyCommand(stdio) *cobra.Command {
 		},
 	})
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the node is ready, for at most --timeout")
+	cmd.Flags().StringVar(&question, "for", "", "what the node must be ready for: clients or restart")
+	complete(cmd, "for", string(service.ForClients), string(service.ForRestart))
 	return cmd
+}
+
+// probes are the routes that answer each question.
+var probes = map[service.Question]string{
+	service.ForAll: "/readyz", service.ForClients: "/readyz/clients", service.ForRestart: "/readyz/restart",
 }
 
 // readyPause is the time between two questions to a node that is not ready.
@@ -43,7 +59,7 @@ const readyPause = 200 * time.Millisecond
 
 // awaitReady asks the node whether it is ready. If wait is true, it repeats the question until
 // the node is ready or ctx ends.
-func (t *target) awaitReady(ctx context.Context, wait bool) error {
+func (t *target) awaitReady(ctx context.Context, path string, wait bool) error {
 	asker := &http.Client{Transport: &http.Transport{TLSClientConfig: t.tls}}
 	defer asker.CloseIdleConnections()
 	var reason error
@@ -53,7 +69,7 @@ func (t *target) awaitReady(ctx context.Context, wait bool) error {
 			return err
 		}
 		if err == nil {
-			err = t.askReady(ctx, asker)
+			err = t.askReady(ctx, asker, path)
 		}
 		if err == nil {
 			return nil
@@ -81,8 +97,8 @@ func (t *target) httpRequest(ctx context.Context, addr, path string) (*http.Requ
 	return http.NewRequestWithContext(ctx, http.MethodGet, scheme+addr+path, nil)
 }
 
-func (t *target) askReady(ctx context.Context, asker *http.Client) error {
-	r, err := t.httpRequest(ctx, t.addr, "/readyz")
+func (t *target) askReady(ctx context.Context, asker *http.Client, path string) error {
+	r, err := t.httpRequest(ctx, t.addr, path)
 	if err != nil {
 		return err
 	}

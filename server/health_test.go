@@ -1,0 +1,110 @@
+package server_test
+
+import (
+	"context"
+	"encoding/json"
+	"net/http/httptest"
+	"reflect"
+	"slices"
+	"testing"
+
+	"connectrpc.com/connect"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/server"
+)
+
+// judged is a service with a fixed judgement.
+type judged struct {
+	service.Service
+	unready map[service.Question][]string
+	health  service.ClusterHealth
+}
+
+func (j judged) Unready(_ context.Context, q service.Question) []string { return j.unready[q] }
+
+func (j judged) ClusterHealth(context.Context) (service.ClusterHealth, error) { return j.health, nil }
+
+var probes = map[service.Question]string{
+	service.ForAll: "/readyz", service.ForClients: "/readyz/clients", service.ForRestart: "/readyz/restart",
+}
+
+func TestProbes(t *testing.T) {
+	type reasons = map[service.Question][]string
+	const all, clients, restart = service.ForAll, service.ForClients, service.ForRestart
+	const noLeader = "group orders: no leader is known"
+	for name, c := range map[string]struct {
+		judge   reasons // nil: the service does not judge
+		missing []string
+		want    reasons
+	}{
+		"the server adds no judgement of its own": {judge: reasons{}},
+		"each probe asks its own question": {
+			judge: reasons{all: {"a"}, clients: {"c"}, restart: {"r"}},
+			want:  reasons{all: {"a"}, clients: {"c"}, restart: {"r"}},
+		},
+		"a configured group that does not exist": {judge: reasons{}, missing: []string{"m"}, want: reasons{all: {"m"}}},
+		"why the node is not back": {
+			judge: reasons{clients: {"c"}, restart: {"r"}}, missing: []string{"m"},
+			want: reasons{all: {"m"}, clients: {"c"}, restart: {"r", "m"}},
+		},
+		"a service that does not judge": {
+			missing: []string{"m"}, want: reasons{all: {noLeader, "m"}, clients: {noLeader, "m"}, restart: {noLeader, "m"}},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := serve(t, func(cfg *server.Config) {
+				cfg.Missing = func() []string { return c.missing }
+				if c.judge != nil {
+					cfg.Service = judged{Service: cfg.Service, unready: c.judge}
+				}
+			})
+			p.Lead(-1)
+			check := connect.NewClient[healthpb.HealthCheckRequest, healthpb.HealthCheckResponse](p.http, p.base+"/grpc.health.v1.Health/Check")
+			for q, path := range probes {
+				r, ready := p.do("GET", path, ""), len(c.want[q]) == 0
+				var body struct{ Missing []string }
+				_ = json.Unmarshal([]byte(r.body), &body) // "ready" is no JSON
+				if (r.status == 200) != ready || !slices.Equal(body.Missing, c.want[q]) {
+					t.Errorf("%s: %d %s, want the reasons %q", path, r.status, r.body, c.want[q])
+				}
+				a, err := check.CallUnary(t.Context(), connect.NewRequest(&healthpb.HealthCheckRequest{Service: string(q)}))
+				if err != nil || (a.Msg.Status == healthpb.HealthCheckResponse_SERVING) != ready {
+					t.Errorf("gRPC health of %q: %v, %v", q, a, err)
+				}
+			}
+			st, err := pb.NewDiarchyClient(p.http, p.base).Status(t.Context(), &pb.StatusRequest{})
+			if err != nil || st.Ready != (len(c.want[all]) == 0) || !slices.Equal(st.Missing, c.want[all]) {
+				t.Errorf("Status: %v, %v", st, err)
+			}
+		})
+	}
+}
+
+func TestProbesFailWhileTheNodeStops(t *testing.T) {
+	p := serve(t, func(c *server.Config) { c.Service = judged{Service: c.Service} })
+	p.want(p.do("GET", "/readyz", ""), 200, "")
+	if err := p.s.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range probes {
+		w := httptest.NewRecorder()
+		p.s.ServeHTTP(w, httptest.NewRequest("GET", p.base+path, nil))
+		if e := (reply{w.Code, w.Header(), w.Body.String()}).error(t); e.Code != pb.CodeNotReady || e.Message != "the node is stopping" {
+			t.Errorf("%s: %+v", path, e)
+		}
+	}
+}
+
+func TestClusterHealthOverHTTP(t *testing.T) {
+	want := service.ClusterHealth{Level: 3, Problems: []service.Problem{{Name: "no-leader", Severity: service.Critical}}}
+	p := serve(t, func(c *server.Config) { c.Service = judged{Service: c.Service, health: want} })
+	var got service.ClusterHealth
+	if err := json.Unmarshal([]byte(p.want(p.do("GET", "/v1/health", ""), 200, "").body), &got); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	p = serve(t, nil)
+	p.want(p.do("GET", "/v1/health", ""), pb.RowOf(pb.CodeUnsupported).HTTP, pb.CodeUnsupported)
+}
