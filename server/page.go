@@ -10,23 +10,34 @@ import (
 	"github.com/diarchy/diarchy/server/page"
 )
 
-// The status page serves the routes "/" and "/events", and its assets.
+// The status page serves the routes "/", "/events" and keysPath, and its assets.
 
 func (s *Server) newPage() *page.Page {
 	return page.New(page.Config{
-		Source: s.svc, Numbers: s.numbers, Name: s.svc.Self().Name, Version: s.cfg.Version,
+		Source: s.svc, NumbersOf: s.numbers, Keys: true, Name: s.svc.Self().Name, Version: s.cfg.Version,
 		TermText: s.cfg.TermText, Missing: s.missing, Logger: s.cfg.Logger,
 	})
 }
 
-// numbers returns how many commands each of this node's replicas has executed.
-func (s *Server) numbers(context.Context) map[string]uint64 {
+// numbers returns how many commands this node's replicas of the groups have executed.
+func (s *Server) numbers(_ context.Context, groups []string) map[string]uint64 {
 	out := map[string]uint64{}
-	names, replicas := s.localReplicas()
-	for i, name := range names {
-		out[name] = replicas[i].Number
+	for _, name := range groups {
+		if st, err := s.svc.LocalStatus(name); err == nil {
+			out[name] = st.Number
+		}
 	}
 	return out
+}
+
+const keysPath = "/groups/{group}/kv"
+
+// getKeysPage reads through keyQuery, so the access rules are those of the API.
+func (s *Server) getKeysPage(w http.ResponseWriter, r *request) error {
+	return s.page.Keys(w, r.Request, r.group, func(query []byte) ([]byte, error) {
+		a, err := s.keyQuery(r, query)
+		return a.Value, err
+	}, func(err error) int { return pb.RowOf(string(engine.AsError(err).Code)).HTTP })
 }
 
 func (s *Server) getPage(w http.ResponseWriter, r *request) error {

@@ -42,8 +42,9 @@ type route struct {
 // routeTable lists all plain HTTP endpoints; docs/http-api.md describes them.
 func (s *Server) routeTable() []route {
 	table := []route{
-		{"GET", "/", need{reader, clusterData}, "", s.getPage},
-		{"GET", "/events", need{reader, clusterData}, "", s.getEvents},
+		{"GET", "/", need{reader, clusterData}, "group filter page", s.getPage},
+		{"GET", "/events", need{reader, clusterData}, "group filter page", s.getEvents},
+		{"GET", keysPath, need{reader, keyData}, "prefix after key download", s.getKeysPage},
 		{"GET", "/page.css", public, "v", asset(page.ServeStyle)},
 		{"GET", "/page.js", public, "v", asset(page.ServeScript)},
 		{"GET", "/healthz", public, "", s.healthz},
@@ -133,7 +134,7 @@ func (s *Server) serveRoute(w *statusWriter, r *http.Request) string {
 		s.count(name, w)
 		panic(http.ErrAbortHandler)
 	}
-	if rt != nil && rt.path == "/" && engine.AsError(err).Code == pb.CodeUnauthenticated {
+	if rt != nil && (rt.path == "/" || rt.path == keysPath) && engine.AsError(err).Code == pb.CodeUnauthenticated {
 		askForToken(w)
 		return name
 	}

@@ -1,12 +1,14 @@
 package page
 
 import (
-	"bytes"
 	"crypto/sha256"
 	_ "embed" // for the page's assets
 	"encoding/hex"
 	"html/template"
+	"io"
 	"net/http"
+	"slices"
+	"strings"
 )
 
 //go:embed page.html
@@ -47,64 +49,69 @@ func serveAsset(w http.ResponseWriter, kind string, b []byte) error {
 
 var templates = template.Must(template.New("page").Parse(pageHTML))
 
-// parts are the templates that are updated separately. Each is the content of the
-// element with the same id.
-var parts = []string{"state", "groups", "changes", "nodes", "members"}
-
-// frame is the rendered page at one moment. It is immutable.
-type frame struct {
-	title string
-	clock string
-	parts map[string]part
-}
-
-// part is the content of one element, with a version number that increases at each change.
+// part is the content of the element with this id. Each part is updated separately.
 type part struct {
-	html    template.HTML
-	version uint64
+	ID   string        `json:"id"`
+	HTML template.HTML `json:"html"`
 }
 
-// draw renders a view. Parts that did not change keep their version.
-func (p *Page) draw(v *view, before *frame) (*frame, error) {
-	f := &frame{title: v.Title, clock: v.Clock, parts: map[string]part{}}
-	put := func(name string, html template.HTML) {
-		old := part{}
-		if before != nil {
-			old = before.parts[name]
-		}
-		if old.version == 0 || old.html != html {
-			old = part{html, old.version + 1}
-		}
-		f.parts[name] = old
+// draw renders the parts of a view, from the top of the page to its bottom.
+func (p *Page) draw(v *view) ([]part, error) {
+	names := []string{"state", "panel", "groups", "nodes", "changes"}
+	if v.Group != "" {
+		names[3] = "members"
 	}
-	for _, name := range parts {
-		var b bytes.Buffer
-		if err := templates.ExecuteTemplate(&b, name, v); err != nil {
-			return nil, err
+	var out []part
+	for _, name := range names {
+		var html template.HTML
+		var err error
+		switch {
+		case name != "panel":
+			html, err = execute(name, v)
+		case p.cfg.Panel != nil:
+			html, err = p.cfg.Panel(v.scene)
+		default:
+			continue
 		}
-		put(name, template.HTML(b.String())) //nolint:gosec // html/template has escaped the values
-	}
-	if p.cfg.Panel != nil {
-		html, err := p.cfg.Panel(v.scene())
 		if err != nil {
 			return nil, err
 		}
-		put("panel", html)
+		out = append(out, part{name, html})
 	}
-	return f, nil
+	return out, nil
 }
 
-// render returns the complete HTML page of a frame.
-func (p *Page) render(f *frame) ([]byte, error) {
-	html := map[string]template.HTML{}
-	for name, part := range f.parts {
-		html[name] = part.html
+func execute(name string, data any) (template.HTML, error) {
+	var b strings.Builder
+	err := templates.ExecuteTemplate(&b, name, data)
+	return template.HTML(b.String()), err //nolint:gosec // html/template has escaped the values
+}
+
+// document is a complete HTML page. It is live if it has a Clock.
+type document struct {
+	Title, Clock, Group  string
+	Reload               bool // reload the page in a browser without JavaScript
+	Parts                []part
+	Name, Version, Stamp string
+	Links                bool // the same port serves the API
+}
+
+func (p *Page) write(w http.ResponseWriter, status int, d document) error {
+	d.Name, d.Version, d.Stamp, d.Links = p.cfg.Name, p.cfg.Version, stamp, p.cfg.Panel == nil
+	html, err := execute("page", d)
+	if err != nil {
+		return err
 	}
-	var b bytes.Buffer
-	err := templates.ExecuteTemplate(&b, "page", struct {
-		Title, Name, Version, Clock, Stamp string
-		Parts                              map[string]template.HTML
-		HasPanel                           bool
-	}{f.title, p.cfg.Name, p.cfg.Version, f.clock, stamp, html, p.cfg.Panel != nil})
-	return b.Bytes(), err
+	h := w.Header()
+	Guard(h)
+	h.Set("Content-Type", "text/html; charset=utf-8")
+	h.Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
+	_, err = io.WriteString(w, string(html))
+	return err
+}
+
+// title joins the words that are not empty with the page's name.
+func (p *Page) title(words ...string) string {
+	return strings.Join(slices.DeleteFunc(append(words, p.cfg.Name, "Diarchy"), func(w string) bool { return w == "" }), " · ")
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm/kv"
 )
 
 // groupView is one group in the view.
@@ -15,7 +16,7 @@ type groupView struct {
 	Name, Engine, Class, Machine string
 	Leader, Term                 string
 	Memory                       bool // durability "memory": nothing is stored on disk
-	Troubled                     bool
+	Keys                         bool // its keys can be browsed
 	Replicas                     []replicaView
 
 	Rate, RateTop, RateHalf string
@@ -36,27 +37,24 @@ type breakView struct {
 
 // replicaView is one replica in the view.
 type replicaView struct {
-	Name, Role    string
-	Leads, Silent bool
-	Spans         []span
-	Words         string // description of the bar for screen readers
-	Applied       string
-	Behind        string
-	Machine       string
-	Bad           bool // the machine has a problem
+	Name              string
+	Leads, Silent     bool
+	Spans             []span
+	Words             string // description of the bar for screen readers
+	Applied           string
+	Behind            string
+	Condition, Detail string
+	Bad               bool
 }
 
 // currentSpan is the time over which the current throughput is averaged. The page shows a latency as
 // current for up to twice this time.
 const currentSpan = 3 * time.Second
 
-// newAxis returns an axis that fits the values of all groups except the system group.
+// newAxis returns an axis that fits the values of the groups.
 func newAxis(now time.Time, groups []*groupState) *axis {
 	top, low, high := 0.0, time.Hour, time.Duration(0)
 	for _, g := range groups {
-		if g.info.System {
-			continue
-		}
 		for _, r := range rates(g.numbers) {
 			top = max(top, r.value)
 		}
@@ -73,16 +71,16 @@ func newAxis(now time.Time, groups []*groupState) *axis {
 	return a
 }
 
-func (p *Page) groupView(v *view, g *groupState, a *axis) groupView {
-	out := groupView{
-		Name: g.info.Name, Engine: g.info.Engine, Class: v.colour[g.info.Engine], Machine: g.info.Machine,
-		Memory: g.info.Durability == "memory", Troubled: len(g.status.Problems) > 0 || g.err != nil,
+func (p *Page) groupView(v *view, s *service.GroupSummary, g *groupState, a *axis) groupView {
+	out := groupView{Name: s.Name, Engine: s.Engine, Class: v.colour[s.Engine], Machine: s.Machine, Memory: s.Durability == "memory"}
+	for _, r := range g.replicas {
+		out.Keys = out.Keys || p.cfg.Keys && r.Machine.Name == kv.Name
 	}
 	if g.status.Leader != "" {
 		out.Leader = v.name(g.status.Leader)
 	}
 	if g.status.Term != 0 {
-		out.Term = p.cfg.TermText(g.info.Engine, g.status.Term)
+		out.Term = p.cfg.TermText(s.Engine, g.status.Term)
 	}
 	out.replicas(v, g)
 	out.speed(v, g, a)
@@ -100,13 +98,11 @@ func (out *groupView) replicas(v *view, g *groupState) {
 	for i := range replicas {
 		now := &replicas[i]
 		last, known := g.replicas[now.Node]
-		r := replicaView{Name: v.name(now.Node), Role: now.Role, Leads: now.Role == "leader", Silent: !now.Reachable}
-		if now.Suffrage == "none" && now.Reachable {
-			r.Role = "not a member"
-		}
+		r := replicaView{Name: v.name(now.Node), Leads: now.Role == "leader", Silent: !now.Reachable, Condition: string(now.Condition)}
 		if r.Silent {
-			r.Role, r.Machine, r.Bad = "unreachable", "", true
+			r.Condition = string(service.Unreachable)
 		}
+		r.Bad = r.Condition != "" && r.Condition != string(service.Fit)
 		if !known {
 			r.Words, r.Applied = "this replica has not reported yet", "unknown"
 			out.Replicas = append(out.Replicas, r)
@@ -116,35 +112,32 @@ func (out *groupView) replicas(v *view, g *groupState) {
 		r.Words = fmt.Sprintf("log of %s: snapshot at %s, applied up to %s, committed up to %s, stored up to %s",
 			r.Name, count(uint64(last.Snapshot)), count(uint64(last.Applied)), count(uint64(last.Commit)), count(uint64(last.Last)))
 		r.Applied = count(uint64(last.Applied))
-		if behind := to - uint64(last.Applied); to > uint64(last.Applied) && (r.Silent || behind > behindShown) {
+		if behind := to - uint64(last.Applied); to > uint64(last.Applied) && r.Bad {
 			r.Behind = count(behind)
 		}
 		if r.Silent {
-			r.Role = "unreachable for " + roughly(v.now.Sub(last.at))
+			r.Detail = "for " + roughly(v.now.Sub(last.at))
 		} else {
-			r.Machine, r.Bad = machineWords(&last.ReplicaStatus)
+			r.Detail = detail(now)
 		}
 		out.Replicas = append(out.Replicas, r)
 	}
 }
 
-// behindShown is the number of commands by which a replica must lag before the page shows
-// it as behind. Smaller lags are normal under load, because the replicas are polled one
-// after another.
-const behindShown = 1000
-
-// machineWords describes the state of a replica's machine, and returns true if that state
-// is a problem.
-func machineWords(r *service.ReplicaStatus) (string, bool) {
+// detail says more about a replica that answers: mostly the state of its machine.
+func detail(r *service.ReplicaStatus) string {
 	m := &r.Machine
-	words, bad := m.State, m.State != "running" && m.State != "starting" && m.State != "replaying"
+	words := "machine " + m.State
 	if m.Halted != nil && m.State == "halted" {
 		words = "halted at " + m.Halted.What()
 	}
 	if m.Restarts > 0 {
 		words += ", " + plural(m.Restarts, "restart")
 	}
-	return words, bad || r.Err != ""
+	if r.Suffrage == "none" {
+		words = "not a member, " + words
+	}
+	return words
 }
 
 // speed fills in a group's current throughput and latency, and the charts of the last

@@ -1,10 +1,11 @@
-// Package page is the status page of a cluster, for people. It shows current problems,
-// each group with its leader and replicas, throughput and latency, leader changes and
-// their causes, and which nodes see each other. The server renders the whole page, so
-// it can be read without JavaScript; a small script replaces the parts that change.
+// Package page is the status page of a cluster, for people. The front page has the problems, the
+// groups and the nodes. Each group has a page with its replicas, charts, members and leader
+// changes, and one with its keys. The server renders everything, so the pages can be read without
+// JavaScript; a small script applies the changes.
 //
-// The page polls its Source only while somebody views it, once for all viewers. The
-// package depends on no engine. It defines no HTTP routes: package server defines them.
+// The page judges nothing: it shows service.ClusterHealth and service.GroupStatus. It polls its
+// Source only while somebody views it, once for all viewers. The package depends on no engine.
+// It defines no HTTP routes: package server defines them.
 //
 // Read watch.go for the polling, view.go for the data given to the templates, and
 // page.html for the page itself.
@@ -24,7 +25,9 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// Source is where the page gets its data: a part of service.Service.
+// Source is where the page gets its data: a part of service.Service. If it also has the method
+// ClusterHealth of service.Health, the page asks only for the status of the groups that it shows
+// with charts. Otherwise it has to ask for that of every group.
 type Source interface {
 	Groups(ctx context.Context) ([]service.GroupInfo, error)
 	GroupStatus(ctx context.Context, group string) (service.GroupStatus, error)
@@ -38,6 +41,11 @@ type Config struct {
 	// second, so it must be fast. If a group is missing in the result, the page uses
 	// GroupStatus. Numbers may be nil.
 	Numbers func(ctx context.Context) map[string]uint64
+	// NumbersOf is used instead of Numbers if it is set. It is asked only about the groups that
+	// are shown with charts.
+	NumbersOf func(ctx context.Context, groups []string) map[string]uint64
+	// Keys is true if GET /groups/NAME/kv leads to Page.Keys. The page then links to it.
+	Keys bool
 	// Name is the title of the page, such as the node's name. Version is shown in the
 	// footer.
 	Name, Version string
@@ -65,18 +73,17 @@ type Page struct {
 	cfg    Config
 	ctx    context.Context
 	cancel context.CancelFunc
-	// loops counts the goroutines that poll the groups and send the updates.
+	// loops counts the goroutines that poll.
 	loops sync.WaitGroup
-	// pollNow triggers a poll of all groups. drawNow triggers the drawing of a new frame.
-	pollNow, drawNow chan struct{}
+	// pollNow triggers a poll.
+	pollNow chan struct{}
 
 	mu         sync.Mutex
 	closed     bool
-	watching   bool
 	lastViewed time.Time // when somebody last loaded the page
-	viewers    map[*viewer]struct{}
-	frame      *frame        // nil until the first frame is drawn
-	firstFrame chan struct{} // closed when the first frame since polling started is drawn
+	// viewers has a channel for each stream of updates. It triggers an update.
+	viewers map[chan struct{}]struct{}
+	state   *clusterState // nil while nobody views the page
 }
 
 // New makes a page. It polls nothing until somebody views the page.
@@ -90,7 +97,10 @@ func New(c Config) *Page {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	p := &Page{cfg: c, viewers: map[*viewer]struct{}{}, pollNow: make(chan struct{}, 1), drawNow: make(chan struct{}, 1)}
+	if numbers := c.Numbers; c.NumbersOf == nil && numbers != nil {
+		c.NumbersOf = func(ctx context.Context, _ []string) map[string]uint64 { return numbers(ctx) }
+	}
+	p := &Page{cfg: c, viewers: map[chan struct{}]struct{}{}, pollNow: make(chan struct{}, 1)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -121,28 +131,39 @@ func Guard(h http.Header) {
 // ErrClosed is returned by Whole and Events after Close.
 var ErrClosed = errors.New("the page is closed")
 
-// Whole writes the complete page in its current state.
+// Whole writes the complete page in its current state. With ?group=NAME that is the page of a
+// group. Otherwise it is the front page, and ?filter=WORDS and ?page=N choose the groups of its list.
 func (p *Page) Whole(w http.ResponseWriter, r *http.Request) error {
-	f, err := p.present(r.Context())
+	q := queryOf(r)
+	k, err := p.present(r.Context(), q)
 	if err != nil {
 		return err
 	}
-	body, err := p.render(f)
+	v := p.newView(k, q, time.Now())
+	parts, err := p.draw(v)
 	if err != nil {
 		return err
 	}
-	h := w.Header()
-	Guard(h)
-	h.Set("Content-Type", "text/html; charset=utf-8")
-	h.Set("Cache-Control", "no-store")
-	_, err = w.Write(body)
-	return err
+	status := http.StatusOK
+	if v.Absent {
+		status = http.StatusNotFound
+	}
+	// A reload would wipe out what somebody types into the list's filter.
+	return p.write(w, status, document{Title: v.Title, Clock: v.Clock, Group: v.Group, Reload: v.List == nil, Parts: parts})
 }
 
 // Refresh polls and redraws at once. Call it after a change that viewers should see.
 func (p *Page) Refresh() {
-	notify(p.drawNow)
+	p.redraw()
 	notify(p.pollNow)
+}
+
+func (p *Page) redraw() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for v := range p.viewers {
+		notify(v)
+	}
 }
 
 func notify(c chan<- struct{}) {

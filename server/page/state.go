@@ -2,6 +2,8 @@ package page
 
 import (
 	"cmp"
+	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -17,15 +19,23 @@ const window = time.Minute
 // clusterState holds what the page has learned by polling the cluster. Its size is limited by the
 // number of groups and by the time span of the charts. It is safe for concurrent use.
 type clusterState struct {
-	mu     sync.Mutex
+	polled chan struct{} // closed after the first poll
+
+	mu       sync.Mutex
+	health   service.ClusterHealth
+	healthAt time.Time         // when health was received
+	err      error             // why the last attempt to update health failed
+	rates    map[string]uint64 // commands per second between the last two polls, by group
+	missing  []string          // see Config.Missing
+	nodes    []service.NodeInfo
+	// groups has the groups that somebody has lately seen with charts.
 	groups map[string]*groupState
-	err    error // why the last attempt to list the groups failed
-	nodes  []service.NodeInfo
 }
 
-// groupState is what is known about one group.
+// groupState is what is known about a group that is shown with charts.
 type groupState struct {
-	info     service.GroupInfo
+	id       engine.UUID
+	viewedAt time.Time
 	status   service.GroupStatus
 	statusAt time.Time // when status was received
 	err      error     // why the last attempt to update status failed
@@ -33,7 +43,7 @@ type groupState struct {
 	replicas  map[engine.NodeID]replicaState
 	numbers   []numberAt
 	grewAt    time.Time // when the newest value in "numbers" last increased
-	sampled   bool      // numbers come from Config.Numbers, not from status
+	sampled   bool      // numbers come from Config.NumbersOf, not from status
 	latencies []latencyAt
 	changes   []change
 }
@@ -54,41 +64,71 @@ type latencyAt struct {
 	p50, p99 time.Duration
 }
 
-func newClusterState() *clusterState { return &clusterState{groups: map[string]*groupState{}} }
-
-func (k *clusterState) updateGroups(groups []service.GroupInfo, err error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.err = err
-	if err != nil {
-		return
-	}
-	there := map[string]bool{}
-	for _, info := range groups {
-		there[info.Name] = true
-		g := k.groups[info.Name]
-		if g == nil || g.info.ID != info.ID {
-			g = &groupState{replicas: map[engine.NodeID]replicaState{}}
-			k.groups[info.Name] = g
-		}
-		g.info = info
-	}
-	for name := range k.groups {
-		if !there[name] {
-			delete(k.groups, name)
-		}
-	}
+func newClusterState() *clusterState {
+	return &clusterState{polled: make(chan struct{}), groups: map[string]*groupState{}}
 }
 
-func (k *clusterState) names() []string {
+func (k *clusterState) updateHealth(h service.ClusterHealth, missing []string, err error) {
+	now := time.Now()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.err = err; err != nil {
+		return
+	}
+	before := map[string]uint64{}
+	for i := range k.health.Groups {
+		before[k.health.Groups[i].Name] = k.health.Groups[i].Number
+	}
+	k.rates = map[string]uint64{}
+	for i := range h.Groups {
+		g := &h.Groups[i]
+		if n, known := before[g.Name]; known && g.Number >= n {
+			if rate := float64(g.Number-n) / now.Sub(k.healthAt).Seconds(); rate < rateMax {
+				k.rates[g.Name] = uint64(math.Round(rate))
+			}
+		}
+	}
+	k.health, k.healthAt, k.missing = h, now, missing
+}
+
+// view records that somebody sees a group with its charts. The caller holds mu.
+func (k *clusterState) view(s *service.GroupSummary, now time.Time) *groupState {
+	g := k.groups[s.Name]
+	if g == nil || g.id != s.ID {
+		g = &groupState{id: s.ID, replicas: map[engine.NodeID]replicaState{}}
+		k.groups[s.Name] = g
+	}
+	g.viewedAt = now
+	return g
+}
+
+// viewed returns the groups that were seen with their charts lately, and forgets the others. If
+// there are too many, it keeps those that were seen last.
+func (k *clusterState) viewed(now time.Time, most int) []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var out []string
-	for name := range k.groups {
-		out = append(out, name)
+	for _, name := range slices.SortedFunc(maps.Keys(k.groups), func(a, b string) int { return k.groups[b].viewedAt.Compare(k.groups[a].viewedAt) }) {
+		if len(out) < most && now.Sub(k.groups[name].viewedAt) < watchUnused {
+			out = append(out, name)
+		} else {
+			delete(k.groups, name)
+		}
 	}
-	slices.Sort(out)
 	return out
+}
+
+// unpolled returns the groups whose charts the query shows, but whose status nobody has asked for.
+func (k *clusterState) unpolled(q query) (names []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	charted, _ := q.charted(k.health.Groups)
+	for _, s := range charted {
+		if g := k.view(s, time.Now()); g.statusAt.IsZero() && g.err == nil {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }
 
 func (k *clusterState) updateStatus(name string, s service.GroupStatus, err error) {

@@ -4,102 +4,159 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
+// query is what a viewer wants to see: the page of a group, or else the front page.
+type query struct {
+	group, filter string
+	page          int // of the list, from 1
+}
+
+func queryOf(r *http.Request) query {
+	v := r.URL.Query()
+	page, _ := strconv.Atoi(v.Get("page")) // anything else means the first page
+	return query{v.Get("group"), v.Get("filter"), page}
+}
+
+// chartsMax is how many groups the front page shows with charts. If there are more, it has a list.
+const chartsMax = 4
+
+// charted returns the groups that are shown with charts, or else that there is a list.
+func (q query) charted(groups []service.GroupSummary) (out []*service.GroupSummary, listed bool) {
+	for i := range groups {
+		if name := groups[i].Name; name == q.group || q.group == "" && name != service.SystemGroup {
+			if out = append(out, &groups[i]); len(out) > chartsMax {
+				return nil, true
+			}
+		}
+	}
+	return out, false
+}
+
 // view is the data for the templates. The templates only insert it and decide nothing.
 type view struct {
 	Title, Clock string
-	Problems     []problem
+	Group        string // on the page of a group
+	Absent       bool   // there is no such group
+	Facts        string
+	Count        int // of the problems that are more than notes
+	Problems     []problemView
+	MoreProblems int
 	Groups       []groupView
-	More         int // number of groups that are not shown
-	System       []groupView
+	System       *rowView
+	List         *listView
 	Changes      []changeView
 	Nodes        []nodeView
-	Members      []memberView
+	Members      *memberView
 
+	scene  Scene
 	now    time.Time
 	names  map[engine.NodeID]string
 	colour map[string]string // CSS class by engine
 }
 
-// problem is one problem (Text) and the groups that have it (Where).
-type problem struct{ Where, Text string }
-
-func (p *Page) newView(k *clusterState, now time.Time) *view {
+func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	v := &view{now: now, Clock: now.Format("15:04:05"), names: map[engine.NodeID]string{}}
-	groups := slices.SortedFunc(maps.Values(k.groups), func(a, b *groupState) int { return strings.Compare(a.info.Name, b.info.Name) })
-	v.learnNames(k.nodes, groups)
-	a := newAxis(now, groups)
-	for _, g := range groups {
-		gv := p.groupView(v, g, a)
-		if g.info.System {
-			v.System = append(v.System, gv)
-		} else {
-			v.Groups = append(v.Groups, gv)
-		}
-		v.Members = append(v.Members, v.memberView(g, gv))
+	v := &view{now: now, Clock: now.Format("15:04:05"), Group: q.group}
+	charted, listed := q.charted(k.health.Groups)
+	var groups []*groupState
+	for _, s := range charted {
+		groups = append(groups, k.view(s, now))
 	}
-	if v.More = len(v.Groups) - groupsShown; v.More > 0 {
-		slices.SortStableFunc(v.Groups, func(a, b groupView) int { return boolOrder(b.Troubled) - boolOrder(a.Troubled) })
-		v.Groups = v.Groups[:groupsShown]
+	v.learnNames(k, groups)
+	a := newAxis(now, groups)
+	for i, g := range groups {
+		v.Groups = append(v.Groups, p.groupView(v, charted[i], g, a))
 	}
 	v.changes(groups)
-	v.nodeViews(k.nodes)
-	v.problems(p.missing(), k, groups)
-	v.Title = "Diarchy"
-	if p.cfg.Name != "" {
-		v.Title = p.cfg.Name + " · " + v.Title
+	problems := v.staleData(k, groups)
+	switch {
+	case q.group == "":
+		v.front(k, q, listed)
+		problems = append(problems, k.health.Problems...)
+		for _, text := range k.missing {
+			problems = append(problems, service.Problem{Text: "this node is not ready: " + text})
+		}
+	case len(groups) > 0:
+		v.Facts, v.Members = groupFacts(&groups[0].status.Health), v.memberView(groups[0])
+		problems = append(problems, problemsOf(&groups[0].status)...)
+	default:
+		v.Absent = k.err == nil
 	}
-	if n := len(v.Problems); n > 0 {
-		v.Title = fmt.Sprintf("(%d) %s", n, v.Title)
+	v.problems(problems)
+	if v.Title = p.title(q.group); v.Count > 0 {
+		v.Title = fmt.Sprintf("(%d) %s", v.Count, v.Title)
 	}
 	return v
 }
 
-// groupsShown limits how many groups are shown with charts. If there are more groups, those
-// with problems come first.
-const groupsShown = 24
-
-func boolOrder(b bool) int {
-	if b {
-		return 1
+// front fills in what only the front page has.
+func (v *view) front(k *clusterState, q query, listed bool) {
+	groups, reachable := len(k.health.Groups), 0
+	for i := range k.health.Groups {
+		if g := &k.health.Groups[i]; g.Name == service.SystemGroup {
+			groups--
+			row := v.row(g, k.rates)
+			v.System = &row
+		}
 	}
-	return 0
+	for i := range k.health.Nodes {
+		if k.health.Nodes[i].Reachable {
+			reachable++
+		}
+	}
+	v.Facts = plural(groups, "group")
+	if n := len(k.health.Nodes); n > 0 {
+		v.Facts += fmt.Sprintf(", %d of %s reachable", reachable, plural(n, "node"))
+	}
+	if listed {
+		v.List = v.list(k, q)
+	}
+	v.nodeViews(k.nodes, k.health.Nodes)
 }
 
-func (p *Page) missing() []string {
-	if p.cfg.Missing == nil {
-		return nil
+func groupFacts(h *service.GroupHealth) string {
+	switch {
+	case h.Voters == 0:
+		return ""
+	case !h.Serves:
+		return fmt.Sprintf("%d of %s working, takes no commands", h.Working, plural(h.Voters, "voter"))
 	}
-	return p.cfg.Missing()
+	return fmt.Sprintf("%d of %s working, can lose %d", h.Working, plural(h.Voters, "voter"), h.Survives)
 }
 
 // colours is the number of engine colours in page.css.
 const colours = 5
 
-func (v *view) learnNames(nodes []service.NodeInfo, groups []*groupState) {
-	var engines []string
+// learnNames finds the names of the nodes, the colours of the engines, and who leads what.
+func (v *view) learnNames(k *clusterState, groups []*groupState) {
+	v.names, v.colour, v.scene.Leads = map[engine.NodeID]string{}, map[string]string{}, map[string][]Label{}
 	for _, g := range groups {
-		engines = append(engines, g.info.Engine)
 		for i := range g.status.Replicas {
 			v.names[g.status.Replicas[i].Node] = g.status.Replicas[i].Name
 		}
 	}
-	for i := range nodes {
-		v.names[nodes[i].ID] = nodes[i].Name
+	for i := range k.nodes {
+		v.names[k.nodes[i].ID] = k.nodes[i].Name
 	}
-	slices.Sort(engines)
-	v.colour = map[string]string{}
-	for i, e := range slices.Compact(engines) {
+	for i := range k.health.Groups {
+		v.colour[k.health.Groups[i].Engine] = ""
+	}
+	for i, e := range slices.Sorted(maps.Keys(v.colour)) {
 		v.colour[e] = fmt.Sprintf("engine-%d", i%colours)
+	}
+	for i := range k.health.Groups {
+		if g := &k.health.Groups[i]; g.Leader != "" && g.Name != service.SystemGroup {
+			v.scene.Leads[g.Leader] = append(v.scene.Leads[g.Leader], Label{g.Name, v.colour[g.Engine]})
+		}
 	}
 }
 
@@ -114,83 +171,51 @@ func (v *view) nameAll(ids []engine.NodeID) string {
 	return list(out)
 }
 
-// problems adds each problem of the groups once, and then the problems of the nodes.
-func (v *view) problems(missing []string, k *clusterState, groups []*groupState) {
-	where := map[string][]string{}
-	var order []string
-	say := func(group, text string) {
-		if where[text] == nil {
-			order = append(order, text)
-		}
-		where[text] = append(where[text], group)
-	}
-	if k.err != nil {
-		v.Problems = append(v.Problems, problem{"", "the groups cannot be listed: " + k.err.Error()})
-	}
-	if alone := v.isolated(k.nodes, groups); alone != "" {
-		v.Problems = append(v.Problems, problem{"", alone})
-	}
-	for _, g := range groups {
+// staleData says which of the page's data could not be updated.
+func (v *view) staleData(k *clusterState, groups []*groupState) (out []service.Problem) {
+	check := func(what string, at time.Time, err error, groups ...string) {
 		switch {
-		case g.err != nil:
-			say(g.info.Name, "status not available: "+g.err.Error())
-		case !g.statusAt.IsZero() && v.now.Sub(g.statusAt) > 2*pollTimeout:
-			say(g.info.Name, "status last updated "+ago(v.now.Sub(g.statusAt)))
-		}
-		for _, text := range g.status.Problems {
-			say(g.info.Name, text)
+		case err != nil:
+			out = append(out, service.Problem{Groups: groups, Text: what + " not available: " + err.Error()})
+		case !at.IsZero() && v.now.Sub(at) > 3*pollTimeout:
+			out = append(out, service.Problem{Groups: groups, Text: what + " last updated " + ago(v.now.Sub(at))})
 		}
 	}
-	for _, text := range order {
-		v.Problems = append(v.Problems, problem{list(where[text]), text})
+	check("health of the cluster", k.healthAt, k.err)
+	for i, g := range groups {
+		check("status", g.statusAt, g.err, v.Groups[i].Name)
 	}
-	for i := range k.nodes {
-		if n := &k.nodes[i]; n.Status == "failed" || n.Status == "suspect" {
-			v.Problems = append(v.Problems, problem{"", fmt.Sprintf("node %s does not answer gossip (status: %s)", n.Name, n.Status)})
-		}
-	}
-	if len(v.Problems) > 0 {
-		return // the problems of groups and nodes explain why this node is not ready
-	}
-	for _, text := range missing {
-		v.Problems = append(v.Problems, problem{"", "this node is not ready: " + text})
-	}
+	return out
 }
 
-// isolated returns a message if the node that serves this page cannot reach any other node.
-func (v *view) isolated(nodes []service.NodeInfo, groups []*groupState) string {
-	self := engine.NodeID("")
-	for i := range nodes {
-		if nodes[i].Self {
-			self = nodes[i].ID
-		}
-	}
-	others := 0
-	for _, g := range groups {
-		for i := range g.status.Replicas {
-			r := &g.status.Replicas[i]
-			if self == "" || r.Node != self && r.Reachable {
-				return ""
-			}
-			if r.Node != self {
-				others++
-			}
-		}
-	}
-	if others == 0 {
-		return ""
-	}
-	return "node " + v.name(self) + " cannot reach any other node; this page shows only what it knows itself"
+// problemView is a problem with the first few of its groups. More counts the others.
+type problemView struct {
+	service.Problem
+	Key  string // tells the script which problem this is
+	More int
 }
 
-func (v *view) scene() Scene {
-	s := Scene{Leads: map[string][]Label{}}
-	for _, g := range v.Groups {
-		if g.Leader != "" {
-			s.Leads[g.Leader] = append(s.Leads[g.Leader], Label{g.Name, g.Class})
+const (
+	problemsShown      = 30
+	problemGroupsShown = 3
+)
+
+func (v *view) problems(all []service.Problem) {
+	for _, p := range all {
+		if p.Severity != service.Note {
+			v.Count++
 		}
+		if len(v.Problems) == problemsShown {
+			v.MoreProblems++
+			continue
+		}
+		out := problemView{Problem: p, Key: cmp.Or(p.Name, p.Text) + " " + p.Node}
+		out.Groups = p.Groups[:min(len(p.Groups), problemGroupsShown)]
+		if out.More = len(p.Groups) - len(out.Groups); p.Node == "" {
+			out.Key += list(out.Groups)
+		}
+		v.Problems = append(v.Problems, out)
 	}
-	return s
 }
 
 // changeView is one change of leader.
@@ -204,15 +229,13 @@ type changeView struct {
 
 func (v *view) changes(groups []*groupState) {
 	type row struct {
-		g *groupState
+		g *groupView
 		c change
 	}
 	var rows []row
-	for _, g := range groups {
+	for i, g := range groups {
 		for _, c := range g.changes {
-			if !g.info.System {
-				rows = append(rows, row{g, c})
-			}
+			rows = append(rows, row{&v.Groups[i], c})
 		}
 	}
 	slices.SortFunc(rows, func(a, b row) int { return b.c.At.Compare(a.c.At) })
@@ -223,7 +246,7 @@ func (v *view) changes(groups []*groupState) {
 	}
 	for _, r := range rows {
 		c := changeView{
-			Group: r.g.info.Name, Class: v.colour[r.g.info.Engine], Ago: ago(v.now.Sub(r.c.At)), At: r.c.At.UTC().Format(time.RFC3339),
+			Group: r.g.Name, Class: r.g.Class, Term: fmt.Sprint(r.c.Term), Ago: ago(v.now.Sub(r.c.At)), At: r.c.At.UTC().Format(time.RFC3339),
 			To: v.name(r.c.Leader), Cause: v.cause(&r.c.Leadership),
 		}
 		if r.c.Before != "" {
@@ -251,15 +274,24 @@ func (v *view) cause(l *service.Leadership) string {
 }
 
 type nodeView struct {
-	Name, Status, Addr, Version string
-	Self                        bool
-	Sees, Misses                string
+	Name, Status, Addr, Work string
+	Self                     bool
+	Sees, Misses             string
 }
 
-func (v *view) nodeViews(nodes []service.NodeInfo) {
+func (v *view) nodeViews(nodes []service.NodeInfo, health []service.NodeHealth) {
 	for i := range nodes {
 		n := &nodes[i]
-		out := nodeView{Name: n.Name, Status: n.Status, Addr: n.ClientAddr, Version: n.Version, Self: n.Self}
+		out := nodeView{Name: n.Name, Status: n.Status, Addr: n.ClientAddr, Self: n.Self}
+		if j := slices.IndexFunc(health, func(h service.NodeHealth) bool { return h.ID == n.ID }); j >= 0 {
+			h := &health[j]
+			if out.Work = fmt.Sprintf("leads %s of %s", count(uint64(h.Leads)), count(uint64(h.Replicas))); !h.Reachable {
+				out.Work = string(service.Unreachable)
+			}
+			if h.Draining {
+				out.Work = "draining, " + out.Work
+			}
+		}
 		if n.Unseen != nil && n.Status == "alive" {
 			var seen []engine.NodeID
 			for j := range nodes {
@@ -277,13 +309,12 @@ func (v *view) nodeViews(nodes []service.NodeInfo) {
 }
 
 type memberView struct {
-	Group, Class     string
 	Voters, Learners string
 	Changing         bool
 }
 
-func (v *view) memberView(g *groupState, gv groupView) memberView {
-	m := memberView{Group: g.info.Name, Class: gv.Class}
+func (v *view) memberView(g *groupState) *memberView {
+	m := &memberView{}
 	var voters, learners []engine.NodeID
 	for _, x := range g.status.Membership.Members {
 		if x.Suffrage == engine.Voter {

@@ -21,7 +21,7 @@ func plural(n int, one string) string {
 	if n == 1 {
 		return "1 " + one
 	}
-	return fmt.Sprintf("%d %ss", n, one)
+	return count(uint64(n)) + " " + one + "s"
 }
 
 // short formats a duration with one unit, such as "0.42 ms", "120 ms" or "3 h".

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httputil"
 	"net/url"
 	"sync"
 	"time"
@@ -33,18 +34,26 @@ const (
 	numbersWithin = 200 * time.Millisecond
 )
 
-// ask sends a request to the running nodes, one after the other, until one answers. Nodes
-// that are cut off come last, because their data may be old.
+// addrs returns the addresses of the running nodes. Nodes that are cut off come last, because
+// their data may be old.
+func (s *source) addrs() (out []string) {
+	nodes := s.lab.Nodes()
+	for _, state := range []string{dev.StateRunning, dev.StateCut} {
+		for _, b := range nodes {
+			if b.State == state {
+				out = append(out, b.Addr)
+			}
+		}
+	}
+	return out
+}
+
+// ask sends a request to the running nodes, one after the other, until one answers.
 func (s *source) ask(ctx context.Context, path string, answer any) error {
 	err := errNobody
-	for _, state := range []string{dev.StateRunning, dev.StateCut} {
-		for _, b := range s.lab.Nodes() {
-			if b.State != state {
-				continue
-			}
-			if err = s.get(ctx, b.Addr, path, statusWithin, answer); err == nil || ctx.Err() != nil {
-				return err
-			}
+	for _, addr := range s.addrs() {
+		if err = s.get(ctx, addr, path, statusWithin, answer); err == nil || ctx.Err() != nil {
+			break
 		}
 	}
 	return err
@@ -97,30 +106,46 @@ func (s *source) Nodes(ctx context.Context) ([]service.NodeInfo, error) {
 	return a.Nodes, err
 }
 
-// numbers returns, for each group, the number of the latest command that any node has
+// ClusterHealth is the method of service.Health.
+func (s *source) ClusterHealth(ctx context.Context) (h service.ClusterHealth, err error) {
+	err = s.ask(ctx, "/v1/health", &h)
+	return h, err
+}
+
+// numbers returns, for each of the groups, the number of the latest command that any node has
 // executed.
-func (s *source) numbers(ctx context.Context) map[string]uint64 {
+func (s *source) numbers(ctx context.Context, groups []string) map[string]uint64 {
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	out := map[string]uint64{}
-	for _, b := range s.lab.Nodes() {
-		if b.State != dev.StateRunning && b.State != dev.StateCut {
-			continue
-		}
-		all.Go(func() {
-			var a struct {
-				Replicas map[string]struct{ Number uint64 }
-			}
-			if s.get(ctx, b.Addr, "/v1/status", numbersWithin, &a) != nil {
-				return // other nodes, or the next call, will report these numbers
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			for name, r := range a.Replicas {
+	for _, addr := range s.addrs() {
+		for _, name := range groups {
+			all.Go(func() {
+				var r struct{ Number uint64 }
+				if s.get(ctx, addr, "/v1/groups/"+url.PathEscape(name)+"?local", numbersWithin, &r) != nil {
+					return // other nodes, or the next call, will report this number
+				}
+				mu.Lock()
+				defer mu.Unlock()
 				out[name] = max(out[name], r.Number)
-			}
-		})
+			})
+		}
 	}
 	all.Wait()
 	return out
+}
+
+// forward lets a node answer a request.
+func (s *source) forward(w http.ResponseWriter, r *http.Request) error {
+	addrs := s.addrs()
+	if len(addrs) == 0 {
+		return errNobody
+	}
+	var err error
+	(&httputil.ReverseProxy{
+		Transport:    s.client.Transport,
+		Rewrite:      func(p *httputil.ProxyRequest) { p.SetURL(&url.URL{Scheme: "http", Host: addrs[0]}) },
+		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, e error) { err = e },
+	}).ServeHTTP(w, r)
+	return err
 }

@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"path"
 	"strings"
 	"time"
 
@@ -45,7 +46,7 @@ type site struct {
 func Serve(lab *dev.Lab, l net.Listener, version string, termText func(string, engine.Term) string) (stop func()) {
 	s := &site{lab: lab, source: newSource(lab), origin: http.NewCrossOriginProtection(), token: rand.Text()}
 	s.page = page.New(page.Config{
-		Source: s.source, Numbers: s.source.numbers, Name: "dev", Version: version, TermText: termText, Panel: s.panel,
+		Source: s.source, NumbersOf: s.source.numbers, Keys: true, Name: "dev", Version: version, TermText: termText, Panel: s.panel,
 	})
 	server := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 32 << 10}
 	done := make(chan struct{})
@@ -79,7 +80,11 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "POST /act":
 		s.act(w, r)
 	default:
-		http.NotFound(w, r)
+		if keys, _ := path.Match("/groups/*/kv", r.URL.Path); keys && r.Method == http.MethodGet {
+			err = s.source.forward(w, r)
+		} else {
+			http.NotFound(w, r)
+		}
 	}
 	if err != nil && r.Context().Err() == nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
