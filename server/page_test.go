@@ -26,7 +26,7 @@ func TestPageNeedsReadPermission(t *testing.T) {
 		t.Errorf("a browser is not asked for a token: %v\n%s", r.header, r.body)
 	}
 	for _, header := range []string{basic("any", "boss"), basic("", "guest"), "Authorization: Bearer guest"} {
-		if r := p.want(p.do("GET", "/", "", header), 200, ""); !strings.Contains(r.body, "<h2>orders</h2>") {
+		if r := p.want(p.do("GET", "/", "", header), 200, ""); !strings.Contains(r.body, ">orders</a></h2>") {
 			t.Errorf("the page has no group orders:\n%s", r.body)
 		}
 	}
@@ -43,4 +43,17 @@ func TestPasswordMayOnlyRead(t *testing.T) {
 		p.want(p.do("PUT", "/v1/groups/orders/kv/a", "1", basic("any", token)), 403, pb.CodeDenied)
 	}
 	p.want(p.do("PUT", "/v1/groups/orders/kv/a", "1", "Authorization: Bearer boss"), 200, "")
+}
+
+func TestKeysPage(t *testing.T) {
+	p := serve(t, func(c *server.Config) { c.AdminToken, c.ReadToken = "boss", "guest" })
+	p.want(p.do("PUT", "/v1/groups/orders/kv/a", "secret", "Authorization: Bearer boss"), 200, "")
+	for _, path := range []string{"/groups/orders/kv", "/groups/orders/kv?key=a", "/groups/orders/kv?key=a&download"} {
+		if r := p.do("GET", path, ""); r.status != 401 || !strings.HasPrefix(r.header.Get("WWW-Authenticate"), "Basic ") {
+			t.Errorf("%s does not ask a browser for a token: %d %v", path, r.status, r.header)
+		}
+		if r := p.do("GET", path, "", basic("any", "guest")); r.status != 200 || !strings.Contains(r.body, "secret") {
+			t.Errorf("%s: %d %s", path, r.status, r.body)
+		}
+	}
 }

@@ -2,20 +2,24 @@ package page
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// healthOf asks a source for the cluster's health. If the source has no method for that, healthOf
+// healthOf asks a source for the cluster's health. If the source does not judge that, healthOf
 // collects what the source says about each group and node.
 func healthOf(ctx context.Context, src Source, nodes []service.NodeInfo) (h service.ClusterHealth, err error) {
 	if s, ok := src.(interface {
 		ClusterHealth(context.Context) (service.ClusterHealth, error)
 	}); ok {
-		return s.ClusterHealth(ctx)
+		if h, err := s.ClusterHealth(ctx); !errors.Is(err, engine.ErrUnsupported) {
+			return h, err
+		}
 	}
 	groups, err := src.Groups(ctx)
 	if err != nil {

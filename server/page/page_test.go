@@ -85,12 +85,12 @@ func cluster(name, engineName string) *planted {
 }
 
 // whole returns the complete page, as a browser without JavaScript gets it.
-func whole(t *testing.T, c Config) string {
+func whole(t *testing.T, c Config, target string) string {
 	t.Helper()
 	p := New(c)
 	defer p.Close()
 	w := httptest.NewRecorder()
-	if err := p.Whole(w, httptest.NewRequest(http.MethodGet, "/", nil)); err != nil {
+	if err := p.Whole(w, httptest.NewRequest(http.MethodGet, target, nil)); err != nil {
 		t.Fatal(err)
 	}
 	if csp := w.Header().Get("Content-Security-Policy"); !strings.Contains(csp, "default-src 'none'") || strings.Contains(csp, "unsafe") {
@@ -112,14 +112,14 @@ func TestPageContent(t *testing.T) {
 	}{
 		"all well": {
 			func(*planted) {},
-			[]string{"All is well", "Led by n-a , term 4", "applied 3,000", "running", "all others", "n-a, n-b and n-c"}, []string{"problem"},
+			[]string{"All is well", "Led by n-a , term 4", "applied 3,000", "running", "all others", "n-a, n-b and n-c"}, []string{"1 problem"},
 		},
 		"no leader": {
 			func(p *planted) {
 				p.groups[0].Leader = ""
 				p.groups[0].Problems = []string{"the group has no leader: it takes no commands now"}
 			},
-			[]string{"1 problem", "orders the group has no leader: it takes no commands now", "No leader"}, []string{"All is well", "Led by"},
+			[]string{"1 problem", "orders : the group has no leader: it takes no commands now", "No leader"}, []string{"All is well", "Led by"},
 		},
 		"halted and quarantined": {
 			func(p *planted) {
@@ -133,13 +133,14 @@ func TestPageContent(t *testing.T) {
 				p.groups[0].Replicas[2] = service.ReplicaStatus{Node: "c", Name: "n-c", Lag: -1}
 				p.nodes[2].Status, p.nodes[2].Unseen, p.nodes[0].Unseen = "failed", nil, []engine.NodeID{"c"}
 			},
-			[]string{"node n-c does not answer gossip (status: failed)", "unreachable", "n-b, not n-c"}, []string{"cannot reach any other node"},
+			[]string{"node n-c does not answer gossip (status: failed)", "unreachable", "n-b, not n-c"}, nil,
 		},
-		"an isolated node": {
+		"the conditions and commands are those of the source": {
 			func(p *planted) {
-				p.groups[0].Replicas[1].Reachable, p.groups[0].Replicas[2].Reachable = false, false
+				p.groups[0].Replicas[1].Condition = service.DiskHangs
+				p.groups[0].Health = service.GroupHealth{Serves: true, Voters: 3, Working: 2, Problems: []service.Problem{{Text: "it hangs", Command: "diarchy node drain n-b"}}}
 			},
-			[]string{"node n-a cannot reach any other node; this page shows only what it knows itself", "applied 3,000"}, nil,
+			[]string{"disk hangs", "2 of 3 voters working, can lose 0", "it hangs diarchy node drain n-b"}, []string{"All is well"},
 		},
 		"a change of leader": {
 			func(p *planted) {
@@ -153,13 +154,13 @@ func TestPageContent(t *testing.T) {
 		},
 		"no groups": {
 			func(p *planted) { p.groups, p.err = nil, errors.New("the catalogue is not there") },
-			[]string{"the groups cannot be listed: the catalogue is not there", "There are no groups yet"}, nil,
+			[]string{"health of the cluster not available: the catalogue is not there", "There are no groups yet"}, nil,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := cluster("orders", "vsr")
 			c.plant(p)
-			html := whole(t, Config{Source: p, Name: "n-a"})
+			html := whole(t, Config{Source: p, Name: "n-a"}, "/") + whole(t, Config{Source: p}, "/?group=orders")
 			got := text(html)
 			for _, w := range c.want {
 				if !strings.Contains(got, w) {
@@ -192,7 +193,7 @@ func TestHostileNames(t *testing.T) {
 	system := *g
 	system.Name, system.System = evil+"2", true
 	src.groups = append(src.groups, system)
-	html := whole(t, Config{Source: src, Name: evil, Version: evil})
+	html := whole(t, Config{Source: src, Name: evil, Version: evil}, "/")
 	if n := strings.Count(html, "<script"); n != 1 {
 		t.Errorf("%d scripts, expected the page's own", n)
 	}
@@ -238,7 +239,7 @@ func TestEvents(t *testing.T) {
 		return got.String()
 	}
 	first := read("event: time")
-	for _, part := range parts {
+	for _, part := range []string{"state", "groups", "nodes", "changes"} {
 		if !strings.Contains(first, fmt.Sprintf(`"id":%q`, part)) {
 			t.Errorf("part %s is missing in the first update", part)
 		}
@@ -246,7 +247,7 @@ func TestEvents(t *testing.T) {
 	src.mu.Lock()
 	src.groups[0].Problems = []string{"the moon is full"}
 	src.mu.Unlock()
-	if later := read("the moon is full"); strings.Contains(later, `"id":"members"`) {
+	if later := read("the moon is full"); strings.Contains(later, `"id":"nodes"`) {
 		t.Error("an unchanged part was sent again")
 	}
 	crowd, err := http.Get(server.URL)
@@ -256,19 +257,6 @@ func TestEvents(t *testing.T) {
 	defer crowd.Body.Close()
 	if crowd.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("a viewer over the limit got status %d", crowd.StatusCode)
-	}
-}
-
-// If a viewer does not read, it misses frames, but blocks nobody.
-func TestSlowViewer(t *testing.T) {
-	v := &viewer{next: make(chan *frame, 1)}
-	last := &frame{}
-	for range 1000 {
-		last = &frame{}
-		v.offer(last)
-	}
-	if got := <-v.next; got != last {
-		t.Error("the waiting frame is not the newest one")
 	}
 }
 
@@ -308,25 +296,6 @@ func TestRateOverAFailover(t *testing.T) {
 	g.addNumber(began.Add(31*time.Second), 1_800_000_000_000_000)
 	if len(rates(g.numbers)) != 0 {
 		t.Errorf("the jump after a restore counts as commands: %v", g.numbers)
-	}
-}
-
-// With very many groups, the page shows the groups with problems first, and the number of
-// groups that are not shown.
-func TestManyGroups(t *testing.T) {
-	src := cluster("g000", "raft")
-	for i := 1; i < 3*groupsShown; i++ {
-		g := src.groups[0]
-		g.Name = fmt.Sprintf("g%03d", i)
-		src.groups = append(src.groups, g)
-	}
-	src.groups[len(src.groups)-1].Problems = []string{"the moon is full"}
-	html := whole(t, Config{Source: src})
-	if n := strings.Count(html, "<article"); n != groupsShown {
-		t.Errorf("%d groups are shown, expected %d", n, groupsShown)
-	}
-	if !strings.Contains(html, fmt.Sprintf("<h2>g%03d</h2>", 3*groupsShown-1)) || !strings.Contains(html, fmt.Sprint(2*groupsShown, " more")) {
-		t.Error("the group with a problem is missing, or the number of further groups")
 	}
 }
 

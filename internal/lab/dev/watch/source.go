@@ -4,13 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
@@ -76,9 +76,9 @@ func (s *source) get(ctx context.Context, addr, path string, limit time.Duration
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		var e struct{ Message string }
+		e := struct{ Code, Message string }{Message: resp.Status}
 		_ = json.NewDecoder(resp.Body).Decode(&e)
-		return fmt.Errorf("%s: %s", resp.Status, e.Message)
+		return &engine.Error{Code: engine.Code(e.Code), Message: e.Message}
 	}
 	return json.NewDecoder(resp.Body).Decode(answer)
 }
