@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"net"
 	"sync"
 
@@ -8,15 +9,17 @@ import (
 )
 
 // cappedListener closes connections over the limit at once. If they had to wait to be
-// accepted, the server would seem to hang.
+// accepted, the server would seem to hang. When ctx ends, it closes all connections. It does
+// so below TLS and gRPC, which would each wait for a silent client.
 type cappedListener struct {
 	net.Listener
+	ctx     context.Context
 	room    chan struct{} // one element for each open connection
 	refused prometheus.Counter
 }
 
-func newCappedListener(l net.Listener, most int, refused prometheus.Counter) *cappedListener {
-	return &cappedListener{Listener: l, room: make(chan struct{}, most), refused: refused}
+func newCappedListener(ctx context.Context, l net.Listener, most int, refused prometheus.Counter) *cappedListener {
+	return &cappedListener{Listener: l, ctx: ctx, room: make(chan struct{}, most), refused: refused}
 }
 
 func (l *cappedListener) Accept() (net.Conn, error) {
@@ -27,7 +30,8 @@ func (l *cappedListener) Accept() (net.Conn, error) {
 		}
 		select {
 		case l.room <- struct{}{}:
-			return &cappedConn{Conn: c, release: sync.OnceFunc(func() { <-l.room })}, nil
+			unhook := context.AfterFunc(l.ctx, func() { c.Close() })
+			return &cappedConn{Conn: c, release: sync.OnceFunc(func() { unhook(); <-l.room })}, nil
 		default:
 			l.refused.Inc()
 			c.Close()

@@ -116,7 +116,7 @@ func (s *Server) httpServer() *http.Server {
 
 // Serve serves l until Close, and closes l. After Close it returns nil.
 func (s *Server) Serve(l net.Listener) error {
-	l = newCappedListener(l, s.cfg.ConnsMax, s.metrics.refused)
+	l = newCappedListener(s.ctx, l, s.cfg.ConnsMax, s.metrics.refused)
 	if s.cfg.TLS != nil {
 		t := s.cfg.TLS.Clone()
 		t.NextProtos = []string{"h2", "http/1.1"}
@@ -130,9 +130,10 @@ func (s *Server) Serve(l net.Listener) error {
 }
 
 // Close makes the server refuse new requests, and waits until the running ones have finished or
-// ctx has ended. Then it closes every connection.
+// ctx has ended. Then it closes every connection. It may be called again.
 func (s *Server) Close(ctx context.Context) error {
 	s.beginStop()
+	defer context.AfterFunc(ctx, s.cancel)()
 	defer func() {
 		s.cancel()
 		s.loops.Wait()
@@ -141,7 +142,7 @@ func (s *Server) Close(ctx context.Context) error {
 	s.direct.close(ctx)
 	if err := s.shutdown(ctx); err != nil {
 		s.cancel()
-		return s.http.Close()
+		_ = s.http.Close() // it can fail only for a listener that Shutdown has closed already
 	}
 	return nil
 }

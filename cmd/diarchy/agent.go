@@ -23,11 +23,12 @@ earlier ones. Files are HCL, or JSON of the same shape. A directory means all *.
 *.json files in it. 'diarchy validate' checks a configuration without starting a node.
 
 SIGTERM and Ctrl-C stop the node gracefully: it transfers its leaderships, finishes the
-accepted requests and leaves the gossip pool. A second signal stops it at once.
+accepted requests and leaves the gossip pool. Clients that are not done 2 seconds after the
+replicas have stopped are disconnected. A second signal stops the node at once.
 
 SIGHUP reloads the configuration: the log level, the tokens, gossip.encrypt_file, the backup
-block and added plugins take effect; other changes need a restart. Changed certificates and
-gossip keys are reloaded without a signal.`
+block and added plugins take effect; other changes need a restart. Changed certificates,
+gossip keys and token files are reloaded without a signal.`
 
 // agentFlags are the agent's flags other than the configuration settings.
 type agentFlags struct {

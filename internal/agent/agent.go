@@ -86,6 +86,7 @@ type Agent struct {
 	host    *plugins.Host
 	member  *member.Member
 	server  *server.Server
+	tokens  *tokens
 	backups backups
 	// pendingGroups has the configured groups that do not exist yet, each with the reason
 	// why.
@@ -123,6 +124,7 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 			return nil, errors.Join(err, a.closeParts())
 		}
 	}
+	a.onClose(a.stopServing)
 	return a, nil
 }
 
@@ -184,11 +186,7 @@ func (a *Agent) askToLeave() {
 // like [Options.Config]. If a setting cannot be applied, Reload logs why and keeps the previous
 // value. Do not call it during another Reload, or during or after Close.
 func (a *Agent) Reload(c *config.Config) {
-	admin, reader, err := tokensIn(c.Client)
-	if err == nil {
-		err = a.server.SetTokens(admin, reader)
-	}
-	if err != nil {
+	if err := a.tokens.reload(c.Client); err != nil {
 		a.log.Error("the changed tokens are invalid; keeping the previous ones", "err", err)
 	}
 	if err := a.member.Pool().SetKeyFile(c.Gossip.EncryptFile); err != nil {
@@ -207,7 +205,7 @@ func (a *Agent) Reload(c *config.Config) {
 }
 
 // Close stops everything in order: refuse new requests, transfer leaderships, finish accepted
-// requests, leave the gossip pool. If a part hangs, Close gives up with an error and leaves
+// requests, leave the gossip pool (see stop.go). If a part hangs, Close gives up with an error and leaves
 // that part and the remaining ones open. Call it once.
 func (a *Agent) Close() error {
 	closed := make(chan error, 1)

@@ -144,6 +144,7 @@ func (a *Agent) openServer(ctx context.Context) error {
 	}
 	go func() { a.end(a.server.Serve(l)) }()
 	a.onClose(a.server.Close)
+	a.followTokens(admin, reader)
 	return nil
 }
 

@@ -1,0 +1,9 @@
+package framework
+
+import "context"
+
+// StopReplicas is the first half of Close: each replica finishes its accepted commands, hands
+// leadership over and stops for good. The node goes on forwarding, so requests that wait for other
+// nodes still get their answers. A program calls it before it waits for its own clients, and calls
+// Close afterwards.
+func (n *Node) StopReplicas(ctx context.Context) { n.replicas.close(ctx) }
