@@ -45,6 +45,8 @@ type Node struct {
 	mover        *mover        // node_mover.go
 	planner      *planner      // node_planner.go
 
+	creating chan struct{} // has an element while CreateGroup places a group
+
 	// close ends all that OpenNode has started. It runs once.
 	close     func(context.Context)
 	closeOnce sync.Once
@@ -68,10 +70,11 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	peers := peer.NewPool(c.Streams, peer.Limits{Ops: limits.Queues.Proposals, Bytes: limits.Queues.ProposalBytes})
 
 	n := &Node{nodeEnv: env, dir: dataDirOf(c, env.log), views: newViews(), gossip: newGossip(c), watcher: &watcher{nodeEnv: env}}
+	n.creating = make(chan struct{}, 1)
 	n.identity = &identity{nodeEnv: env, dir: n.dir}
 	n.others = &others{env, peers, n.gossip, newPolled()}
 	n.replicas = newReplicaSet(&replicaHost{env, n.dir, n.identity, n.views, n.gossip, n.others})
-	n.survey = &survey{env, n.identity, n.views, n.others, n.replicas}
+	n.survey = &survey{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas}
 	n.router = &router{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas, survey: n.survey}
 	n.catalogue = &catalogueClient{
 		nodeEnv: env, identity: n.identity, views: n.views, gossip: n.gossip, others: n.others, replicas: n.replicas, router: n.router,

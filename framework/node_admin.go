@@ -46,6 +46,9 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 	if n.Cluster() == (engine.UUID{}) {
 		return service.GroupInfo{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")
 	}
+	if err := n.awaitNodes(ctx, spec); err != nil {
+		return service.GroupInfo{}, err
+	}
 	if spec.Replicas%2 == 0 {
 		n.log.Warn("an even number of replicas tolerates no more failures than one fewer", "group", spec.Name, "replicas", spec.Replicas)
 	}
@@ -58,8 +61,60 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 	if err := n.checkLevelOf(spec); err != nil {
 		return service.GroupInfo{}, n.router.clientError(err)
 	}
+	return n.placeGroup(ctx, spec)
+}
+
+// awaitNodes waits while a cluster is forming: for its catalogue, and for the registration of the
+// live nodes that a new group needs.
+func (n *Node) awaitNodes(ctx context.Context, spec service.GroupSpec) error {
+	ctx, cancel := context.WithTimeout(ctx, returnTimeout)
+	defer cancel()
+	formed := n.catalogue.await(ctx, func(v *catalogueView) bool { return v.state.Cluster != (engine.UUID{}) })
+	if !formed {
+		return engine.ErrNoQuorum.Because("this node has not seen the catalogue yet: retry when 'diarchy ready' succeeds")
+	}
+	n.catalogue.await(ctx, func(v *catalogueView) bool {
+		r := n.gossip.roster(v)
+		lacking := spec.Replicas - len(r.candidates())
+		return v.byName[spec.Name] != nil || len(spec.Nodes) > 0 || lacking <= 0 || lacking > unregistered(r)
+	})
+	return nil
+}
+
+// unregistered counts the live nodes that the catalogue does not have yet, except those of other clusters.
+func unregistered(r roster) int {
+	live := map[engine.NodeID]bool{r.self: true}
+	for _, m := range r.members {
+		if m.Status == "alive" && (m.Cluster == r.view.state.Cluster || m.Cluster == engine.UUID{}) {
+			live[m.ID] = true
+		}
+	}
+	for id := range r.view.nodes {
+		delete(live, id)
+	}
+	return len(live)
+}
+
+// placeGroup enters a group into the catalogue, on nodes that have room for it. A node places one
+// group at a time, so that each counts the replicas of those before it.
+func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.GroupInfo, error) {
+	reports := n.survey.askRoom(ctx)
+	select {
+	case n.creating <- struct{}{}:
+		defer func() { <-n.creating }()
+	case <-ctx.Done():
+		return service.GroupInfo{}, engine.ErrDeadline.Because("group %q was not created: the time ran out before the catalogue was asked", spec.Name)
+	}
+	v := n.views.get()
+	nodes := n.gossip.roster(v).candidates()
+	if v.byName[spec.Name] == nil {
+		var err error
+		if nodes, err = candidatesWithRoom(v.state, nodes, reports, spec); err != nil {
+			return service.GroupInfo{}, err
+		}
+	}
 	var info service.GroupInfo
-	cmd := catalogue.Command{Op: catalogue.OpCreate, ID: newUUID(), Spec: &spec, Nodes: n.gossip.roster(n.views.get()).candidates()}
+	cmd := catalogue.Command{Op: catalogue.OpCreate, ID: newUUID(), Spec: &spec, Nodes: nodes}
 	r, err := n.catalogue.propose(ctx, cmd, &info)
 	if err != nil {
 		return service.GroupInfo{}, n.router.clientError(err)
@@ -172,8 +227,10 @@ func (n *Node) tryEnsure(ctx context.Context, v *catalogueView, spec service.Gro
 		return info, true, nil
 	}
 	switch engine.AsError(err).Code {
-	case engine.CodeConflict, engine.CodeInvalid, engine.CodeTooLarge, engine.CodeDenied:
+	case engine.CodeConflict, engine.CodeInvalid, engine.CodeDenied:
 		return info, true, err
+	case engine.CodeTooLarge: // a node without room may get some, but the catalogue has a fixed limit
+		return info, len(v.state.Groups) >= catalogue.GroupsMax, err
 	}
 	return info, false, err
 }

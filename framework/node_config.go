@@ -48,6 +48,9 @@ type NodeConfig struct {
 	MembersChanged func() <-chan struct{}
 	// Secrets describes this node's keys and certificates; may be nil.
 	Secrets func() *service.NodeSecrets
+	// OpenFiles returns how many file descriptors the process has open, and its limit (0 if
+	// unknown). A node that is near its limit gets no new replicas. OpenFiles may be nil.
+	OpenFiles func() (open, limit int)
 
 	// SystemEngine is the system group's engine ("raft"), SystemOptions its settings.
 	// SystemReplicas is how many of the founding nodes vote in the system group (5).

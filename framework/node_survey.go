@@ -19,6 +19,7 @@ type survey struct {
 	views    *views
 	others   *others
 	replicas *replicaSet
+	files    fileCount
 }
 
 // self describes this node.
@@ -28,7 +29,9 @@ func (sv *survey) self() service.NodeInfo {
 		GossipAddr: sv.cfg.GossipAddr, Version: sv.cfg.Version, Self: true, Cluster: sv.identity.cluster(), Groups: []string{},
 		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade,
 	}
-	for name := range sv.replicas.all().byName {
+	replicas := sv.replicas.all()
+	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
+	for name := range replicas.byName {
 		info.Groups = append(info.Groups, name)
 	}
 	slices.Sort(info.Groups)

@@ -200,6 +200,15 @@ type NodeInfo struct {
 	Unseen []engine.NodeID `json:"unseen"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
+	// Files is zero if the node has not reported a limit.
+	Files OpenFiles `json:"files,omitzero"`
+}
+
+// OpenFiles describes the file descriptors of a node's process.
+type OpenFiles struct {
+	// Used includes those that starting replicas are about to open.
+	Used  int `json:"used"`
+	Limit int `json:"limit"`
 }
 
 // NodeSecrets describes a node's keys and certificates without revealing them. Each key

@@ -106,6 +106,9 @@ func (m *Member) open(ctx context.Context) (err error) {
 		return err
 	}
 	c.Streams, c.Members, c.MembersChanged, c.Secrets = m.streams, m.gossip.members, m.gossip.changed, m.secrets
+	if c.FS == nil { // the files of another file system need no descriptors
+		c.OpenFiles = openFiles
+	}
 	node, err := framework.OpenNode(ctx, *c)
 	if err == nil {
 		m.node.Store(node)

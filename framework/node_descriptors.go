@@ -1,0 +1,111 @@
+package framework
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file keeps new replicas from nodes that lack the file descriptors for them.
+// docs/installing.md has the measurements.
+
+// filesOf is how many descriptors an idle replica needs at most: the files of its log, a connection
+// to each other replica, and the pipes and sockets of a plugin.
+func filesOf(g service.GroupSpec) int {
+	const logFiles, pluginFiles = 6, 7
+	n := logFiles + max(0, g.Replicas-1)
+	if strings.HasPrefix(g.Machine, "plugin:") {
+		n += pluginFiles
+	}
+	return n
+}
+
+// filesReserve is the part of a limit that new replicas leave to clients, snapshots and logs that
+// grow.
+func filesReserve(limit int) int { return max(64, limit/4) }
+
+// hasRoom returns nil if a node can take one more replica of a group, or reports no limit.
+func hasRoom(info service.NodeInfo, g service.GroupSpec) error {
+	f := info.Files
+	if f.Limit == 0 || f.Used+filesOf(g)+filesReserve(f.Limit) <= f.Limit {
+		return nil
+	}
+	return engine.ErrTooLarge.Because("node %s has no room for a replica of group %q: it uses %d of its %d file descriptors, keeps %d in reserve, and the replica needs %d; "+
+		"raise its limit (LimitNOFILE, ulimit -n) and restart it, or add a node", info.Name, g.Name, f.Used, f.Limit, filesReserve(f.Limit), filesOf(g))
+}
+
+// withPlaced adds to a node's report the replicas that were placed on the node and that it had not
+// started yet.
+func withPlaced(info service.NodeInfo, s *catalogue.State) service.NodeInfo {
+	for _, g := range s.GroupsOn(info.ID) {
+		if _, started := slices.BinarySearch(info.Groups, g.Name); !started {
+			info.Files.Used += filesOf(g.GroupSpec)
+		}
+	}
+	return info
+}
+
+// candidatesWithRoom returns the candidates that can take a replica of a new group, or an error if
+// the group cannot do without one of the others.
+func candidatesWithRoom(s *catalogue.State, candidates []engine.NodeID, reports map[engine.NodeID]nodeAnswer, g service.GroupSpec) ([]engine.NodeID, error) {
+	if len(g.Nodes) > 0 {
+		candidates = g.Nodes
+	}
+	var roomy []engine.NodeID
+	var refusal error
+	for _, id := range candidates {
+		if err := hasRoom(withPlaced(reports[id].info, s), g); err != nil {
+			refusal = err
+		} else {
+			roomy = append(roomy, id)
+		}
+	}
+	if len(roomy) < g.Replicas && len(candidates) >= g.Replicas {
+		return nil, refusal
+	}
+	return roomy, nil
+}
+
+// askRoom gets the nodes' reports. For a node that does not answer soon, its last one will do.
+func (sv *survey) askRoom(ctx context.Context) map[engine.NodeID]nodeAnswer {
+	ctx, cancel := context.WithTimeout(ctx, askNextAfter)
+	defer cancel()
+	return sv.askNodes(ctx, sv.views.get().state, noGroups)
+}
+
+// fileCount remembers a count of this node's descriptors, because counting takes long if they are many.
+type fileCount struct {
+	mu    sync.Mutex
+	of    *replicaTable
+	until time.Time
+	files service.OpenFiles
+}
+
+// get counts with NodeConfig.OpenFiles. A replica that knows no leader may have yet to open its
+// files and connections, so its need is added.
+func (c *fileCount) get(count func() (open, limit int), replicas *replicaTable) service.OpenFiles {
+	if count == nil {
+		return service.OpenFiles{}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.of == replicas && time.Now().Before(c.until) {
+		return c.files
+	}
+	coming := 0
+	for _, r := range replicas.byID {
+		if g := r.live.Load(); g == nil || g.EngineStatus().Leader == "" {
+			coming += filesOf(r.info().GroupSpec)
+		}
+	}
+	open, limit := count()
+	c.of, c.until = replicas, time.Now().Add(time.Duration(open)*time.Millisecond)
+	c.files = service.OpenFiles{Used: open + coming, Limit: limit}
+	return c.files
+}
