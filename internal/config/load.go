@@ -51,7 +51,9 @@ func Load(src Sources) (*Config, Problems) {
 		}
 		c.merge(path, []byte(text), &ps)
 	}
+	ofFiles := c.DataDir
 	c.environment(src, &ps)
+	c.DataDir = dataDirIn(c.DataDir, ofFiles)
 	c.flags(src.Flags, &ps)
 	return c, ps.sorted()
 }
