@@ -8,7 +8,7 @@ x-node: &node
   read_only: true
   restart: unless-stopped
   stop_grace_period: 45s # the node hands over its leaderships first
-  healthcheck: {test: [CMD, /usr/bin/diarchy, ready], interval: 5s, timeout: 5s, start_period: 60s}
+  healthcheck: {test: [CMD, /usr/bin/diarchy, ready, --for, clients], interval: 5s, timeout: 5s, start_period: 60s}
 
 services:
   n1:

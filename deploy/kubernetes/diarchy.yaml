@@ -86,16 +86,19 @@ spec:
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: peer, containerPort: 7950}
             - {name: client, containerPort: 7960}
-          startupProbe: # up to ten minutes to load a large state
-            httpGet: {path: /healthz, port: client, scheme: HTTPS}
+          # A pod is not ready before this probe has passed, so updates and evictions wait until
+          # its replicas have caught up. Killing the node would only make that take longer.
+          startupProbe:
+            httpGet: {path: /readyz/restart, port: client, scheme: HTTPS}
             periodSeconds: 2
-            failureThreshold: 300
+            timeoutSeconds: 5
+            failureThreshold: 1000000 # more than three weeks
           livenessProbe:
             httpGet: {path: /healthz, port: client, scheme: HTTPS}
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /readyz, port: client, scheme: HTTPS}
+          readinessProbe: # whether the Service sends clients here
+            httpGet: {path: /readyz/clients, port: client, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

@@ -65,6 +65,10 @@ func TestKubernetes(t *testing.T) {
 		}
 	}
 	checkReferences(t, set, config, secret, services)
+	c := set.Spec.Template.Spec.Containers[0]
+	if start, ready := c.StartupProbe.HTTPGet.Path, c.ReadinessProbe.HTTPGet.Path; start != "/readyz/restart" || ready != "/readyz/clients" {
+		t.Errorf("updates wait for %s, and the Service for %s", start, ready)
+	}
 	if budget.Spec.MaxUnavailable.IntValue() != 1 {
 		t.Errorf("disruption budget: %+v", budget.Spec)
 	}

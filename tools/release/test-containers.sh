@@ -51,7 +51,7 @@ step restart one after the other, with new addresses, under load
 load=$!
 for n in n1 n2 n3; do
   "${compose[@]}" up --detach --no-deps --force-recreate $n
-  on $n diarchy ready --wait --timeout 1m
+  on $n diarchy ready --for restart --wait --timeout 1m
 done
 touch "$work/enough"
 wait $load
