@@ -114,7 +114,20 @@ func statusPB(st service.GroupStatus) *pb.GroupStatusResponse {
 				return &pb.Member{Node: string(m.ID), Suffrage: m.Suffrage.String()}
 			}),
 		},
-		Replicas: each(st.Replicas, replicaPB), Problems: st.Problems,
+		Replicas: each(st.Replicas, replicaPB), Problems: st.Problems, Health: healthPB(st.Health),
+	}
+}
+
+// healthPB returns nil for a group that has not been judged.
+func healthPB(h service.GroupHealth) *pb.GroupHealth {
+	if h.Voters == 0 && h.Wanted == 0 && len(h.Problems) == 0 {
+		return nil
+	}
+	return &pb.GroupHealth{
+		Serves: h.Serves, Voters: int64(h.Voters), Working: int64(h.Working), Wanted: int64(h.Wanted), Survives: int64(h.Survives),
+		Problems: each(h.Problems, func(p service.Problem) *pb.Problem {
+			return &pb.Problem{Name: p.Name, Severity: string(p.Severity), Node: p.Node, Text: p.Text, Command: p.Command}
+		}),
 	}
 }
 
@@ -124,7 +137,7 @@ func replicaPB(r service.ReplicaStatus) *pb.ReplicaStatus {
 		Term: uint64(r.Term), Leader: string(r.Leader), Commit: uint64(r.Commit), Last: uint64(r.Last),
 		First: uint64(r.First), Snapshot: uint64(r.Snapshot), Applied: uint64(r.Applied), Number: r.Number,
 		History: uuidText(r.History), Time: unixNano(r.Time), Lag: r.Lag, LagAge: int64(r.LagAge),
-		Machine: machinePB(r.Machine),
+		Machine: machinePB(r.Machine), Condition: string(r.Condition), CatchUp: int64(r.CatchUp),
 		Warning: r.Warning, Error: r.Err, SnapshotProgress: r.SnapshotProgress, Skipped: r.Skipped,
 	}
 }

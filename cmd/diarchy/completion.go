@@ -105,10 +105,10 @@ func completions(cmd *cobra.Command, o completer, typed string) ([]string, cobra
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	defer t.Close()
+	defer func() { _ = t.Close() }() // reach may replace t.Client
 	ctx, cancel := context.WithTimeout(cmd.Context(), completeWithin)
 	defer cancel()
-	if t.Connect(ctx) == nil {
+	if t.reach(ctx) == nil {
 		out, _ = o(ctx, t)
 	}
 	out = slices.DeleteFunc(out, func(s string) bool { return !strings.HasPrefix(s, typed) })

@@ -6,11 +6,9 @@ import (
 	"cmp"
 	"compress/gzip"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,11 +34,16 @@ func debugCommand(stdio) *cobra.Command {
 				return usagef("--seconds %d: expected 0 to 60", seconds)
 			}
 			return call(cmd, func(ctx context.Context, t *target) error {
-				nodes, err := t.Nodes(ctx)
+				one, err := t.at(t.addr) // so that the node that calls itself "self" is the one at t.addr
 				if err != nil {
 					return err
 				}
-				parts := t.debugParts(ctx, nodes, seconds)
+				defer one.Close()
+				nodes, err := one.Nodes(ctx)
+				if err != nil {
+					return err
+				}
+				parts := one.debugParts(ctx, nodes, seconds)
 				if err := writeBundle(args[0], parts); err != nil {
 					return err
 				}
@@ -73,14 +76,9 @@ type debugPart struct {
 	err  error
 }
 
-// debugBytesMax limits the part of one node.
-const debugBytesMax = 256 << 20
-
 // debugParts asks all nodes at once.
 func (t *target) debugParts(ctx context.Context, nodes []*pb.NodeInfo, seconds int) []debugPart {
 	parts := make([]debugPart, len(nodes))
-	transport := &http.Transport{TLSClientConfig: t.tls, ForceAttemptHTTP2: true}
-	defer transport.CloseIdleConnections()
 	ended := make(chan struct{})
 	for i, n := range nodes {
 		go func() {
@@ -90,7 +88,7 @@ func (t *target) debugParts(ctx context.Context, nodes []*pb.NodeInfo, seconds i
 				addr = t.addr
 			}
 			parts[i].node = cmp.Or(n.GetName(), n.GetId())
-			parts[i].data, parts[i].err = t.debugPart(ctx, transport, addr, seconds)
+			parts[i].data, parts[i].err = t.debugPart(ctx, addr, seconds)
 		}()
 	}
 	for range nodes {
@@ -99,32 +97,11 @@ func (t *target) debugParts(ctx context.Context, nodes []*pb.NodeInfo, seconds i
 	return parts
 }
 
-func (t *target) debugPart(ctx context.Context, transport http.RoundTripper, addr string, seconds int) ([]byte, error) {
+func (t *target) debugPart(ctx context.Context, addr string, seconds int) ([]byte, error) {
 	if addr == "" {
 		return nil, errors.New("its client address is not known")
 	}
-	req, err := t.httpRequest(ctx, addr, fmt.Sprintf("/v1/debug?seconds=%d", seconds))
-	if err != nil {
-		return nil, err
-	}
-	if t.token != "" {
-		req.Header.Set("Authorization", "Bearer "+t.token)
-	}
-	answer, err := transport.RoundTrip(req)
-	if err != nil {
-		return nil, err
-	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, debugBytesMax))
-	if err != nil {
-		return nil, err
-	}
-	if answer.StatusCode != http.StatusOK {
-		var refusal struct{ Message string }
-		_ = json.Unmarshal(body, &refusal)
-		return nil, errors.New(cmp.Or(refusal.Message, answer.Status))
-	}
-	return body, nil
+	return t.get(ctx, addr, fmt.Sprintf("/v1/debug?seconds=%d", seconds))
 }
 
 // debugIndex describes the files of a node, in alphabetical order.

@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -87,10 +86,8 @@ func TestDebugBundle(t *testing.T) {
 
 // If a node refuses to give its part, the operator sees the node's reason.
 func TestDebugTellsWhyANodeRefuses(t *testing.T) {
-	transport := new(http.Transport)
-	defer transport.CloseIdleConnections()
 	stranger := &target{token: "wrong"}
-	_, err := stranger.debugPart(t.Context(), transport, nodeInMemory(t, nil), 0)
+	_, err := stranger.debugPart(t.Context(), nodeInMemory(t, nil), 0)
 	if err == nil || !strings.Contains(err.Error(), "token") {
 		t.Errorf("expected the reason of the refusal: %v", err)
 	}

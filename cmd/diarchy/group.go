@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/spf13/cobra"
 )
 
@@ -115,6 +116,8 @@ type statusRow struct {
 	TermText string       `json:"term_text"`
 	Replicas []replicaRow `json:"replicas"`
 	Problems []string     `json:"problems"`
+	// Health is nil if the node that answered runs an earlier release.
+	Health *service.GroupHealth `json:"health,omitempty"`
 }
 
 type replicaRow struct {
@@ -128,11 +131,13 @@ type replicaRow struct {
 	Number    uint64 `json:"number"`
 	Snapshot  uint64 `json:"snapshot"`
 	// Lag is the number of entries behind the leader, or -1 if unknown.
-	Lag      int64      `json:"lag"`
-	Machine  string     `json:"machine"`
-	Restarts int64      `json:"machine_restarts"`
-	Details  machineRow `json:"machine_details"`
-	Problem  string     `json:"problem,omitempty"`
+	Lag       int64         `json:"lag"`
+	Machine   string        `json:"machine"`
+	Restarts  int64         `json:"machine_restarts"`
+	Details   machineRow    `json:"machine_details"`
+	Problem   string        `json:"problem,omitempty"`
+	Condition string        `json:"condition,omitempty"`
+	CatchUp   time.Duration `json:"catch_up,omitempty"`
 	// Skipped has the numbers of the commands that the group has skipped at an operator's
 	// request.
 	Skipped []uint64 `json:"skipped,omitempty"`
@@ -144,6 +149,7 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 		s.Leader = names(a.GetLeader())
 	}
 	s.Problems = append(s.Problems, a.GetProblems()...)
+	s.Health = groupHealthOf(a.GetHealth())
 	for _, r := range a.GetReplicas() {
 		name := r.GetName()
 		if name == "" {
@@ -154,7 +160,7 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 			Node: name, ID: r.GetNode(), Reachable: r.GetReachable(), Role: r.GetRole(), Suffrage: r.GetSuffrage(),
 			Commit: r.GetCommit(), Applied: r.GetApplied(), Number: r.GetNumber(), Snapshot: r.GetSnapshot(), Lag: r.GetLag(),
 			Machine: r.GetMachine().GetState(), Restarts: r.GetMachine().GetRestarts(), Details: machineRowOf(r.GetMachine()),
-			Skipped: r.GetSkipped(),
+			Skipped: r.GetSkipped(), Condition: r.GetCondition(), CatchUp: time.Duration(r.GetCatchUp()),
 		}
 		if problem != nil {
 			row.Problem = strings.ReplaceAll(problem.Error(), "\n", "; ")
@@ -163,6 +169,22 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 	}
 	slices.SortFunc(s.Replicas, func(a, b replicaRow) int { return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.ID, b.ID)) })
 	return s
+}
+
+func groupHealthOf(m *pb.GroupHealth) *service.GroupHealth {
+	if m == nil {
+		return nil
+	}
+	h := &service.GroupHealth{
+		Serves: m.GetServes(), Voters: int(m.GetVoters()), Working: int(m.GetWorking()), Wanted: int(m.GetWanted()),
+		Survives: int(m.GetSurvives()), Problems: []service.Problem{},
+	}
+	for _, p := range m.GetProblems() {
+		h.Problems = append(h.Problems, service.Problem{
+			Name: p.GetName(), Severity: service.Severity(p.GetSeverity()), Node: p.GetNode(), Text: p.GetText(), Command: p.GetCommand(),
+		})
+	}
+	return h
 }
 
 func errorOf(s string) error {
@@ -191,8 +213,14 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 		return nil
 	}
 	w := cmd.OutOrStdout()
-	fmt.Fprintf(w, "%s: %s, engine %s, leader %s%s, %s%s\n\n",
+	fmt.Fprintf(w, "%s: %s, engine %s, leader %s%s, %s%s\n",
 		s.Group.Name, s.Group.Machine, s.Group.Engine, orDash(s.Leader), leaderPlace(a.GetInfo(), names), s.TermText, inMemory(s.Group.Durability))
+	if h := s.Health; h != nil && h.Serves {
+		fmt.Fprintf(w, "voters that work: %s; the group survives %s\n", votersText(*h), survivesText(*h))
+	} else if h != nil {
+		fmt.Fprintf(w, "voters that work: %s; the group takes no commands\n", votersText(*h))
+	}
+	fmt.Fprintln(w)
 	rows := [][]string{}
 	for _, r := range s.Replicas {
 		role, lag := r.Role, "unknown"
@@ -204,9 +232,9 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 		if r.Lag >= 0 {
 			lag = fmt.Sprint(r.Lag)
 		}
-		rows = append(rows, []string{r.Node, role, r.Suffrage, fmt.Sprint(r.Commit), fmt.Sprint(r.Applied), lag, orDash(s.short(r.Problem))})
+		rows = append(rows, []string{r.Node, role, r.Suffrage, fmt.Sprint(r.Commit), fmt.Sprint(r.Applied), lag, r.conditionText(), orDash(s.short(r.Problem))})
 	}
-	if err := writeTable(w, []string{"NODE", "ROLE", "SUFFRAGE", "COMMIT", "APPLIED", "LAG", "PROBLEM"}, rows); err != nil {
+	if err := writeTable(w, []string{"NODE", "ROLE", "SUFFRAGE", "COMMIT", "APPLIED", "LAG", "CONDITION", "PROBLEM"}, rows); err != nil {
 		return err
 	}
 	if err := printMachines(w, s.Replicas); err != nil {
@@ -222,8 +250,32 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 	}
 	for _, p := range s.Problems {
 		fmt.Fprintf(w, "\nproblem: %s\n", p)
+		if c := s.commandFor(p); c != "" {
+			fmt.Fprintf(w, "  $ %s\n", c)
+		}
 	}
 	return nil
+}
+
+func (r *replicaRow) conditionText() string {
+	if r.Condition == string(service.Behind) && r.CatchUp > 0 {
+		return "behind by " + age(r.CatchUp)
+	}
+	return orDash(r.Condition)
+}
+
+// commandFor returns the command that helps with a problem, unless it is this one or the problem's
+// text has it already.
+func (s *statusRow) commandFor(text string) string {
+	if s.Health == nil {
+		return ""
+	}
+	for _, p := range s.Health.Problems {
+		if p.Text == text && p.Command != "diarchy group status "+s.Group.Name && !strings.Contains(text, p.Command) {
+			return p.Command
+		}
+	}
+	return ""
 }
 
 // short shortens a replica's problem for the table, if the full text is printed below the

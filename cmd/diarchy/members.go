@@ -95,6 +95,9 @@ func joinCommand(stdio) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := oneAddress(cmd, "'diarchy join'"); err != nil {
+				return err
+			}
 			return call(cmd, func(ctx context.Context, t *target) error {
 				n, err := t.Join(ctx, args...)
 				if err != nil {
@@ -115,6 +118,9 @@ func leaveCommand(stdio) *cobra.Command {
 		Example: "  diarchy leave --addr n3.internal:7960",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := oneAddress(cmd, "'diarchy leave'"); err != nil {
+				return err
+			}
 			return call(cmd, func(ctx context.Context, t *target) error {
 				warnOfLeaving(ctx, cmd, t)
 				if err := t.Leave(ctx); err != nil {
@@ -142,7 +148,7 @@ func warnOfLeaving(ctx context.Context, cmd *cobra.Command, t *target) {
 	for _, n := range s.GetNodes() {
 		if n.GetId() == self.GetNode().GetId() && len(n.GetNeededBy()) > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: without this node these groups have no quorum, and take no commands until it or another member is back: %s\n",
-				strings.Join(n.GetNeededBy(), ", "))
+				someOf(n.GetNeededBy()))
 		}
 	}
 }

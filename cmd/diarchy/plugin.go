@@ -16,6 +16,7 @@ func pluginCommand(stdio) *cobra.Command {
 		Example: "  diarchy plugin list", Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return call(cmd, func(ctx context.Context, t *target) error {
+				t.nameNode(cmd)
 				all, err := t.Plugins(ctx)
 				if err != nil {
 					return err
@@ -29,6 +30,7 @@ func pluginCommand(stdio) *cobra.Command {
 		Example: "  diarchy plugin info orders", Args: exactly("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return call(cmd, func(ctx context.Context, t *target) error {
+				t.nameNode(cmd)
 				p, err := t.Plugin(ctx, args[0])
 				if err != nil {
 					return err

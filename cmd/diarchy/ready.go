@@ -2,12 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"strings"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
@@ -25,7 +23,8 @@ func readyCommand(stdio) *cobra.Command {
 			"  --for clients   may clients be sent to it? A group that has stopped does not count against it\n" +
 			"  --for restart   is it back, so that a rolling restart may go on with the next node?\n" +
 			"  without --for   has it been back once, and does each of its replicas know a leader and have a\n" +
-			"                  running machine?",
+			"                  running machine?\n\n" +
+			"With several addresses, all of these nodes must be ready.",
 		Example: "  diarchy ready\n  diarchy ready --for restart --wait --timeout 10m",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -36,7 +35,7 @@ func readyCommand(stdio) *cobra.Command {
 			return withTarget(cmd, func(ctx context.Context, t *target) error {
 				ctx, cancel := context.WithTimeout(ctx, t.timeout)
 				defer cancel()
-				if err := t.awaitReady(ctx, path, wait); err != nil {
+				if err := t.awaitAllReady(ctx, path, wait); err != nil {
 					return err
 				}
 				return done(cmd, map[string]bool{"ready": true}, "ready")
@@ -57,19 +56,48 @@ var probes = map[service.Question]string{
 // readyPause is the time between two questions to a node that is not ready.
 const readyPause = 200 * time.Millisecond
 
+// awaitAllReady asks the nodes at all addresses at once.
+func (t *target) awaitAllReady(ctx context.Context, path string, wait bool) error {
+	if len(t.addrs) == 1 {
+		return t.awaitReady(ctx, path, wait)
+	}
+	errs := make([]error, len(t.addrs))
+	var wg sync.WaitGroup
+	for i, addr := range t.addrs {
+		wg.Go(func() {
+			one, err := t.at(addr)
+			if err == nil {
+				err = errors.Join(one.awaitReady(ctx, path, wait), one.Close())
+			}
+			if err != nil {
+				errs[i] = fmt.Errorf("%s: %w", addr, err)
+			}
+		})
+	}
+	wg.Wait()
+	if errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil }); len(errs) > 0 {
+		return inOneLine(errs)
+	}
+	return nil
+}
+
 // awaitReady asks the node whether it is ready. If wait is true, it repeats the question until
 // the node is ready or ctx ends.
 func (t *target) awaitReady(ctx context.Context, path string, wait bool) error {
-	asker := &http.Client{Transport: &http.Transport{TLSClientConfig: t.tls}}
-	defer asker.CloseIdleConnections()
 	var reason error
 	for {
 		err := t.reach(ctx) // its errors say what to do
-		if err != nil && client.CodeOf(err) != pb.CodeUnavailable && ctx.Err() == nil {
+		switch code := client.CodeOf(err); {
+		case err == nil, code == pb.CodeStopped, code == pb.CodeUnauthenticated && t.token == "": // a probe needs no token
+			_, err = t.get(ctx, t.addr, path)
+		case code != pb.CodeUnavailable && ctx.Err() == nil:
 			return err
 		}
-		if err == nil {
-			err = t.askReady(ctx, asker, path)
+		switch client.CodeOf(err) {
+		case pb.CodeNotFound:
+			return errors.New("the node runs a release without --for: leave it out")
+		case pb.CodeNotReady:
+			err = errors.New("not ready: " + err.Error())
 		}
 		if err == nil {
 			return nil
@@ -86,37 +114,4 @@ func (t *target) awaitReady(ctx context.Context, path string, wait bool) error {
 		case <-time.After(readyPause):
 		}
 	}
-}
-
-// httpRequest makes a GET request to the client port of a node.
-func (t *target) httpRequest(ctx context.Context, addr, path string) (*http.Request, error) {
-	scheme := "http://"
-	if t.tls != nil {
-		scheme = "https://"
-	}
-	return http.NewRequestWithContext(ctx, http.MethodGet, scheme+addr+path, nil)
-}
-
-func (t *target) askReady(ctx context.Context, asker *http.Client, path string) error {
-	r, err := t.httpRequest(ctx, t.addr, path)
-	if err != nil {
-		return err
-	}
-	answer, err := asker.Do(r)
-	if err != nil {
-		return err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode == http.StatusOK {
-		return nil
-	}
-	text, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))
-	if err != nil {
-		return err
-	}
-	var body struct{ Missing []string }
-	if json.Unmarshal(text, &body) == nil && len(body.Missing) > 0 {
-		return errors.New("not ready: " + strings.Join(body.Missing, "; "))
-	}
-	return fmt.Errorf("%s answered %s", r.URL, answer.Status)
 }

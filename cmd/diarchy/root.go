@@ -94,6 +94,7 @@ const rootLong = `Diarchy runs groups of replicated state machines on consensus 
 
   diarchy dev       start three nodes on this machine, to try things out
   diarchy agent     run one node of a real cluster
+  diarchy status    show whether all is well, and what to do if not
   other commands    talk to a running node, by default at 127.0.0.1:7960`
 
 // strconvNoise matches the part of a flag error that only repeats the flag's value.
@@ -114,7 +115,7 @@ func newRoot(io stdio) *cobra.Command {
 	complete(root, "output", "table", "json")
 	root.AddCommand(
 		devCommand(io), agentCommand(io), validateCommand(io),
-		readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io), forceLeaveCommand(io),
+		statusCommand(io), readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io), forceLeaveCommand(io),
 		nodeCommand(io), accessCommand(io), backupCommand(io), upgradeCommand(io), groupCommand(io), proposeCommand(io), queryCommand(io), kvCommand(io), pluginCommand(io),
 		journalCommand(io), simCommand(io), compareCommand(io), tlsCommand(io), keygenCommand(io), keyringCommand(io), debugCommand(io), versionCommand(io), pluginServeCommand(io),
 	)

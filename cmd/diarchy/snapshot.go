@@ -37,6 +37,9 @@ func snapshotSaveCommand() *cobra.Command {
 		Example: "  diarchy group snapshot save orders orders.backup\n  diarchy group snapshot save orders orders.backup --stale --addr n2.internal:7960",
 		Args:    exactly("GROUP", "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := oneAddress(cmd, "--stale"); stale && err != nil {
+				return err
+			}
 			if args[1] == "-" {
 				return follow(cmd, func(ctx context.Context, t *target) error {
 					_, err := t.saveTo(ctx, cmd.OutOrStdout(), args[0], stale, progress(cmd, "saved"))

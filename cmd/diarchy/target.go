@@ -29,7 +29,7 @@ var clientVariables = []string{
 // targetFlags adds the flags for the node's address, the credentials and the timeout.
 func targetFlags(cmd *cobra.Command) *cobra.Command {
 	f := cmd.PersistentFlags()
-	f.String("addr", "", "client address of a node (DIARCHY_ADDR; default "+config.DefaultClient+")")
+	f.StringArray("addr", nil, "client address of a node, `HOST:PORT`; of several, separated by commas or repeated, the first that answers is used (DIARCHY_ADDR; default "+config.DefaultClient+")")
 	f.String("token-file", "", "file with the access token (DIARCHY_TOKEN_FILE; or the token itself in DIARCHY_TOKEN)")
 	f.String("ca-file", "", "certificate authority that signed the node's certificate; turns TLS on (DIARCHY_CA_FILE)")
 	f.String("cert-file", "", "client certificate (DIARCHY_CERT_FILE)")
@@ -41,10 +41,23 @@ func targetFlags(cmd *cobra.Command) *cobra.Command {
 // target is a connection to the node that a command talks to.
 type target struct {
 	*client.Client
-	addr    string
+	addrs   []string // all addresses that the user gave
+	addr    string   // the first of them, and the one that Client calls its first node
 	token   string
 	tls     *tls.Config // nil without TLS
+	dial    dialFunc    // nil for TCP
 	timeout time.Duration
+}
+
+// at returns a target with the same settings and other addresses. It does not connect.
+func (t *target) at(addrs ...string) (*target, error) {
+	c, err := client.New(client.Config{Addresses: addrs, Token: t.token, TLS: t.tls, Dial: t.dial})
+	if err != nil {
+		return nil, err
+	}
+	other := *t
+	other.Client, other.addrs, other.addr = c, addrs, addrs[0]
+	return &other, nil
 }
 
 // A command whose context has a dialFunc under dialKey connects with it, and not over TCP. So
@@ -65,19 +78,11 @@ func setting(cmd *cobra.Command, flag, variable string) string {
 
 // targetOf builds a target from flags and environment variables. It does not connect.
 func targetOf(cmd *cobra.Command) (*target, error) {
-	t := &target{addr: setting(cmd, "addr", "DIARCHY_ADDR")}
-	if t.addr == "" {
-		t.addr = config.DefaultClient
+	addrs, scheme, err := addressesOf(cmd)
+	if err != nil {
+		return nil, err
 	}
-	scheme, hostPort, isURL := strings.Cut(t.addr, "://")
-	if !isURL {
-		scheme, hostPort = "", t.addr
-	}
-	hostPort = strings.TrimSuffix(hostPort, "/")
-	if _, port, err := net.SplitHostPort(hostPort); err != nil || port == "" || strings.Contains(hostPort, "/") || isURL && scheme != "http" && scheme != "https" {
-		return nil, usagef("address %q: expected HOST:PORT, or the https://HOST:PORT that the agent prints (flag --addr or DIARCHY_ADDR)", t.addr)
-	}
-	t.addr = hostPort
+	t := new(target)
 	t.timeout, _ = cmd.Flags().GetDuration("timeout")
 	if t.timeout <= 0 {
 		return nil, usagef("--timeout %s: expected more than 0", t.timeout)
@@ -93,12 +98,11 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 	case scheme == "https" && security == nil:
 		security = &tls.Config{MinVersion: tls.VersionTLS13} // with the system's root certificates
 	case scheme == "http" && security != nil:
-		return nil, usagef("http://%s means no TLS, but --ca-file or DIARCHY_CA_FILE turns TLS on: leave one of them out", hostPort)
+		return nil, usagef("http://%s means no TLS, but --ca-file or DIARCHY_CA_FILE turns TLS on: leave one of them out", addrs[0])
 	}
 	t.token, t.tls = token, security
-	dial, _ := cmd.Context().Value(dialKey{}).(dialFunc)
-	t.Client, err = client.New(client.Config{Addresses: []string{t.addr}, Token: token, TLS: security, Dial: dial})
-	return t, err
+	t.dial, _ = cmd.Context().Value(dialKey{}).(dialFunc)
+	return t.at(addrs...)
 }
 
 func tokenOf(cmd *cobra.Command) (string, error) {
@@ -138,11 +142,14 @@ func tlsOf(cmd *cobra.Command) (*tls.Config, error) {
 	return source.Client(), nil
 }
 
-// reach connects to the node, and fails at once if the node cannot be reached. Without this
+// reach connects to a node, and fails at once if none can be reached. Without this
 // check, the first request would be retried until its timeout.
 func (t *target) reach(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, min(t.timeout, 5*time.Second))
 	defer cancel()
+	if len(t.addrs) > 1 {
+		return t.reachAny(ctx)
+	}
 	return t.Connect(ctx)
 }
 
@@ -173,7 +180,8 @@ func withTarget(cmd *cobra.Command, f func(ctx context.Context, t *target) error
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	return errors.Join(f(ctx, t), t.Close())
+	err = f(ctx, t) // may replace t.Client
+	return errors.Join(err, t.Close())
 }
 
 // connectionFixes names the flag to change for each kind of failed connection.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -73,7 +74,7 @@ func (cl *Cluster) AwaitGroup(ctx context.Context, group string, ok func(*pb.Gro
 	}
 }
 
-// AllRunning returns a condition for AwaitGroup: all replicas are reachable, and each has
+// AllRunning returns a condition for AwaitGroup: the group can rely on all replicas, and each has
 // applied all entries up to its commit index.
 func AllRunning(replicas int) func(*pb.GroupStatusResponse) error {
 	return func(s *pb.GroupStatusResponse) error {
@@ -84,6 +85,8 @@ func AllRunning(replicas int) func(*pb.GroupStatusResponse) error {
 				return fmt.Errorf("the replica of group %s on %s is not reachable", group, r.GetName())
 			case r.GetMachine().GetState() != "running":
 				return fmt.Errorf("the machine of group %s on %s is %s: %s", group, r.GetName(), r.GetMachine().GetState(), r.GetMachine().GetError())
+			case !slices.Contains([]string{"", "fit", "disk slow", "machine slow"}, r.GetCondition()): // earlier releases give none
+				return fmt.Errorf("the replica of group %s on %s does not work: %s", group, r.GetName(), r.GetCondition())
 			case r.GetApplied() < r.GetCommit() || r.GetLeader() != s.GetLeader():
 				return fmt.Errorf("the replica of group %s on %s is still behind", group, r.GetName())
 			}
