@@ -76,7 +76,9 @@ func (p *Page) groupView(v *view, s *service.GroupSummary, g *groupState, a *axi
 	for _, r := range g.replicas {
 		out.Keys = out.Keys || p.cfg.Keys && r.Machine.Name == kv.Name
 	}
-	if g.status.Leader != "" {
+	if g.statusAt.IsZero() {
+		out.Leader = s.Leader
+	} else if g.status.Leader != "" {
 		out.Leader = v.name(g.status.Leader)
 	}
 	if g.status.Term != 0 {
