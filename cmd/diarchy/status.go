@@ -82,7 +82,7 @@ func (t *target) askHealth(ctx context.Context) (h service.ClusterHealth, err er
 	if self, e := t.Status(ctx); e == nil && self.GetNode().GetCluster() == "" {
 		return h, fmt.Errorf("the node at %s has no cluster yet: %s; 'diarchy ready --wait' waits for it", t.addr, strings.Join(self.GetMissing(), "; "))
 	}
-	return h, cmp.Or(err, fmt.Errorf("the node at %s has only just joined a cluster: try again", t.addr))
+	return h, fmt.Errorf("the node at %s cannot tell: %w", t.addr, cmp.Or(err, errors.New("it has only just joined a cluster; try again")))
 }
 
 // What fits on one screen.
