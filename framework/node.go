@@ -45,6 +45,8 @@ type Node struct {
 	mover        *mover        // node_mover.go
 	planner      *planner      // node_planner.go
 
+	readiness *readiness // node_health.go
+
 	creating chan struct{} // has an element while CreateGroup places a group
 
 	// close ends all that OpenNode has started. It runs once.
@@ -73,7 +75,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.creating = make(chan struct{}, 1)
 	n.identity = &identity{nodeEnv: env, dir: n.dir}
 	n.others = &others{env, peers, n.gossip, newPolled()}
-	n.replicas = newReplicaSet(&replicaHost{env, n.dir, n.identity, n.views, n.gossip, n.others})
+	n.replicas = newReplicaSet(&replicaHost{env, n.dir, n.identity, n.views, n.gossip, n.others, &diskWatch{cfg: c, dir: n.dir}})
 	n.survey = &survey{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas}
 	n.router = &router{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas, survey: n.survey}
 	n.catalogue = &catalogueClient{
@@ -86,7 +88,10 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.reconciler = &reconciler{env, n.dir, n.identity, n.views, n.gossip, n.replicas, n.catalogue, n.registration, n.levels}
 	n.coordinator = &coordinator{env, n.views, n.others, n.survey, n.catalogue}
 	n.mover = &mover{env, n.views, n.others, n.replicas, n.survey, n.router, n.catalogue}
-	n.planner = &planner{env, n.views, n.gossip, n.others, n.replicas, n.catalogue, n.registration, n.mover}
+	n.planner = &planner{env, n.views, n.gossip, n.others, n.replicas, n.survey, n.catalogue, n.registration, n.mover}
+	n.readiness = &readiness{
+		nodeEnv: env, identity: n.identity, views: n.views, replicas: n.replicas, survey: n.survey, registration: n.registration, started: time.Now(),
+	}
 	peers.Leads = n.router.currentLeader
 	return n
 }
@@ -128,7 +133,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	var loops sync.WaitGroup
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
-		n.catalogue.follow, n.gossip.follow, n.reconciler.run, poll, n.levels.follow, n.planner.replaceGoneNodes, n.planner.balanceLeaders,
+		n.catalogue.follow, n.gossip.follow, n.reconciler.run, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
 	} {
 		loops.Go(func() { loop(running) })
 	}

@@ -1,10 +1,13 @@
 package framework
 
 import (
+	"cmp"
 	"log/slog"
 	"strings"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -23,6 +26,8 @@ type nodeMetrics struct {
 	last, commit, first, snapshot                             series
 	memberUp, memberLag, memberContact, memberStuck           series
 	clock, diskFree, diskSize, logBytes, snapshotBytes, level series
+	survives, voters, votersWanted, groupProblem              series
+	memberCondition, memberCatchUp, diskSync, diskHangs       series
 }
 
 type series struct {
@@ -55,6 +60,15 @@ func newNodeMetrics(replicas *replicaSet, disk *diskUse) *nodeMetrics {
 		memberStuck:   gauge("member_stuck", "On the leader: 1 while another member answers, but is behind and does not get closer.", "group", "member"),
 		memberContact: gauge("member_contact_timestamp_seconds", "On the leader: when another member last answered.", "group", "member"),
 
+		survives:        gauge("group_survives_losses", "On the leader: how many more voters the group can lose.", "group"),
+		voters:          gauge("group_voters", "On the leader: how many voters the group has.", "group"),
+		votersWanted:    gauge("group_voters_wanted", "On the leader: how many voters the group should have at least.", "group"),
+		groupProblem:    gauge("group_problem", "On the leader: 1 for each kind of problem that the group has.", "group", "problem", "severity"),
+		memberCondition: gauge("member_condition", "On the leader: 1 for the condition of each member.", "group", "member", "condition"),
+		memberCatchUp:   gauge("member_catch_up_seconds", "On the leader: how long a member takes to catch up.", "group", "member"),
+		diskSync:        gauge("disk_sync_seconds", "Least time that the latest small writes to the data directory took until they were durable."),
+		diskHangs:       gauge("disk_hangs", "1 while a small write to the data directory does not return."),
+
 		clock:    gauge("clock_ahead_seconds", "How far another node's clock is ahead of this node's, as measured by leaders.", "node"),
 		diskFree: gauge("disk_free_bytes", "Free space on the disk of the data directory."),
 		diskSize: gauge("disk_size_bytes", "Size of the disk of the data directory."),
@@ -67,6 +81,7 @@ func (m *nodeMetrics) Describe(out chan<- *prometheus.Desc) {
 	for _, s := range []series{
 		m.info, m.running, m.problem, m.hasLeader, m.changes, m.last, m.commit, m.first, m.snapshot, m.logBytes, m.snapshotBytes,
 		m.memberUp, m.memberLag, m.memberContact, m.memberStuck, m.clock, m.diskFree, m.diskSize, m.level,
+		m.survives, m.voters, m.votersWanted, m.groupProblem, m.memberCondition, m.memberCatchUp, m.diskSync, m.diskHangs,
 	} {
 		out <- s.desc
 	}
@@ -82,7 +97,9 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 		send(m.diskFree, float64(use.free))
 		send(m.diskSize, float64(use.size))
 	}
-	view := m.views.get()
+	view, disk := m.views.get(), m.replicas.disk.status()
+	send(m.diskSync, disk.Sync.Seconds())
+	send(m.diskHangs, oneIf(disk.Hangs > 0))
 	send(m.level, float64(view.state.FeatureLevel()))
 	for id, ahead := range m.polled.clocks() {
 		send(m.clock, ahead.Seconds(), view.nodeName(id))
@@ -119,32 +136,42 @@ func (m *nodeMetrics) collectReplica(r *hosted, group string, send func(series, 
 	send(m.commit, float64(es.Commit), group)
 	send(m.first, float64(es.First), group)
 	send(m.snapshot, float64(es.Snapshot), group)
-	if es.Role != engine.RoleLeader {
-		return
+	if es.Role == engine.RoleLeader {
+		m.collectHealth(r, es.Peers, send)
 	}
-	view := m.views.get()
-	progress := map[engine.NodeID]engine.PeerProgress{}
-	for _, p := range es.Peers {
-		progress[p.Node] = p
+}
+
+// collectHealth describes a group that this node leads.
+func (m *nodeMetrics) collectHealth(r *hosted, peers []engine.PeerProgress, send func(series, float64, ...string)) {
+	view, info := m.views.get(), r.info()
+	group := info.Name
+	gs := health.Group(view.state, cmp.Or(view.byID[r.id], &catalogue.Group{GroupInfo: info}), r.knownReports())
+	send(m.survives, float64(gs.Health.Survives), group)
+	send(m.voters, float64(gs.Health.Voters), group)
+	send(m.votersWanted, float64(gs.Health.Wanted), group)
+	seen := map[string]bool{}
+	for _, p := range gs.Health.Problems {
+		if !seen[p.Name] {
+			seen[p.Name] = true
+			send(m.groupProblem, 1, group, p.Name, string(p.Severity))
+		}
 	}
-	for _, member := range es.Membership.Members {
+	for _, member := range gs.Membership.Members {
+		s, name := health.Of(&gs, member.ID), view.nodeName(member.ID)
+		send(m.memberCondition, 1, group, name, string(s.Condition))
 		if member.ID == m.self {
 			continue
 		}
-		name := view.nodeName(member.ID)
-		report, answers := m.polled.get(r.id, member.ID)
-		send(m.memberUp, oneIf(answers && report.Err == ""), group, name)
+		send(m.memberUp, oneIf(s.Reachable && s.Err == ""), group, name)
 		send(m.memberStuck, oneIf(r.stuckFollowers()[member.ID] != ""), group, name)
-		p := progress[member.ID]
-		stored := p.Match
-		if stored == 0 { // the member has not acknowledged anything in this leader's term yet
-			stored = min(report.Last, es.Last)
+		send(m.memberCatchUp, s.CatchUp.Seconds(), group, name)
+		if s.Lag >= 0 {
+			send(m.memberLag, float64(s.Lag), group, name)
 		}
-		if stored != 0 || answers {
-			send(m.memberLag, float64(s.Between(stored, es.Last)), group, name)
-		}
+	}
+	for _, p := range peers {
 		if !p.Contact.IsZero() {
-			send(m.memberContact, float64(p.Contact.UnixNano())/1e9, group, name)
+			send(m.memberContact, float64(p.Contact.UnixNano())/1e9, group, view.nodeName(p.Node))
 		}
 	}
 }

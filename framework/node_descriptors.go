@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -53,14 +54,14 @@ func withPlaced(info service.NodeInfo, s *catalogue.State) service.NodeInfo {
 
 // candidatesWithRoom returns the candidates that can take a replica of a new group, or an error if
 // the group cannot do without one of the others.
-func candidatesWithRoom(s *catalogue.State, candidates []engine.NodeID, reports map[engine.NodeID]nodeAnswer, g service.GroupSpec) ([]engine.NodeID, error) {
+func candidatesWithRoom(s *catalogue.State, candidates []engine.NodeID, reports health.Survey, g service.GroupSpec) ([]engine.NodeID, error) {
 	if len(g.Nodes) > 0 {
 		candidates = g.Nodes
 	}
 	var roomy []engine.NodeID
 	var refusal error
 	for _, id := range candidates {
-		if err := hasRoom(withPlaced(reports[id].info, s), g); err != nil {
+		if err := hasRoom(withPlaced(reports[id].Info, s), g); err != nil {
 			refusal = err
 		} else {
 			roomy = append(roomy, id)
@@ -73,10 +74,10 @@ func candidatesWithRoom(s *catalogue.State, candidates []engine.NodeID, reports 
 }
 
 // askRoom gets the nodes' reports. For a node that does not answer soon, its last one will do.
-func (sv *survey) askRoom(ctx context.Context) map[engine.NodeID]nodeAnswer {
+func (sv *survey) askRoom(ctx context.Context) health.Survey {
 	ctx, cancel := context.WithTimeout(ctx, askNextAfter)
 	defer cancel()
-	return sv.askNodes(ctx, sv.views.get().state, noGroups)
+	return sv.askAbout(ctx, sv.views.get().state, nil)
 }
 
 // fileCount remembers a count of this node's descriptors, because counting takes long if they are many.

@@ -22,6 +22,7 @@ import (
 // The layout of a data directory:
 //
 //	lock                    held while a process uses the directory; has its pid
+//	probe                   written every few seconds, to time the disk
 //	node.json               nodeRecord
 //	catalogue.json          the newest catalogue seen: the node finds its groups and
 //	                        peers in it while the system group is down
@@ -43,11 +44,12 @@ const (
 	groupFile     = "group.json"
 	replicaDir    = "replica"
 	lockFile      = "lock"
+	probeFile     = "probe"
 )
 
 // dataDir is the part of a node that knows the paths and files of its data directory. No other
 // part uses the file system. Its methods are in this file, and in node_records.go,
-// node_contradicted.go, node_disk.go and recover_dir.go. They may run concurrently for different
+// node_contradicted.go, node_disk.go, node_diskwatch.go and recover_dir.go. They may run concurrently for different
 // files.
 type dataDir struct {
 	fs   storage.FS

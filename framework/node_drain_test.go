@@ -91,14 +91,16 @@ func TestDrainNeedsAnotherNode(t *testing.T) {
 		if _, err := nodes[0].DrainNode(r.ctx(10*time.Second), q); err == nil || !strings.Contains(err.Error(), "--shrink") {
 			t.Fatalf("drain without a free node: %v", err)
 		}
-		if _, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "more", Machine: "builtin:notes", Replicas: 3}); err == nil {
+		r.create(nodes[0], "more", 3) // the refusal has changed nothing
+		q.Shrink = true
+		_, err := nodes[0].DrainNode(r.ctx(10*time.Second), q)
+		r.must(err)
+		if _, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "last", Machine: "builtin:notes", Replicas: 3}); err == nil {
 			t.Fatal("a node that is being drained got a new replica")
 		}
-		q.Cancel = true
-		if _, err := nodes[0].DrainNode(r.ctx(10*time.Second), q); err != nil {
-			t.Fatal(err)
-		}
-		r.create(nodes[0], "more", 3)
+		_, err = nodes[0].DrainNode(r.ctx(10*time.Second), service.DrainRequest{Node: "n3", Cancel: true})
+		r.must(err)
+		r.create(nodes[0], "last", 3)
 		r.drainAll(nodes[0], service.DrainRequest{Node: "n3", Shrink: true})
 		r.propose(nodes[1], "notes", "on two replicas")
 	})
@@ -215,8 +217,7 @@ func TestRemovedReplicaIsNotQuarantined(t *testing.T) {
 	})
 }
 
-// An add-learner is interrupted when the node has its place in the catalogue, and the node never returns.
-func TestDrainOfAReplicaThatIsNoMember(t *testing.T) {
+func TestAddLearnerOnADeadNodeIsUndone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(4)
@@ -225,12 +226,11 @@ func TestDrainOfAReplicaThatIsNoMember(t *testing.T) {
 		r.must(err)
 		r.stop("n4")
 		r.create(nodes[0], "other", 1) // the catalogue has a leader again
-		if err := nodes[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: AddLearner, Node: "n4"}); err == nil {
+		if err := nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: AddLearner, Node: "n4"}); err == nil || HappenedOf(err) != No {
 			t.Fatal("a node that is down was added")
 		}
-		rep, err := nodes[0].DrainNode(r.ctx(time.Minute), service.DrainRequest{Node: "n4"})
-		if err != nil || rep.Group != "notes" || rep.To != "" {
-			t.Errorf("the drain: %+v, %v", rep, err)
+		if s := r.status(nodes[0], "notes"); len(s.Placed) != 1 || len(s.Problems) > 0 {
+			t.Errorf("the group is placed on %v: %q", s.Placed, s.Problems)
 		}
 	})
 }

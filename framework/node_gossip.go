@@ -128,7 +128,7 @@ func (r roster) selfAnd(states ...string) map[engine.NodeID]bool {
 // yet.
 func (r roster) isJoining(name string) bool {
 	return slices.ContainsFunc(r.members, func(m service.NodeInfo) bool {
-		return m.Status == "alive" && (m.Name == name || string(m.ID) == name) && r.view.nodes[m.ID] == nil
+		return m.Status == "alive" && (m.Name == name || string(m.ID) == name) && r.view.nodes[m.ID] == nil && !r.view.state.HasDeparted(m.ID)
 	})
 }
 

@@ -56,10 +56,12 @@ func TestMoveEndsWhenItsNewNodeIsGone(t *testing.T) {
 			_, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "other", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id}, Replicas: 1})
 			return err == nil
 		})
-		time.AfterFunc(30*time.Second, func() { r.miss(nodes[3]) })
-		ctx, began := r.ctx(5*time.Minute), time.Now()
-		if _, err := nodes[0].DrainNode(ctx, service.DrainRequest{Node: "n3"}); err == nil || ctx.Err() != nil || time.Since(began) < 30*time.Second {
-			t.Errorf("the move ended with %v after %v in the bubble", err, time.Since(began))
+		ctx := r.ctx(5 * time.Minute)
+		if _, err := nodes[0].DrainNode(ctx, service.DrainRequest{Node: "n3"}); err == nil || ctx.Err() != nil {
+			t.Errorf("the move ended with %v, and its time: %v", err, ctx.Err())
+		}
+		if s := r.status(nodes[0], "notes"); len(s.Placed) != 3 || s.Health.Voters != 3 {
+			t.Errorf("the group is placed on %v, and has %d voters", s.Placed, s.Health.Voters)
 		}
 	})
 }

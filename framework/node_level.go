@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/internal/level"
@@ -87,19 +88,19 @@ func (lv *levels) follow(ctx context.Context) {
 // nextLevel returns the highest level at which all nodes can work. If the cluster cannot
 // rise to a higher level, the result "held" has the reasons. A node that cannot be reached
 // and has no replicas does not count: it has to register again when it returns.
-func nextLevel(s *catalogue.State, nodes map[engine.NodeID]nodeAnswer, finish bool) (next int, ready []engine.NodeID, held []string) {
+func nextLevel(s *catalogue.State, nodes health.Survey, finish bool) (next int, ready []engine.NodeID, held []string) {
 	next = level.Max
 	for i := range s.Nodes {
 		id, name := s.Nodes[i].ID, s.Nodes[i].Name
 		node := nodes[id]
-		can := max(1, node.info.Level)
+		can := max(1, node.Info.Level)
 		switch {
-		case node.reached:
+		case node.Reached:
 			ready = append(ready, id)
 			next = min(next, can)
 			if can <= s.FeatureLevel() {
-				held = append(held, fmt.Sprintf("node %s runs a release that works up to level %d (%s): upgrade it", name, can, node.info.Version))
-			} else if node.info.ManualUpgrade && !finish && node.info.DataLevel <= s.FeatureLevel() {
+				held = append(held, fmt.Sprintf("node %s runs a release that works up to level %d (%s): upgrade it", name, can, node.Info.Version))
+			} else if node.Info.ManualUpgrade && !finish && node.Info.DataLevel <= s.FeatureLevel() {
 				held = append(held, fmt.Sprintf("node %s is configured with manual_upgrade: run 'diarchy upgrade finish' when no node needs the earlier release any more", name))
 			}
 		case s.HasReplicas(id):
@@ -122,7 +123,7 @@ func (lv *levels) raise(ctx context.Context, finish bool) error {
 	if s.FeatureLevel() >= level.Max || s.Cluster == (engine.UUID{}) {
 		return nil
 	}
-	next, ready, held := nextLevel(s, lv.survey.askNodes(ctx, s, noGroups), finish)
+	next, ready, held := nextLevel(s, lv.survey.askAbout(ctx, s, nil), finish)
 	if len(held) > 0 {
 		return engine.ErrConflict.Because("%s", strings.Join(held, "; "))
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -72,12 +73,12 @@ func (r *router) notHereError(t target, leader engine.NodeID) error {
 		return replica.NotLeader(engine.Status{Leader: leader})
 	}
 	info := t.info
-	known := map[engine.NodeID]replicaReport{}
+	known := health.Reports{}
 	for _, id := range info.Placed {
 		if h := r.replicas.get(info.ID); h != nil && id == r.cfg.ID {
 			known[id] = h.report()
 		} else if s, ok := r.others.polled.get(info.ID, id); ok {
-			known[id] = replicaReport{Status: s}
+			known[id] = health.Report{Status: s}
 		}
 	}
 	if err := r.allDown(info, known); err != nil {
@@ -88,7 +89,7 @@ func (r *router) notHereError(t target, leader engine.NodeID) error {
 
 // allDown returns an error if none of the group's replicas can start. Then it is useless to
 // wait for a leader.
-func (r *router) allDown(info *service.GroupInfo, reports map[engine.NodeID]replicaReport) error {
+func (r *router) allDown(info *service.GroupInfo, reports health.Reports) error {
 	if len(info.Placed) == 0 || len(reports) < len(info.Placed) {
 		return nil
 	}

@@ -22,10 +22,10 @@ func (n *Node) ChangeMembership(ctx context.Context, group string, r service.Cha
 }
 
 // Replace implements Service. It adds a learner, promotes it, and removes the old member,
-// which may be dead or wiped. Each step is chosen from the membership at that time, so a
-// second call continues an interrupted one. If both names are the same, and no other node had
+// which may be dead or wiped. If ctx ends first, the cluster goes on by itself, and a
+// second call waits for that. If both names are the same, and no other node had
 // that name before, the node's own replica is replaced by an empty replica. A running replica
-// is not replaced (see replaceInPlace).
+// keeps its data, and only becomes a voter.
 func (n *Node) Replace(ctx context.Context, group, oldNode, newNode string, force bool) error {
 	return n.mover.replaceNamed(ctx, group, oldNode, newNode, force)
 }

@@ -9,15 +9,18 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // mover is the part of a node that changes the members of a group, step by step, and keeps the
-// catalogue's placement in line with them. It remembers nothing: it chooses each step from the
-// group's status, so any node can continue a change that was interrupted.
+// catalogue's placement in line with them. This file has the operator's commands and single steps,
+// and node_move.go the changes of several steps.
 type mover struct {
 	nodeEnv
 	views     *views
@@ -82,11 +85,18 @@ func (mv *mover) changeIn(ctx context.Context, t target, r service.ChangeRequest
 	c := engine.Change{Op: r.Op, Node: id}
 	switch r.Op {
 	case engine.AddLearner:
-		err = mv.addLearner(ctx, t, c, r)
+		_, err = mv.move(ctx, t, r.Force, func(g plan.Group) (*catalogue.Move, error) {
+			if r.BasedOn != 0 && g.CheckSteady() == nil && r.BasedOn != g.Status.Membership.ID {
+				return nil, engine.ErrMembershipChanged
+			}
+			return g.AddLearner(id)
+		})
 	case engine.Remove:
 		err = mv.remove(ctx, t, c, r)
 	case engine.Promote, engine.Demote:
-		err = mv.changeAtLeader(ctx, t, c, r.BasedOn, r.Force)
+		if err = mv.changeAtLeader(ctx, t, c, r.BasedOn, r.Force); err == nil {
+			mv.recordVote(ctx, t, c)
+		}
 	default:
 		err = engine.ErrInvalid.Because("unknown membership step %d", r.Op)
 	}
@@ -139,57 +149,32 @@ func (mv *mover) memberNamed(ctx context.Context, info *service.GroupInfo, name 
 	return id, err
 }
 
-// addLearner places a replica on the node, waits until the replica runs, and makes it a
-// member.
-func (mv *mover) addLearner(ctx context.Context, t target, c engine.Change, r service.ChangeRequest) error {
-	if r.BasedOn != 0 { // the leader would refuse only when the node has its replica
-		gs, err := mv.awaitStableStatus(ctx, t)
-		if err != nil {
-			return err
-		}
-		if gs.Membership.ID != r.BasedOn {
-			return engine.ErrMembershipChanged
-		}
+// recordVote tells the catalogue of a promotion or a demotion. Neither needs the catalogue, so a
+// failure is only logged.
+func (mv *mover) recordVote(ctx context.Context, t target, c engine.Change) {
+	if mv.views.get().state.FeatureLevel() < level.Moves {
+		return
 	}
-	if err := mv.awaitPlaced(ctx, t.info, c.Node); err != nil {
-		return err
-	}
-	return mv.changeAtLeader(ctx, t, c, r.BasedOn, r.Force)
-}
-
-// awaitPlaced records in the catalogue that a node gets a replica, and waits until that
-// replica runs.
-func (mv *mover) awaitPlaced(ctx context.Context, info *service.GroupInfo, node engine.NodeID) error {
-	if _, err := mv.catalogue.propose(ctx, catalogue.Command{Op: catalogue.OpPlace, ID: info.ID, Target: node}, nil); err != nil {
-		return err
-	}
-	tick := time.NewTicker(mv.cfg.Tick / 4)
-	defer tick.Stop()
-	for {
-		rep, ok := mv.survey.askAll(ctx, info.ID, []engine.NodeID{node})[node]
-		if ok && rep.Status.Err == "" && rep.Status.Role != engine.RoleStopped.String() && rep.Incarnation == info.Incarnation {
-			return nil
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			why := "node " + mv.views.get().nodeName(node) + " cannot be reached"
-			if ok {
-				why = "its replica there does not run: " + rep.Status.Err
-			}
-			return engine.ErrDeadline.Because("group %q: no replica has started on the new node: %s; the step can be repeated", info.Name, why)
-		}
+	ctx, cancel := context.WithTimeout(ctx, 2*mv.cfg.CallTimeout)
+	defer cancel()
+	if _, err := mv.catalogue.change(ctx, catalogue.Command{Op: catalogue.OpVote, ID: t.info.ID, Target: c.Node, Cancel: c.Op == engine.Demote}); err != nil {
+		mv.log.Warn("the catalogue may not know how many voters the group should have: repeat the command later", "group", t.info.Name, "step", c.Op, "err", err)
 	}
 }
 
 // remove removes a member from the group, and then from the catalogue, so that its node
 // stops the replica.
 func (mv *mover) remove(ctx context.Context, t target, c engine.Change, r service.ChangeRequest) error {
-	err := mv.changeAtLeader(ctx, t, c, r.BasedOn, r.Force)
-	var e *engine.Error
-	switch {
+	calledOff, err := mv.callOff(ctx, t, c.Node, r)
+	if err != nil {
+		return err
+	}
+	if calledOff {
+		r.BasedOn = 0
+	}
+	switch err := mv.changeAtLeader(ctx, t, c, r.BasedOn, r.Force); {
 	case err == nil:
-	case errors.As(err, &e) && e.Code == engine.CodeNoSuchNode && slices.Contains(t.info.Placed, c.Node):
+	case errors.Is(err, engine.ErrNoSuchNode) && (calledOff || slices.Contains(t.info.Placed, c.Node)):
 		// The node has a replica but is no member: an earlier call was interrupted.
 	default:
 		return err
@@ -248,7 +233,7 @@ func (mv *mover) willKeepQuorum(ctx context.Context, t target, c engine.Change) 
 			continue
 		}
 		voters++
-		if slices.ContainsFunc(gs.Replicas, func(r service.ReplicaStatus) bool { return r.Node == m.ID && r.Reachable && r.Err == "" }) {
+		if r := health.Of(&gs, m.ID); r.Reachable && r.Err == "" {
 			live++
 		}
 	}
@@ -319,11 +304,12 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 		if err != nil {
 			return mv.router.clientError(err)
 		}
-		if old != fresh {
-			err = mv.replace(ctx, t, old, fresh, force)
-		} else {
-			err = mv.replaceInPlace(ctx, t, fresh, force)
-		}
+		_, err = mv.move(ctx, t, force, func(g plan.Group) (*catalogue.Move, error) {
+			if old == fresh && g.Move == nil && !health.Of(g.Status, old).Reachable {
+				return nil, peer.Unreachable(old, "its replica cannot be replaced before the node answers")
+			}
+			return g.Replace(old, fresh)
+		})
 		// Try again for a while if a node does not answer or is unknown. It may be coming
 		// back with an empty disk, and then first has to join as a new node and take over
 		// its old name.
@@ -336,52 +322,6 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 			return mv.router.clientError(err)
 		}
 		mv.catalogue.refresh(ctx)
-	}
-}
-
-// votersMany is a number of voters at which an engine may refuse one more, as vsr does. Then the old
-// replica of a replacement goes before the new one votes.
-const votersMany = 7
-
-// replace makes one membership step after another, until the new replica is a voter and the
-// old replica is no longer a member.
-func (mv *mover) replace(ctx context.Context, t target, old, fresh engine.NodeID, force bool) error {
-	wasLearner := false // then the new replica stays one
-	for {
-		gs, err := mv.awaitStableStatus(ctx, t)
-		if err != nil {
-			return mv.router.clientError(err)
-		}
-		if m, member := gs.Membership.Find(old); member {
-			wasLearner = m.Suffrage == engine.Learner
-		}
-		step, done, err := mv.views.get().nextStep(&gs, old, fresh)
-		switch {
-		case err != nil:
-			return mv.router.clientError(err)
-		case done, wasLearner && step.Op == engine.Promote:
-			return mv.router.clientError(mv.recordPlacement(ctx, t, old, fresh))
-		}
-		mv.log.Info("replacing a replica", "group", t.info.Name, "old", old, "new", fresh, "step", step.Op, "of", step.Node)
-		if step.Op == engine.AddLearner {
-			err = mv.addLearner(ctx, t, step, service.ChangeRequest{Force: force})
-		} else {
-			err = mv.changeAtLeader(ctx, t, step, 0, force)
-		}
-		if step.Op == engine.Promote && errors.Is(err, engine.ErrConflict) && gs.Membership.Voters() >= votersMany {
-			if _, member := gs.Membership.Find(old); member {
-				err = mv.changeAtLeader(ctx, t, engine.Change{Op: engine.Remove, Node: old}, gs.Membership.ID, force)
-			}
-		}
-		if step.Op == engine.Remove && err != nil && engine.AsError(err).Code == engine.CodeNoSuchNode {
-			// The previous round removed the member, but the replica that reported the
-			// membership did not know of the removal yet.
-			sleep(ctx, mv.cfg.Tick/4)
-			err = ctx.Err()
-		}
-		if err != nil {
-			return mv.router.clientError(err)
-		}
 	}
 }
 
@@ -411,27 +351,4 @@ func (mv *mover) replicaToReplace(ctx context.Context, t target, name string, fr
 		return id, nil
 	}
 	return "", engine.ErrNoSuchNode.Because("group %q has no replica on a node %q that could be replaced", t.info.Name, name)
-}
-
-// awaitStableStatus waits until the group has a leader and no membership change is in
-// progress.
-func (mv *mover) awaitStableStatus(ctx context.Context, t target) (service.GroupStatus, error) {
-	for {
-		if gs := mv.survey.statusOf(ctx, t.info); gs.Leader != "" && len(gs.Membership.Members) > 0 && gs.Membership.Committed {
-			return gs, nil
-		}
-		sleep(ctx, mv.cfg.Tick/4)
-		if ctx.Err() != nil {
-			return service.GroupStatus{}, engine.ErrNoQuorum.Because("group %q has no leader: %s", t.info.Name, ctx.Err())
-		}
-	}
-}
-
-// recordPlacement makes the catalogue's placement match the membership.
-func (mv *mover) recordPlacement(ctx context.Context, t target, old, fresh engine.NodeID) error {
-	if _, err := mv.catalogue.propose(ctx, catalogue.Command{Op: catalogue.OpPlace, ID: t.info.ID, Target: fresh}, nil); err != nil {
-		return err
-	}
-	_, err := mv.catalogue.propose(ctx, catalogue.Command{Op: catalogue.OpUnplace, ID: t.info.ID, Target: old}, nil)
-	return err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -36,7 +37,7 @@ func (o *others) answerWithin(id engine.NodeID) time.Duration {
 
 // askStatus gets the status of a node's replicas of some groups, and stores it in
 // the field "polled".
-func (o *others) askStatus(ctx context.Context, node engine.NodeID, groups []engine.UUID) (map[engine.UUID]replicaReport, error) {
+func (o *others) askStatus(ctx context.Context, node engine.NodeID, groups []engine.UUID) (map[engine.UUID]health.Report, error) {
 	p, err := o.peers.Get(node)
 	if err != nil {
 		return nil, err
@@ -55,13 +56,13 @@ func (o *others) askStatus(ctx context.Context, node engine.NodeID, groups []eng
 	if err := json.Unmarshal(reply.Node, &info); err != nil || info.ID != node {
 		return nil, engine.ErrInternal.Because("node %s answered with a status that is not its own", node)
 	}
-	out := map[engine.UUID]replicaReport{}
+	out := map[engine.UUID]health.Report{}
 	for _, r := range reply.Replicas {
 		id, err := wireUUID(r.Group)
 		if err != nil {
 			return nil, err
 		}
-		var rep replicaReport
+		var rep health.Report
 		if err := json.Unmarshal(r.Json, &rep); err != nil {
 			return nil, engine.ErrInternal.Because("node %s answered with a status that cannot be read: %s", node, err)
 		}

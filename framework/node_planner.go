@@ -1,151 +1,194 @@
 package framework
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
 // planner is the part of a node that moves replicas and leaderships by its own choice: it drains
-// nodes, replaces those that are gone, and balances leaders. It collects the facts, lets
-// node_plan.go decide, and has the mover act.
+// nodes (node_drain.go), replaces those that are gone, finishes moves that others have begun, and
+// balances leaders. It collects the facts, lets package plan decide, and has the mover act.
 type planner struct {
 	nodeEnv
 	views        *views
 	gossip       *gossip
 	others       *others
 	replicas     *replicaSet
+	survey       *survey
 	catalogue    *catalogueClient
 	registration *registration
 	mover        *mover
 }
 
-// drain moves one replica off a node, or dismisses the node if it has none.
-func (pl *planner) drain(ctx context.Context, r service.DrainRequest) (rep service.DrainReport, err error) {
-	if err := pl.views.get().needsLevel("draining", level.Drain); err != nil {
-		return rep, err
+// examine judges groups, with one call to each node. The function that it returns lists the nodes
+// that may get a replica of a group.
+func (pl *planner) examine(ctx context.Context, v *catalogueView, groups []*catalogue.Group) (out []plan.Group, candidates func(g plan.Group, avoid engine.NodeID) []engine.NodeID) {
+	answers := pl.survey.askAbout(ctx, v.state, groups)
+	for _, g := range groups {
+		out = append(out, forPlan(v.state, g, answers.On(g.ID)))
 	}
-	id, known := pl.views.get().nodeNamed(r.Node)
-	switch {
-	case !known && pl.gossip.roster(pl.views.get()).hasLeft(r.Node):
-		return service.DrainReport{Done: true}, nil // an earlier call has drained the node
-	case !known:
-		return rep, engine.ErrNoSuchNode.Because("no such node: %q; see 'diarchy members'", r.Node)
-	case pl.views.get().nodes[id].Draining == r.Cancel:
-		if _, err := pl.catalogue.propose(ctx, catalogue.Command{Op: catalogue.OpDrain, Target: id, Cancel: r.Cancel}, nil); err != nil || r.Cancel {
-			return rep, err
-		}
-		pl.catalogue.renew(ctx)
+	all, infos := pl.gossip.roster(v).candidates(), map[engine.NodeID]service.NodeInfo{}
+	for _, id := range all {
+		infos[id] = withPlaced(answers[id].Info, v.state)
 	}
-	if r.Cancel {
-		return rep, nil
-	}
-	v := pl.views.get()
-	groups := v.state.GroupsOn(id)
-	if len(groups) == 0 {
-		return service.DrainReport{Done: true}, pl.dismiss(ctx, id)
-	}
-	g := nextToDrain(groups)
-	rep.Group, rep.Left = g.Name, len(groups)-1
-	rep.To, err = pl.moveAway(ctx, g, id, r.Shrink)
-	// The catalogue forgets a node that has lost its name together with its last replica.
-	rep.Done = err == nil && rep.Left == 0 && v.successor(id) != ""
-	return rep, err
-}
-
-// moveAway moves a replica to the best other node and returns that node's name, or removes the
-// replica and returns "" (see roster.destination).
-func (pl *planner) moveAway(ctx context.Context, g *catalogue.Group, from engine.NodeID, shrink bool) (string, error) {
-	known := pl.gossip.roster(pl.views.get())
-	to, err := known.destination(g, from, shrink)
-	gs, member := pl.awaitMember(ctx, g, from)
-	learner := slices.IndexFunc(gs.Membership.Members, func(m engine.Member) bool { return m.Suffrage == engine.Learner })
-	switch {
-	case !member && learner >= 0 && gs.Membership.Voters() == votersMany-1: // see there; the new replica has no vote yet
-		to = gs.Membership.Members[learner].ID
-	case !member && gs.Leader != "" && gs.Membership.Committed: // an interrupted change has left the replica
-		err := pl.mover.change(ctx, g.Name, service.ChangeRequest{Op: engine.Remove, Node: string(from), BasedOn: gs.Membership.ID})
-		if errors.Is(err, engine.ErrNoSuchNode) {
-			err = nil // the catalogue has learnt it meanwhile, as it does after a recovery
-		}
-		return "", err
-	case err != nil:
-		return "", err
-	case to == "":
-		return "", pl.mover.change(ctx, g.Name, service.ChangeRequest{Op: engine.Remove, Node: string(from)})
-	}
-	ctx, end := peer.WaitUnless(ctx, func() bool { return pl.gossip.gone(to) }) // the next move chooses another node
-	defer end()
-	return known.view.nodeName(to), pl.mover.replaceNamed(ctx, g.Name, string(from), string(to), false)
-}
-
-// awaitMember returns a group's status, and whether a node is a member. If it is not, and its replica
-// runs, another change may be about to add it. So awaitMember waits for that a while.
-func (pl *planner) awaitMember(ctx context.Context, g *catalogue.Group, id engine.NodeID) (service.GroupStatus, bool) {
-	for began := time.Now(); ; sleep(ctx, pl.cfg.Tick/4) {
-		gs := pl.mover.survey.statusOf(ctx, &g.GroupInfo)
-		_, member := gs.Membership.Find(id)
-		runs := slices.ContainsFunc(gs.Replicas, func(r service.ReplicaStatus) bool { return r.Node == id && r.Reachable })
-		if member || !runs || ctx.Err() != nil || time.Since(began) > returnTimeout {
-			return gs, member
-		}
+	return out, func(g plan.Group, avoid engine.NodeID) []engine.NodeID {
+		return g.Prefer(all, func(id engine.NodeID) bool {
+			return id != avoid && answers[id].Reached && infos[id].Disk.Hangs == 0 && hasRoom(infos[id], g.GroupSpec) == nil
+		})
 	}
 }
 
-// dismiss makes a node without replicas leave the cluster and stop. If the node is dead,
-// only its record is removed.
-func (pl *planner) dismiss(ctx context.Context, id engine.NodeID) error {
-	if id == pl.cfg.ID {
-		return pl.registration.depart(ctx)
+// moveOnce carries out the move that the given function chooses for a group. It returns the move if
+// that has begun.
+func (pl *planner) moveOnce(ctx context.Context, g plan.Group, choose func(plan.Group) (*catalogue.Move, error)) (m *catalogue.Move, err error) {
+	if m, err = choose(g); m == nil {
+		return nil, err
 	}
-	p, err := pl.others.peers.Get(id)
+	t, err := pl.mover.router.target(g.ID, g.Name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	call, cancel := context.WithTimeout(ctx, 2*pl.cfg.CallTimeout)
-	defer cancel()
-	_, err = p.Depart(call, &peerpb.Empty{})
-	if err = peer.CallError(id, err, false, false); err == nil || !peer.IsUnreachable(err) {
-		return err // a node that departs removes its own record
+	j, err := pl.mover.begin(ctx, t, g, *m, false)
+	if err != nil {
+		return nil, err
 	}
-	return pl.catalogue.forget(ctx, id)
+	return m, j.run(ctx)
 }
 
-// If a node has been gone for ReplaceAfter, replaceGoneNodes moves its replicas to other
-// nodes. The node that leads the system group moves them, one replica at a time. Each
-// move adds the new replica before it removes the old one, and needs the group's quorum.
-func (pl *planner) replaceGoneNodes(ctx context.Context) {
-	if pl.cfg.ReplaceAfter <= 0 || pl.cfg.Members == nil {
-		return
+const (
+	// beginsMax is how many moves the planner has begun and works on at a time. It works on one for
+	// changeTimeout, and then treats it as any other's. So moves that do not end hold up no group.
+	beginsMax = 4
+	// restTicks is how long a move is left to the node that has begun it, and a group alone after a failure.
+	restTicks = 5
+)
+
+// choreTimeout is long if nobody could take the move over afterwards.
+func choreTimeout(v *catalogueView) time.Duration {
+	if v.state.FeatureLevel() < level.Moves {
+		return replaceTimeout
 	}
+	return changeTimeout
+}
+
+// A chore is the planner's work on one group.
+type chore struct {
+	running, begun bool
+	after          time.Time     // no new attempt before this
+	avoid          engine.NodeID // where the last attempt has failed
+}
+
+type choreResult struct {
+	group engine.UUID
+	to    engine.NodeID
+	err   error
+}
+
+// repair runs on the node that leads the system group. It finishes the moves that the catalogue has,
+// and moves the replicas of nodes that have been gone for ReplaceAfter.
+func (pl *planner) repair(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
 	var gone absences
-	for ctx.Err() == nil {
-		sleep(ctx, min(pl.cfg.ReplaceAfter/4, 5*pl.cfg.Tick))
+	chores, results := map[engine.UUID]*chore{}, make(chan choreResult)
+	tick := time.NewTicker(pl.cfg.Tick)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case r := <-results:
+			if chores[r.group] = new(chore); r.err != nil {
+				pl.log.Warn("a replica has not moved yet", "err", r.err)
+				chores[r.group] = &chore{after: time.Now().Add(restTicks * pl.cfg.Tick), avoid: r.to}
+			}
+		}
 		if !pl.replicas.leadsSystem() {
 			gone = nil
 			continue
 		}
-		known, now := pl.gossip.roster(pl.views.get()), time.Now()
-		gone = known.absences(gone, now)
-		g, from := known.replicaToMove(gone, now.Add(-pl.cfg.ReplaceAfter))
-		if g == nil {
-			continue
-		}
-		pl.log.Warn("a node has been gone for long: its replica is replaced", "group", g.Name, "node", pl.views.get().nodeName(from),
-			"gone_for", time.Since(gone[from]).Round(time.Second))
-		if _, err := pl.moveAway(ctx, g, from, false); err != nil {
-			pl.log.Warn("the replica was not replaced yet", "group", g.Name, "err", err)
+		known := pl.gossip.roster(pl.views.get())
+		gone = known.absences(gone, time.Now())
+		for _, work := range pl.chooseChores(ctx, known.view, known.overdue(gone, time.Now(), pl.cfg.ReplaceAfter), chores) {
+			running.Go(func() {
+				limited, cancel := context.WithTimeout(ctx, choreTimeout(known.view))
+				defer cancel()
+				select {
+				case results <- work(limited):
+				case <-ctx.Done():
+				}
+			})
 		}
 	}
+}
+
+// dueChores brings the chores in line with the catalogue. It returns the groups that want an attempt,
+// and how many moves may begin.
+func (pl *planner) dueChores(v *catalogueView, lost []engine.NodeID, chores map[engine.UUID]*chore) (due []*catalogue.Group, room int) {
+	needsWork := func(g *catalogue.Group) bool {
+		return g != nil && (g.Move != nil || slices.ContainsFunc(lost, func(id engine.NodeID) bool { return slices.Contains(g.Placed, id) }))
+	}
+	room = beginsMax
+	for id, c := range chores {
+		if c.begun {
+			room--
+		} else if !c.running && !needsWork(v.byID[id]) {
+			delete(chores, id)
+		}
+	}
+	for i := range v.state.Groups {
+		g := &v.state.Groups[i]
+		switch c := chores[g.ID]; {
+		case !needsWork(g):
+		case c == nil && g.Move != nil:
+			chores[g.ID] = &chore{after: time.Now().Add(restTicks * pl.cfg.Tick)}
+		case c != nil && (c.running || time.Now().Before(c.after)), g.Move == nil && room <= 0:
+		default:
+			chores[g.ID], due = cmp.Or(c, new(chore)), append(due, g)
+		}
+	}
+	return due, room
+}
+
+// chooseChores returns the work that begins now, and notes it in the chores.
+func (pl *planner) chooseChores(ctx context.Context, v *catalogueView, lost []engine.NodeID, chores map[engine.UUID]*chore) (work []func(context.Context) choreResult) {
+	due, room := pl.dueChores(v, lost, chores)
+	if len(due) == 0 {
+		return nil
+	}
+	groups, candidates := pl.examine(ctx, v, due)
+	for _, g := range groups {
+		c := chores[g.ID]
+		m := g.Repair(lost, candidates(g, c.avoid))
+		switch {
+		case m == nil:
+			c.after = time.Now().Add(restTicks * pl.cfg.Tick)
+			continue
+		case g.Move == nil && room <= 0:
+			continue
+		case g.Move == nil:
+			c.begun, room = true, room-1
+			pl.log.Warn("a node has been gone for long: its replica is replaced", "group", g.Name, "gone", v.nodeName(m.From))
+		}
+		c.running = true
+		work = append(work, func(ctx context.Context) choreResult {
+			_, err := pl.moveOnce(ctx, g, func(plan.Group) (*catalogue.Move, error) { return m, nil })
+			return choreResult{g.ID, m.To, err}
+		})
+	}
+	return work
 }
 
 // balanceEvery is how many ticks a node waits before it gives away another leadership.
@@ -166,18 +209,14 @@ func (pl *planner) balanceLeaders(ctx context.Context) {
 // leadershipToGive returns a group that this node leads, and a member that should lead it instead.
 func (pl *planner) leadershipToGive() (*replica.Group, engine.NodeID) {
 	led, v := pl.replicas.led(), pl.views.get()
+	leads := func(id engine.NodeID) int { return pl.others.polled.node(id).Leads }
 	for _, r := range led {
 		g, live := v.byID[r.id], r.live.Load()
 		if g == nil || live == nil {
 			continue
 		}
-		var contenders []contender
-		for _, m := range live.EngineStatus().Membership.Members {
-			if s, known := pl.others.polled.get(r.id, m.ID); known && m.ID != pl.cfg.ID {
-				contenders = append(contenders, contender{m, s, pl.others.polled.node(m.ID).Leads})
-			}
-		}
-		if to := v.betterLeader(g, contenders, len(led)); to != "" {
+		status := health.Group(v.state, g, r.knownReports())
+		if to := (plan.Group{State: v.state, Group: g, Status: &status}).LessBusyLeader(len(led), leads); to != "" {
 			return live, to
 		}
 	}

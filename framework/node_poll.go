@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -89,7 +90,7 @@ func (p *polled) unseen(id engine.NodeID) []engine.NodeID {
 	return n.info.Unseen
 }
 
-func (p *polled) put(info service.NodeInfo, reports map[engine.UUID]replicaReport) {
+func (p *polled) put(info service.NodeInfo, reports map[engine.UUID]health.Report) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()

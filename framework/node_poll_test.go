@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
@@ -22,7 +23,7 @@ func TestOneMissedAnswerKeepsReplicaStatus(t *testing.T) {
 			}
 		}
 		answer := func() {
-			p.put(service.NodeInfo{ID: "b"}, map[engine.UUID]replicaReport{group: {}})
+			p.put(service.NodeInfo{ID: "b"}, map[engine.UUID]health.Report{group: {}})
 		}
 		check("never asked", false)
 		answer()

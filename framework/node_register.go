@@ -25,6 +25,7 @@ type registration struct {
 	// silent is the time of the first attempt at which the owner of this node's name did not
 	// answer, or zero. Only register uses it.
 	silent time.Time
+	left   sync.Once
 
 	mu         sync.Mutex
 	registered error // nil once the catalogue has this node, else the reason why not
@@ -76,6 +77,11 @@ func (rg *registration) set(err error) bool {
 func (rg *registration) register(ctx context.Context) {
 	v := rg.views.get()
 	if rg.identity.cluster() == (engine.UUID{}) || v.state.Cluster == (engine.UUID{}) || rg.isDrained() {
+		return
+	}
+	if v.state.HasDeparted(rg.cfg.ID) {
+		rg.set(catalogue.Departed(rg.cfg.Name))
+		rg.leave()
 		return
 	}
 	self := catalogue.Node{ID: rg.cfg.ID, Name: rg.cfg.Name, Version: rg.cfg.Version}
@@ -158,11 +164,27 @@ func (rg *registration) depart(ctx context.Context) error {
 		rg.mu.Unlock()
 		return err
 	}
-	rg.log.Info("this node has left the cluster for good: its data directory is not needed any more")
-	if rg.cfg.Leave != nil {
-		rg.cfg.Leave()
-	}
+	rg.leave()
 	return nil
+}
+
+func (rg *registration) leave() {
+	rg.left.Do(func() {
+		rg.log.Info("this node has left the cluster for good: its data directory is not needed any more")
+		if rg.cfg.Leave != nil {
+			rg.cfg.Leave()
+		}
+	})
+}
+
+// whyNot says why the catalogue does not have this node.
+func (rg *registration) whyNot() string {
+	rg.mu.Lock()
+	defer rg.mu.Unlock()
+	if rg.registered == nil {
+		return errNotRegistered.Error()
+	}
+	return rg.registered.Error()
 }
 
 func (rg *registration) isDrained() bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -199,18 +200,8 @@ func (r *hosted) failure() error {
 	return r.err
 }
 
-// replicaReport is what a node tells other nodes about its replica.
-type replicaReport struct {
-	Status      service.ReplicaStatus `json:"status"`
-	Incarnation uint32                `json:"incarnation"`
-	Membership  engine.Membership     `json:"membership"`
-	Peers       []engine.PeerProgress `json:"peers,omitempty"`
-	// Stuck has a leader's followers that make no progress, each with the reason.
-	Stuck map[engine.NodeID]string `json:"stuck,omitempty"`
-}
-
 // report never blocks.
-func (r *hosted) report() replicaReport {
+func (r *hosted) report() health.Report {
 	r.mu.Lock()
 	g := r.group
 	r.mu.Unlock()
@@ -220,13 +211,14 @@ func (r *hosted) report() replicaReport {
 	return r.reportDown()
 }
 
-func (r *hosted) reportOf(g *replica.Group) replicaReport {
+func (r *hosted) reportOf(g *replica.Group) health.Report {
 	r.mu.Lock()
-	rep := replicaReport{Incarnation: r.record.Group.Incarnation}
-	tries, group := r.tries, r.record.Group.Name
+	tries, group, halted := r.tries, r.record.Group.Name, r.halted
 	r.mu.Unlock()
-	es := g.EngineStatus()
-	rep.Status, rep.Membership, rep.Peers = g.Status(), es.Membership, es.Peers
+	rep, es := g.Report(), g.EngineStatus()
+	if halted && es.Err == nil {
+		rep.Status.Impaired, rep.Status.Warning = true, "it is being stopped"
+	}
 	rep.Status.Latency, rep.Stuck = g.Latency(), r.stuckFollowers()
 	rep.Status.Name = r.cfg.Name
 	if es.Err != nil {
@@ -240,10 +232,10 @@ func (r *hosted) reportOf(g *replica.Group) replicaReport {
 
 // reportDown is the report while no group is open. It repeats parts of the group's last
 // status, which still describe the data on disk.
-func (r *hosted) reportDown() replicaReport {
+func (r *hosted) reportDown() health.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	rep := replicaReport{Incarnation: r.record.Group.Incarnation, Membership: r.lastReport.Membership}
+	rep := health.Report{Incarnation: r.record.Group.Incarnation, Membership: r.lastReport.Membership}
 	s := &rep.Status
 	*s = r.lastReport.Status
 	s.Node, s.Name, s.Reachable, s.Role, s.Leader = r.cfg.ID, r.cfg.Name, true, engine.RoleStopped.String(), ""
@@ -251,6 +243,7 @@ func (r *hosted) reportDown() replicaReport {
 	if s.Suffrage == "" {
 		s.Suffrage = "none"
 	}
+	s.Impaired, s.Disk = false, service.DiskStatus{}
 	s.Err, s.Retry, s.Machine = "", nil, service.MachineStatus{State: "starting"}
 	if r.err == nil {
 		return rep
@@ -260,4 +253,16 @@ func (r *hosted) reportDown() replicaReport {
 		s.Retry = &service.Retry{Tries: r.tries, In: max(0, time.Until(r.nextTry)), InVain: engine.IsBeyondRepair(r.err)}
 	}
 	return rep
+}
+
+// knownReports returns this replica's report, and the latest that the node has polled of the other members.
+func (r *hosted) knownReports() health.Reports {
+	own := r.report()
+	reports := health.Reports{r.cfg.ID: own}
+	for _, m := range own.Membership.Members {
+		if s, ok := r.others.polled.get(r.id, m.ID); ok {
+			reports[m.ID] = health.Report{Status: s}
+		}
+	}
+	return reports
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -24,6 +25,7 @@ type replicaHost struct {
 	views    *views
 	gossip   *gossip
 	others   *others
+	disk     *diskWatch
 }
 
 // hosted is this node's replica of one group. It exists from the time when the group is
@@ -43,7 +45,7 @@ type hosted struct {
 	record     groupRecord
 	group      *replica.Group
 	err        error                    // why the group is not running
-	lastReport replicaReport            // the last report before the engine failed; other nodes still get parts of it
+	lastReport health.Report            // the last report before the engine failed; other nodes still get parts of it
 	tries      int                      // failures in a row; the count restarts after the replica has run for a minute (reopenResetAfter)
 	nextTry    time.Time                // when the replica is opened again after a failure
 	noRetry    bool                     // the replica stays closed until the node restarts
@@ -177,7 +179,7 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 	}
 	id := r.id
 	return replica.GroupConfig{
-		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone,
+		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone, Disk: r.disk.status,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
 		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap,
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.get().state.FeatureLevel() },

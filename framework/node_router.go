@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"golang.org/x/sync/singleflight"
 )
@@ -180,7 +181,7 @@ func (r *router) findLeader(ctx context.Context, info *service.GroupInfo) (engin
 // If "confirmed" is true, the search ends when a node answers that it is the leader itself. The
 // answers of other nodes do not count, because they may still follow a leader that is gone.
 func (r *router) searchLeader(info *service.GroupInfo, confirmed bool) <-chan singleflight.Result {
-	leader := func(said map[engine.NodeID]replicaReport) engine.NodeID {
+	leader := func(said health.Reports) engine.NodeID {
 		var newest service.ReplicaStatus
 		for _, rep := range said {
 			s := rep.Status
@@ -191,7 +192,7 @@ func (r *router) searchLeader(info *service.GroupInfo, confirmed bool) <-chan si
 		return newest.Leader
 	}
 	return r.searches.DoChan(fmt.Sprintf("%s, confirmed %t", info.ID, confirmed), func() (any, error) {
-		said := r.survey.askUntil(r.ctx, info.ID, info.Placed, func(said map[engine.NodeID]replicaReport) bool {
+		said := r.survey.askUntil(r.ctx, info.ID, info.Placed, func(said health.Reports) bool {
 			return (confirmed || len(said) > len(info.Placed)/2) && leader(said) != ""
 		})
 		if err := r.allDown(info, said); err != nil {

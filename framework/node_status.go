@@ -84,9 +84,9 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 // are missing from the result.
 func (n *Node) Secrets(ctx context.Context) map[engine.NodeID]*service.NodeSecrets {
 	out := map[engine.NodeID]*service.NodeSecrets{}
-	for id, a := range n.survey.askNodes(ctx, n.views.get().state, noGroups) {
-		if a.reached && a.info.Secrets != nil {
-			out[id] = a.info.Secrets
+	for id, a := range n.survey.askAbout(ctx, n.views.get().state, nil) {
+		if a.Reached && a.Info.Secrets != nil {
+			out[id] = a.Info.Secrets
 		}
 	}
 	return out

@@ -1,18 +1,21 @@
 package framework
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
 // survey is the part of a node that collects reports from all nodes, this one included.
-// node_health.go judges them.
+// Package health judges them.
 type survey struct {
 	nodeEnv
 	identity *identity
@@ -27,7 +30,7 @@ func (sv *survey) self() service.NodeInfo {
 	info := service.NodeInfo{
 		ID: sv.cfg.ID, Name: sv.cfg.Name, Status: "alive", PeerAddr: sv.cfg.PeerAddr, ClientAddr: sv.cfg.ClientAddr,
 		GossipAddr: sv.cfg.GossipAddr, Version: sv.cfg.Version, Self: true, Cluster: sv.identity.cluster(), Groups: []string{},
-		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade,
+		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade, Disk: sv.replicas.disk.status(),
 	}
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
@@ -41,46 +44,42 @@ func (sv *survey) self() service.NodeInfo {
 	return info
 }
 
+// statusOf judges a group, also one that the catalogue lacks.
 func (sv *survey) statusOf(ctx context.Context, info *service.GroupInfo) service.GroupStatus {
-	asked := slices.Clone(info.Placed)
-	for _, m := range sv.replicas.membership(info.ID).Members {
-		asked = append(asked, m.ID)
-	}
-	reports := sv.askAll(ctx, info.ID, service.SortedIDs(asked))
-	gs := service.GroupStatus{GroupInfo: *info, Problems: []string{}}
-	from := bestReport(reports)
-	gs.Term, gs.Leader, gs.Membership = from.Status.Term, from.Status.Leader, from.Membership
-	// The leader may have a member that neither the catalogue nor this node's replica
-	// knows.
-	for _, m := range gs.Membership.Members {
-		if !slices.Contains(asked, m.ID) {
-			for id, rep := range sv.askAll(ctx, info.ID, []engine.NodeID{m.ID}) {
-				reports[id] = rep
-			}
-			asked = append(asked, m.ID)
-		}
-	}
 	v := sv.views.get()
-	for _, id := range service.SortedIDs(asked) {
-		gs.Replicas = append(gs.Replicas, v.replicaStatus(id, reports, from))
-	}
-	gs.Problems = append(v.problems(&gs), v.findings(from, reports)...)
-	return gs
+	g := cmp.Or(v.byID[info.ID], &catalogue.Group{GroupInfo: *info})
+	return health.Group(v.state, g, sv.reportsOn(ctx, &g.GroupInfo))
+}
+
+// reportsOn asks all replicas of a group.
+func (sv *survey) reportsOn(ctx context.Context, info *service.GroupInfo) health.Reports {
+	asked := service.SortedIDs(slices.Concat(info.Placed, memberIDs(sv.replicas.membership(info.ID))))
+	reports := sv.askAll(ctx, info.ID, asked)
+	// The leader may have members that neither the catalogue nor this node's replica knows.
+	more := slices.DeleteFunc(memberIDs(reports.Best().Membership), func(id engine.NodeID) bool { return slices.Contains(asked, id) })
+	maps.Copy(reports, sv.askAll(ctx, info.ID, more))
+	return reports
+}
+
+// isVacant reports whether a node answers that it has no replica of a group.
+func (sv *survey) isVacant(ctx context.Context, node engine.NodeID, group engine.UUID) bool {
+	a := sv.askEach(ctx, map[engine.NodeID][]engine.UUID{node: {group}})[node]
+	return a.Reached && len(a.Reports) == 0
 }
 
 // askAll asks nodes for their replicas of one group, in parallel, and includes this
 // node's replica if the node is listed. Nodes that do not answer in time are missing from
 // the result.
-func (sv *survey) askAll(ctx context.Context, group engine.UUID, nodes []engine.NodeID) map[engine.NodeID]replicaReport {
-	return sv.askUntil(ctx, group, nodes, func(map[engine.NodeID]replicaReport) bool { return false })
+func (sv *survey) askAll(ctx context.Context, group engine.UUID, nodes []engine.NodeID) health.Reports {
+	return sv.askUntil(ctx, group, nodes, func(health.Reports) bool { return false })
 }
 
 // askUntil works like askAll, but returns as soon as the given function returns true for
 // the answers received so far.
-func (sv *survey) askUntil(ctx context.Context, group engine.UUID, nodes []engine.NodeID, enough func(map[engine.NodeID]replicaReport) bool) map[engine.NodeID]replicaReport {
+func (sv *survey) askUntil(ctx context.Context, group engine.UUID, nodes []engine.NodeID, enough func(health.Reports) bool) health.Reports {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	out := map[engine.NodeID]replicaReport{}
+	out := health.Reports{}
 	answers := make(chan func(), len(nodes))
 	asked := 0
 	for _, id := range nodes {
@@ -108,41 +107,49 @@ func (sv *survey) askUntil(ctx context.Context, group engine.UUID, nodes []engin
 	return out
 }
 
-// nodeAnswer is the status of a registered node and of its replicas.
-type nodeAnswer struct {
-	info    service.NodeInfo
-	reached bool
-	reports map[engine.UUID]replicaReport
-}
-
-// askNodes asks all registered nodes for their release, and for the status of their
-// replicas in the groups that groupsOf returns.
-func (sv *survey) askNodes(ctx context.Context, s *catalogue.State, groupsOf func(engine.NodeID) []engine.UUID) map[engine.NodeID]nodeAnswer {
-	own := nodeAnswer{info: sv.self(), reached: true, reports: map[engine.UUID]replicaReport{}}
-	for _, id := range groupsOf(sv.cfg.ID) {
-		if r := sv.replicas.get(id); r != nil {
-			own.reports[id] = r.report()
+// askAbout asks all registered nodes about themselves, and about their replicas of the given groups.
+func (sv *survey) askAbout(ctx context.Context, s *catalogue.State, groups []*catalogue.Group) health.Survey {
+	ask := map[engine.NodeID][]engine.UUID{sv.cfg.ID: nil}
+	for i := range s.Nodes {
+		ask[s.Nodes[i].ID] = nil
+	}
+	for _, g := range groups {
+		for _, id := range g.Placed {
+			ask[id] = append(ask[id], g.ID)
 		}
 	}
-	out := map[engine.NodeID]nodeAnswer{sv.cfg.ID: own}
+	return sv.askEach(ctx, ask)
+}
+
+// askEach asks nodes about some groups each, in parallel.
+func (sv *survey) askEach(ctx context.Context, ask map[engine.NodeID][]engine.UUID) health.Survey {
+	out := health.Survey{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for i := range s.Nodes {
-		id := s.Nodes[i].ID
-		if id == sv.cfg.ID {
-			continue
-		}
+	for id, groups := range ask {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, sv.others.answerWithin(id))
-			defer cancel()
-			reports, err := sv.others.askStatus(ctx, id, groupsOf(id))
+			a := sv.askOne(ctx, id, groups)
 			mu.Lock()
 			defer mu.Unlock()
-			out[id] = nodeAnswer{sv.others.polled.node(id), err == nil, reports}
+			out[id] = a
 		})
 	}
 	wg.Wait()
 	return out
 }
 
-func noGroups(engine.NodeID) []engine.UUID { return nil }
+func (sv *survey) askOne(ctx context.Context, node engine.NodeID, groups []engine.UUID) health.Answer {
+	if node != sv.cfg.ID {
+		ctx, cancel := context.WithTimeout(ctx, sv.others.answerWithin(node))
+		defer cancel()
+		reports, err := sv.others.askStatus(ctx, node, groups)
+		return health.Answer{Reached: err == nil, Info: sv.others.polled.node(node), Reports: reports}
+	}
+	own := health.Answer{Reached: true, Info: sv.self(), Reports: map[engine.UUID]health.Report{}}
+	for _, id := range groups {
+		if r := sv.replicas.get(id); r != nil {
+			own.Reports[id] = r.report()
+		}
+	}
+	return own
+}

@@ -45,12 +45,7 @@ func (v *catalogueView) newerThan(incarnation uint32, number uint64) bool {
 }
 
 // nodeName is a node's name for messages, or its id if the name is unknown.
-func (v *catalogueView) nodeName(id engine.NodeID) string {
-	if n := v.nodes[id]; n != nil {
-		return n.Name
-	}
-	return string(id)
-}
+func (v *catalogueView) nodeName(id engine.NodeID) string { return v.state.NameOf(id) }
 
 // views holds the newest view. Its method get takes no lock.
 type views struct {

@@ -30,9 +30,9 @@ func (e *replica) Status() engine.Status {
 	s.Warning = cmp.Or(e.warning(s.Membership), e.healer.LostEnd.Warning())
 	age, hangs := e.store.watch.stalledFor()
 	if hangs {
-		s.Warning = fmt.Sprintf("a storage call has not returned for %s", age.Round(100*time.Millisecond))
+		s.Warning = fmt.Sprintf(engine.WarningDiskHangs+" for %s", age.Round(100*time.Millisecond))
 		if l, ok := e.disk.(*journallog.Log); ok && l.Stats().Full {
-			s.Warning = "the disk is full: this replica stores nothing until there is room, and then goes on by itself"
+			s.Warning = engine.WarningDiskFull + ": this replica stores nothing until there is room, and then goes on by itself"
 		}
 	}
 	switch s.Role {

@@ -120,9 +120,9 @@ func (e *replica) roleOf(st *vsr.Status) engine.Role {
 func (e *replica) warning(st *vsr.Status) string {
 	switch {
 	case e.stalled > 0:
-		return fmt.Sprintf("a storage call has not returned for %s", e.stalled.Round(100*time.Millisecond))
+		return fmt.Sprintf(engine.WarningDiskHangs+" for %s", e.stalled.Round(100*time.Millisecond))
 	case e.full:
-		return "the disk is full: nothing more is stored here until there is room"
+		return engine.WarningDiskFull + ": nothing more is stored here until there is room"
 	case st.Phase == vsr.Retired:
 		return "this replica is not a member of the group: it was removed, was not added yet, or has lost what it kept on disk"
 	case st.Trouble == "" && st.Damaged && len(st.Members.Members) == 1:

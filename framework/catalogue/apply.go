@@ -31,6 +31,9 @@ const (
 	OpRaise       Op = "raise"       // Level, Nodes: the nodes that are ready for the new feature level
 	OpGrant       Op = "grant"       // Grant: a new token or certificate with its rules, or new rules for an existing grant; Restored, if it is from a backup
 	OpRevoke      Op = "revoke"      // Grant: the grant's name
+	OpMove        Op = "move"        // ID, Move, Nodes: the group's Placed when the move was chosen
+	OpStage       Op = "stage"       // ID, Move, Stage
+	OpVote        Op = "vote"        // ID, Target, Cancel: an operator has promoted the replica; with Cancel, demoted it
 )
 
 // Command is one command, as JSON.
@@ -52,6 +55,8 @@ type Command struct {
 	Zone        string             `json:"zone,omitempty"`
 	Grant       *service.Grant     `json:"grant,omitempty"`
 	Restored    *RestoredGrant     `json:"restored,omitempty"`
+	Move        *Move              `json:"move,omitempty"`
+	Stage       Stage              `json:"stage,omitempty"`
 }
 
 // Encode returns the command's bytes for the log.
@@ -98,6 +103,10 @@ func (s *State) apply(data []byte) (any, error) {
 		return nil, s.forget(c)
 	case OpRaise:
 		return nil, s.raise(c)
+	case OpMove, OpStage, OpVote:
+		if s.FeatureLevel() >= level.Moves {
+			return nil, s.applyMove(c)
+		}
 	case OpGrant, OpRevoke:
 		if s.FeatureLevel() >= level.AccessRules {
 			if c.Op == OpGrant && c.Restored != nil {
@@ -136,6 +145,9 @@ func (s *State) register(c Command) error {
 	n.Former, n.Draining = "", false
 	if err := checkNode(n); err != nil {
 		return err
+	}
+	if s.HasDeparted(n.ID) {
+		return Departed(n.Name)
 	}
 	if can := max(1, c.Level); can < s.FeatureLevel() {
 		return engine.ErrConflict.Because("the release of node %q (%s) works up to feature level %d, and this cluster is at level %d: start the node with a newer release",
@@ -243,10 +255,10 @@ func (s *State) unplaceOne(c Command) error {
 	if len(g.Placed) == 1 && g.Placed[0] == c.Target {
 		return engine.ErrInvalid.Because("node %s holds the last replica of group %q; use 'group destroy'", c.Target, g.Name)
 	}
-	is := func(id engine.NodeID) bool { return id == c.Target }
-	g.Placed = slices.DeleteFunc(g.Placed, is)
-	g.Founders = slices.DeleteFunc(g.Founders, is)
-	s.dropFormer(c.Target)
+	if m := g.Move; m != nil && m.To == c.Target {
+		g.Move = nil // it could never end
+	}
+	s.unplace(g, c.Target)
 	return nil
 }
 
@@ -317,8 +329,11 @@ func (s *State) bumpIncarnation(c Command) error {
 	if c.Incarnation <= g.Incarnation {
 		return nil
 	}
-	gone := g.Placed
+	gone, owed := g.Placed, g.votesOwed()
 	g.Incarnation, g.Placed = c.Incarnation, service.SortedIDs(c.Nodes)
+	if s.FeatureLevel() >= level.Moves {
+		g.Move, g.Learners, g.Lost = nil, nil, max(0, owed-len(g.Placed))
+	}
 	// Nodes placed after a recovery join the recovered group. They must not form a new group.
 	g.Founders = nil
 	for _, id := range gone {

@@ -4,11 +4,12 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // Nodes leave a cluster for good in two steps. OpDrain keeps new replicas away from the
 // node while its replicas are moved. OpForget removes the node once it has no replicas
-// left.
+// left, and remembers it: its data directory may be started again.
 
 func (s *State) drain(c Command) error {
 	n := s.Node(c.Target)
@@ -26,6 +27,9 @@ func (s *State) forget(c Command) error {
 	if s.HasReplicas(c.Target) {
 		return engine.ErrConflict.Because("node %s still has replicas", c.Target)
 	}
+	if s.FeatureLevel() >= level.StaysOut {
+		s.Departed = append(s.Departed[max(0, len(s.Departed)+1-departedMax):], c.Target)
+	}
 	is := func(id engine.NodeID) bool { return id == c.Target }
 	s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return is(n.ID) })
 	for i := range s.Destroyed { // destroyed groups no longer wait for this node to remove their data
@@ -33,6 +37,23 @@ func (s *State) forget(c Command) error {
 	}
 	s.Destroyed = slices.DeleteFunc(s.Destroyed, func(t tombstone) bool { return len(t.Nodes) == 0 })
 	return nil
+}
+
+// HasDeparted reports whether a node has left for good.
+func (s *State) HasDeparted(id engine.NodeID) bool { return slices.Contains(s.Departed, id) }
+
+// Departed is the error for a node that has left for good.
+func Departed(name string) *engine.Error {
+	return engine.ErrConflict.Because("node %q has been drained, and has left the cluster for good: to join as a new node, start it with an empty data directory", name)
+}
+
+// AllGroups returns the groups, sorted by name.
+func (s *State) AllGroups() []*Group {
+	out := make([]*Group, len(s.Groups))
+	for i := range s.Groups {
+		out[i] = &s.Groups[i]
+	}
+	return out
 }
 
 // GroupsOn returns the groups that have a replica on a node, sorted by name.

@@ -16,6 +16,7 @@ const (
 	nodesMax      = 1024
 	GroupsMax     = 4096
 	tombstonesMax = 4096
+	departedMax   = 1024
 )
 
 // State is the whole state of the catalogue. A snapshot is the State as JSON.
@@ -24,7 +25,7 @@ const (
 //   - Groups is sorted by Name, and no two groups have the same Name or ID;
 //   - every node in a group's Placed was registered when it was placed, except the founders of
 //     the system group;
-//   - Founders is a subset of Placed;
+//   - Founders is a subset of Placed, and so is Learners, but for the node of a cleared move;
 //   - no group is in both Groups and Destroyed;
 //   - Access is sorted by Name, and no two grants have the same Name, Token or
 //     Certificate.
@@ -41,6 +42,8 @@ type State struct {
 	// Forgotten is the highest Created of the tombstones that were dropped because there were
 	// too many. It is 0 if no tombstone was dropped. See MayBeDestroyed.
 	Forgotten uint64 `json:"forgotten,omitempty"`
+	// Departed has the latest nodes that have left for good, the oldest first.
+	Departed []engine.NodeID `json:"departed,omitempty"`
 	// Access has the tokens and certificates with rules, see access.go.
 	Access []service.Grant `json:"access,omitempty"`
 	// Restored tells how far the grants of a backup have been restored; nil if none have.
@@ -69,6 +72,12 @@ type Group struct {
 	// Created is the number of the command that created the group; 0 for a group from before
 	// level.CreatedNumbers.
 	Created uint64 `json:"created,omitempty"`
+	// Move is the move that is under way; nil if there is none. It is never modified.
+	Move *Move `json:"move,omitempty"`
+	// Learners are the replicas that are not meant to vote, or not yet. Lost is how many voters the
+	// group has lost in recoveries and not got back. See WantedVoters.
+	Learners []engine.NodeID `json:"learners,omitempty"`
+	Lost     int             `json:"lost,omitempty"`
 }
 
 // tombstone remembers a destroyed group until all nodes with a replica of that group have
@@ -97,12 +106,12 @@ func (s *State) FeatureLevel() int { return max(1, s.Level) }
 
 func (s *State) clone() *State {
 	c := *s
-	c.Nodes = slices.Clone(s.Nodes)
+	c.Nodes, c.Departed = slices.Clone(s.Nodes), slices.Clone(s.Departed)
 	c.Groups = slices.Clone(s.Groups)
 	for i := range c.Groups {
 		g := &c.Groups[i]
 		g.Nodes, g.Placed, g.Founders = slices.Clone(g.Nodes), slices.Clone(g.Placed), slices.Clone(g.Founders)
-		g.Options = maps.Clone(g.Options)
+		g.Learners, g.Options = slices.Clone(g.Learners), maps.Clone(g.Options)
 	}
 	c.Access = slices.Clone(s.Access) // both copies share their lists of rules, which are never modified
 	c.Destroyed = slices.Clone(s.Destroyed)
@@ -129,6 +138,22 @@ func (s *State) NodeNamed(name string) *Node {
 		}
 	}
 	return nil
+}
+
+// NameOf is a node's name for messages, or its id if the name is unknown.
+func (s *State) NameOf(id engine.NodeID) string {
+	if n := s.Node(id); n != nil {
+		return n.Name
+	}
+	return string(id)
+}
+
+// Successor returns the name that another node has taken over from the given one, or "".
+func (s *State) Successor(id engine.NodeID) string {
+	if n := s.Node(id); n != nil {
+		return n.Former
+	}
+	return ""
 }
 
 func (s *State) group(id engine.UUID) *Group {

@@ -278,7 +278,7 @@ type Status struct {
 	// not set if the previous leader failed.
 	Handed bool
 	// Warning describes a problem of a replica that still runs, such as a disk call that
-	// hangs.
+	// hangs. While there is one, the node does not count on the replica.
 	Warning string
 	// Err is why the replica has stopped, nil while it runs. The node closes and reopens
 	// a stopped replica by itself, unless Forgot is set.
@@ -288,6 +288,12 @@ type Status struct {
 	// does not reopen such a replica, because it could vote twice.
 	Forgot bool
 }
+
+// How Status.Warning begins if the disk is the problem.
+const (
+	WarningDiskHangs = "a storage call has not returned"
+	WarningDiskFull  = "the disk is full"
+)
 
 // Features lists optional functions. For a function that the engine lacks, the framework
 // returns ErrUnsupported.

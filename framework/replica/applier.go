@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -280,14 +281,10 @@ func (a *applier) reloadFromSnapshot(gone *engine.CompactedError) error {
 	case err != nil && !errors.Is(err, engine.ErrNoSnapshot):
 		return fmt.Errorf("open snapshot: %w", err)
 	case at <= a.at:
-		return fmt.Errorf("entries after %d %s: %w", a.at, NotCovered, gone)
+		return fmt.Errorf("entries after %d %s: %w", a.at, health.NotCovered, gone)
 	}
 	return a.reload()
 }
-
-// NotCovered is part of the error of a machine whose state this replica cannot build again, because
-// its snapshots are damaged. The engine has delivered those entries, so it asks nobody for them.
-const NotCovered = "are gone and no snapshot covers them"
 
 const catchUpBytes = 4 << 20
 

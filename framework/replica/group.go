@@ -73,6 +73,8 @@ type GroupConfig struct {
 	// PeerState returns the newest status that the node has of another replica. May be
 	// nil.
 	PeerState func(engine.NodeID) (service.ReplicaStatus, bool)
+	// Disk returns what the node knows of its disk. May be nil.
+	Disk func() service.DiskStatus
 	// MayLead reports whether the group's leader may be on a node. The operator can limit the
 	// leader to one node or zone. nil allows every node.
 	MayLead func(engine.NodeID) bool
@@ -115,6 +117,7 @@ type Group struct {
 	quiet     atomic.Bool   // this replica does not lead, or has had no requests for a while
 	leadWake  chan struct{} // wakes the method "lead" when a request ends a quiet time
 	leaders   leaderships
+	catchUps  catchUps
 	// earlyPause counts down batches of reads. While it is above 0, the machine is not queried before
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 )
 
 // Change carries out one step of a membership change, such as adding a learner. It must be
@@ -31,8 +32,8 @@ func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, for
 	if err := checkChange(s.Membership, c); err != nil {
 		return err
 	}
-	if !force {
-		if err := cmp.Or(g.keepsQuorum(s, c), g.keepsATrustedVoter(s, c)); err != nil {
+	if !force && c.Op != engine.AddLearner {
+		if err := cmp.Or(g.keepsQuorum(g.freshReport(ctx), c), g.keepsATrustedVoter(s, c)); err != nil {
 			return err
 		}
 	}
@@ -42,7 +43,7 @@ func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, for
 			return err
 		}
 	case (c.Op == engine.Remove || c.Op == engine.Demote) && c.Node == g.cfg.Self:
-		if err := g.consensus.transfer(ctx, ""); err != nil {
+		if err := g.stepDown(ctx); err != nil {
 			return err
 		}
 		return NotLeader(g.consensus.status())
@@ -71,28 +72,36 @@ func checkChange(m engine.Membership, c engine.Change) error {
 }
 
 // ContactBound is the longest silence after which a voter still counts as live.
-const ContactBound = 3 * time.Second
+const ContactBound = health.SilenceMax
 
-// keepsQuorum refuses a step after which fewer than a majority of the voters
-// would be live.
-func (g *Group) keepsQuorum(s engine.Status, c engine.Change) error {
-	live, voters := 0, 0
-	count := func(id engine.NodeID) {
-		voters++
-		if id == g.cfg.Self || contactedRecently(s.Peers, id) {
+// keepsQuorum refuses a step after which fewer than a majority of the voters would be live. It also
+// refuses one that costs the group its majority of voters that keep up.
+func (g *Group) keepsQuorum(own *health.Report, c engine.Change) error {
+	if !own.Leads() {
+		return NotLeader(g.consensus.status())
+	}
+	var voters, live, keepUp, keptUp int
+	for _, m := range own.Membership.Members {
+		stores := health.Stores(g.judged(own, m.ID).Condition)
+		if m.Suffrage == engine.Voter && stores {
+			keptUp++
+		}
+		if m.ID == c.Node && c.Op != engine.Promote || m.ID != c.Node && m.Suffrage != engine.Voter {
+			continue
+		}
+		if voters++; m.ID == g.cfg.Self || contactedRecently(own.Peers, m.ID) {
 			live++
 		}
-	}
-	for _, m := range s.Membership.Members {
-		if m.Suffrage == engine.Voter && !(m.ID == c.Node && (c.Op == engine.Remove || c.Op == engine.Demote)) {
-			count(m.ID)
+		if stores || m.ID == c.Node { // a promotion waits for that
+			keepUp++
 		}
 	}
-	if c.Op == engine.Promote {
-		count(c.Node)
-	}
-	if live < voters/2+1 {
-		return engine.ErrWouldLoseQuorum.Because("after this step %d of %d voters would be live, fewer than a majority; --force does it anyway and may stop the group", live, voters)
+	const refusal = "after this step %d of %d voters would %s, fewer than a majority; --force does it anyway and may stop the group"
+	switch {
+	case live <= voters/2:
+		return engine.ErrWouldLoseQuorum.Because(refusal, live, voters, "be live")
+	case keepUp <= voters/2 && keptUp > own.Membership.Voters()/2:
+		return engine.ErrWouldLoseQuorum.Because(refusal, keepUp, voters, "keep up")
 	}
 	return nil
 }
@@ -125,79 +134,34 @@ func contactedRecently(peers []engine.PeerProgress, id engine.NodeID) bool {
 // keptUpFor is how long a learner must have kept up before it is promoted.
 const keptUpFor = 2 * time.Second
 
-// awaitCaughtUp waits until a learner has kept up with the leader for the time keptUpFor. At
-// each check, the learner must have all entries that the leader's log had at the previous check.
-// If the group can ask for the state of the learner's machine, the machine must be running. It
-// must also have applied everything that was in the log when the learner began to keep up.
+// awaitCaughtUp waits until a learner has worked for the time keptUpFor.
 func (g *Group) awaitCaughtUp(ctx context.Context, id engine.NodeID) error {
 	ticker := time.NewTicker(leadEvery)
 	defer ticker.Stop()
 	var since time.Time
-	var begun engine.Position
-	target := g.consensus.status().Last
+	var begun engine.Position // the learner must get at least this far
 	for {
-		s := g.consensus.status()
-		if s.Role != engine.RoleLeader {
-			return NotLeader(s)
+		own := g.freshReport(ctx)
+		if !own.Leads() {
+			return NotLeader(g.consensus.status())
 		}
-		why := g.behind(s, id, target)
+		p := g.judged(own, id)
+		why := "it has not kept up for " + keptUpFor.String() + " yet"
 		switch {
-		case why != "":
-			since = time.Time{}
+		case !p.Condition.Works():
+			since, why = time.Time{}, health.Describe(&p)
 		case since.IsZero():
-			since, begun = time.Now(), s.Last
-		case time.Since(since) >= keptUpFor:
-			if why = g.unapplied(id, begun); why == "" {
-				return nil
-			}
+			since, begun = time.Now(), own.Status.Commit
+		case time.Since(since) < keptUpFor:
+		case g.cfg.PeerState != nil && p.Applied < begun:
+			why = fmt.Sprintf("its machine has applied %d of %d", p.Applied, begun)
+		default:
+			return nil
 		}
-		target = s.Last // the learner must have this entry at the next check
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
-			if why == "" {
-				why = "it has not kept up for " + keptUpFor.String() + " yet"
-			}
 			return engine.ErrNotCaughtUp.Because("node %s cannot be promoted: %s", id, why)
 		}
 	}
-}
-
-// unapplied describes how far a learner's machine is behind, "" if it is up to date.
-func (g *Group) unapplied(id engine.NodeID, bound engine.Position) string {
-	if g.cfg.PeerState == nil {
-		return ""
-	}
-	if r, ok := g.cfg.PeerState(id); ok && r.Applied < bound {
-		return fmt.Sprintf("its machine has applied %d of %d", r.Applied, bound)
-	}
-	return ""
-}
-
-// The method "behind" describes why a learner cannot be promoted yet, "" if it can.
-func (g *Group) behind(s engine.Status, id engine.NodeID, target engine.Position) string {
-	for _, p := range s.Peers {
-		if p.Node != id {
-			continue
-		}
-		switch {
-		case p.Contact.IsZero():
-			return "it has never answered"
-		case time.Since(p.Contact) > ContactBound:
-			return "it has not answered for " + time.Since(p.Contact).Round(time.Second).String()
-		case p.Match < target:
-			return "its log is behind"
-		}
-		if g.cfg.PeerState == nil {
-			return ""
-		}
-		switch r, ok := g.cfg.PeerState(id); {
-		case !ok || !r.Reachable:
-			return "its state is not known"
-		case r.Machine.State != phaseRunning.String():
-			return "its machine is " + r.Machine.State
-		}
-		return ""
-	}
-	return "it is not known to the leader yet"
 }

@@ -63,8 +63,8 @@ func (g *Group) drain(ctx context.Context) {
 	}
 }
 
-// transferBeforeClose hands leadership over, if possible to a replica whose machine
-// runs.
+// transferBeforeClose hands leadership over, if possible to a replica that works.
+// Otherwise the engine chooses, as it would in an election.
 func (g *Group) transferBeforeClose(ctx context.Context) {
 	s := g.consensus.status()
 	if s.Role != engine.RoleLeader || s.Membership.Voters() < 2 {
@@ -72,10 +72,14 @@ func (g *Group) transferBeforeClose(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(closeTransfer, g.cfg.Election))
 	defer cancel()
-	to, _ := g.betterLeader(s, nil)
-	if err := g.consensus.transfer(ctx, to); err != nil {
+	if err := g.stepDown(ctx); err != nil {
 		g.cfg.Logger.Warn("leadership was not handed over before closing", "err", err)
 	}
+}
+
+func (g *Group) stepDown(ctx context.Context) error {
+	own := g.Report()
+	return g.consensus.transfer(ctx, g.bestVoter(&own, works))
 }
 
 // endApplier waits for the applier and the goroutines it started. If a call into the

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -37,6 +38,7 @@ func (g *Group) lead(ctx context.Context) {
 			g.quiet.Store(true)
 			since = time.Now()
 		} else {
+			g.catchUps.ofFollowers(&s)
 			g.renumber(ctx)
 			pause := leadEvery
 			switch {
@@ -145,7 +147,7 @@ func (g *Group) considerHandOver(ctx context.Context, s engine.Status, next *han
 	if time.Now().Before(next.after) {
 		return
 	}
-	to, ok := g.betterLeader(s, accepts)
+	to, ok := g.betterLeader(accepts)
 	if !ok {
 		return
 	}
@@ -156,7 +158,7 @@ func (g *Group) considerHandOver(ctx context.Context, s engine.Status, next *han
 
 // whyNotLead returns why this replica should not lead, "" if it may. The function "accepts"
 // reports whether another replica may lead in its place. If "accepts" is nil, every replica
-// whose machine runs may lead.
+// that is fit may lead.
 func (g *Group) whyNotLead(s engine.Status) (why string, accepts func(service.ReplicaStatus) bool) {
 	if h := g.a.halted.Load(); h != nil {
 		return "its machine is halted at " + h.What(), h.PassedBy
@@ -171,44 +173,84 @@ func (g *Group) whyNotLead(s engine.Status) (why string, accepts func(service.Re
 	if own := g.ownClock(); !majority && own.warning != "" {
 		c = own
 	}
-	switch may := g.cfg.MayLead; {
+	switch may, disk := g.cfg.MayLead, g.disk(); {
+	case disk.Hangs > 0:
+		return "its disk hangs", nil
 	case c.accepts != nil:
 		return c.warning, c.accepts
+	case disk.Sync >= health.SlowSync: // between similar disks, leadership would move to and fro
+		return "its disk is slow", func(r service.ReplicaStatus) bool {
+			return r.Disk.Sync <= disk.Sync/2 && (r.ClockAhead == nil || r.ClockAhead.Abs() <= ClockBound)
+		}
 	case may == nil || may(g.cfg.Self):
 		return "", nil
 	default:
-		return "another node should lead the group", func(r service.ReplicaStatus) bool { return may(r.Node) && r.Lag <= preferredLagMax }
+		return "another node should lead the group", func(r service.ReplicaStatus) bool { return may(r.Node) && r.Condition == service.Fit }
 	}
 }
 
-// preferredLagMax limits the lag of a replica on a preferred node, in entries. With a greater
-// lag, the replica does not get the leadership.
-const preferredLagMax = 1000
-
-// betterLeader returns the voter to hand leadership to, or false if there is none. It
-// takes the voter that has applied most. That voter's machine must run, and the given
-// function, if not nil, must accept that voter. The result "" and true lets the engine choose.
-func (g *Group) betterLeader(s engine.Status, accepts func(service.ReplicaStatus) bool) (engine.NodeID, bool) {
-	if s.Membership.Voters() < 2 {
+// betterLeader returns the voter to hand leadership to, or false if there is none. The given function,
+// if not nil, must accept that voter. The result "" and true lets the engine choose.
+func (g *Group) betterLeader(accepts func(service.ReplicaStatus) bool) (engine.NodeID, bool) {
+	own := g.Report()
+	if own.Membership.Voters() < 2 {
 		return "", false
 	}
 	if g.cfg.PeerState == nil {
 		return "", accepts == nil
 	}
+	mine := g.judged(&own, g.cfg.Self).Condition
+	to := g.bestVoter(&own, func(p service.ReplicaStatus) bool {
+		return health.MayTakeOver(p.Condition, mine) && (accepts == nil || accepts(p))
+	})
+	return to, to != ""
+}
+
+// bestVoter returns another voter that the given function accepts, or "". It prefers one that is
+// fit, and then the one that has applied most.
+func (g *Group) bestVoter(own *health.Report, accepts func(service.ReplicaStatus) bool) engine.NodeID {
 	var best service.ReplicaStatus
-	for _, m := range s.Membership.Members {
+	for _, m := range own.Membership.Members {
 		if m.ID == g.cfg.Self || m.Suffrage != engine.Voter {
 			continue
 		}
-		p, ok := g.cfg.PeerState(m.ID)
-		if !ok || !p.Reachable || p.Machine.State != phaseRunning.String() || p.Err != "" || accepts != nil && !accepts(p) {
-			continue
-		}
-		if p.Node = m.ID; best.Node == "" || p.Applied > best.Applied {
+		p := g.judged(own, m.ID)
+		fit, bestIsFit := p.Condition == service.Fit, best.Condition == service.Fit
+		if accepts(p) && (best.Node == "" || fit && !bestIsFit || fit == bestIsFit && p.Applied > best.Applied) {
 			best = p
 		}
 	}
-	return best.Node, best.Node != ""
+	return best.Node
+}
+
+func works(r service.ReplicaStatus) bool { return r.Condition.Works() }
+
+// awaitSuccessor waits briefly until the given voter may take over, or any if that is "".
+func (g *Group) awaitSuccessor(ctx context.Context, to engine.NodeID) (engine.NodeID, error) {
+	for began := time.Now(); g.cfg.PeerState != nil; {
+		own := g.freshReport(ctx)
+		if !own.Leads() {
+			return "", NotLeader(g.consensus.status())
+		}
+		mine := g.judged(own, g.cfg.Self).Condition
+		if best := g.bestVoter(own, func(p service.ReplicaStatus) bool {
+			return (to == "" || p.Node == to) && health.MayTakeOver(p.Condition, mine)
+		}); best != "" {
+			return best, nil
+		}
+		select {
+		case <-time.After(leadEvery / 5):
+			if time.Since(began) < ContactBound {
+				continue
+			}
+		case <-ctx.Done():
+		}
+		if p := g.judged(own, to); to != "" {
+			return "", engine.ErrNotCaughtUp.Because("only a replica that is fit gets the leadership, and %s", health.Describe(&p))
+		}
+		return "", engine.ErrNotCaughtUp.Because("no other voter is fit to lead: see 'diarchy group status %s'", g.cfg.Identity.Name)
+	}
+	return to, nil
 }
 
 // HandOver hands leadership to another node. The given reason appears in the log and in
@@ -230,7 +272,7 @@ func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) {
 	}
 }
 
-// Transfer hands leadership over; "" lets the engine choose.
+// Transfer hands leadership over to a voter that is fit; with "", to any.
 func (g *Group) Transfer(ctx context.Context, to engine.NodeID) error {
 	s := g.consensus.status()
 	switch m, ok := s.Membership.Find(to); {
@@ -244,9 +286,12 @@ func (g *Group) Transfer(ctx context.Context, to engine.NodeID) error {
 	case m.Suffrage != engine.Voter:
 		return engine.ErrInvalid.Because("node %s is a learner: promote it first", to)
 	}
-	g.leaders.noteHandOver(s.Term, "an operator asked for it")
-	err := g.consensus.transfer(ctx, to)
+	to, err := g.awaitSuccessor(ctx, to)
 	if err != nil {
+		return err
+	}
+	g.leaders.noteHandOver(s.Term, "an operator asked for it")
+	if err = g.consensus.transfer(ctx, to); err != nil {
 		g.leaders.noteHandOver(s.Term, "")
 	}
 	return err

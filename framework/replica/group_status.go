@@ -27,14 +27,15 @@ func (g *Group) Latency() *service.Latency { return g.a.metrics.latency.read() }
 func (g *Group) Changed() <-chan struct{} { return g.changes.Wait() }
 
 // Status is this replica's status.
-func (g *Group) Status() service.ReplicaStatus {
-	es := g.consensus.status()
+func (g *Group) Status() service.ReplicaStatus { return g.statusWith(g.consensus.status()) }
+
+func (g *Group) statusWith(es engine.Status) service.ReplicaStatus {
 	at, number, now, history := g.a.progress.get()
 	s := service.ReplicaStatus{
 		Node: g.cfg.Self, Reachable: true, Role: es.Role.String(), Term: es.Term, Leader: es.Leader,
 		Commit: es.Commit, Last: es.Last, First: es.First, Snapshot: es.Snapshot, PerEntry: es.PerEntry,
 		Applied: at, Number: number, History: history, Time: time.Unix(0, now), Clock: g.cfg.Now(),
-		Machine: g.a.state.status(g.cfg.MachineStallAfter), Warning: es.Warning,
+		Machine: g.a.state.status(g.cfg.MachineStallAfter), Warning: es.Warning, Impaired: es.Warning != "", Disk: g.disk(),
 		SnapshotProgress: g.a.snapshotBytes.Load(), Lag: -1, Digests: g.a.compared.Load(), Skipped: *g.a.skipped.Load(),
 		Leaderships: g.leaders.newest(), Level: int(g.a.level.Load()),
 	}
@@ -46,7 +47,8 @@ func (g *Group) Status() service.ReplicaStatus {
 	if m, ok := es.Membership.Find(g.cfg.Self); ok {
 		s.Suffrage = m.Suffrage.String()
 	}
-	s.Machine.Backlog = s.Between(at, g.a.ring.committed())
+	committed := g.a.ring.committed()
+	s.Machine.Backlog, s.Machine.CatchUp = s.Between(at, committed), g.catchUps.ofMachine(at, committed)
 	if es.Role == engine.RoleLeader {
 		s.Lag = 0
 	} else if !es.LeaderContact.IsZero() {
@@ -56,6 +58,9 @@ func (g *Group) Status() service.ReplicaStatus {
 	if es.Err != nil {
 		s.Err = es.Err.Error()
 	}
+	if s.Warning == "" && s.Disk.Hangs > 0 {
+		s.Warning = engine.WarningDiskHangs + " for " + s.Disk.Hangs.Round(100*time.Millisecond).String()
+	}
 	if s.Warning == "" {
 		s.Warning = g.ownClock().warning
 	}
@@ -63,4 +68,12 @@ func (g *Group) Status() service.ReplicaStatus {
 		s.Warning = *w
 	}
 	return s
+}
+
+// disk is zero for a group that does not wait for the disk.
+func (g *Group) disk() service.DiskStatus {
+	if g.cfg.Disk == nil || g.cfg.Durability == "memory" {
+		return service.DiskStatus{}
+	}
+	return g.cfg.Disk()
 }

@@ -23,7 +23,7 @@ func (g *Group) checkHalted() error {
 	if s.Role != engine.RoleLeader {
 		return nil
 	}
-	if to, ok := g.betterLeader(s, h.PassedBy); ok {
+	if to, ok := g.betterLeader(h.PassedBy); ok {
 		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), to)
 	}
 	name := g.cfg.Identity.Name

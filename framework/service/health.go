@@ -41,10 +41,10 @@ const (
 	Starting    Condition = "starting"
 	DiskHangs   Condition = "disk hangs"
 	DiskFull    Condition = "disk full"
-	// Impaired: its engine reports a trouble, see ReplicaStatus.Warning.
-	Impaired Condition = "impaired"
 	// CutOff: it answers, but its leader does not hear from it.
 	CutOff Condition = "cut off"
+	// Impaired: its engine reports a trouble, see ReplicaStatus.Warning.
+	Impaired Condition = "impaired"
 	// Behind: it takes too long to store what the group has committed.
 	Behind Condition = "behind"
 	// MachineDown: its machine does not serve, see MachineStatus.State.

@@ -73,7 +73,7 @@ type ReplicaStatus struct {
 	CatchUp   time.Duration `json:"catch_up,omitempty"`
 	// Disk describes the disk of the replica's node. It is zero for a group in memory.
 	Disk DiskStatus `json:"disk,omitzero"`
-	// Impaired is true if Warning comes from the engine.
+	// Impaired is true if the engine has a warning.
 	Impaired bool `json:"impaired,omitempty"`
 	// Clock is the time of the replica's own clock when the replica answered. ClockAhead is
 	// how far this clock was ahead of the clock of the node that asked, or nil if unknown.
@@ -198,6 +198,8 @@ type NodeInfo struct {
 	// Unseen lists the nodes of the cluster that this node considers dead according to
 	// gossip. It is nil if this node has not answered lately, or has no gossip.
 	Unseen []engine.NodeID `json:"unseen"`
+	// Disk is zero if the node has not reported it.
+	Disk DiskStatus `json:"disk,omitzero"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

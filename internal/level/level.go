@@ -53,6 +53,11 @@ const (
 	BackupIDs = 3
 	// RaftStock: groups on raft may have the option "stock".
 	RaftStock = 3
+	// Moves: the catalogue has the move of a replica that is under way, and which replicas are meant to
+	// be learners.
+	Moves = 3
+	// StaysOut: the catalogue has the nodes that have left for good, and refuses them.
+	StaysOut = 3
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -1,0 +1,171 @@
+package catalogue
+
+import (
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// A Move takes a replica of a group from one node to another. The catalogue has it from before its
+// first step until after its last, and a group has one at most. So two moves cannot count on the
+// same new replica, and any node can finish a move that another has begun. Package plan has the steps.
+type Move struct {
+	// ID is a random number from the proposer.
+	ID engine.UUID `json:"id"`
+	// From is "" if the move only adds a replica, and To is "" if it only removes one. If both are
+	// the same, a replica that has failed is replaced by an empty one on its node.
+	From engine.NodeID `json:"from,omitempty"`
+	To   engine.NodeID `json:"to,omitempty"`
+	// Vote: the new replica is to be a voter.
+	Vote bool `json:"vote,omitempty"`
+	// Force: the operator accepts steps that endanger the quorum.
+	Force bool `json:"force,omitempty"`
+	// Added: To had no replica before the move.
+	Added bool `json:"added,omitempty"`
+	// Cleared and Back: the move has reached the stage of that name.
+	Cleared bool `json:"cleared,omitempty"`
+	Back    bool `json:"back,omitempty"`
+}
+
+// InPlace reports whether the new replica is on the node of the old one.
+func (m *Move) InPlace() bool { return m.From == m.To }
+
+// A Stage is a point in a move that changes the catalogue.
+type Stage string
+
+// The stages. Reaching one twice, or after its move has ended, changes nothing.
+const (
+	Cleared   Stage = "cleared"   // in place: the node is to set the failed replica aside
+	Refilled  Stage = "refilled"  // in place: the node is to start the new replica
+	Back      Stage = "back"      // the move is given up, and is to be undone
+	Finished  Stage = "finished"  // the new replica has taken the old one's place
+	Abandoned Stage = "abandoned" // the move has been undone
+)
+
+// applyMove executes the commands of this file.
+func (s *State) applyMove(c Command) error {
+	g := s.group(c.ID)
+	switch {
+	case g == nil:
+		return engine.ErrNoSuchGroup
+	case c.Op == OpVote:
+		g.setVote(c.Target, !c.Cancel)
+		return nil
+	case c.Move == nil:
+		return engine.ErrInvalid.Because("%s names no move", c.Op)
+	case c.Op == OpMove:
+		return s.beginMove(g, *c.Move, c.Nodes)
+	case g.Move == nil || g.Move.ID != c.Move.ID:
+		return nil
+	}
+	return s.reach(g, c.Stage, c.Move.Vote)
+}
+
+func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
+	switch {
+	case g.Move != nil && g.Move.ID == m.ID:
+		return nil
+	case g.Move != nil || !slices.Equal(g.Placed, placed):
+		return engine.ErrChangeInProgress.Because("another change of group %q came first", g.Name)
+	case m.From == "" && m.To == "":
+		return engine.ErrInvalid.Because("a move needs a node")
+	}
+	m.Added, m.Cleared, m.Back = m.To != "" && !slices.Contains(g.Placed, m.To), false, false
+	if m.Added {
+		if err := s.placeOne(Command{ID: g.ID, Target: m.To}); err != nil {
+			return err
+		}
+		g.Learners = service.SortedIDs(append(g.Learners, m.To))
+	}
+	g.Move = &m
+	return nil
+}
+
+// reach takes a group's move to a stage. The parameter "votes" says whether the new replica of a
+// finished move is a voter.
+func (s *State) reach(g *Group, stage Stage, votes bool) error {
+	m := *g.Move // earlier states share the original
+	g.Move = &m
+	switch stage {
+	case Cleared:
+		if m.InPlace() && !m.Cleared && len(g.Placed) > 1 {
+			m.Cleared, g.Placed, g.Founders = true, without(g.Placed, m.To), without(g.Founders, m.To)
+		}
+	case Back:
+		m.Back = true
+	case Refilled:
+		s.refill(g)
+	case Abandoned:
+		s.refill(g)                                        // the vote is still owed, and a drain can move it
+		if m.Cleared && !slices.Contains(g.Placed, m.To) { // its node has left
+			g.Lost++
+		}
+		if g.Move = nil; m.Added || !slices.Contains(g.Placed, m.To) {
+			s.unplace(g, m.To)
+		}
+	case Finished:
+		if g.Move = nil; votes {
+			g.Learners = without(g.Learners, m.To)
+		}
+		if !m.InPlace() {
+			s.unplace(g, m.From)
+		}
+	default:
+		return engine.ErrInvalid.Because("unknown stage %q of a move", stage)
+	}
+	return nil
+}
+
+func (s *State) refill(g *Group) {
+	if m := g.Move; m.Cleared && s.Node(m.To) != nil {
+		g.Placed = service.SortedIDs(append(g.Placed, m.To))
+	}
+}
+
+// unplace takes a replica from a node, unless it is the group's last.
+func (s *State) unplace(g *Group, id engine.NodeID) {
+	if len(g.Placed) > 1 || !slices.Contains(g.Placed, id) {
+		g.Placed, g.Founders, g.Learners = without(g.Placed, id), without(g.Founders, id), without(g.Learners, id)
+	}
+	s.dropFormer(id)
+}
+
+func without(ids []engine.NodeID, id engine.NodeID) []engine.NodeID {
+	return slices.DeleteFunc(ids, func(x engine.NodeID) bool { return x == id })
+}
+
+// setVote records that an operator has promoted or demoted a replica.
+func (g *Group) setVote(id engine.NodeID, votes bool) {
+	switch isLearner := slices.Contains(g.Learners, id); {
+	case votes && isLearner:
+		g.Learners, g.Lost = without(g.Learners, id), max(0, g.Lost-1)
+	case !votes && slices.Contains(g.Placed, id):
+		g.Learners = service.SortedIDs(append(g.Learners, id))
+	}
+}
+
+// votesOwed is how many voters a group was created with, less those that operators have given up.
+func (g *Group) votesOwed() int {
+	votes := len(g.Placed) - len(g.Learners) + g.Lost
+	if m := g.Move; m != nil && m.Cleared && !slices.Contains(g.Placed, m.To) {
+		votes++
+	}
+	return min(votes, g.Replicas)
+}
+
+// WantedVoters is how many voters a group should have at least, and the cluster has nodes for. Below
+// level.Moves the catalogue does not know which learners are meant to be, so all of the group's count.
+func (s *State) WantedVoters(g *Group, members engine.Membership) int {
+	nodes := 0
+	for i := range s.Nodes {
+		if s.Nodes[i].Former == "" {
+			nodes++
+		}
+	}
+	if s.FeatureLevel() < level.Moves {
+		return min(nodes, g.Replicas, len(g.Placed)-len(members.Members)+members.Voters())
+	}
+	return min(nodes, g.votesOwed())
+}

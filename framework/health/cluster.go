@@ -1,0 +1,121 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// An Answer is what a node has reported of itself and of its replicas.
+type Answer struct {
+	Reached bool
+	Info    service.NodeInfo
+	Reports map[engine.UUID]Report
+}
+
+// A Survey has the answers of the nodes that were asked.
+type Survey map[engine.NodeID]Answer
+
+// On returns the reports on one group.
+func (sv Survey) On(group engine.UUID) Reports {
+	out := Reports{}
+	for node, a := range sv {
+		if r, ok := a.Reports[group]; ok {
+			out[node] = r
+		}
+	}
+	return out
+}
+
+// Cluster judges all nodes and groups.
+func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
+	out := service.ClusterHealth{Cluster: s.Cluster, Level: s.FeatureLevel(), Nodes: []service.NodeHealth{}, Groups: []service.GroupSummary{}}
+	var problems []service.Problem
+	nodes := map[engine.NodeID]*service.NodeHealth{}
+	for i := range s.Nodes {
+		n, a := &s.Nodes[i], sv[s.Nodes[i].ID]
+		nodes[n.ID] = &service.NodeHealth{
+			ID: n.ID, Name: n.Name, Zone: n.Zone, Version: cmp.Or(a.Info.Version, n.Version), Reachable: a.Reached, Draining: n.Draining, NeededBy: []string{},
+		}
+		problems = append(problems, nodeProblems(n, &a)...)
+	}
+	at := func(id engine.NodeID) *service.NodeHealth { return cmp.Or(nodes[id], new(service.NodeHealth)) }
+	for i := range s.Groups {
+		g := &s.Groups[i]
+		gs := Group(s, g, sv.On(g.ID))
+		out.Groups, problems = append(out.Groups, summary(s, &gs)), append(problems, gs.Health.Problems...)
+		at(gs.Leader).Leads++
+		for _, id := range g.Placed {
+			at(id).Replicas++
+		}
+		for _, id := range NeededBy(&gs) {
+			if n := at(id); n.Reachable {
+				n.NeededBy = append(n.NeededBy, g.Name)
+			}
+		}
+	}
+	for _, n := range nodes {
+		out.Nodes = append(out.Nodes, *n)
+	}
+	slices.SortFunc(out.Nodes, func(a, b service.NodeHealth) int { return cmp.Compare(a.Name, b.Name) })
+	out.Problems = merge(problems)
+	out.Well = len(out.Problems) == 0 || out.Problems[0].Severity == service.Note
+	return out
+}
+
+func summary(s *catalogue.State, gs *service.GroupStatus) service.GroupSummary {
+	out := service.GroupSummary{
+		ID: gs.ID, Name: gs.Name, Engine: gs.Engine, Machine: gs.Machine, Durability: gs.Durability, Leader: s.NameOf(gs.Leader), Health: gs.Health,
+	}
+	for i := range gs.Replicas {
+		r := &gs.Replicas[i]
+		out.Number = max(out.Number, r.Number)
+		out.Replicas = append(out.Replicas, service.ReplicaSummary{Name: r.Name, Suffrage: r.Suffrage, Condition: r.Condition})
+	}
+	slices.SortFunc(out.Replicas, func(a, b service.ReplicaSummary) int { return cmp.Compare(a.Name, b.Name) })
+	return out
+}
+
+// nodeProblems have the same names as those that they cause in groups, so that merge lists them once.
+func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
+	drain := "diarchy node drain " + n.Name
+	add := func(name, format string, args ...any) {
+		text := "node " + n.Name + " " + fmt.Sprintf(format, args...)
+		found = append(found, service.Problem{Name: name, Severity: service.Warning, Node: n.Name, Text: text, Command: drain})
+	}
+	switch disk := a.Info.Disk; {
+	case n.Former != "": // its groups say what to do
+	case !a.Reached:
+		add("unreachable", "cannot be reached: start it again, or drain it if it is gone for good")
+	case disk.Hangs > 0:
+		add(nameOf(service.DiskHangs), "has a disk that hangs: a write has not returned for %s; repair the disk, or drain the node", disk.Hangs.Round(time.Second))
+	case disk.Sync >= SlowSync:
+		add(nameOf(service.DiskSlow), "has a slow disk: a small write takes %s; find what else uses the disk, or drain the node", disk.Sync.Round(time.Millisecond))
+	}
+	if n.Draining {
+		add("draining", "is being drained and gets no new replicas: finish that, or end it with --cancel")
+	}
+	return found
+}
+
+// merge makes one problem of all with the same name and node, and puts the worst first.
+func merge(all []service.Problem) []service.Problem {
+	type kind struct{ name, node string }
+	out, index := []service.Problem{}, map[kind]int{}
+	for _, p := range all {
+		i, seen := index[kind{p.Name, p.Node}]
+		if !seen {
+			index[kind{p.Name, p.Node}], p.Groups = len(out), slices.Clone(p.Groups)
+			out = append(out, p)
+			continue
+		}
+		out[i].Groups = append(out[i].Groups, p.Groups...)
+	}
+	slices.SortStableFunc(out, worstFirst)
+	return out
+}

@@ -1,0 +1,301 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file puts the judgement of a group into words. docs/troubleshooting.md lists the names.
+
+// NotCovered is part of the error of a machine whose state its replica cannot build again, because
+// its snapshots are damaged. The engine has delivered those entries, so it asks nobody for them.
+const NotCovered = "are gone and no snapshot covers them"
+
+// examination collects the problems of one group.
+type examination struct {
+	state *catalogue.State
+	group *catalogue.Group
+	*service.GroupStatus
+	found []service.Problem
+}
+
+func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, leader *Report) []service.Problem {
+	e := &examination{s, g, gs, []service.Problem{}}
+	for i := range gs.Replicas {
+		if r := &gs.Replicas[i]; !e.isMoving(r) && e.checkMember(r) {
+			e.checkReplica(r)
+		}
+	}
+	e.checkHalted()
+	e.checkQuorum()
+	e.checkVoters()
+	e.checkDigests(leader)
+	return e.found
+}
+
+// add notes a problem. The result is valid until the next call.
+func (e *examination) add(severity service.Severity, name, node, format string, args ...any) *service.Problem {
+	e.found = append(e.found, service.Problem{
+		Name: name, Severity: severity, Node: node, Groups: []string{e.Name}, Text: fmt.Sprintf(format, args...), Command: e.command("status"),
+	})
+	return &e.found[len(e.found)-1]
+}
+
+// advise appends a sentence with a command to a problem.
+func advise(p *service.Problem, sentence, command string) {
+	p.Text, p.Command = p.Text+fmt.Sprintf(sentence, command), command
+}
+
+func (e *examination) command(verb string, args ...string) string {
+	return strings.Join(append([]string{"diarchy group", verb, e.Name}, args...), " ")
+}
+
+func worstFirst(a, b service.Problem) int {
+	order := []service.Severity{service.Critical, service.Warning, service.Note}
+	return cmp.Compare(slices.Index(order, a.Severity), slices.Index(order, b.Severity))
+}
+
+func nameOf(c service.Condition) string { return strings.ReplaceAll(string(c), " ", "-") }
+
+// isMoving reports whether a move explains what is wrong with a replica.
+func (e *examination) isMoving(r *service.ReplicaStatus) bool {
+	m := e.group.Move
+	return m != nil && !isVoter(r) && (r.Node == m.To || r.Node == m.From)
+}
+
+// checkMember compares the members with the catalogue. It reports whether the replica has answered.
+func (e *examination) checkMember(r *service.ReplicaStatus) bool {
+	const interrupted = ": a membership change was interrupted; repeat it, or '%s'"
+	member, known, remove := r.Suffrage != "none" && r.Suffrage != "", len(e.Membership.Members) > 0, e.command("remove", r.Name)
+	warn := func(name, format string) *service.Problem {
+		return e.add(service.Warning, name, r.Name, format, r.Name)
+	}
+	switch successor := e.state.Successor(r.Node); {
+	case !member && known && r.Reachable:
+		advise(warn("not-a-member", "node %s has a replica that is not a member"), interrupted, remove)
+	case r.Reachable:
+	case !member && known:
+		advise(warn("not-a-member", "node %s cannot be reached, and has a replica according to the catalogue that is not a member"), interrupted, remove)
+	case !member:
+		warn("unreachable", "node %s cannot be reached, and has a replica according to the catalogue")
+	case successor == "" && !slices.Contains(e.Placed, r.Node):
+		advise(warn("not-placed", "replica %s cannot be reached, and the catalogue gives that node no replica"), ": if that lasts, run '%s'", remove)
+	case successor == "":
+		warn("unreachable", "replica %s cannot be reached")
+	case e.state.NodeNamed(successor) == nil:
+		advise(warn("gone", "replica %s is gone, and the node that had taken over its name has left the cluster"), "; run '%s'", "diarchy node drain "+r.Name)
+	default:
+		advise(warn("gone", "replica %s is gone: its node's name now belongs to a node with a new data directory, which cannot vote in its place"),
+			"; run '%s'", e.command("replace", successor, successor))
+	}
+	return r.Reachable
+}
+
+func (e *examination) checkReplica(r *service.ReplicaStatus) {
+	switch c := r.Condition; c {
+	case service.Stopped:
+		e.addRemedy(e.add(service.Warning, nameOf(c), r.Name, "replica %s has stopped: %s", r.Name, r.Err), r)
+	case service.Starting, service.CutOff, service.Behind, service.DiskSlow:
+		e.add(service.Warning, nameOf(c), r.Name, "replica %s %s", r.Name, describe(r))
+	}
+	if r.Warning != "" {
+		name := "warning"
+		if c := r.Condition; c == service.DiskHangs || c == service.DiskFull || c == service.Impaired {
+			name = nameOf(c)
+		}
+		e.add(service.Warning, name, r.Name, "replica %s: %s", r.Name, r.Warning)
+	}
+	switch m := &r.Machine; {
+	case m.State == "slow":
+		e.add(service.Warning, nameOf(service.MachineSlow), r.Name, "the machine of replica %s is slow: %s", r.Name, m.Err)
+	case m.State == "down", m.State == "halted", r.Condition == service.MachineDown && m.State != "quarantined":
+		p := e.add(service.Warning, nameOf(service.MachineDown), r.Name, "the machine of replica %s is %s", r.Name, strings.TrimSuffix(m.State+": "+m.Err, ": "))
+		if len(e.Placed) > 1 && strings.Contains(m.Err, NotCovered) {
+			advise(p, "; '%s' gives it the leader's state", e.command("rebuild", r.Name))
+		}
+	}
+}
+
+// describe continues a sentence about a judged replica with its condition.
+func describe(r *service.ReplicaStatus) string {
+	switch r.Condition {
+	case service.Unreachable:
+		return "cannot be reached"
+	case service.Stopped:
+		return "has stopped: " + r.Err
+	case service.DiskHangs, service.DiskFull, service.Impaired:
+		return "takes no part: " + r.Warning
+	case service.CutOff:
+		return "is cut off: its leader does not hear from it"
+	case service.Behind:
+		if r.CatchUp > CatchUpMax {
+			return fmt.Sprintf("is behind: it takes %s or more to catch up", r.CatchUp.Round(time.Second))
+		}
+		return "is behind: it has not caught up with its leader yet"
+	case service.MachineDown, service.MachineSlow:
+		return strings.TrimSuffix("has a machine that is "+r.Machine.State+": "+r.Machine.Err, ": ")
+	case service.DiskSlow:
+		return "has a slow disk: a small write takes " + r.Disk.Sync.Round(time.Millisecond).String()
+	}
+	return "is " + string(r.Condition)
+}
+
+// Describe says in a sentence what a judged replica's condition is.
+func Describe(r *service.ReplicaStatus) string { return "replica " + r.Name + " " + describe(r) }
+
+// retriesWarnMin is how many failed tries suggest that the operator has to act.
+const retriesWarnMin = 5
+
+// addRemedy says what the node does by itself about a stopped replica, and what the
+// operator can do if that does not help.
+func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
+	if r.Retry != nil {
+		p.Text += "; its node opens it again by itself"
+		if r.Retry.In > 0 {
+			p.Text += " in " + r.Retry.In.Round(100*time.Millisecond).String()
+		}
+		if r.Retry.Tries < retriesWarnMin {
+			return
+		}
+		p.Text += fmt.Sprintf(" (%d tries so far)", r.Retry.Tries)
+	}
+	if len(e.Placed) > 1 { // otherwise no other replica has the data, and a replacement would be empty
+		advise(p, "; '%s' replaces it with a new copy from the others", e.command("replace", r.Name, r.Name))
+	}
+}
+
+// checkHalted says what to do about a command that crashes the machines of a group.
+func (e *examination) checkHalted() {
+	var at *service.HaltedCommand
+	for i := range e.Replicas {
+		if m := &e.Replicas[i].Machine; m.Halted != nil && m.State == "halted" { // in any other state, the machine has not reached the command yet, or the group has decided about it
+			at = m.Halted
+		}
+	}
+	switch {
+	case at == nil:
+	case slices.ContainsFunc(e.Replicas, at.PassedBy):
+		e.add(service.Warning, "halted-on-some", "", "%s kills the machine on some replicas but not on others: look for a difference between their nodes (memory, versions), not at the command", at.What())
+	case at.Tick:
+		advise(e.add(service.Critical, "halted", "", "the group executes nothing: its machine dies on %s, a time update", at.What()),
+			"; '%s' switches to another version", e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION"))
+	default:
+		advise(e.add(service.Critical, "halted", "", "the group executes nothing: its machine dies on %s", at.What()),
+			"; check the command, then run '%s' to continue without it, or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the machine",
+			e.command("resolve", "--at", fmt.Sprint(at.Number), "--skip"))
+	}
+}
+
+func (e *examination) checkQuorum() {
+	h, live, retried := &e.Health, 0, 0
+	for i := range e.Replicas {
+		switch r := &e.Replicas[i]; {
+		case !isVoter(r) || !r.Reachable:
+		case r.Err == "":
+			live++
+		case r.Retry != nil:
+			retried++
+		}
+	}
+	if e.Leader == "" {
+		e.add(service.Critical, "no-leader", "", "the group has no leader: it takes no commands now")
+		if e.Durability == "memory" && slices.ContainsFunc(e.Replicas, func(r service.ReplicaStatus) bool { return e.state.Successor(r.Node) != "" }) {
+			e.add(service.Critical, "memory-lost", "", "the group's log is in memory, and a replica that is gone cannot help to elect a leader: if none is elected, "+
+				"save the state of a replica that still runs (group snapshot save --stale) and restore it into a new group").Command = e.command("snapshot save", "FILE --stale")
+		}
+	}
+	switch need := quorum(h.Voters); {
+	case h.Voters == 0:
+	case live < need && live+retried >= need:
+		e.add(service.Critical, "quorum-lost-for-now", "", "the quorum is lost for now: %d of %d voters are live, %d are needed; it returns with the stopped replicas", live, h.Voters, need)
+	case live < need:
+		e.add(service.Critical, "quorum-lost", "", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are gone for ever see 'diarchy group recover'",
+			live, h.Voters, need).Command = "diarchy group recover --help"
+	case !h.Serves && e.Leader != "" && !slices.ContainsFunc(e.found, func(p service.Problem) bool { return p.Name == "halted" }):
+		e.add(service.Critical, "leader-down", "", "the group's leader does not serve: %s", Describe(Of(e.GroupStatus, e.Leader)))
+	case h.Serves && h.Survives == 0 && h.Voters > 2:
+		e.add(service.Warning, "quorum-at-risk", "", "the quorum is at risk: %d of %d voters work; one more lost and the group stops", h.Working, h.Voters)
+	}
+}
+
+func (e *examination) checkVoters() {
+	h, name := &e.Health, e.state.NameOf
+	if m := e.group.Move; m != nil {
+		e.add(service.Warning, "moving", "", "%s", DescribeMove(e.state, m, e.GroupStatus))
+	} else if h.Voters > 0 && h.Voters%2 == 0 {
+		e.add(service.Note, "even-voters", "", "%d voters: an even number tolerates no more failures than one fewer", h.Voters)
+	}
+	if h.Voters >= h.Wanted || !HasLeader(e.GroupStatus) {
+		return
+	}
+	p := e.add(service.Warning, "too-few-voters", "", "the group has too few voters: %d, and should have %d", h.Voters, h.Wanted)
+	learner := slices.IndexFunc(e.Membership.Members, func(m engine.Member) bool { return m.Suffrage == engine.Learner })
+	switch {
+	case e.group.Move != nil:
+	case learner >= 0:
+		advise(p, "; '%s' gives it one more", e.command("promote", name(e.Membership.Members[learner].ID)))
+	default:
+		var all []engine.NodeID
+		for i := range e.state.Nodes {
+			all = append(all, e.state.Nodes[i].ID)
+		}
+		if spare := e.state.Spare(e.group, "", all); spare != "" {
+			advise(p, "; run '%s', and then promote the learner", e.command("add-learner", name(spare)))
+		}
+	}
+}
+
+// DescribeMove says what a move does, and what it waits for.
+func DescribeMove(s *catalogue.State, m *catalogue.Move, gs *service.GroupStatus) (text string) {
+	switch from, to := s.NameOf(m.From), s.NameOf(m.To); {
+	case m.InPlace():
+		text = "the replica on " + to + " is being replaced by a new one"
+	case m.From == "":
+		text = "a replica is being added on " + to
+	case m.To == "":
+		text = "the replica on " + from + " is being removed"
+	default:
+		text = "a replica is moving from " + from + " to " + to
+	}
+	switch fresh := Of(gs, m.To); {
+	case m.Back:
+		text += "; that was given up, and is being undone"
+	case m.To != "" && !fresh.Condition.Works():
+		text += "; the new one " + describe(fresh)
+	}
+	return text
+}
+
+// checkDigests describes the differences between the machines' results. A missing comparison is
+// reported only for a replica that can be reached, because the others have a problem already.
+func (e *examination) checkDigests(leader *Report) {
+	d := leader.Status.Digests
+	if d == nil {
+		return
+	}
+	var disputed []string
+	for i := range d.Standings {
+		s := &d.Standings[i]
+		name := e.state.NameOf(s.Node)
+		switch _, member := e.Membership.Find(s.Node); {
+		case !member: // only the next comparison drops a former member, and an idle group makes none
+		case s.Differs != 0:
+			e.add(service.Critical, "quarantined", name, "replica %s is quarantined: %s", name, s).Command = e.command("rebuild", name)
+		case s.Disputed != 0:
+			disputed = append(disputed, name+s.AgreedUntil())
+		case s.Silent != 0 && Of(e.GroupStatus, s.Node).Reachable && len(e.Membership.Members) > 1:
+			e.add(service.Warning, "not-compared", name, "the results of replica %s have not been compared with the others' since command %d", name, s.Silent)
+		}
+	}
+	if len(disputed) > 0 {
+		e.add(service.Critical, "disputed", "", "the machines of %s compute different results, and no majority agrees on one: none is quarantined; see 'diarchy group rebuild'%s",
+			strings.Join(disputed, ", "), service.DriftHint).Command = "diarchy group rebuild --help"
+	}
+}

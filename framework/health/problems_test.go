@@ -1,0 +1,109 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// An edit changes the catalogue or the reports before they are judged.
+type edit func(*catalogue.State, Reports)
+
+func ofC(change func(*service.ReplicaStatus)) edit {
+	return func(_ *catalogue.State, rs Reports) {
+		r := rs["c"]
+		change(&r.Status)
+		rs["c"] = r
+	}
+}
+
+func machineErr(why string) edit { return ofC(func(s *service.ReplicaStatus) { s.Machine.Err = why }) }
+
+func retried(tries int) edit {
+	return ofC(func(s *service.ReplicaStatus) { s.Retry = &service.Retry{Tries: tries} })
+}
+
+func standing(st service.Standing) edit {
+	return func(_ *catalogue.State, rs Reports) {
+		r := rs["a"]
+		r.Status.Digests = &service.DigestReport{Standings: []service.Standing{st}}
+		rs["a"] = r
+	}
+}
+
+// takenOver gives c's name to e.
+func takenOver(durability string) edit {
+	return func(s *catalogue.State, _ Reports) {
+		s.Groups[0].Durability = durability
+		s.Node("c").Name, s.Node("c").Former, s.Node("e").Name = "n3~c", "n3", "n3"
+	}
+}
+
+func TestProblemsAndTheirCommands(t *testing.T) {
+	const status = "status g"
+	halted := ofC(func(s *service.ReplicaStatus) {
+		s.Machine = service.MachineStatus{State: "halted", Halted: &service.HaltedCommand{Position: 9, Number: 7}}
+	})
+	moving := func(s *catalogue.State, _ Reports) { s.Groups[0].Move = &catalogue.Move{From: "c", To: "d"} }
+	for _, x := range []struct {
+		picture string
+		placed  int
+		edit    edit
+		names   string
+		command string // of the first problem, after "diarchy group"
+	}{
+		{"Lff", 3, nil, "", ""},
+		{"Lfs", 3, nil, "disk-slow", status},
+		{"Lfb", 3, nil, "behind quorum-at-risk", status},
+		{"Lfh", 3, nil, "disk-hangs quorum-at-risk", status},
+		{"Hff", 3, nil, "leader-down disk-hangs", status},
+		{"L--", 3, nil, "quorum-lost unreachable unreachable", "recover --help"},
+		{"L-x", 3, retried(1), "quorum-lost-for-now unreachable stopped", status},
+		{"Lfx", 3, nil, "stopped quorum-at-risk", "replace g n3 n3"},
+		{"Lfx", 3, retried(retriesWarnMin - 1), "stopped quorum-at-risk", status},
+		{"Lfx", 3, retried(retriesWarnMin), "stopped quorum-at-risk", "replace g n3 n3"},
+		{"Lfm", 3, machineErr("entries after 0 " + NotCovered), "machine-down quorum-at-risk", "rebuild g n3"},
+		{"Lfm", 3, machineErr("it ended while idle"), "machine-down quorum-at-risk", status},
+		{"Lff", 3, halted, "halted machine-down quorum-at-risk", "resolve g --at 7 --skip"},
+		{"Lf-", 3, takenOver("disk"), "gone quorum-at-risk", "replace g n3 n3"},
+		{"Lfl", 3, nil, "too-few-voters even-voters", "promote g n3"},
+		{"L", 2, nil, "not-a-member too-few-voters", "remove g n2"},
+		{"Lf-", 2, nil, "not-placed quorum-at-risk", "remove g n3"},
+		{"Lf", 2, func(s *catalogue.State, _ Reports) { s.Groups[0].Replicas, s.Groups[0].Lost = 3, 1 }, "too-few-voters even-voters", "add-learner g n3"},
+		{"Lff", 4, func(s *catalogue.State, rs Reports) { moving(s, rs); s.Groups[0].Replicas = 3 }, "moving", status},
+		{"Lff", 3, standing(service.Standing{Node: "c", Differs: 5}), "quarantined", "rebuild g n3"},
+		{"Lff", 3, standing(service.Standing{Node: "d", Differs: 5}), "", ""},
+		{"Lff", 3, standing(service.Standing{Node: "c", Disputed: 5}), "disputed", "rebuild --help"},
+		{"Lff", 3, standing(service.Standing{Node: "a", Silent: 85}), "not-compared", status},
+		{"L", 1, standing(service.Standing{Node: "a", Silent: 85}), "", ""}, // the only replica needs no comparison
+	} {
+		s, rs := state(x.placed), reports(x.picture)
+		if x.edit != nil {
+			x.edit(s, rs)
+		}
+		found := Group(s, &s.Groups[0], rs).Health.Problems
+		var names []string
+		for _, p := range found {
+			names = append(names, p.Name)
+		}
+		if strings.Join(names, " ") != x.names || len(found) > 0 && found[0].Command != "diarchy group "+x.command {
+			t.Errorf("%s: %+v, expected %q with %q", x.picture, found, x.names, x.command)
+		} else if x.command != "" && x.command != status && !strings.Contains(found[0].Text, found[0].Command) && found[0].Severity != service.Critical {
+			t.Errorf("%s: %q does not name its command", x.picture, found[0].Text)
+		}
+	}
+}
+
+func TestGroupInMemoryWithoutALeaderNamesTheWayBack(t *testing.T) {
+	for durability, want := range map[string]bool{"memory": true, "disk": false} {
+		s, rs := state(3), reports("ff-")
+		takenOver(durability)(s, rs)
+		problems := Group(s, &s.Groups[0], rs).Problems
+		if slices.ContainsFunc(problems, func(p string) bool { return strings.Contains(p, "save --stale") }) != want {
+			t.Errorf("%s: %q", durability, problems)
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package health
+
+import (
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+const (
+	// CatchUpMax is the longest time to catch up with which a replica is current.
+	CatchUpMax = time.Second
+	// SilenceMax is the longest silence after which a leader still counts on a follower.
+	SilenceMax = 3 * time.Second
+	// SlowSync is the time for a small durable write from which a disk is slow.
+	SlowSync = 100 * time.Millisecond
+)
+
+// Report is what a node tells other nodes about its replica.
+type Report struct {
+	Status      service.ReplicaStatus `json:"status"`
+	Incarnation uint32                `json:"incarnation"`
+	Membership  engine.Membership     `json:"membership"`
+	// The other fields are set by a leader. Earlier releases send no Followers.
+	Peers     []engine.PeerProgress      `json:"peers,omitempty"`
+	Followers map[engine.NodeID]Follower `json:"followers,omitempty"`
+	// Stuck has the followers that make no progress, each with the reason.
+	Stuck map[engine.NodeID]string `json:"stuck,omitempty"`
+}
+
+// Follower is what a leader has measured of another member.
+type Follower struct {
+	// CatchUp is how long it takes to store what is committed (see Rounds). New is true until it has
+	// caught up with this leader once.
+	CatchUp time.Duration `json:"catch_up,omitempty"`
+	New     bool          `json:"new,omitempty"`
+	// Silence is the time since it last answered.
+	Silence time.Duration `json:"silence,omitempty"`
+}
+
+// Leads reports whether the report is a leader's.
+func (r *Report) Leads() bool { return r.Status.Role == engine.RoleLeader.String() }
+
+// Replica judges a replica by its own status and by its leader's report, and returns its time to
+// catch up too. Without a leader, nobody can tell whether it is behind.
+func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, catchUp time.Duration) {
+	follows, behind := leader.Leads() && leader.Status.Node != s.Node, false
+	if follows && s.Reachable {
+		catchUp, behind = timeToCatchUp(s, leader)
+	}
+	switch {
+	case !s.Reachable:
+		c = service.Unreachable
+	case s.Err != "":
+		c = service.Stopped
+	case s.Role == engine.RoleStopped.String():
+		c = service.Starting
+	case strings.HasPrefix(s.Warning, engine.WarningDiskFull):
+		c = service.DiskFull
+	case strings.HasPrefix(s.Warning, engine.WarningDiskHangs), s.Disk.Hangs > 0:
+		c = service.DiskHangs
+	case follows && leader.Followers[s.Node].Silence > SilenceMax:
+		c = service.CutOff
+	case s.Impaired:
+		c = service.Impaired
+	case behind:
+		c = service.Behind
+	case s.Machine.State == "slow":
+		c = service.MachineSlow
+	case s.Machine.State != "running":
+		c = service.MachineDown
+	case s.Disk.Sync >= SlowSync:
+		c = service.DiskSlow
+	default:
+		c = service.Fit
+	}
+	return c, catchUp
+}
+
+// timeToCatchUp is how long a follower's log or its machine takes, whichever is more. Under more
+// load than machines can execute, all are late, so the leader's own delay does not count.
+func timeToCatchUp(s *service.ReplicaStatus, leader *Report) (took time.Duration, behind bool) {
+	f, measured := leader.Followers[s.Node]
+	switch {
+	case s.Commit >= leader.Status.Commit:
+		f = Follower{} // a new leader of an idle group may not know that
+	case !measured && !s.Time.IsZero(): // by the times of the newest commands, which is too much just after a pause
+		f.CatchUp = leader.Status.Time.Sub(s.Time)
+	}
+	took = max(0, f.CatchUp)
+	if s.Machine.State == "running" || s.Machine.State == "slow" {
+		took = max(took, s.Machine.CatchUp-leader.Status.Machine.CatchUp)
+	}
+	return took, f.New || took > CatchUpMax
+}
+
+// MayTakeOver reports whether a leader may offer its leadership to a replica. A slow disk is
+// accepted if the leader is not fit either, because all disks of a cluster may be slow.
+func MayTakeOver(replica, leader service.Condition) bool {
+	return replica == service.Fit || replica == service.DiskSlow && leader != service.Fit
+}
+
+// Stores reports whether a replica acknowledges new entries at once, whatever its machine does.
+func Stores(c service.Condition) bool { return c.Works() || c == service.MachineDown }
+
+// Unready returns what keeps a replica from serving, as far as its own status tells.
+func Unready(s *service.ReplicaStatus) (why []string) {
+	own := *s
+	switch own.Condition, _ = Replica(s, new(Report)); own.Condition {
+	case service.Stopped, service.DiskHangs, service.DiskFull:
+		why = append(why, "the replica "+describe(&own))
+	}
+	if s.Err == "" && s.Leader == "" {
+		why = append(why, "no leader is known")
+	}
+	if s.Machine.State != "running" {
+		why = append(why, strings.TrimSuffix("the machine is "+s.Machine.State+": "+s.Machine.Err, ": "))
+	}
+	return why
+}

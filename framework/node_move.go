@@ -1,0 +1,269 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/plan"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// This file carries out the moves that package plan chooses.
+
+const (
+	// stepTimeout limits one step, after which the group is looked at again.
+	stepTimeout = 10 * time.Second
+	// A move is given up if its new replica is broken for stalledMax, or for goneTicks if gossip
+	// counts its node as gone.
+	stalledMax = 20 * time.Second
+	goneTicks  = 5
+	// votersMany is a number of voters at which an engine may refuse one more, as vsr does.
+	votersMany = 7
+)
+
+// forPlan judges a group. A replica of another incarnation than the catalogue's does not count:
+// either it or the catalogue has yet to learn of a recovery.
+func forPlan(s *catalogue.State, g *catalogue.Group, reports health.Reports) plan.Group {
+	maps.DeleteFunc(reports, func(_ engine.NodeID, r health.Report) bool { return r.Incarnation != g.Incarnation })
+	status := health.Group(s, g, reports)
+	return plan.Group{State: s, Group: g, Status: &status}
+}
+
+// look asks a group's replicas, and judges it by this node's catalogue.
+func (mv *mover) look(ctx context.Context, t target) (plan.Group, error) {
+	v := mv.views.get()
+	g := v.byID[t.info.ID]
+	if g == nil {
+		return plan.Group{}, engine.ErrNoSuchGroup.Because("the catalogue does not have group %q", t.info.Name)
+	}
+	return forPlan(v.state, g, mv.survey.reportsOn(ctx, &g.GroupInfo)), nil
+}
+
+// move waits until a move can begin, and carries it out. It returns the move, nil if none was needed.
+func (mv *mover) move(ctx context.Context, t target, force bool, choose func(plan.Group) (*catalogue.Move, error)) (*catalogue.Move, error) {
+	for {
+		mv.catalogue.renew(ctx)
+		g, err := mv.look(ctx, t)
+		var m *catalogue.Move
+		if err == nil {
+			m, err = choose(g)
+		}
+		if err == nil && m == nil {
+			return nil, nil
+		}
+		if err == nil {
+			var j *job
+			if j, err = mv.begin(ctx, t, g, *m, force); err == nil {
+				return m, j.run(ctx)
+			}
+		}
+		if !plan.CanWait(err) {
+			return nil, err
+		}
+		if sleep(ctx, mv.cfg.Tick/4); ctx.Err() != nil {
+			return nil, err
+		}
+	}
+}
+
+// begin records a move in the catalogue, unless it is under way.
+func (mv *mover) begin(ctx context.Context, t target, g plan.Group, m catalogue.Move, force bool) (*job, error) {
+	j := &job{mover: mv, target: t, Move: m, forced: force, recorded: g.State.FeatureLevel() >= level.Moves}
+	if g.Move != nil {
+		return j, nil
+	}
+	j.ID, j.Force = newUUID(), force
+	adds := m.To != "" && !slices.Contains(g.Placed, m.To)
+	if adds {
+		if err := hasRoom(withPlaced(mv.survey.askRoom(ctx)[m.To].Info, g.State), g.GroupSpec); err != nil {
+			return nil, err
+		}
+	}
+	mv.log.Info("a move begins", "group", g.Name, "from", g.State.NameOf(m.From), "to", g.State.NameOf(m.To))
+	if j.recorded {
+		return j, j.tell(ctx, catalogue.Command{Op: catalogue.OpMove, Move: &j.Move, Nodes: g.Placed})
+	}
+	if j.Floor = g.Status.Health.Voters; m.To == "" || health.Of(g.Status, m.To).Suffrage == engine.Voter.String() {
+		j.Floor--
+	}
+	if !adds {
+		return j, nil
+	}
+	return j, j.tell(ctx, catalogue.Command{Op: catalogue.OpPlace, Target: m.To})
+}
+
+// A job is one node's work on a move. Several may work on the same move: the catalogue ignores a
+// stage of a move that has ended, and a leader refuses a change of members that have changed.
+type job struct {
+	*mover
+	target target
+	catalogue.Move
+	plan.Attempt
+	// recorded is false below level.Moves. Then only this job knows of the move, and it is not undone.
+	recorded bool
+	forced   bool      // by this job's operator, who may not be the one that has begun the move
+	ended    bool      // only if the move is not recorded
+	stalled  time.Time // since when the new replica is broken
+	givenUp  error     // why this job has given the move up
+}
+
+// run takes steps until the move has ended. If ctx ends first, the leader of the system group goes on.
+func (j *job) run(ctx context.Context) error {
+	var waits error = engine.ErrDeadline
+	for ctx.Err() == nil {
+		g, err := j.look(ctx, j.target)
+		switch {
+		case err != nil:
+			return err
+		case j.ended, j.recorded && (g.Move == nil || g.Move.ID != j.ID):
+			return j.result(g)
+		case j.recorded:
+			j.Move = *g.Move
+		}
+		if err = j.step(ctx, g); !j.recorded && j.givenUp != nil {
+			return j.givenUp
+		}
+		if err != nil && ctx.Err() == nil {
+			waits = err
+			sleep(ctx, j.cfg.Tick/4)
+		}
+	}
+	if !j.recorded && j.Cleared {
+		return engine.ErrMaybe.Because("%s; go on with 'diarchy group add-learner' and 'promote'", waits)
+	}
+	if !j.recorded {
+		return engine.ErrMaybe.Because("%s; repeat the command to go on", waits)
+	}
+	return engine.ErrMaybe.Because("%s; the cluster goes on with the change by itself, see 'diarchy group status %s'", waits, j.target.info.Name)
+}
+
+// result says how a move has ended.
+func (j *job) result(g plan.Group) error {
+	done := (j.To == "" || slices.Contains(g.Placed, j.To)) && (j.InPlace() || !slices.Contains(g.Placed, j.From))
+	if fresh := health.Of(g.Status, j.To); j.InPlace() {
+		done = done && fresh.Suffrage == engine.Voter.String() && fresh.Err == ""
+	}
+	switch {
+	case done && (!j.Back || j.From != "" && !j.InPlace()):
+		return nil
+	case j.givenUp != nil:
+		return j.givenUp
+	}
+	return engine.ErrNotCaughtUp.Because("group %q: the change was given up or called off meanwhile; the log of the leader of the group system may say why", g.Name)
+}
+
+// step takes the next step. An error means that it has not got further.
+func (j *job) step(whole context.Context, g plan.Group) error {
+	ctx, cancel := context.WithTimeout(whole, stepTimeout)
+	defer cancel()
+	j.Vacant = j.Cleared && !slices.Contains(g.Placed, j.To) && j.survey.isVacant(ctx, j.To, g.ID)
+	m := j.Move
+	m.Force = m.Force || j.forced
+	step := g.Next(&m, j.Attempt)
+	if !step.Stalled || j.stalled.IsZero() {
+		j.stalled = time.Now()
+	}
+	switch stalled := time.Since(j.stalled); {
+	case step.Refusal != nil:
+		return j.giveUp(ctx, step.Refusal)
+	case stalled > stalledMax, stalled > goneTicks*j.cfg.Tick && j.others.gossip.gone(j.To):
+		return j.giveUp(ctx, engine.ErrNotCaughtUp.Because("%s; the change was given up", step.Wait))
+	case step.Wait != nil:
+		return step.Wait
+	case step.Stage != "":
+		return j.reach(ctx, step.Stage, health.Of(g.Status, j.To).Suffrage == engine.Voter.String())
+	case j.recorded && !j.isCurrent(ctx):
+		return engine.ErrNoQuorum.Because("the leader of the group system has not confirmed the move")
+	}
+	j.log.Info("a step of a move", "group", g.Name, "step", step.Change.Op, "of", g.State.NameOf(step.Change.Node))
+	err := j.changeAtLeader(ctx, j.target, step.Change, g.Status.Membership.ID, m.Force)
+	switch {
+	case errors.Is(err, engine.ErrConflict) && step.Change.Op == engine.Promote && g.Status.Health.Voters >= votersMany && !j.Full:
+		j.Full = true
+	case errors.Is(err, engine.ErrConflict), errors.Is(err, engine.ErrWouldLoseQuorum), errors.Is(err, engine.ErrInvalid), errors.Is(err, engine.ErrUnsupported):
+		_ = j.giveUp(whole, err) // if this fails, the next step is refused again
+	}
+	return err
+}
+
+// isCurrent asks the catalogue's leader whether the move still is what this job believes. The members
+// were read before, so no step can follow from a move that had ended by then.
+func (j *job) isCurrent(ctx context.Context) bool {
+	if !j.catalogue.renew(ctx) {
+		return false
+	}
+	g := j.views.get().byID[j.target.info.ID]
+	return g != nil && g.Move != nil && *g.Move == j.Move
+}
+
+func (j *job) giveUp(ctx context.Context, why error) error {
+	if j.Back {
+		return nil
+	}
+	j.log.Warn("a move is given up", "group", j.target.info.Name, "err", why)
+	if j.givenUp = why; !j.recorded {
+		return nil
+	}
+	return j.reach(ctx, catalogue.Back, false)
+}
+
+// reach tells the catalogue of a stage. Below level.Moves it tells only what that means for placement.
+func (j *job) reach(ctx context.Context, stage catalogue.Stage, votes bool) (err error) {
+	switch {
+	case j.recorded:
+		return j.tell(ctx, catalogue.Command{Op: catalogue.OpStage, Move: &catalogue.Move{ID: j.ID, Vote: votes}, Stage: stage})
+	case stage == catalogue.Refilled:
+		return j.tell(ctx, catalogue.Command{Op: catalogue.OpPlace, Target: j.To})
+	case stage == catalogue.Cleared, j.From != "" && !j.InPlace():
+		err = j.tell(ctx, catalogue.Command{Op: catalogue.OpUnplace, Target: j.From})
+	}
+	if err == nil {
+		j.Cleared, j.ended = true, stage == catalogue.Finished
+	}
+	return err
+}
+
+// tell changes the group's entry in the catalogue, and waits until this node's copy has the change.
+func (j *job) tell(ctx context.Context, c catalogue.Command) error {
+	c.ID = j.target.info.ID
+	r, err := j.catalogue.propose(ctx, c, nil)
+	if err != nil {
+		return err
+	}
+	has := func(v *catalogueView) bool { return v.state.Number >= r.Token.Number }
+	for !has(j.views.get()) {
+		if ctx.Err() != nil {
+			return engine.ErrMaybe.Because("the catalogue has the change of group %q, but this node has not seen it yet", j.target.info.Name)
+		}
+		if !j.catalogue.renew(ctx) || !has(j.views.get()) {
+			sleep(ctx, j.cfg.Tick/4)
+		}
+	}
+	return nil
+}
+
+// callOff undoes the move that gives a node a replica, if there is one, and reports whether there was.
+func (mv *mover) callOff(ctx context.Context, t target, node engine.NodeID, r service.ChangeRequest) (bool, error) {
+	if g := mv.views.get().byID[t.info.ID]; g == nil || g.Move == nil || g.Move.To != node {
+		return false, nil
+	}
+	g, err := mv.look(ctx, t)
+	if err != nil || g.Move == nil || g.Move.To != node || r.BasedOn != 0 && r.BasedOn != g.Status.Membership.ID {
+		return false, err
+	}
+	j := &job{mover: mv, target: t, Move: *g.Move, recorded: true, forced: r.Force}
+	if err := j.giveUp(ctx, errors.New("an operator removes the new replica")); err != nil {
+		return false, err
+	}
+	if err := j.run(ctx); err != nil && ctx.Err() != nil {
+		return false, err
+	}
+	return true, nil
+}

@@ -1,0 +1,193 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// Group is what is known of a group at one moment.
+//
+// The methods that choose a move return ErrNoQuorum or ErrChangeInProgress if one may begin later.
+// Their other errors are refusals. They return the move under way if it is the one asked for, and
+// nil if there is nothing to do.
+type Group struct {
+	State *catalogue.State
+	*catalogue.Group
+	Status *service.GroupStatus
+}
+
+func (g Group) isMember(id engine.NodeID) bool {
+	_, member := g.Status.Membership.Find(id)
+	return member
+}
+
+func (g Group) isVoter(id engine.NodeID) bool {
+	m, member := g.Status.Membership.Find(id)
+	return member && m.Suffrage == engine.Voter
+}
+
+func (g Group) has(id engine.NodeID) bool { return g.isMember(id) || slices.Contains(g.Placed, id) }
+
+// owesVote reports whether the replica that takes a node's place has to be a voter. A replica that is
+// no member is what an interrupted change has left.
+func (g Group) owesVote(id engine.NodeID) bool {
+	return g.isVoter(id) || !g.isMember(id) && g.Status.Health.Voters < g.Status.Health.Wanted
+}
+
+// CheckSteady returns an error unless the group's leader has reported members that are committed.
+func (g Group) CheckSteady() error {
+	switch m := g.Status.Membership; {
+	case !health.HasLeader(g.Status) || len(m.Members) == 0:
+		return engine.ErrNoQuorum.Because("group %q has no leader", g.Name)
+	case !m.Committed:
+		return engine.ErrChangeInProgress.Because("the last change of the members of group %q is not committed yet", g.Name)
+	}
+	return nil
+}
+
+// checkFree returns an error unless a move can begin.
+func (g Group) checkFree() error {
+	if err := g.CheckSteady(); err != nil || g.Move == nil {
+		return err
+	}
+	return engine.ErrChangeInProgress.Because("group %q has to finish another change first: %s", g.Name, health.DescribeMove(g.State, g.Move, g.Status))
+}
+
+func (g Group) isUnderWay(from, to engine.NodeID) bool {
+	return g.Move != nil && !g.Move.Back && g.Move.From == from && g.Move.To == to
+}
+
+// AddLearner chooses the move that gives a node a replica without a vote.
+func (g Group) AddLearner(to engine.NodeID) (*catalogue.Move, error) {
+	switch err := g.checkFree(); {
+	case g.isUnderWay("", to):
+		return g.Move, nil
+	case err != nil:
+		return nil, err
+	case g.isVoter(to):
+		return nil, engine.ErrConflict.Because("node %s is a voter of this group already", g.State.NameOf(to))
+	case g.isMember(to) && slices.Contains(g.Placed, to):
+		return nil, nil
+	}
+	return &catalogue.Move{To: to}, nil
+}
+
+// Replace chooses the move that puts a replica on one node in the place of that on another, or on
+// the same.
+func (g Group) Replace(from, to engine.NodeID) (*catalogue.Move, error) {
+	name, h := g.State.NameOf, &g.Status.Health
+	switch err := g.checkFree(); {
+	case g.isUnderWay(from, to):
+		return g.Move, nil
+	case err != nil:
+		return nil, err
+	case from == to:
+		return &catalogue.Move{From: from, To: to, Vote: true}, nil
+	case !g.has(from) && g.isMember(to):
+		return nil, nil
+	case !g.has(from):
+		return nil, engine.ErrNoSuchNode.Because("group %q: neither %s nor %s is a member", g.Name, name(from), name(to))
+	case g.isVoter(from) && g.isVoter(to) && h.Voters <= h.Wanted:
+		return nil, engine.ErrConflict.Because("node %s is a voter of group %q already, so the group would have one voter fewer: choose another node, or use 'diarchy group remove'", name(to), g.Name)
+	}
+	return &catalogue.Move{From: from, To: to, Vote: g.owesVote(from)}, nil
+}
+
+// systemVotersMin is how many voters the system group keeps, unless the operator agrees to
+// fewer.
+const systemVotersMin = 3
+
+// Evacuate chooses the move that takes a replica off its node, to the best of the candidates. If none
+// can take it, it is removed if "shrink" is true, or if the system group keeps systemVotersMin voters.
+func (g Group) Evacuate(from engine.NodeID, candidates []engine.NodeID, shrink bool) (*catalogue.Move, error) {
+	if m := g.Move; m != nil && !m.InPlace() && g.isUnderWay(from, m.To) {
+		return m, nil
+	}
+	to := g.State.Spare(g.Group, from, candidates)
+	if to == "" && len(g.Placed) == 1 {
+		return nil, engine.ErrConflict.Because("node %s has the only replica of group %q, and no other node can take it: start another node first, or destroy the group", g.State.NameOf(from), g.Name)
+	}
+	if err := g.checkFree(); err != nil {
+		return nil, err
+	}
+	left := g.Status.Health.Voters
+	if g.isVoter(from) {
+		left--
+	}
+	switch {
+	case !g.has(from):
+		return nil, nil
+	case !g.isMember(from) && !g.owesVote(from):
+		to = ""
+	case to == "" && !shrink && (!g.System || left < systemVotersMin):
+		return nil, engine.ErrConflict.Because("no other node can take the replica of group %q: start another node first, or use --shrink to leave the group with %d replicas", g.Name, len(g.Placed)-1)
+	}
+	return &catalogue.Move{From: from, To: to, Vote: to != "" && g.owesVote(from)}, nil
+}
+
+// CanWait reports whether an error of this package may go away by itself.
+func CanWait(err error) bool {
+	return err != nil && slices.Contains([]engine.Code{engine.CodeNoQuorum, engine.CodeChangeInProgress}, engine.AsError(err).Code)
+}
+
+// NextToDrain chooses the group whose replica leaves a node next. It refuses if any of them has nowhere
+// to go. A group without a leader does not hold up the others. One with another move does, or drains
+// at the same time would share the free nodes, and none would end. The system group comes last.
+func NextToDrain(groups []Group, evacuate func(Group) (*catalogue.Move, error)) (next Group, err error) {
+	best := -1
+	for _, g := range groups {
+		_, why := evacuate(g)
+		rank := 2
+		switch {
+		case why != nil && !CanWait(why):
+			return g, why
+		case !health.HasLeader(g.Status):
+			rank = 0
+		case g.System:
+			rank = 1
+		}
+		if rank > best {
+			next, err, best = g, why, rank
+		}
+	}
+	return next, err
+}
+
+// Prefer returns the candidates that are good, unless all of those have a replica already.
+func (g Group) Prefer(candidates []engine.NodeID, isGood func(engine.NodeID) bool) []engine.NodeID {
+	good := slices.DeleteFunc(slices.Clone(candidates), func(id engine.NodeID) bool { return !isGood(id) || g.has(id) })
+	if len(good) == 0 {
+		return candidates
+	}
+	return good
+}
+
+// Repair chooses what the cluster does for a group without being asked: the move under way, or one
+// that replaces a replica on a lost node. It returns nil if nothing can be done now.
+func (g Group) Repair(lost, candidates []engine.NodeID) *catalogue.Move {
+	if g.Move != nil && health.HasLeader(g.Status) {
+		return g.Move
+	}
+	for _, id := range lost {
+		if m, _ := g.Evacuate(id, candidates, false); m != nil && g.Move == nil {
+			return m
+		}
+	}
+	return nil
+}
+
+// LessBusyLeader returns a fit voter on a node that leads at least two groups fewer than the leader's,
+// or "". If a difference of one were enough, leaderships would move to and fro.
+func (g Group) LessBusyLeader(leaderLeads int, leads func(engine.NodeID) int) engine.NodeID {
+	for i := range g.Status.Replicas {
+		r := &g.Status.Replicas[i]
+		if r.Node != g.Status.Leader && g.isVoter(r.Node) && r.Condition == service.Fit && g.State.MayLead(g.Group, r.Node) && leads(r.Node)+2 <= leaderLeads {
+			return r.Node
+		}
+	}
+	return ""
+}
