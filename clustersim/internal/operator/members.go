@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -18,10 +17,8 @@ import (
 type moves struct {
 	// given has the votes that the operator has given up, and when each came back, if it has.
 	given map[vote]time.Time
-	// open has the commands that have begun, and have neither succeeded nor been refused, with their group.
-	open map[*command]string
-	// atOnce names, for each group, the last moves that were open at the same time.
-	atOnce map[string]string
+	// open has the commands that have begun, and have neither succeeded nor been refused.
+	open map[*command]bool
 	// drained has the nodes that may be marked as draining.
 	drained map[string]bool
 }
@@ -38,12 +35,7 @@ func (o *Operator) move(c command, group string, givesUp ...string) command {
 		for _, node := range givesUp {
 			o.given[vote{group, node}] = time.Time{}
 		}
-		for other, its := range o.open {
-			if other != &c && (its == group || its == allGroups || group == allGroups) {
-				o.atOnce[cmp.Or(group, its)] = other.line + ", " + c.line
-			}
-		}
-		o.open[&c] = group
+		o.open[&c] = true
 		o.mu.Unlock()
 		err := c.do(ctx, cl)
 		if err == nil || refused(err) {
@@ -84,15 +76,7 @@ func (o *Operator) checkVoters(s *pb.GroupStatusResponse) {
 			should--
 		}
 	}
-	atOnce := cmp.Or(o.atOnce[nameOf(s)], o.atOnce[allGroups])
-	if o.w.Counted(world.ReplacedUnasked) {
-		atOnce = cmp.Or(atOnce, "replace_after and a command, or two leaders of system")
-	}
-	switch has := len(voters(s)); {
-	case has >= should:
-	case atOnce != "":
-		o.w.Fail("moves at once keep the voters", "%s has %d voters and should have %d; open at the same time were: %s", nameOf(s), has, should, atOnce)
-	default:
+	if has := len(voters(s)); has < should {
 		o.w.Fail("a group keeps its voters", "%s has %d voters and should have %d", nameOf(s), has, should)
 	}
 }

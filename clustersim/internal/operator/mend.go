@@ -152,6 +152,8 @@ func problems(s *pb.GroupStatusResponse) []string {
 var (
 	replaceIt = regexp.MustCompile(`'diarchy group replace (\S+) (\S+) (\S+)'`)
 	removeIt  = regexp.MustCompile(`'diarchy group remove (\S+) (\S+)'`)
+	addIt     = regexp.MustCompile(`'diarchy group add-learner (\S+) (\S+)'`)
+	promoteIt = regexp.MustCompile(`'diarchy group promote (\S+) (\S+)'`)
 	drainIt   = regexp.MustCompile(`'diarchy node drain (\S+)'`)
 	rebuildIt = regexp.MustCompile(`replica (\S+) is (?:quarantined|down): .*'diarchy group rebuild[' ]`)
 )
@@ -163,6 +165,10 @@ func (o *Operator) advice(s *pb.GroupStatusResponse) (all []command) {
 			all = append(all, o.replace(words[1], words[2], words[3]))
 		} else if words := removeIt.FindStringSubmatch(p); words != nil {
 			all = append(all, o.change(words[1], pb.ChangeOp_CHANGE_OP_REMOVE, words[2]))
+		} else if words := addIt.FindStringSubmatch(p); words != nil {
+			all = append(all, o.change(words[1], pb.ChangeOp_CHANGE_OP_ADD_LEARNER, words[2]))
+		} else if words := promoteIt.FindStringSubmatch(p); words != nil {
+			all = append(all, o.change(words[1], pb.ChangeOp_CHANGE_OP_PROMOTE, words[2]))
 		} else if words := drainIt.FindStringSubmatch(p); words != nil {
 			all = append(all, o.drain(words[1], true))
 		} else if words := rebuildIt.FindStringSubmatch(p); words != nil {
@@ -200,6 +206,9 @@ func (m *mending) nodesAgree() error {
 		_, node := c.Running()
 		if node == nil {
 			return fmt.Errorf("%s does not run: %v", c.Name, c.Failure())
+		}
+		if slices.Contains(m.departed, node.ID()) {
+			return fmt.Errorf("%s has left for good, and runs", c.Name)
 		}
 		running, alive = append(running, node), append(alive, c.Name)
 	}

@@ -13,6 +13,8 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 func (o *Operator) addNode(ctx context.Context, _ *rand.Rand) {
@@ -33,8 +35,38 @@ func (o *Operator) addNode(ctx context.Context, _ *rand.Rand) {
 func (o *Operator) drainNode(ctx context.Context, r *rand.Rand) {
 	if nodes := o.nodes(); len(nodes) > 1 {
 		shrink := r.IntN(4) == 0 && o.w.Spend(world.FewerVoters)
-		_ = o.finish(ctx, r, o.drain(plan.OneOf(r, nodes...).Name, shrink))
+		c, again := plan.OneOf(r, nodes...), r.IntN(2) == 0
+		_, node := c.Running()
+		staysOut := again && node != nil && o.clusterLevel(ctx, r) >= level.StaysOut
+		if o.finish(ctx, r, o.drain(c.Name, shrink)) == nil && staysOut {
+			o.startDeparted(ctx, c, node.ID())
+		}
 	}
+}
+
+func (o *Operator) clusterLevel(ctx context.Context, r *rand.Rand) int {
+	cl := o.client(r)
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(ctx, lookFor)
+	defer cancel()
+	s, _ := cl.ReleaseStatus(ctx)
+	return int(s.GetLevel())
+}
+
+// startDeparted starts a drained node again, as a careless service manager would. Mend waits until
+// it has stopped by itself.
+func (o *Operator) startDeparted(ctx context.Context, c *world.Computer, id engine.NodeID) {
+	for c.Enabled() {
+		if !world.Sleep(ctx, time.Second) {
+			return
+		}
+	}
+	o.mu.Lock()
+	o.departed = append(o.departed, id)
+	o.mu.Unlock()
+	o.w.Say("operator", "starts %s again, which has left for good", c.Name)
+	o.w.Count("a drained node is started again")
+	c.Enable()
 }
 
 // drain moves one replica after the other. If the cluster refuses, the node stays.

@@ -18,6 +18,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
@@ -31,6 +32,7 @@ type Operator struct {
 	mu         sync.Mutex
 	unfinished []command
 	added      int                   // spare computers
+	departed   []engine.NodeID       // drained, and started again
 	lost       *world.Computer       // switched off for good, with its disk intact
 	disaster   func(context.Context) // strikes when the cluster has come back
 	moves
@@ -38,7 +40,7 @@ type Operator struct {
 
 // New returns an operator. The world is nil if only the names of the kinds are needed.
 func New(w *world.World) *Operator {
-	return &Operator{w: w, moves: moves{given: map[vote]time.Time{}, open: map[*command]string{}, atOnce: map[string]string{}, drained: map[string]bool{}}}
+	return &Operator{w: w, moves: moves{given: map[vote]time.Time{}, open: map[*command]bool{}, drained: map[string]bool{}}}
 }
 
 // A command is one call of the program diarchy.

@@ -51,7 +51,7 @@ func Counters() []string {
 		"a group is created", "a group is destroyed", "a machine is upgraded", "the feature level is raised by a command",
 		"a leadership is transferred", "a leader is placed", "a snapshot is ordered", "a replica is rebuilt",
 		"group add-learner", "group promote", "group demote", "group remove", "a replica is replaced",
-		"a node is added", "a node is drained", "a drain is refused", "a node is lost for good", "replace_after has emptied a node",
+		"a node is added", "a node is drained", "a drain is refused", "a drained node is started again", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused",
 		groupSaved, groupRestored, restoreUncertain, clusterRestored,

@@ -6,9 +6,6 @@ import (
 	"strings"
 )
 
-// ReplacedUnasked is the counter of replace_after.
-const ReplacedUnasked = "a node is replaced without the operator"
-
 // rareLines are rare paths of the product, each with a part of the line that it logs.
 var rareLines = map[string]string{
 	"raft's transfer of a snapshot fails":       "failed to send snapshot to",
@@ -28,10 +25,11 @@ var rareLines = map[string]string{
 	"a file is restored from its copy":          "restored from its copy",
 	"a snapshot cannot be written":              "snapshot failed",
 	"a stopped replica is opened again":         "it will be tried again",
-	"a replica is rebuilt from nothing":         "to start it again without data",
+	"a move is given up":                        "a move is given up",
+	"a leader with a slow disk gives way":       `handing leadership over.*disk is slow`,
 	"a replica's old data is set aside":         "data is set aside",
 	"a replica is found to make no progress":    "makes no progress",
-	ReplacedUnasked:                             "has been gone for long",
+	"a node is replaced without the operator":   "has been gone for long",
 	"a node misses the end of its group":        "destroyed while this node was away",
 	"a leader hands over because of its clock":  `handing leadership over.*clock`,
 	"a node stops as a leader":                  "not handed over before closing",
