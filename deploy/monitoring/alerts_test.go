@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -32,9 +33,9 @@ func TestAlertsFire_monitoring(t *testing.T) {
 	cl := start(t, func(node int) string {
 		return groups + machines(node) + fmt.Sprintf("backup {\n schedule = \"@every 1s\"\n to = %q\n}\n", backups)
 	}, "on-raft", "on-vsr", "crashing", "differing")
-	// Lower the thresholds of three alerts: a replica then counts as lagging after 10 entries,
-	// and a backup as too old after 5 seconds. One failed backup is enough for an alert.
-	rules := strings.NewReplacer("> 10000", "> 10", "> 26 * 3600", "> 5", "[6h])) > 2", "[6h])) > 0").Replace(soon(t))
+	// Lower the thresholds of two alerts: a backup then counts as too old after 5 seconds, and one
+	// failed backup is enough.
+	rules := strings.NewReplacer("> 26 * 3600", "> 5", "[6h])) > 2", "[6h])) > 0").Replace(soon(t))
 	f := &faults{server: prometheus(t, configFor(cl), rules), cl: cl}
 	f.awaitAlert("NoBackup") // no group has data yet
 	c := f.connect()
@@ -58,6 +59,9 @@ func TestAlertsFire_monitoring(t *testing.T) {
 	f.awaitAlert("MachineHalted")
 	f.slowDisks()
 	f.do(cl.SlowDisk(last, time.Hour)) // its replicas answer, but store nothing
+	f.awaitAlert("DiskHangs")
+	f.awaitAlert("QuorumAtRisk", `group="on-raft"`)
+	f.awaitAlert("ReplicaBehind", `group="on-raft"`)
 	f.awaitAlert("ReplicaStuck")
 	f.do(cl.HealDisk(last))
 	f.fillDisk(last)
@@ -67,6 +71,11 @@ func TestAlertsFire_monitoring(t *testing.T) {
 	last.Process().Kill()
 	f.awaitAlert("NodeDown")
 	f.awaitAlert("ReplicaDown")
+	stop := f.repeat(func(ctx context.Context) {
+		_ = c.Group("on-vsr").ChangeMembership(ctx, pb.ChangeOp_CHANGE_OP_REMOVE, last.Name, 0, true)
+	})
+	f.awaitAlert("TooFewVoters")
+	stop()
 	cl.Nodes[1].Process().Kill()
 	f.awaitAlert("GroupWithoutLeader")
 }
@@ -182,7 +191,6 @@ func (f *faults) fillDisk(n *dev.Node) {
 	f.await("the disk has no free space", "diarchy_disk_free_bytes == 0")
 	f.awaitAlert("DiskNearlyFull")
 	f.awaitAlert("ReplicaProblem")
-	f.awaitAlert("ReplicaBehind")
 	f.do(f.cl.HealDisk(n))
 }
 

@@ -33,7 +33,10 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaDown", alertstate="firing", group="orders", job="diarchy", member="n2", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
-      - {series: 'diarchy_member_lag_entries{job="diarchy",group="orders",instance="n1",member="n2"}', values: '20000+0x20'}
+      - {series: 'diarchy_member_condition{job="diarchy",group="orders",instance="n1",member="n2",condition="behind"}', values: '1+0x7 stale'}
+      - {series: 'diarchy_member_condition{job="diarchy",group="orders",instance="n1",member="n2",condition="cut off"}', values: '_x8 1+0x12'} # the time counts on
+      - {series: 'diarchy_member_condition{job="diarchy",group="orders",instance="n1",member="n3",condition="fit"}', values: '1+0x20'}
+      - {series: 'diarchy_member_lag_entries{job="diarchy",group="orders",instance="n1",member="n3"}', values: '20000+0x20'} # many entries, but little time
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
       - expr: ALERTS{alertstate="firing"}
@@ -174,3 +177,36 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyCommandsSlow", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_group_survives_losses{job="diarchy",group="orders",instance="n1"}', values: '0+0x20'}
+      - {series: 'diarchy_group_voters{job="diarchy",group="orders",instance="n1"}', values: '3+0x20'}
+      - {series: 'diarchy_group_survives_losses{job="diarchy",group="well",instance="n1"}', values: '1+0x20'}
+      - {series: 'diarchy_group_voters{job="diarchy",group="well",instance="n1"}', values: '3+0x20'}
+      - {series: 'diarchy_group_survives_losses{job="diarchy",group="single",instance="n1"}', values: '0+0x20'} # it never could
+      - {series: 'diarchy_group_voters{job="diarchy",group="single",instance="n1"}', values: '1+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyQuorumAtRisk", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_group_voters{job="diarchy",group="orders",instance="n1"}', values: '2+0x20'}
+      - {series: 'diarchy_group_voters_wanted{job="diarchy",group="orders",instance="n1"}', values: '3+0x20'}
+      - {series: 'diarchy_group_voters{job="diarchy",group="moving",instance="n1"}', values: '4+0x20'}
+      - {series: 'diarchy_group_voters_wanted{job="diarchy",group="moving",instance="n1"}', values: '3+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyTooFewVoters", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_disk_hangs{job="diarchy",instance="n1"}', values: '1+0x20'}
+      - {series: 'diarchy_disk_hangs{job="diarchy",instance="n2"}', values: '0+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyDiskHangs", alertstate="firing", instance="n1", job="diarchy", severity="critical"}', value: 1}]

@@ -18,6 +18,22 @@ groups:
           summary: 'Group {{ $labels.group }} has no leader'
           description: 'No node knows a leader of group {{ $labels.group }}: it takes no commands.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-group-has-no-leader
+      - alert: DiarchyQuorumAtRisk
+        expr: 'max by (job, group) (diarchy_group_survives_losses) == 0 and max by (job, group) (diarchy_group_voters) >= 3'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Group {{ $labels.group }} survives no further loss'
+          description: 'If one more voter fails, the group takes no commands. Stop no node that ''diarchy status'' says is needed.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-replica-is-down-or-behind
+      - alert: DiarchyTooFewVoters
+        expr: 'max by (job, group) (diarchy_group_voters_wanted - diarchy_group_voters) > 0'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Group {{ $labels.group }} has too few voters'
+          description: 'It has {{ $value }} fewer than it should. ''diarchy status'' names the command that helps.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-replica-is-down-or-behind
       - alert: DiarchyReplicaDown
         expr: 'min by (job, group, member) (diarchy_member_up) == 0 or min by (job, group, instance) (diarchy_replica_running) == 0'
         for: 5m
@@ -27,12 +43,12 @@ groups:
           description: 'The replica on {{ $labels.member }}{{ $labels.instance }} has stopped or does not answer. If more fail, the group loses its quorum.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-replica-is-down-or-behind
       - alert: DiarchyReplicaBehind
-        expr: 'max by (job, group, member) (diarchy_member_lag_entries) > 10000'
+        expr: 'max by (job, group, member) (diarchy_member_condition{condition=~"behind|cut off|disk full|disk hangs"}) == 1'
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: 'The replica of group {{ $labels.group }} on {{ $labels.member }} is behind'
-          description: 'It has not stored the newest {{ $value }} entries.'
+          description: 'It does not store in time what the group commits, so the group cannot rely on it. ''diarchy group status {{ $labels.group }}'' says why.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-replica-is-down-or-behind
       - alert: DiarchyReplicaStuck
         expr: 'max by (job, group, member) (diarchy_member_stuck) == 1'
@@ -90,6 +106,14 @@ groups:
           summary: 'The disk of {{ $labels.instance }} is nearly full'
           description: '{{ $value | humanizePercentage }} of the data directory''s disk are free.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-full-disk
+      - alert: DiarchyDiskHangs
+        expr: 'diarchy_disk_hangs > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} hangs'
+          description: 'A write to the data directory does not return. The node answers, but its groups cannot rely on it.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-disk-that-fails
       - alert: DiarchyDiskSlow
         expr: 'histogram_quantile(0.99, sum by (job, instance, le) (rate(diarchy_log_sync_duration_seconds_bucket[5m]))) > 0.1'
         for: 10m
