@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -16,11 +15,7 @@ import (
 // addressesOf returns the addresses of --addr or else DIARCHY_ADDR, each once, as HOST:PORT. The
 // scheme is "" if none of them is a URL.
 func addressesOf(cmd *cobra.Command) (addrs []string, scheme string, err error) {
-	given, _ := cmd.Flags().GetStringArray("addr")
-	list := strings.Join(given, ",")
-	if list == "" {
-		list = os.Getenv("DIARCHY_ADDR")
-	}
+	list := setting(cmd, "addr", "DIARCHY_ADDR")
 	if list == "" {
 		list = config.DefaultClient
 	}

@@ -141,7 +141,8 @@ func TestStatusAndSeveralAddresses(t *testing.T) {
 	}
 	check("status --addr OLD", 1, "runs a release without this command")
 	check("status --addr NEW", 1, "has no cluster yet: waiting for 3 nodes")
-	check("status --addr OLD,NEW,DEAD --addr WELL", 0, "All is well")
+	check("status --addr OLD,NEW,DEAD,WELL", 0, "All is well")
+	check("status --addr WELL --addr ILL", 1, "1 problem") // the last one wins
 	check("status --addr HANGS,WELL", 0, "All is well")
 	check("kv put a b -g orders --addr HANGS,DEAD,WELL", 0, "")
 	check("group list --addr DEAD,127.0.0.1:2", 1, "none of the 2 addresses works: no connection to DEAD")

@@ -29,7 +29,7 @@ var clientVariables = []string{
 // targetFlags adds the flags for the node's address, the credentials and the timeout.
 func targetFlags(cmd *cobra.Command) *cobra.Command {
 	f := cmd.PersistentFlags()
-	f.StringArray("addr", nil, "client address of a node, `HOST:PORT`; of several, separated by commas or repeated, the first that answers is used (DIARCHY_ADDR; default "+config.DefaultClient+")")
+	f.String("addr", "", "client address of a node, `HOST:PORT`; of several, separated by commas, the first that answers is used (DIARCHY_ADDR; default "+config.DefaultClient+")")
 	f.String("token-file", "", "file with the access token (DIARCHY_TOKEN_FILE; or the token itself in DIARCHY_TOKEN)")
 	f.String("ca-file", "", "certificate authority that signed the node's certificate; turns TLS on (DIARCHY_CA_FILE)")
 	f.String("cert-file", "", "client certificate (DIARCHY_CERT_FILE)")
