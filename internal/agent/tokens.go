@@ -86,7 +86,9 @@ func (t *tokens) look() {
 	reader, readerErr := t.reader.read()
 	if admin != t.admin.valid || reader != t.reader.valid {
 		if err := t.set(admin, reader); err != nil {
-			adminErr = err
+			if adminErr = err; admin != t.admin.valid && t.set(admin, t.reader.valid) == nil {
+				t.admin.valid = admin
+			}
 		} else {
 			t.admin.valid, t.reader.valid = admin, reader
 			t.log.Info("reloaded the token files")
