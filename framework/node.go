@@ -49,6 +49,8 @@ type Node struct {
 
 	creating chan struct{} // has an element while CreateGroup places a group
 
+	// stopReconciling returns when no more replicas are started or stopped.
+	stopReconciling func()
 	// close ends all that OpenNode has started. It runs once.
 	close     func(context.Context)
 	closeOnce sync.Once
@@ -133,13 +135,15 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	var loops sync.WaitGroup
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
-		n.catalogue.follow, n.gossip.follow, n.reconciler.run, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
+		n.catalogue.follow, n.gossip.follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
 	} {
 		loops.Go(func() { loop(running) })
 	}
+	n.stopReconciling = n.reconciler.start(running)
 	n.close = func(ctx context.Context) {
 		n.identity.close()
 		stopRunning()
+		n.stopReconciling()
 		loops.Wait()
 		n.replicas.close(ctx)
 		stopServing()

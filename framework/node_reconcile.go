@@ -13,7 +13,7 @@ import (
 )
 
 // reconciler is the part of a node that compares the node's replicas with the catalogue, and acts on
-// the difference. Only its method "run" is called from outside.
+// the difference. Only its method "start" is called from outside.
 type reconciler struct {
 	nodeEnv
 	dir          *dataDir
@@ -24,6 +24,14 @@ type reconciler struct {
 	catalogue    *catalogueClient
 	registration *registration
 	levels       *levels
+}
+
+// start runs the reconciler. The function that it returns ends it and waits, and may be called again.
+func (rc *reconciler) start(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() { defer close(done); rc.run(ctx) }()
+	return func() { cancel(); <-done }
 }
 
 // run makes this node run the replicas that the catalogue places on it. It runs at
