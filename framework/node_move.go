@@ -33,7 +33,7 @@ const (
 func forPlan(s *catalogue.State, g *catalogue.Group, reports health.Reports) plan.Group {
 	maps.DeleteFunc(reports, func(_ engine.NodeID, r health.Report) bool { return r.Incarnation != g.Incarnation })
 	status := health.Group(s, g, reports)
-	return plan.Group{State: s, Group: g, Status: &status}
+	return plan.Group{State: s, Group: g, Status: &status, EarlierLeader: reports.Best().Followers == nil}
 }
 
 // look asks a group's replicas, and judges it by this node's catalogue.

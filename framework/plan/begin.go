@@ -18,6 +18,9 @@ type Group struct {
 	State *catalogue.State
 	*catalogue.Group
 	Status *service.GroupStatus
+	// EarlierLeader: the leader runs an earlier release. It cannot tell a new replica on raft where the
+	// log ends, so that stays impaired, and a move must rely on the leader's own check of a promotion.
+	EarlierLeader bool
 }
 
 func (g Group) isMember(id engine.NodeID) bool {

@@ -64,7 +64,7 @@ func (g Group) Next(m *catalogue.Move, a Attempt) Step {
 		return change(engine.AddLearner, m.To)
 	case m.From == "", m.InPlace() && g.isVoter(m.To):
 		return Step{Stage: catalogue.Finished}
-	case !fresh.Condition.Works() && !m.Force:
+	case !fresh.Condition.Works() && !m.Force && !(g.EarlierLeader && fresh.Condition == service.Impaired):
 		return g.await(fresh)
 	case !g.isVoter(m.To) && (m.Vote || g.isVoter(m.From)):
 		if a.Full && g.isVoter(m.From) {
