@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -71,11 +70,6 @@ func TestAlertsFire_monitoring(t *testing.T) {
 	last.Process().Kill()
 	f.awaitAlert("NodeDown")
 	f.awaitAlert("ReplicaDown")
-	stop := f.repeat(func(ctx context.Context) {
-		_ = c.Group("on-vsr").ChangeMembership(ctx, pb.ChangeOp_CHANGE_OP_REMOVE, last.Name, 0, true)
-	})
-	f.awaitAlert("TooFewVoters")
-	stop()
 	cl.Nodes[1].Process().Kill()
 	f.awaitAlert("GroupWithoutLeader")
 }
@@ -191,6 +185,10 @@ func (f *faults) fillDisk(n *dev.Node) {
 	f.await("the disk has no free space", "diarchy_disk_free_bytes == 0")
 	f.awaitAlert("DiskNearlyFull")
 	f.awaitAlert("ReplicaProblem")
+	c := f.connect() // the failed replica is removed, and the new one finds no room
+	stop := f.repeat(func(ctx context.Context) { _ = c.Group("on-vsr").Replace(ctx, n.Name, n.Name, false) })
+	f.awaitAlert("TooFewVoters")
+	stop()
 	f.do(f.cl.HealDisk(n))
 }
 
