@@ -146,8 +146,9 @@ func replicaStatus(state *catalogue.State, id engine.NodeID, reports Reports, le
 	return s
 }
 
-// NeededBy returns the nodes without which a group has no quorum of working replicas. If the group
-// does not serve, these are all whose replicas work; without any report, all that have one.
+// NeededBy returns the nodes without which a group has no quorum of working replicas. A replica that
+// does not work is needed too, if the others are no quorum: it may be the first to come back. Without
+// any report, all nodes with a replica are needed.
 func NeededBy(gs *service.GroupStatus) (nodes []engine.NodeID) {
 	h := &gs.Health
 	if h.Voters == 0 {
@@ -155,13 +156,20 @@ func NeededBy(gs *service.GroupStatus) (nodes []engine.NodeID) {
 	}
 	for i := range gs.Replicas {
 		r := &gs.Replicas[i]
-		switch {
-		case !isVoter(r) || !answers(r) || h.Survives > 0:
-		case r.Condition.Works(), h.Serves && h.Working < quorum(h.Voters): // it serves at this replica's pace
+		if isVoter(r) && answers(r) && h.Survives == 0 && (r.Condition.Works() || storingWithout(gs, r.Node) < quorum(h.Voters)) {
 			nodes = append(nodes, r.Node)
 		}
 	}
 	return nodes
+}
+
+func storingWithout(gs *service.GroupStatus, node engine.NodeID) (voters int) {
+	for i := range gs.Replicas {
+		if r := &gs.Replicas[i]; r.Node != node && isVoter(r) && Stores(r.Condition) {
+			voters++
+		}
+	}
+	return voters
 }
 
 // patience is how long a node that has started waits for its groups to serve.

@@ -98,6 +98,8 @@ func TestGroupAndTheNodesItNeeds(t *testing.T) {
 		{"Lx-", false, 1, 0, "[a]"},
 		{"Hff", false, 2, 0, "[b c]"},
 		{"fff", false, 3, 0, "[a b c]"},
+		{"hfh", false, 1, 0, "[a b c]"},
+		{"mmm", false, 0, 0, "[]"},
 		{"---", false, 0, 0, "[a b c]"},
 	} {
 		gs := judge(x.picture)
