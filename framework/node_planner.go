@@ -200,6 +200,9 @@ func (pl *planner) balanceLeaders(ctx context.Context) {
 		return
 	}
 	for sleep(ctx, balanceEvery*pl.cfg.Tick); ctx.Err() == nil; sleep(ctx, balanceEvery*pl.cfg.Tick) {
+		if g, _ := pl.leadershipToGive(); g != nil {
+			g.AskPeers(ctx) // the status of a quiet group's replica is seconds old
+		}
 		if g, to := pl.leadershipToGive(); g != nil {
 			g.HandOver(ctx, to, "its node leads fewer groups")
 		}

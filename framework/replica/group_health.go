@@ -69,9 +69,8 @@ func (g *Group) judged(own *health.Report, id engine.NodeID) (s service.ReplicaS
 	return s
 }
 
-// freshReport brings PeerState up to date for the members that this leader hears from, and then
-// returns its own report.
-func (g *Group) freshReport(ctx context.Context) *health.Report {
+// AskPeers brings PeerState up to date for the members that this leader hears from.
+func (g *Group) AskPeers(ctx context.Context) {
 	var asking sync.WaitGroup
 	for _, p := range g.consensus.status().Peers {
 		if g.cfg.AskPeer != nil && time.Since(p.Contact) < ContactBound {
@@ -79,6 +78,10 @@ func (g *Group) freshReport(ctx context.Context) *health.Report {
 		}
 	}
 	asking.Wait()
+}
+
+func (g *Group) freshReport(ctx context.Context) *health.Report {
+	g.AskPeers(ctx)
 	own := g.Report()
 	return &own
 }
