@@ -160,7 +160,7 @@ func (g *Group) votesOwed() int {
 func (s *State) WantedVoters(g *Group, members engine.Membership) int {
 	nodes := 0
 	for i := range s.Nodes {
-		if s.Nodes[i].Former == "" {
+		if n := &s.Nodes[i]; n.isFree() || n.Former == "" && slices.Contains(g.Placed, n.ID) {
 			nodes++
 		}
 	}

@@ -91,6 +91,8 @@ func (e *examination) checkMember(r *service.ReplicaStatus) bool {
 		warn("unreachable", "replica %s cannot be reached")
 	case e.state.NodeNamed(successor) == nil:
 		advise(warn("gone", "replica %s is gone, and the node that had taken over its name has left the cluster"), "; run '%s'", "diarchy node drain "+r.Name)
+	case isVoter(Of(e.GroupStatus, e.state.NodeNamed(successor).ID)) && e.Health.Voters <= e.Health.Wanted:
+		advise(warn("gone", "replica %s is gone, and the node that has taken over its name is another voter of the group"), "; run '%s'", "diarchy node drain "+r.Name)
 	default:
 		advise(warn("gone", "replica %s is gone: its node's name now belongs to a node with a new data directory, which cannot vote in its place"),
 			"; run '%s'", e.command("replace", successor, successor))

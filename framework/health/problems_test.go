@@ -107,3 +107,19 @@ func TestGroupInMemoryWithoutALeaderNamesTheWayBack(t *testing.T) {
 		}
 	}
 }
+
+// Advice must be a command that the cluster accepts.
+func TestNoAdviceToUseANodeThatCannotHelp(t *testing.T) {
+	s := state(3)
+	s.Nodes[2].Name, s.Nodes[2].Former = "n2~c", "n2" // b has c's name now, and votes already
+	if p := Group(s, &s.Groups[0], reports("Lf-")).Health.Problems[0]; p.Command != "diarchy node drain n2~c" {
+		t.Errorf("for a voter whose successor votes: %+v", p)
+	}
+	s = state(3)
+	g := &s.Groups[0]
+	s.Nodes, g.Placed, g.Lost = s.Nodes[:3], g.Placed[:2], 1
+	s.Nodes[2].Draining = true
+	if h := Group(s, g, reports("Lf")).Health; h.Wanted != 2 {
+		t.Errorf("with only a draining node to spare: %+v", h)
+	}
+}
