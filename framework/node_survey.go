@@ -63,7 +63,7 @@ func (sv *survey) reportsOn(ctx context.Context, info *service.GroupInfo) health
 
 // isVacant reports whether a node answers that it has no replica of a group.
 func (sv *survey) isVacant(ctx context.Context, node engine.NodeID, group engine.UUID) bool {
-	a := sv.askEach(ctx, map[engine.NodeID][]engine.UUID{node: {group}})[node]
+	a := sv.askOne(ctx, node, []engine.UUID{group})
 	return a.Reached && len(a.Reports) == 0
 }
 

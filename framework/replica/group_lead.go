@@ -148,7 +148,7 @@ func (g *Group) considerHandOver(ctx context.Context, s engine.Status, next *han
 		return
 	}
 	to, ok := g.betterLeader(accepts)
-	if ok && g.cfg.AskPeer != nil { // the status of a quiet group's replica is seconds old
+	if ok { // the status of a quiet group's replica is seconds old
 		g.AskPeers(ctx)
 		to, ok = g.betterLeader(accepts)
 	}
