@@ -1,6 +1,7 @@
 package raftengine
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -43,6 +44,17 @@ func (h *configHistory) add(index uint64, conf raft.Configuration) bool {
 	}
 	h.list = append(h.list, configurationAt{index, conf})
 	return true
+}
+
+// found notes a configuration entry that was read from the log at the start. They do not come in
+// order: raft reads the last entry first.
+func (h *configHistory) found(index uint64, conf raft.Configuration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	i, known := slices.BinarySearchFunc(h.list, index, func(c configurationAt, index uint64) int { return cmp.Compare(c.index, index) })
+	if !known {
+		h.list = slices.Insert(h.list, i, configurationAt{index, conf})
+	}
 }
 
 // removeFrom drops the configurations from the given index on. It is called after their entries

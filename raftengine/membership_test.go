@@ -240,3 +240,30 @@ func TestPromotionAcknowledgedEarly(t *testing.T) {
 		}
 	})
 }
+
+// A replica restarts with a change as the last entry of its log, and the next leader cuts that
+// entry off. The membership before it is in force again.
+func TestChangeIsCutOffAfterARestart(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		l := c.Leader()
+		l.Write("before the change")
+		before := l.E.Status().Membership
+		l.Cut()
+		ended := make(chan error, 1)
+		go func() { // Change would first ask a quorum
+			ended <- proposeChange(l.E.raft.Load(), engine.Change{Op: engine.AddLearner, Node: "new"}, 0).Error()
+		}()
+		if err := <-ended; err == nil {
+			t.Fatal("a leader without a quorum committed a change")
+		}
+		l.Stop()
+		last := c.Leader(c.Others(l)...).Write("in its place")
+		l.Start()
+		l.Heal()
+		l.Host.UntilThrough(last)
+		if now := l.E.Status().Membership; !slices.Equal(now.Members, before.Members) {
+			t.Errorf("the members were %v, and are %v", before.Members, now.Members)
+		}
+	})
+}

@@ -199,7 +199,7 @@ func (s *store) read(index uint64, into *raft.Log) error {
 	}
 	err := s.call("read entry", func() error { return s.back.GetLog(index, into) })
 	if err == nil && s.scanning.Load() && into.Type == raft.LogConfiguration {
-		s.confs.add(index, raft.DecodeConfiguration(into.Data))
+		s.confs.found(index, raft.DecodeConfiguration(into.Data))
 	}
 	return err
 }
