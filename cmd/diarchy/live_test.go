@@ -173,7 +173,8 @@ func (s *browserPage) failOver(group string) {
 		s.t.Fatalf("nobody leads %s: %v\n%s", group, err, s.text())
 	}
 	s.press("kill-" + leader)
-	s.until(leader+" is missing", fmt.Sprintf(`document.getElementById("state").textContent.includes("replica %s cannot be reached")`, leader))
+	// The page names the replica until gossip has noticed, and then the node.
+	s.until(leader+" is missing", fmt.Sprintf(`document.getElementById("state").textContent.includes(" %s cannot be reached")`, leader))
 	s.until(group+" continues without "+leader, fmt.Sprintf(`((group, killed) => {
 		const article = [...document.querySelectorAll("article")].find((a) => a.querySelector("h2").textContent == group);
 		const now = article.querySelector(".lead b").textContent;
