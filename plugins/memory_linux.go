@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/memlimit"
 	"golang.org/x/sys/unix"
 )
 
@@ -39,7 +40,7 @@ func newMemoryGroup(name string, bytesMax int64) (*memoryGroup, error) {
 	if err != nil {
 		return nil, err
 	}
-	own, v1 := ownGroup(groups, mounts)
+	own, v1 := memlimit.OwnGroup(groups, mounts)
 	if own == "" {
 		return nil, errors.New("no control group with a memory controller is mounted")
 	}
@@ -59,40 +60,6 @@ func newMemoryGroup(name string, bytesMax int64) (*memoryGroup, error) {
 		return nil, errors.Join(err, g.close())
 	}
 	return g, nil
-}
-
-// ownGroup returns the directory of the host's own group, in the hierarchy with the
-// memory controller.
-func ownGroup(groups, mounts []byte) (dir string, v1 bool) {
-	v2Path, v1Path := "", ""
-	for line := range strings.Lines(string(groups)) {
-		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		switch {
-		case len(f) < 3:
-		case f[1] == "":
-			v2Path = f[2]
-		case slices.Contains(strings.Split(f[1], ","), "memory"):
-			v1Path, v1 = f[2], true
-		}
-	}
-	for line := range strings.Lines(string(mounts)) {
-		before, after, _ := strings.Cut(line, " - ")
-		m, fs := strings.Fields(before), strings.Fields(after)
-		if len(m) < 5 || len(fs) < 3 {
-			continue
-		}
-		path := v2Path
-		if v1 {
-			path = v1Path
-		}
-		if is := v1 && fs[0] == "cgroup" && slices.Contains(strings.Split(fs[2], ","), "memory") || !v1 && fs[0] == "cgroup2"; !is {
-			continue
-		}
-		// In a container, the group's path may begin with the root of the mount (m[3]). This part is
-		// missing below the mount point (m[4]).
-		return filepath.Join(m[4], strings.TrimPrefix(path, m[3])), v1
-	}
-	return "", v1
 }
 
 // delegated is for version 2 of control groups. It returns the group that the service manager has

@@ -1,0 +1,94 @@
+package memlimit
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+func ofSystem() []Limit { return read(os.DirFS("/")) }
+
+// read finds the limits in /proc and /sys. A file that is missing gives no limit.
+func read(root fs.FS) (limits []Limit) {
+	text := func(path ...string) string {
+		b, _ := fs.ReadFile(root, strings.TrimPrefix(filepath.Join(path...), "/"))
+		return string(b)
+	}
+	add := func(name string, bytes, others int64) {
+		if bytes > 0 {
+			limits = append(limits, Limit{Name: name, Bytes: bytes, Others: max(0, others)})
+		}
+	}
+	status, computer, process := text("/proc/self/status"), text("/proc/meminfo"), text("/proc/self/limits")
+	own := number(status, "RssAnon:") << 10
+	if total := number(computer, "MemTotal:") << 10; strings.Contains(computer, "MemAvailable:") {
+		add("the computer's memory", total, total-number(computer, "MemAvailable:")<<10-own)
+	}
+	add("ulimit -d", number(process, "Max data size"), 0)
+	// The Go runtime reserves much address space that it never uses.
+	add("ulimit -v", number(process, "Max address space"), (number(status, "VmSize:")-number(status, "VmData:"))<<10)
+
+	dir, v1 := OwnGroup([]byte(text("/proc/self/cgroup")), []byte(text("/proc/self/mountinfo")))
+	file, prefix, anon := "memory.max", "", "anon "
+	if v1 {
+		file, prefix, anon = "memory.limit_in_bytes", "total_", "rss "
+	}
+	// The limit of each group above holds too, for all processes below that group.
+	for ; len(dir) > 1; dir = filepath.Dir(dir) {
+		if bytes := number(text(dir, file), ""); bytes > 0 && bytes < 1<<62 { // version 1 writes "none" as a huge number
+			stat := text(dir, "memory.stat")
+			add("the control group's "+file, bytes, number(stat, prefix+anon)+number(stat, prefix+"shmem ")-own)
+		}
+	}
+	return limits
+}
+
+// number returns the number that follows the label at the start of a line, or 0.
+func number(text, label string) int64 {
+	for line := range strings.Lines(text) {
+		if rest, ok := strings.CutPrefix(line, label); ok {
+			if f := strings.Fields(rest); len(f) > 0 {
+				n, _ := strconv.ParseInt(f[0], 10, 64) // "max" and "unlimited" give 0
+				return n
+			}
+		}
+	}
+	return 0
+}
+
+// OwnGroup returns the directory of this process's control group, in the hierarchy with the memory
+// controller, or "". It takes the contents of /proc/self/cgroup and /proc/self/mountinfo.
+func OwnGroup(groups, mounts []byte) (dir string, v1 bool) {
+	v2Path, v1Path := "", ""
+	for line := range strings.Lines(string(groups)) {
+		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		switch {
+		case len(f) < 3:
+		case f[1] == "":
+			v2Path = f[2]
+		case slices.Contains(strings.Split(f[1], ","), "memory"):
+			v1Path, v1 = f[2], true
+		}
+	}
+	for line := range strings.Lines(string(mounts)) {
+		before, after, _ := strings.Cut(line, " - ")
+		m, fs := strings.Fields(before), strings.Fields(after)
+		if len(m) < 5 || len(fs) < 3 {
+			continue
+		}
+		path := v2Path
+		if v1 {
+			path = v1Path
+		}
+		if is := v1 && fs[0] == "cgroup" && slices.Contains(strings.Split(fs[2], ","), "memory") || !v1 && fs[0] == "cgroup2"; !is {
+			continue
+		}
+		// In a container, the group's path may begin with the root of the mount (m[3]). This part is
+		// missing below the mount point (m[4]).
+		return filepath.Join(m[4], strings.TrimPrefix(path, m[3])), v1
+	}
+	return "", v1
+}
