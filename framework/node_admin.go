@@ -147,6 +147,14 @@ func (n *Node) CommandBytes(group string) int {
 	return 0
 }
 
+// ResultBytes is a group's limits.result_bytes, 0 if this node does not know the group.
+func (n *Node) ResultBytes(group string) int {
+	if g := n.views.get().byName[group]; g != nil {
+		return g.Limits.ResultBytes
+	}
+	return 0
+}
+
 // resolveNodes replaces the node names in a spec by ids.
 func (n *Node) resolveNodes(ctx context.Context, spec service.GroupSpec) (service.GroupSpec, error) {
 	ids := make([]engine.NodeID, 0, len(spec.Nodes))

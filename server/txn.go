@@ -49,7 +49,7 @@ func (s *Server) postTxn(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	report := txn.ReportOf(o)
+	report := txn.ReportOf(o).Within(s.resultBytesOf(r.group))
 	out := txnResult{Index: rec.Token.Number, Held: report.Held, Results: each(report.Results, opResultOf)}
 	for _, f := range report.Failed {
 		out.Failed = append(out.Failed, failedGuard{If: f.Index, Item: foundItem(f.Item, f.Found)})
@@ -57,6 +57,15 @@ func (s *Server) postTxn(w http.ResponseWriter, r *request) error {
 	setReceipt(w.Header(), rec)
 	writeJSON(w, http.StatusOK, out)
 	return nil
+}
+
+// resultBytesOf returns a group's limits.result_bytes, or the default if this node does not know it.
+func (s *Server) resultBytesOf(group string) int {
+	var l service.Limits
+	if node, ok := s.svc.(interface{ ResultBytes(group string) int }); ok {
+		l.ResultBytes = node.ResultBytes(group)
+	}
+	return l.WithDefaults().ResultBytes
 }
 
 // transact executes a transaction. The answer has a report of the conditions that failed. If the

@@ -45,3 +45,24 @@ func TestTxnWithLowResultLimit(t *testing.T) {
 		p.want(p.do("GET", group+"kv/b", ""), 404, pb.CodeNotFound)
 	})
 }
+
+// TestFailedConditionsFitTheResultLimit: each condition that does not hold repeats its key's item in
+// the response, although the machine's answer has the item once.
+func TestFailedConditionsFitTheResultLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, nodes := serveKV(t, raftengine.Driver(), 1)
+		spec := service.GroupSpec{Name: "orders", Machine: "builtin:kv", Replicas: 1, Limits: service.Limits{ResultBytes: 10_000}}
+		if _, err := nodes[0].Node.Ensure(t.Context(), spec); err != nil {
+			t.Fatal(err)
+		}
+		p := &port{t: t, http: c.HTTP, base: "http://" + nodes[0].Info.ClientAddr}
+		p.want(p.do("PUT", "/v1/groups/orders/kv/a", strings.Repeat("x", 3000)), 200, "")
+		for conditions, reported := range map[int]int{3: 3, 4: 0, 1024: 0} {
+			guards := strings.Repeat(`,{"key": "a", "exists": false}`, conditions)[1:]
+			r := p.do("POST", "/v1/groups/orders/kv", `{"if": [`+guards+`], "then": [{"op": "get", "key": "a"}]}`, "Content-Type: application/json")
+			if p.want(r, 200, ""); !strings.Contains(r.body, `"held":false`) || strings.Count(r.body, `"if"`) != reported {
+				t.Errorf("%d conditions: want %d in a response of %d bytes: %.100s", conditions, reported, len(r.body), r.body)
+			}
+		}
+	})
+}

@@ -45,7 +45,7 @@ func kvTxnCommand(io stdio) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return printReport(cmd, txn, r, token.Number)
+				return printReport(cmd, txn, r.Within(kv.MaxValueBytes), token.Number)
 			}))
 		},
 	}

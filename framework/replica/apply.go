@@ -17,6 +17,8 @@ type batch struct {
 	entries []fsm.Entry
 	results []fsm.Result
 	steps   []step
+	// answerBytes is how large the results of the entries can get, as far as the machine tells.
+	answerBytes int
 	// began is the time when the machine got the batch. The field "took" is how long the
 	// machine needed.
 	began time.Time
@@ -41,12 +43,21 @@ func (b *batch) reset() {
 	clear(b.results)
 	clear(b.steps)
 	b.entries, b.results, b.steps = b.entries[:0], b.results[:0], b.steps[:0]
-	b.began, b.took = time.Time{}, 0
+	b.began, b.took, b.answerBytes = time.Time{}, 0, 0
 }
 
+// talkative is a machine, such as package kv's, in which a short command can have a long answer.
+// All results of a batch are in memory at once, on every replica and in every replay.
+type talkative interface {
+	MayAnswerMuch(command []byte) bool
+}
+
+// answerBytesMax ends a batch of commands that may have long answers.
+const answerBytesMax = 8 << 20
+
 // applyBatch executes committed entries as one batch. It splits the batch only at control
-// entries, after the last command that a durable machine has already stored, and around
-// commands that may crash the machine (see admitCarefully). Afterwards a.at >= to. After
+// entries, at answerBytesMax, after the last command that a durable machine has already stored, and
+// around commands that may crash the machine (see admitCarefully). Afterwards a.at >= to. After
 // an error the machine must be reloaded.
 func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 	var h header
@@ -60,7 +71,7 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 			before = max(before, entries[i-1].Position)
 		}
 		data, err := decodeEntry(e.Data, &h)
-		if err != nil || e.Kind == engine.KindControl || before <= a.machineStoredTo && e.Position > a.machineStoredTo {
+		if err != nil || e.Kind == engine.KindControl || a.batch.answerBytes >= answerBytesMax || before <= a.machineStoredTo && e.Position > a.machineStoredTo {
 			// A durable machine has stored the commands up to machineStoredTo: these
 			// commands must not share a batch with new commands.
 			if err := a.flush(before); err != nil {
@@ -117,6 +128,9 @@ func (a *applier) admit(h *header, data []byte) {
 	a.st.number = number
 	e := extend(&b.entries)
 	e.Index, e.Time, e.Data = number, a.st.time, data
+	if m, ok := a.machine.(talkative); ok && m.MayAnswerMuch(data) {
+		b.answerBytes += max(a.limits.ResultBytes, answerBytesMax/8) // an answer is made before a lower limit drops it
+	}
 }
 
 // extend appends a zero element to a slice. The caller sets its fields in place, because copying a struct that was just

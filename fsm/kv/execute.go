@@ -174,6 +174,12 @@ func (m *Machine) extend(r *request, out []byte) ([]byte, string) {
 	}
 	it := old.extended(r.value, x.index)
 	m.write(it)
+	if x.inTxn && len(it.value) > cap(old.value) {
+		// The value has moved. Undo from the copy, or a transaction would hold all its values twice.
+		same := *old
+		same.key, same.value = it.key, it.value[:len(old.value)]
+		x.undo[len(x.undo)-1].old = &same
+	}
 	return appendNumber(out, OpAppend, x.index, int64(len(it.value))), ""
 }
 
@@ -187,7 +193,7 @@ func (it *item) extended(more []byte, revision uint64) *item {
 	if need := len(it.value) + len(more); need > cap(it.value) {
 		// Copy the key as well. The old key and the old value share an array. If the new
 		// item used the old key, that array could not be freed.
-		room := need + min(need/2, 64<<10)
+		room := need + min(need/2, max(64<<10, need/8))
 		buf := append(make([]byte, 0, len(it.key)+room), it.key...)
 		next.key = buf[:len(it.key):len(it.key)]
 		next.value = append(buf[len(it.key):], it.value...)

@@ -24,3 +24,15 @@ func (b Budget) New() *Machine { return newIn(b.budget) }
 
 // Used returns the size of all changes that the machines keep.
 func (b Budget) Used() int64 { return b.total.Load() }
+
+// UndoKeepsOldArray appends to a key as a transaction does. It reports whether the record that can undo
+// this refers to the value's old array.
+func UndoKeepsOldArray(m *Machine, key string) bool {
+	defer m.exec.reset()
+	old := m.find([]byte(key))
+	m.exec.inTxn = true
+	m.extend(&request{key: old.key, value: []byte("x")}, nil)
+	m.exec.inTxn = false
+	kept := m.exec.undo[0].old
+	return &kept.value[0] == &old.value[0] || &kept.key[0] == &old.key[0]
+}

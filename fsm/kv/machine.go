@@ -67,11 +67,14 @@ func (m *Machine) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) er
 		results[0] = fsm.Result{Due: m.store.due()}
 		return nil
 	}
-	// One allocation holds the answers of the whole batch. It is never reused, so the host
+	// Usually one allocation holds the answers of the whole batch. It is never reused, so the host
 	// may keep them.
-	const usualAnswerBytes = 16
+	const usualAnswerBytes, sharedBytesMax = 16, 64 << 10
 	out := make([]byte, 0, usualAnswerBytes*len(b.Entries))
 	for i := range b.Entries {
+		if len(out) > sharedBytesMax {
+			out = nil // to grow, it would copy the earlier answers, whose results keep the old array
+		}
 		start := len(out)
 		var refusal string
 		out, refusal = m.execute(&b.Entries[i], out)
@@ -80,6 +83,12 @@ func (m *Machine) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) er
 	m.now = max(m.now, b.Time)
 	results[len(results)-1].Due = m.store.due()
 	return nil
+}
+
+// MayAnswerMuch reports whether a command's answer can be as large as the group's limit, however
+// short the command is. A node puts only a few such commands into one batch.
+func (m *Machine) MayAnswerMuch(command []byte) bool {
+	return len(command) > 0 && (Op(command[0]) == OpGet || Op(command[0]) == OpTxn)
 }
 
 // Query implements [fsm.Machine]. It answers GetQuery, ListQuery and the queries of a Watch.

@@ -2,7 +2,6 @@ package kv
 
 import (
 	"bytes"
-	"encoding/binary"
 	"slices"
 	"sort"
 )
@@ -180,7 +179,7 @@ func (w *watched) add(c *changed, keysOnly bool) bool {
 	if !keysOnly && !out.Removed() {
 		out.Item.Value = c.value
 	}
-	w.room -= len(c.key) + len(out.Item.Value) + 7*binary.MaxVarintLen64
+	w.room -= out.bytesMax()
 	if w.room < 0 && len(w.changes) > 0 {
 		return false
 	}

@@ -3,6 +3,8 @@ package kv
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -102,10 +104,54 @@ func (t Txn) ReportOf(o Outcome) Report {
 	return r
 }
 
+// Within returns the report without Failed if that makes it larger than the given limit on
+// results. The machine's answer has the item of each key once, and Failed has it once for each
+// condition. These copies share their memory until they are encoded, so call Within before that.
+func (r Report) Within(resultBytes int) Report {
+	size, repeats, seen := 0, false, map[string]bool{}
+	for i := range r.Results {
+		size += len(r.Results[i].Item.Key) + len(r.Results[i].Item.Value)
+	}
+	for i := range r.Failed {
+		it := &r.Failed[i].Item
+		size += len(it.Key) + len(it.Value)
+		repeats, seen[it.Key] = repeats || seen[it.Key], true
+	}
+	if repeats && size > resultBytes {
+		r.Failed = nil
+	}
+	return r
+}
+
 type txnJSON struct {
-	If   []guardJSON     `json:"if"`
-	Then []operationJSON `json:"then"`
-	Else []operationJSON `json:"else"`
+	If   partsJSON[guardJSON]     `json:"if"`
+	Then partsJSON[operationJSON] `json:"then"`
+	Else partsJSON[operationJSON] `json:"else"`
+}
+
+// partsJSON is one list of a transaction. Decoding stops at MaxTxnParts, because an element
+// such as {} takes far more memory than text.
+type partsJSON[T any] []T
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (p *partsJSON[T]) UnmarshalJSON(b []byte) error {
+	*p = nil
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	if first, err := d.Token(); err != nil || first != nil && first != json.Delim('[') {
+		return errors.New("if, then and else are lists")
+	}
+	for d.More() {
+		if len(*p) == MaxTxnParts {
+			return fmt.Errorf("one of its lists has more than %d elements", MaxTxnParts)
+		}
+		var part T
+		if err := d.Decode(&part); err != nil {
+			return err
+		}
+		*p = append(*p, part)
+	}
+	return nil
 }
 
 // keyJSON has a key as text, or in base64 if it is not UTF-8.

@@ -92,6 +92,10 @@ type parser struct {
 	err    error
 }
 
+// tokensMax is more than any valid text has: an element of a transaction's three lists has at most
+// five. A token takes far more memory than text.
+const tokensMax = 16 * MaxTxnParts
+
 func newParser(text string) (*parser, error) {
 	p := new(parser)
 	for {
@@ -99,6 +103,8 @@ func newParser(text string) (*parser, error) {
 		switch {
 		case text == "":
 			return p, nil
+		case len(p.tokens) == tokensMax:
+			return nil, invalid("the text has more than %d words: a transaction has at most %d elements in each of its lists", tokensMax, MaxTxnParts)
 		case text[0] == ';':
 			p.tokens = append(p.tokens, token{text: ";"})
 			text = text[1:]

@@ -205,8 +205,15 @@ type watched struct {
 	room                int // for more changes, in bytes
 }
 
+// bytesMax is an upper limit for the size of a change in an answer.
+func (c *Change) bytesMax() int { return len(c.Item.Key) + len(c.Item.Value) + 7*binary.MaxVarintLen64 }
+
 func appendWatched(w *watched) []byte {
-	b := make([]byte, 0, watchedHeadMax)
+	size := watchedHeadMax
+	for i := range w.changes {
+		size += w.changes[i].bytesMax()
+	}
+	b := make([]byte, 0, size)
 	b = appendFlag(appendFlag(appendFlag(append(b, byte(OpWatch)), w.gone), w.more), w.listing)
 	b = binary.AppendVarint(w.at.append(b), w.due)
 	b = binary.AppendUvarint(b, uint64(len(w.changes)))
