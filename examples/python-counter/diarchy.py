@@ -62,6 +62,11 @@ class Machine:
         """Returns the answer to query.data. It must not change the state."""
         raise NotImplementedError
 
+    def frees_room(self, data):
+        """Returns whether a command may be executed while a node is short of memory or
+        disk: only if it cannot make the state larger. It must not change the state."""
+        return False
+
     def snapshot(self):
         """Returns the whole state as bytes. Equal states must give equal bytes."""
         raise NotImplementedError
@@ -131,6 +136,7 @@ class _Service:
             "Open": method(grpc.unary_unary_rpc_method_handler, self.open, pb.OpenRequest),
             "Apply": method(grpc.stream_stream_rpc_method_handler, self.apply, pb.ApplyRequest),
             "Query": method(grpc.unary_unary_rpc_method_handler, self.query, pb.QueryRequest),
+            "FreesRoom": method(grpc.unary_unary_rpc_method_handler, self.frees_room, pb.FreesRoomRequest),
             "Snapshot": method(grpc.unary_stream_rpc_method_handler, self.snapshot, pb.SnapshotRequest),
             "Restore": method(grpc.stream_unary_rpc_method_handler, self.restore, pb.RestoreRequest),
             "Close": method(grpc.unary_unary_rpc_method_handler, self.close, pb.CloseRequest),
@@ -192,6 +198,10 @@ class _Service:
             return pb.QueryReply(value=value)
         except Exception as e:
             return pb.QueryReply(failure=_failure(e))
+
+    def frees_room(self, request, context):
+        with self.lock:
+            return pb.FreesRoomReply(frees=self.machine.frees_room(request.command))
 
     def snapshot(self, request, context):
         try:

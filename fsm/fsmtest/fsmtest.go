@@ -171,6 +171,7 @@ func Checks() []Check {
 		{"digest", "Digest changes when the state changes, and only then", checkDigest},
 		{"ticks", "ticks are deterministic, and nothing stays due after a tick", checkTicks},
 		{"durable", "a durable machine that is opened again is in the state that its newest Batch.Host names", checkDurable},
+		{"frees-room", "FreesRoom takes any bytes and changes nothing", checkFreesRoom},
 		{"absent", "an optional method that is missing returns ErrUnsupported, and calling it does no harm", checkAbsent},
 		{"close", "Close may be called during a Query and a WriteTo, and both return", checkClose},
 	}

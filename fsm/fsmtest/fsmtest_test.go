@@ -32,6 +32,7 @@ var planted = map[string][]string{
 	"digest":                   {"digest-constant", "digest-random"},
 	"ticks":                    {"due-for-ever", "forgets-deadlines"},
 	"durable":                  {"not-stored", "host-not-stored", "restore-not-stored"},
+	"frees-room":               {"frees-room-writes", "frees-room-panics"},
 	"absent":                   {"restore-absent"},
 	"close":                    {"query-after-close", "write-hangs-on-close"},
 }

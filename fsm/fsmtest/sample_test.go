@@ -69,6 +69,18 @@ func sampleCommand(r *rand.Rand) []byte {
 
 var sampleQueries = [][]byte{[]byte("a"), []byte("b"), []byte("c"), []byte("pair"), []byte("pair"), []byte("none")}
 
+func (s *sample) FreesRoom(_ context.Context, command []byte) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch s.fault {
+	case "frees-room-writes":
+		s.st.Values["asked"] = []byte("yes")
+	case "frees-room-panics":
+		return command[0] == 'a'
+	}
+	return bytes.HasPrefix(command, []byte("all "))
+}
+
 func (s *sample) Open(ctx context.Context) (fsm.Opened, error) {
 	if s.durable {
 		s.dir = fsm.Dir(ctx)

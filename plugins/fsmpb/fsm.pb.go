@@ -1142,6 +1142,95 @@ func (x *DigestReply) GetFailure() *Failure {
 	return nil
 }
 
+type FreesRoomRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Command       []byte                 `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FreesRoomRequest) Reset() {
+	*x = FreesRoomRequest{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FreesRoomRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FreesRoomRequest) ProtoMessage() {}
+
+func (x *FreesRoomRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FreesRoomRequest.ProtoReflect.Descriptor instead.
+func (*FreesRoomRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *FreesRoomRequest) GetCommand() []byte {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+type FreesRoomReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// frees: the command cannot make the state larger.
+	Frees         bool `protobuf:"varint,1,opt,name=frees,proto3" json:"frees,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FreesRoomReply) Reset() {
+	*x = FreesRoomReply{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FreesRoomReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FreesRoomReply) ProtoMessage() {}
+
+func (x *FreesRoomReply) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FreesRoomReply.ProtoReflect.Descriptor instead.
+func (*FreesRoomReply) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *FreesRoomReply) GetFrees() bool {
+	if x != nil {
+		return x.Frees
+	}
+	return false
+}
+
 type ExamplesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// queries: return queries instead of commands.
@@ -1155,7 +1244,7 @@ type ExamplesRequest struct {
 
 func (x *ExamplesRequest) Reset() {
 	*x = ExamplesRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1256,7 @@ func (x *ExamplesRequest) String() string {
 func (*ExamplesRequest) ProtoMessage() {}
 
 func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1269,7 @@ func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesRequest.ProtoReflect.Descriptor instead.
 func (*ExamplesRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExamplesRequest) GetQueries() bool {
@@ -1216,7 +1305,7 @@ type ExamplesReply struct {
 
 func (x *ExamplesReply) Reset() {
 	*x = ExamplesReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1317,7 @@ func (x *ExamplesReply) String() string {
 func (*ExamplesReply) ProtoMessage() {}
 
 func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1330,7 @@ func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesReply.ProtoReflect.Descriptor instead.
 func (*ExamplesReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExamplesReply) GetExamples() [][]byte {
@@ -1266,7 +1355,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1367,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1380,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 type CloseReply struct {
@@ -1303,7 +1392,7 @@ type CloseReply struct {
 
 func (x *CloseReply) Reset() {
 	*x = CloseReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1404,7 @@ func (x *CloseReply) String() string {
 func (*CloseReply) ProtoMessage() {}
 
 func (x *CloseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1417,7 @@ func (x *CloseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseReply.ProtoReflect.Descriptor instead.
 func (*CloseReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CloseReply) GetFailure() *Failure {
@@ -1346,7 +1435,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1447,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1460,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 type AttendReply struct {
@@ -1382,7 +1471,7 @@ type AttendReply struct {
 
 func (x *AttendReply) Reset() {
 	*x = AttendReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1394,7 +1483,7 @@ func (x *AttendReply) String() string {
 func (*AttendReply) ProtoMessage() {}
 
 func (x *AttendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1407,7 +1496,7 @@ func (x *AttendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendReply.ProtoReflect.Descriptor instead.
 func (*AttendReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 var File_plugins_fsmpb_fsm_proto protoreflect.FileDescriptor
@@ -1492,7 +1581,11 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\rDigestRequest\"[\n" +
 	"\vDigestReply\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x124\n" +
-	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"U\n" +
+	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\",\n" +
+	"\x10FreesRoomRequest\x12\x18\n" +
+	"\acommand\x18\x01 \x01(\fR\acommand\"&\n" +
+	"\x0eFreesRoomReply\x12\x14\n" +
+	"\x05frees\x18\x01 \x01(\bR\x05frees\"U\n" +
 	"\x0fExamplesRequest\x12\x18\n" +
 	"\aqueries\x18\x01 \x01(\bR\aqueries\x12\x12\n" +
 	"\x04seed\x18\x02 \x01(\x04R\x04seed\x12\x14\n" +
@@ -1505,14 +1598,15 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"CloseReply\x124\n" +
 	"\afailure\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x0f\n" +
 	"\rAttendRequest\"\r\n" +
-	"\vAttendReply2\xc1\x05\n" +
+	"\vAttendReply2\x96\x06\n" +
 	"\aMachine\x12D\n" +
 	"\x04Open\x12\x1e.diarchy.plugin.v1.OpenRequest\x1a\x1c.diarchy.plugin.v1.OpenReply\x12K\n" +
 	"\x05Apply\x12\x1f.diarchy.plugin.v1.ApplyRequest\x1a\x1d.diarchy.plugin.v1.ApplyReply(\x010\x01\x12G\n" +
 	"\x05Query\x12\x1f.diarchy.plugin.v1.QueryRequest\x1a\x1d.diarchy.plugin.v1.QueryReply\x12R\n" +
 	"\bSnapshot\x12\".diarchy.plugin.v1.SnapshotRequest\x1a .diarchy.plugin.v1.SnapshotReply0\x01\x12O\n" +
 	"\aRestore\x12!.diarchy.plugin.v1.RestoreRequest\x1a\x1f.diarchy.plugin.v1.RestoreReply(\x01\x12J\n" +
-	"\x06Digest\x12 .diarchy.plugin.v1.DigestRequest\x1a\x1e.diarchy.plugin.v1.DigestReply\x12R\n" +
+	"\x06Digest\x12 .diarchy.plugin.v1.DigestRequest\x1a\x1e.diarchy.plugin.v1.DigestReply\x12S\n" +
+	"\tFreesRoom\x12#.diarchy.plugin.v1.FreesRoomRequest\x1a!.diarchy.plugin.v1.FreesRoomReply\x12R\n" +
 	"\bExamples\x12\".diarchy.plugin.v1.ExamplesRequest\x1a .diarchy.plugin.v1.ExamplesReply0\x01\x12G\n" +
 	"\x05Close\x12\x1f.diarchy.plugin.v1.CloseRequest\x1a\x1d.diarchy.plugin.v1.CloseReply\x12L\n" +
 	"\x06Attend\x12 .diarchy.plugin.v1.AttendRequest\x1a\x1e.diarchy.plugin.v1.AttendReply0\x01B*Z(github.com/diarchy/diarchy/plugins/fsmpbb\x06proto3"
@@ -1529,31 +1623,33 @@ func file_plugins_fsmpb_fsm_proto_rawDescGZIP() []byte {
 	return file_plugins_fsmpb_fsm_proto_rawDescData
 }
 
-var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_plugins_fsmpb_fsm_proto_goTypes = []any{
-	(*Failure)(nil),         // 0: diarchy.plugin.v1.Failure
-	(*Capabilities)(nil),    // 1: diarchy.plugin.v1.Capabilities
-	(*OpenRequest)(nil),     // 2: diarchy.plugin.v1.OpenRequest
-	(*OpenReply)(nil),       // 3: diarchy.plugin.v1.OpenReply
-	(*Entry)(nil),           // 4: diarchy.plugin.v1.Entry
-	(*ApplyRequest)(nil),    // 5: diarchy.plugin.v1.ApplyRequest
-	(*Result)(nil),          // 6: diarchy.plugin.v1.Result
-	(*ApplyReply)(nil),      // 7: diarchy.plugin.v1.ApplyReply
-	(*QueryRequest)(nil),    // 8: diarchy.plugin.v1.QueryRequest
-	(*QueryReply)(nil),      // 9: diarchy.plugin.v1.QueryReply
-	(*SnapshotRequest)(nil), // 10: diarchy.plugin.v1.SnapshotRequest
-	(*SnapshotReply)(nil),   // 11: diarchy.plugin.v1.SnapshotReply
-	(*SnapshotInfo)(nil),    // 12: diarchy.plugin.v1.SnapshotInfo
-	(*RestoreRequest)(nil),  // 13: diarchy.plugin.v1.RestoreRequest
-	(*RestoreReply)(nil),    // 14: diarchy.plugin.v1.RestoreReply
-	(*DigestRequest)(nil),   // 15: diarchy.plugin.v1.DigestRequest
-	(*DigestReply)(nil),     // 16: diarchy.plugin.v1.DigestReply
-	(*ExamplesRequest)(nil), // 17: diarchy.plugin.v1.ExamplesRequest
-	(*ExamplesReply)(nil),   // 18: diarchy.plugin.v1.ExamplesReply
-	(*CloseRequest)(nil),    // 19: diarchy.plugin.v1.CloseRequest
-	(*CloseReply)(nil),      // 20: diarchy.plugin.v1.CloseReply
-	(*AttendRequest)(nil),   // 21: diarchy.plugin.v1.AttendRequest
-	(*AttendReply)(nil),     // 22: diarchy.plugin.v1.AttendReply
+	(*Failure)(nil),          // 0: diarchy.plugin.v1.Failure
+	(*Capabilities)(nil),     // 1: diarchy.plugin.v1.Capabilities
+	(*OpenRequest)(nil),      // 2: diarchy.plugin.v1.OpenRequest
+	(*OpenReply)(nil),        // 3: diarchy.plugin.v1.OpenReply
+	(*Entry)(nil),            // 4: diarchy.plugin.v1.Entry
+	(*ApplyRequest)(nil),     // 5: diarchy.plugin.v1.ApplyRequest
+	(*Result)(nil),           // 6: diarchy.plugin.v1.Result
+	(*ApplyReply)(nil),       // 7: diarchy.plugin.v1.ApplyReply
+	(*QueryRequest)(nil),     // 8: diarchy.plugin.v1.QueryRequest
+	(*QueryReply)(nil),       // 9: diarchy.plugin.v1.QueryReply
+	(*SnapshotRequest)(nil),  // 10: diarchy.plugin.v1.SnapshotRequest
+	(*SnapshotReply)(nil),    // 11: diarchy.plugin.v1.SnapshotReply
+	(*SnapshotInfo)(nil),     // 12: diarchy.plugin.v1.SnapshotInfo
+	(*RestoreRequest)(nil),   // 13: diarchy.plugin.v1.RestoreRequest
+	(*RestoreReply)(nil),     // 14: diarchy.plugin.v1.RestoreReply
+	(*DigestRequest)(nil),    // 15: diarchy.plugin.v1.DigestRequest
+	(*DigestReply)(nil),      // 16: diarchy.plugin.v1.DigestReply
+	(*FreesRoomRequest)(nil), // 17: diarchy.plugin.v1.FreesRoomRequest
+	(*FreesRoomReply)(nil),   // 18: diarchy.plugin.v1.FreesRoomReply
+	(*ExamplesRequest)(nil),  // 19: diarchy.plugin.v1.ExamplesRequest
+	(*ExamplesReply)(nil),    // 20: diarchy.plugin.v1.ExamplesReply
+	(*CloseRequest)(nil),     // 21: diarchy.plugin.v1.CloseRequest
+	(*CloseReply)(nil),       // 22: diarchy.plugin.v1.CloseReply
+	(*AttendRequest)(nil),    // 23: diarchy.plugin.v1.AttendRequest
+	(*AttendReply)(nil),      // 24: diarchy.plugin.v1.AttendReply
 }
 var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
 	1,  // 0: diarchy.plugin.v1.OpenReply.capabilities:type_name -> diarchy.plugin.v1.Capabilities
@@ -1574,20 +1670,22 @@ var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
 	10, // 15: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
 	13, // 16: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
 	15, // 17: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
-	17, // 18: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
-	19, // 19: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
-	21, // 20: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
-	3,  // 21: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
-	7,  // 22: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
-	9,  // 23: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
-	11, // 24: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
-	14, // 25: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
-	16, // 26: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
-	18, // 27: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
-	20, // 28: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
-	22, // 29: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
-	21, // [21:30] is the sub-list for method output_type
-	12, // [12:21] is the sub-list for method input_type
+	17, // 18: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
+	19, // 19: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
+	21, // 20: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
+	23, // 21: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
+	3,  // 22: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
+	7,  // 23: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
+	9,  // 24: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
+	11, // 25: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
+	14, // 26: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
+	16, // 27: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
+	18, // 28: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
+	20, // 29: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
+	22, // 30: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
+	24, // 31: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
+	22, // [22:32] is the sub-list for method output_type
+	12, // [12:22] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -1604,7 +1702,7 @@ func file_plugins_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_fsmpb_fsm_proto_rawDesc), len(file_plugins_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

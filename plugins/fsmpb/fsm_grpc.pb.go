@@ -22,15 +22,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Machine_Open_FullMethodName     = "/diarchy.plugin.v1.Machine/Open"
-	Machine_Apply_FullMethodName    = "/diarchy.plugin.v1.Machine/Apply"
-	Machine_Query_FullMethodName    = "/diarchy.plugin.v1.Machine/Query"
-	Machine_Snapshot_FullMethodName = "/diarchy.plugin.v1.Machine/Snapshot"
-	Machine_Restore_FullMethodName  = "/diarchy.plugin.v1.Machine/Restore"
-	Machine_Digest_FullMethodName   = "/diarchy.plugin.v1.Machine/Digest"
-	Machine_Examples_FullMethodName = "/diarchy.plugin.v1.Machine/Examples"
-	Machine_Close_FullMethodName    = "/diarchy.plugin.v1.Machine/Close"
-	Machine_Attend_FullMethodName   = "/diarchy.plugin.v1.Machine/Attend"
+	Machine_Open_FullMethodName      = "/diarchy.plugin.v1.Machine/Open"
+	Machine_Apply_FullMethodName     = "/diarchy.plugin.v1.Machine/Apply"
+	Machine_Query_FullMethodName     = "/diarchy.plugin.v1.Machine/Query"
+	Machine_Snapshot_FullMethodName  = "/diarchy.plugin.v1.Machine/Snapshot"
+	Machine_Restore_FullMethodName   = "/diarchy.plugin.v1.Machine/Restore"
+	Machine_Digest_FullMethodName    = "/diarchy.plugin.v1.Machine/Digest"
+	Machine_FreesRoom_FullMethodName = "/diarchy.plugin.v1.Machine/FreesRoom"
+	Machine_Examples_FullMethodName  = "/diarchy.plugin.v1.Machine/Examples"
+	Machine_Close_FullMethodName     = "/diarchy.plugin.v1.Machine/Close"
+	Machine_Attend_FullMethodName    = "/diarchy.plugin.v1.Machine/Attend"
 )
 
 // MachineClient is the client API for Machine service.
@@ -55,6 +56,10 @@ type MachineClient interface {
 	// Restore gets info in the first message, and end or abort in the last one.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreRequest, RestoreReply], error)
 	Digest(ctx context.Context, in *DigestRequest, opts ...grpc.CallOption) (*DigestReply, error)
+	// FreesRoom says whether a command may be executed while a node is short of memory or
+	// disk. The host calls it only then, at the same times as Query. It changes nothing.
+	// Any error means no.
+	FreesRoom(ctx context.Context, in *FreesRoomRequest, opts ...grpc.CallOption) (*FreesRoomReply, error)
 	// Examples returns examples of what clients send, for tests of the machine. It
 	// changes nothing. The host calls it only if the capabilities announce it.
 	Examples(ctx context.Context, in *ExamplesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExamplesReply], error)
@@ -150,6 +155,16 @@ func (c *machineClient) Digest(ctx context.Context, in *DigestRequest, opts ...g
 	return out, nil
 }
 
+func (c *machineClient) FreesRoom(ctx context.Context, in *FreesRoomRequest, opts ...grpc.CallOption) (*FreesRoomReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FreesRoomReply)
+	err := c.cc.Invoke(ctx, Machine_FreesRoom_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *machineClient) Examples(ctx context.Context, in *ExamplesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExamplesReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Machine_ServiceDesc.Streams[3], Machine_Examples_FullMethodName, cOpts...)
@@ -220,6 +235,10 @@ type MachineServer interface {
 	// Restore gets info in the first message, and end or abort in the last one.
 	Restore(grpc.ClientStreamingServer[RestoreRequest, RestoreReply]) error
 	Digest(context.Context, *DigestRequest) (*DigestReply, error)
+	// FreesRoom says whether a command may be executed while a node is short of memory or
+	// disk. The host calls it only then, at the same times as Query. It changes nothing.
+	// Any error means no.
+	FreesRoom(context.Context, *FreesRoomRequest) (*FreesRoomReply, error)
 	// Examples returns examples of what clients send, for tests of the machine. It
 	// changes nothing. The host calls it only if the capabilities announce it.
 	Examples(*ExamplesRequest, grpc.ServerStreamingServer[ExamplesReply]) error
@@ -257,6 +276,9 @@ func (UnimplementedMachineServer) Restore(grpc.ClientStreamingServer[RestoreRequ
 }
 func (UnimplementedMachineServer) Digest(context.Context, *DigestRequest) (*DigestReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Digest not implemented")
+}
+func (UnimplementedMachineServer) FreesRoom(context.Context, *FreesRoomRequest) (*FreesRoomReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method FreesRoom not implemented")
 }
 func (UnimplementedMachineServer) Examples(*ExamplesRequest, grpc.ServerStreamingServer[ExamplesReply]) error {
 	return status.Error(codes.Unimplemented, "method Examples not implemented")
@@ -367,6 +389,24 @@ func _Machine_Digest_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Machine_FreesRoom_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FreesRoomRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServer).FreesRoom(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Machine_FreesRoom_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServer).FreesRoom(ctx, req.(*FreesRoomRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Machine_Examples_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ExamplesRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -425,6 +465,10 @@ var Machine_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Digest",
 			Handler:    _Machine_Digest_Handler,
+		},
+		{
+			MethodName: "FreesRoom",
+			Handler:    _Machine_FreesRoom_Handler,
 		},
 		{
 			MethodName: "Close",

@@ -47,3 +47,16 @@ func TestGroupLimitsOverTheProtocol(t *testing.T) {
 		t.Errorf("a value of 1.5 MiB: %q, %v", results[0].Err, err)
 	}
 }
+
+func TestFreesRoomOverTheProtocol(t *testing.T) {
+	for marks, machine := range map[bool]fsm.Machine{true: kv.New(), false: struct{ fsm.Machine }{kv.New()}} {
+		m := plugintest.New(t, machine)
+		if _, err := m.Open(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		asks := m.(fsm.RoomFreer)
+		if del, put := asks.FreesRoom(t.Context(), kv.Delete("k")), asks.FreesRoom(t.Context(), kv.Put("k", nil, 0)); del != marks || put {
+			t.Errorf("the machine marks commands: %v; a delete frees room: %v, a put: %v", marks, del, put)
+		}
+	}
+}

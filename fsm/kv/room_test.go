@@ -1,0 +1,25 @@
+package kv_test
+
+import (
+	"testing"
+
+	"github.com/diarchy/diarchy/fsm/kv"
+)
+
+func TestFreesRoom(t *testing.T) {
+	del, put := kv.Delete("k"), kv.Put("k", nil, 0)
+	deletes := kv.Txn{If: []kv.Guard{kv.Exists("k")}, Then: [][]byte{del, del}}
+	for want, commands := range map[bool][][]byte{
+		true: {del, kv.DeleteIf("k", 1), kv.GetQuery("k"), deletes.Command(), deletes.Reported().Command(), kv.Txn{}.Command()},
+		false: {
+			put, kv.CAS("k", 1, nil, 0), kv.Append("k", nil), kv.Add("k", -1), kv.ListQuery(kv.List{}), nil, del[:2],
+			kv.Txn{Then: [][]byte{del, put}}.Command(), kv.Txn{Then: [][]byte{del}, Else: [][]byte{put}}.Command(),
+		},
+	} {
+		for _, c := range commands {
+			if kv.New().FreesRoom(t.Context(), c) != want {
+				t.Errorf("%q: want %v", c, want)
+			}
+		}
+	}
+}

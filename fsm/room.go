@@ -1,0 +1,16 @@
+package fsm
+
+import "context"
+
+// RoomFreer is for machines with commands that free room, such as a delete. While a node is short of
+// memory or disk, its groups refuse all commands but those. A machine without this interface gets no
+// commands then.
+//
+// FreesRoom reports whether a command may be executed in a shortage. Return true only if the command
+// cannot make the state larger, whatever the state is when it is executed. FreesRoom changes nothing
+// and must be quick. Only the leader's host calls it, before it proposes the command, and only in a
+// shortage. It may run at the same times as Query. The command is as a client sent it, so it may be
+// any bytes, and it belongs to the host.
+type RoomFreer interface {
+	FreesRoom(ctx context.Context, command []byte) bool
+}
