@@ -67,6 +67,7 @@ func (s *Server) routeTable() []route {
 		{"POST", "/v1/groups/{group}/query", need{reader, keyData}, "consistency timeout no_forward", s.postQuery},
 		{"GET", "/v1/groups/{group}/kv", need{reader, keyData}, "prefix after limit keys_only consistency index wait timeout no_forward watch from", s.listKeys},
 		{"POST", "/v1/groups/{group}/kv", need{writer, keyData}, "timeout no_forward", s.postTxn},
+		{"DELETE", "/v1/groups/{group}/kv", need{writer, keyData}, "prefix all limit timeout no_forward", s.deleteKeys},
 		{"GET", "/v1/groups/{group}/kv/{key...}", need{reader, keyData}, "consistency index wait timeout no_forward", s.getKey},
 		{"PUT", "/v1/groups/{group}/kv/{key...}", need{writer, keyData}, "cas ttl timeout no_forward", s.putKey},
 		{"DELETE", "/v1/groups/{group}/kv/{key...}", need{writer, keyData}, "cas timeout no_forward", s.deleteKey},

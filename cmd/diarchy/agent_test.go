@@ -273,6 +273,11 @@ func TestCommands(t *testing.T) {
 		{"kv list b --keys -o json --group orders", 0, `"key": "b"`},
 		{"kv delete b --group orders", 0, `revision`},
 		{"kv delete b --group orders", 0, `nothing to delete`},
+		{"kv put old/1 1 --group orders", 0, `revision`},
+		{"kv delete --prefix '' --group orders", 2, `--all removes all keys`},
+		{"kv delete --all old/ --group orders", 2, `takes no KEY`},
+		{"kv delete --prefix old/ --revision 1 --group orders", 2, `for a single key`},
+		{"kv delete --prefix old/ --group orders", 0, `^keys deleted: 1\n$`},
 		{"kv put a 1", 0, `^revision`}, // without a group's name, because there is only one key-value group
 		{"propose orders 'add n 5'", 0, `^5 \(revision \d+\)\n$`},
 		{"propose orders 'add a x'", 2, `expected`},

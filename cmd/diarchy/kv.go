@@ -200,25 +200,6 @@ func printWatched(cmd *cobra.Command, key string, item kv.Item, found bool) erro
 	return done(cmd, map[string]any{"key": key, "found": false}, "(key %q is not there)", key)
 }
 
-func kvDeleteCommand() *cobra.Command {
-	var revision uint64
-	cmd := &cobra.Command{
-		Use: "delete KEY", Short: "Remove a key",
-		Example: "  diarchy kv delete greeting\n  diarchy kv delete greeting --revision 7", Args: exactly("KEY"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkKey(args[0]); err != nil {
-				return err
-			}
-			if revision > 0 {
-				return change(cmd, kv.DeleteIf(args[0], revision))
-			}
-			return change(cmd, kv.Delete(args[0]))
-		},
-	}
-	cmd.Flags().Uint64Var(&revision, "revision", 0, "delete only if the key has this revision")
-	return cmd
-}
-
 func kvCASCommand(io stdio) *cobra.Command {
 	var ttl time.Duration
 	cmd := &cobra.Command{
