@@ -186,6 +186,15 @@ type Limited interface {
 	SetLimits(commandBytes, resultBytes int)
 }
 
+// Brief is for machines that know which of their commands have short results. The results of a call
+// of Apply are in memory at once, so a call usually gets at most 32 commands, or 512 if the machine is
+// durable. Commands with short results do not count, so a call can get thousands.
+type Brief interface {
+	// MayAnswerMuch returns false only if the command's result has at most a few kilobytes, whatever
+	// the state is. It gets any bytes that a client sends. It must not read the state, and must be cheap.
+	MayAnswerMuch(command []byte) bool
+}
+
 // A Snapshot is a captured state. WriteTo is called at most once, by one goroutine,
 // while Apply and Query may run. Equal states should write equal bytes. Release frees
 // the captured state and is called exactly once, even if WriteTo was never called.

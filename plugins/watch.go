@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/portion"
 	"github.com/diarchy/diarchy/plugins/internal/wire"
 )
 
@@ -152,6 +153,13 @@ func (m *instance) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result)
 	m.process.calls.await(applying)
 	defer m.process.calls.answered()
 	return m.Client.Apply(ctx, b, results)
+}
+
+// ApplyInPortions implements portion.Streamer.
+func (m *instance) ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm.Result, deliver portion.Deliver) error {
+	m.process.calls.await(applying)
+	defer m.process.calls.answered()
+	return m.Client.ApplyInPortions(ctx, b, results, deliver)
 }
 
 // Digest implements fsm.Machine.

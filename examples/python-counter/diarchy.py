@@ -154,12 +154,11 @@ class _Service:
             commands.extend(request.entries)
             if not request.last:
                 continue
-            try:
-                results = [self.execute(c) for c in commands]
+            try:  # results are sent as they are made, because thousands of them can be large
+                yield from _replies(request.batch, (self.execute(c) for c in commands))
             except Exception as e:
                 yield pb.ApplyReply(batch=request.batch, last=True, failure=_failure(e))
                 return
-            yield from _replies(request.batch, results)
             commands = []
 
     def execute(self, command):
@@ -246,13 +245,15 @@ class _Service:
 def _replies(batch, results):
     """Yields all results in as few messages as CHUNK_BYTES allows; a tick has one result."""
     part, size = pb.ApplyReply(batch=batch), 0
-    for result in results or [pb.Result()]:
+    for result in results:
         n = result.ByteSize()
         if size and size + n > CHUNK_BYTES:
             yield part
             part, size = pb.ApplyReply(batch=batch), 0
         part.results.append(result)
         size += n
+    if not part.results:
+        part.results.append(pb.Result())
     part.last = True
     yield part
 

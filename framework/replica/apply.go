@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/portion"
 )
 
 // batch is the applier's working memory for one call of Apply, reused for the next.
@@ -17,8 +18,11 @@ type batch struct {
 	entries []fsm.Entry
 	results []fsm.Result
 	steps   []step
-	// answerBytes is how large the results of the entries can get, as far as the machine tells.
-	answerBytes int
+	// weight is how large the results of the entries can get. It is counted only for a durable machine
+	// (see weigh).
+	weight int
+	// The first doneResults results and doneSteps steps were finished before the batch ended (see deliver).
+	doneResults, doneSteps int
 	// began is the time when the machine got the batch. The field "took" is how long the
 	// machine needed.
 	began time.Time
@@ -43,20 +47,11 @@ func (b *batch) reset() {
 	clear(b.results)
 	clear(b.steps)
 	b.entries, b.results, b.steps = b.entries[:0], b.results[:0], b.steps[:0]
-	b.began, b.took, b.answerBytes = time.Time{}, 0, 0
+	b.began, b.took, b.weight, b.doneResults, b.doneSteps = time.Time{}, 0, 0, 0, 0
 }
-
-// talkative is a machine, such as package kv's, in which a short command can have a long answer.
-// All results of a batch are in memory at once, on every replica and in every replay.
-type talkative interface {
-	MayAnswerMuch(command []byte) bool
-}
-
-// answerBytesMax ends a batch of commands that may have long answers.
-const answerBytesMax = 8 << 20
 
 // applyBatch executes committed entries as one batch. It splits the batch only at control
-// entries, at answerBytesMax, after the last command that a durable machine has already stored, and
+// entries, at portion.CallBytes, after the last command that a durable machine has already stored, and
 // around commands that may crash the machine (see admitCarefully). Afterwards a.at >= to. After
 // an error the machine must be reloaded.
 func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
@@ -71,7 +66,7 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 			before = max(before, entries[i-1].Position)
 		}
 		data, err := decodeEntry(e.Data, &h)
-		if err != nil || e.Kind == engine.KindControl || a.batch.answerBytes >= answerBytesMax || before <= a.machineStoredTo && e.Position > a.machineStoredTo {
+		if err != nil || e.Kind == engine.KindControl || a.batch.weight >= portion.CallBytes || before <= a.machineStoredTo && e.Position > a.machineStoredTo {
 			// A durable machine has stored the commands up to machineStoredTo: these
 			// commands must not share a batch with new commands.
 			if err := a.flush(before); err != nil {
@@ -128,8 +123,8 @@ func (a *applier) admit(h *header, data []byte) {
 	a.st.number = number
 	e := extend(&b.entries)
 	e.Index, e.Time, e.Data = number, a.st.time, data
-	if m, ok := a.machine.(talkative); ok && m.MayAnswerMuch(data) {
-		b.answerBytes += max(a.limits.ResultBytes, answerBytesMax/8) // an answer is made before a lower limit drops it
+	if a.opened.Capabilities.Durable {
+		b.weight += a.weigh(data)
 	}
 }
 
@@ -156,17 +151,15 @@ func (a *applier) flush(to engine.Position) error {
 			return err
 		}
 	}
-	for i := range b.results {
-		a.limitResult(&b.results[i])
-	}
+	a.limitResults(n)
 	if n > 0 && !isNew {
 		a.st.digests.Blind = true
 	}
 	a.tail.add(b.entries)
 	a.at = max(a.at, to)
 	a.publish()
-	a.finish(isNew)
-	a.st.digests.add(b.entries, b.results) // after the answers, because no caller waits for the hashes
+	a.finish(b.steps[b.doneSteps:], isNew)
+	a.st.digests.add(b.entries[b.doneResults:], b.results[b.doneResults:]) // after the answers, because no caller waits for the hashes
 	return nil
 }
 
@@ -184,9 +177,10 @@ func (a *applier) callApply(to engine.Position) error {
 	start := time.Now()
 	a.executedAt = start
 	a.state.begin(start)
-	err := a.machine.Apply(a.ctx, fb, b.results)
+	b.began = start
+	err := a.applyInPortions(fb)
 	a.state.end()
-	b.began, b.took = start, time.Since(start)
+	b.took = time.Since(start)
 	if b.took >= a.cfg.MachineStallAfter {
 		a.log.Warn("the machine is slow", "took", b.took, "commands", last+1, "from", b.entries[0].Index)
 	}
@@ -217,17 +211,16 @@ func (a *applier) limitResult(r *fsm.Result) {
 
 // finish records the results in their sessions and answers the local callers. It is called only
 // when reads on this replica can see the batch, so that a caller with an answer can read its own
-// write. resultsKnown is false if a durable machine executed the batch before its latest start:
-// such a machine stores its state, but not the results.
-func (a *applier) finish(resultsKnown bool) {
-	b := &a.batch
-	if len(b.steps) == 0 {
+// write; deliver is the exception. resultsKnown is false if a durable machine executed the batch
+// before its latest start: such a machine stores its state, but not the results.
+func (a *applier) finish(steps []step, resultsKnown bool) {
+	if len(steps) == 0 {
 		return
 	}
-	a.pending.takeAll(b.steps)
+	a.pending.takeAll(steps)
 	now := a.cfg.Now().Sub(a.openedAt)
-	for i := range b.steps {
-		s := &b.steps[i]
+	for i := range steps {
+		s := &steps[i]
 		if s.session != nil {
 			a.keep(s, resultsKnown)
 		}
@@ -236,7 +229,7 @@ func (a *applier) finish(resultsKnown bool) {
 		}
 		r, err := a.answer(s, resultsKnown)
 		if s.waiter.times != nil {
-			r.Stages = s.waiter.times.stages(b)
+			r.Stages = s.waiter.times.stages(&a.batch)
 		}
 		if err == nil {
 			a.metrics.latency.observe(now - s.waiter.began)

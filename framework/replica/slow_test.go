@@ -37,6 +37,8 @@ type slowMachine struct {
 	batches *[]int
 }
 
+func (slowMachine) MayAnswerMuch([]byte) bool { return false }
+
 func (l slowMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
 	*l.batches = append(*l.batches, len(b.Entries))
 	time.Sleep(l.each * time.Duration(len(b.Entries)))

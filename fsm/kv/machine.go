@@ -34,6 +34,7 @@ type Machine struct {
 var (
 	_ fsm.Machine = (*Machine)(nil)
 	_ fsm.Limited = (*Machine)(nil)
+	_ fsm.Brief   = (*Machine)(nil)
 )
 
 // New returns an empty machine.
@@ -85,8 +86,7 @@ func (m *Machine) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) er
 	return nil
 }
 
-// MayAnswerMuch reports whether a command's answer can be as large as the group's limit, however
-// short the command is. A node puts only a few such commands into one batch.
+// MayAnswerMuch implements [fsm.Brief].
 func (m *Machine) MayAnswerMuch(command []byte) bool {
 	return len(command) > 0 && (Op(command[0]) == OpGet || Op(command[0]) == OpTxn)
 }

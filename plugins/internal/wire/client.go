@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/portion"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 
@@ -47,6 +48,8 @@ type Client struct {
 	closed atomic.Bool
 	// queries sends queries over a second lane. It is nil if queries use gRPC.
 	queries *queries
+	// calls limits the queries over gRPC, whose answers the plugin queues without a limit.
+	calls places
 
 	breaking sync.Once
 	broken   atomic.Pointer[error]
@@ -71,7 +74,7 @@ func NewClient(ctx context.Context, conn grpc.ClientConnInterface, explain func(
 	if explain == nil {
 		explain = func(cause error) error { return cause }
 	}
-	c := &Client{rpc: fsmpb.NewMachineClient(conn), explain: explain}
+	c := &Client{rpc: fsmpb.NewMachineClient(conn), explain: explain, calls: newPlaces(nil)}
 	c.life, c.end = context.WithCancel(context.Background())
 	stop := context.AfterFunc(ctx, c.end)
 	defer stop()
@@ -159,6 +162,12 @@ func (c *Client) dialLane(ctx context.Context) (net.Conn, error) {
 // Apply implements fsm.Machine. If ctx ends before the answer arrives, it is unknown
 // what was executed, so the machine is lost.
 func (c *Client) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	return c.ApplyInPortions(ctx, b, results, nil)
+}
+
+// ApplyInPortions implements portion.Streamer. It delivers the results as their messages arrive, so the
+// host's memory is bounded with any plugin. If "deliver" is nil, all results stay.
+func (c *Client) ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm.Result, deliver portion.Deliver) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -171,7 +180,7 @@ func (c *Client) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) e
 	if err := c.Begin(b); err != nil {
 		return err
 	}
-	return c.Finish(results)
+	return c.finish(results, deliver)
 }
 
 // Begin sends a batch. It may be called before earlier batches are answered. Begin and
@@ -219,7 +228,10 @@ func (c *Client) send() error {
 }
 
 // Finish receives the results of the oldest unanswered batch, one for each entry.
-func (c *Client) Finish(results []fsm.Result) error {
+func (c *Client) Finish(results []fsm.Result) error { return c.finish(results, nil) }
+
+func (c *Client) finish(results []fsm.Result, deliver portion.Deliver) error {
+	held := portion.Held{Results: results, Deliver: deliver}
 	c.done++
 	c.in = resultsIn{results: results}
 	for !c.in.last {
@@ -232,6 +244,11 @@ func (c *Client) Finish(results []fsm.Result) error {
 		}
 		if c.in.batch != c.done {
 			return c.lost(fmt.Errorf("apply: answer to batch %d, expected %d", c.in.batch, c.done))
+		}
+		if deliver != nil && c.in.failure == nil && c.in.filled < len(results) {
+			if err := held.Add(c.in.filled); err != nil {
+				return c.lost(fmt.Errorf("apply: %w", err))
+			}
 		}
 	}
 	if c.in.failure != nil {
@@ -251,6 +268,11 @@ func (c *Client) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
 			return answer, err
 		}
 	}
+	taken := c.calls.take(ctx.Done())
+	if taken == nil {
+		return nil, ctx.Err()
+	}
+	defer taken.leave()
 	r, err := c.rpc.Query(ctx, &fsmpb.QueryRequest{Data: q.Data, Index: q.Index, Time: q.Time})
 	if err != nil {
 		return nil, c.failed(ctx, "query", err)

@@ -23,12 +23,14 @@ type queryServer struct {
 	sender *pipeline.Sender
 	spare  []byte // the memory of answers that were written; belongs to the method send
 
-	runs chan *queryRun // passes queries to idle goroutines
+	runs   chan *queryRun // passes queries to idle goroutines
+	places places         // a query has a place until its answer is in the field "answers"
 
 	mu      sync.Mutex
 	running map[uint64]*query
 	idle    int
-	answers []byte // encoded, and not yet written
+	answers []byte     // encoded, and not yet written; takes no further answer at writeBytes
+	room    *sync.Cond // signals that "answers" was emptied, or that the connection has ended
 }
 
 // idleMax limits how many idle goroutines are kept for later queries. They answer sooner than new
@@ -87,7 +89,12 @@ func (s *Server) acceptQueries(l net.Listener) {
 	life, end := context.WithCancel(context.Background())
 	defer end()
 	q := &queryServer{s: s, life: life, conn: conn, runs: make(chan *queryRun), running: map[uint64]*query{}}
-	q.sender = pipeline.NewSender(q.send)
+	q.sender, q.places, q.room = pipeline.NewSender(q.send), newPlaces(q.isBackedUp), sync.NewCond(&q.mu)
+	context.AfterFunc(life, func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.room.Broadcast()
+	})
 	go q.sender.Run(life.Done())
 	in := bufio.NewReaderSize(conn, laneBufferBytes)
 	for {
@@ -204,18 +211,22 @@ func (q *queryServer) worker(b *queryRun) {
 }
 
 func (b *queryRun) run() {
-	for first := true; ; first = false {
+	for first := true; int(b.next.Load()) < len(b.queries); first = false {
+		taken := b.s.places.take(b.s.life.Done())
+		if taken == nil {
+			return
+		}
 		i := int(b.next.Add(1)) - 1
 		if first {
 			b.ready.Store(false)
 		}
-		if i >= len(b.queries) {
-			return
-		}
 		if i+1 < len(b.queries) && !b.ready.Swap(true) {
 			b.start()
 		}
-		b.s.answer(b.queries[i])
+		if i < len(b.queries) {
+			b.s.answer(b.queries[i])
+		}
+		taken.leave()
 	}
 }
 
@@ -227,6 +238,13 @@ func (q *queryServer) answer(n *query) {
 	}
 	n.cancel() // releases what the machine has derived from the context
 	q.mu.Lock()
+	for len(q.answers) >= writeBytes {
+		if q.life.Err() != nil {
+			q.mu.Unlock()
+			return
+		}
+		q.room.Wait()
+	}
 	delete(q.running, n.id)
 	alone := len(q.running) == 0
 	first := len(q.answers) == 0
@@ -237,11 +255,18 @@ func (q *queryServer) answer(n *query) {
 	}
 }
 
+func (q *queryServer) isBackedUp() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.answers) >= writeBytes
+}
+
 // send writes the waiting answers with one system call.
 func (q *queryServer) send(bool) {
 	q.mu.Lock()
 	b := q.answers
 	q.answers = q.spare
+	q.room.Broadcast()
 	q.mu.Unlock()
 	q.spare = write(q.conn, b)
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/portion"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 
@@ -36,6 +37,10 @@ type Server struct {
 
 	commands, queries fsm.Examples // set by Open
 
+	// Open also sets these. They decide in which portions a batch is executed.
+	durable     bool
+	resultBytes int
+
 	// state is locked by calls that must not overlap. A correct host never lets them overlap. The
 	// lock protects the machine from a faulty host.
 	state sync.Mutex
@@ -58,6 +63,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 	}
 	o, err := s.machine.Open(fsm.WithDir(ctx, r.GetDir()))
 	s.commands, s.queries = o.Commands, o.Queries
+	s.durable, s.resultBytes = o.Capabilities.Durable, int(r.GetResultBytes())
 	if s.events.Lane != nil {
 		go s.serveLane(s.events.Lane)
 	}
@@ -106,10 +112,16 @@ func (s *Server) serve(ctx context.Context, stream batches) error {
 			}
 		}
 		results = resultsFor(results, len(in.entries))
-		if err := s.execute(ctx, &in, results); err != nil {
+		sent := 0
+		err := s.execute(ctx, &in, results, func(n int) error {
+			part := results[sent:n]
+			sent = n
+			return sendResults(stream, resultsOut{batch: in.batch, results: part})
+		})
+		if err != nil {
 			return stream.SendMsg(&resultsOut{batch: in.batch, last: true, failure: encodeFailure(err)})
 		}
-		if err := sendResults(stream, in.batch, results); err != nil {
+		if err := sendResults(stream, resultsOut{batch: in.batch, results: results[sent:], last: true}); err != nil {
 			return err
 		}
 	}
@@ -126,15 +138,21 @@ func resultsFor(reused []fsm.Result, n int) []fsm.Result {
 	return reused[:n]
 }
 
-func (s *Server) execute(ctx context.Context, in *batchIn, results []fsm.Result) error {
+// execute runs a batch on the machine. A durable machine gets it whole, because it stores the batch
+// in one transaction.
+func (s *Server) execute(ctx context.Context, in *batchIn, results []fsm.Result, deliver portion.Deliver) error {
 	s.state.Lock()
 	defer s.state.Unlock()
-	return s.machine.Apply(ctx, fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host}, results)
+	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host}
+	if s.durable {
+		return s.machine.Apply(ctx, b, results)
+	}
+	return portion.Apply(ctx, s.machine, b, results, s.resultBytes, deliver)
 }
 
-// sendResults sends all results in as few messages as ChunkBytes allows.
-func sendResults(stream batches, batch uint64, results []fsm.Result) error {
-	out := resultsOut{batch: batch}
+// sendResults sends a reply in as few messages as ChunkBytes allows. It ignores the reply's field "bytes".
+func sendResults(stream batches, reply resultsOut) error {
+	out, results := resultsOut{batch: reply.batch}, reply.results
 	first := 0
 	for i := range results {
 		limitResult(&results[i])
@@ -148,7 +166,8 @@ func sendResults(stream batches, batch uint64, results []fsm.Result) error {
 		}
 		out.bytes += n
 	}
-	out.results, out.last = results[first:], true
+	reply.results, reply.bytes = results[first:], out.bytes
+	out = reply
 	return stream.SendMsg(&out)
 }
 

@@ -1,0 +1,64 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/portion"
+)
+
+// A short command can have a long result, and every replica makes it, also in a replay. This file
+// keeps the results of a batch from being in memory all at once. See package portion.
+
+// applyInPortions executes the applier's batch.
+func (a *applier) applyInPortions(b fsm.Batch) error {
+	if m, ok := a.machine.(portion.Streamer); ok {
+		return m.ApplyInPortions(a.ctx, b, a.batch.results, a.deliver)
+	}
+	// Each call would cost a transaction, or an exchange with a plugin that a wrapper hides.
+	if a.opened.Capabilities.Durable || a.opened.Process != nil {
+		return a.machine.Apply(a.ctx, b, a.batch.results)
+	}
+	return portion.Apply(a.ctx, a.machine, b, a.batch.results, a.limits.ResultBytes, a.deliver)
+}
+
+// durableCommandsMax limits the batches of a durable machine that is not fsm.Brief. Each batch costs such
+// a machine a sync, so portions as small as the others would make it many times slower.
+const durableCommandsMax = 512
+
+// weigh returns what a command adds to batch.weight. A durable machine stores a whole batch at once, so
+// the applier must end the batch before the results can get large.
+func (a *applier) weigh(command []byte) int {
+	if a.opened.Process != nil {
+		return 0 // its results arrive in portions
+	}
+	if m, ok := a.machine.(fsm.Brief); ok {
+		return portion.Weight(m, command, a.limits.ResultBytes)
+	}
+	return portion.CallBytes / durableCommandsMax
+}
+
+// deliver finishes the first n commands while the machine still executes the batch.
+//
+// It does not publish their position, because a plugin may show a batch to queries only at its end. So
+// a read that must see these commands waits for the end of the batch.
+func (a *applier) deliver(n int) error {
+	b := &a.batch
+	steps := b.doneSteps
+	for steps < len(b.steps) && b.steps[steps].result < n {
+		steps++
+	}
+	b.took = time.Since(b.began)
+	a.limitResults(n)
+	a.finish(b.steps[b.doneSteps:steps], true)
+	a.st.digests.add(b.entries[b.doneResults:n], b.results[b.doneResults:n])
+	b.doneResults, b.doneSteps = n, steps
+	return nil
+}
+
+// limitResults calls limitResult for those of the first n results that were not delivered.
+func (a *applier) limitResults(n int) {
+	for i := a.batch.doneResults; i < n; i++ {
+		a.limitResult(&a.batch.results[i])
+	}
+}
