@@ -48,7 +48,7 @@ func (sv *survey) self() service.NodeInfo {
 func (sv *survey) statusOf(ctx context.Context, info *service.GroupInfo) service.GroupStatus {
 	v := sv.views.get()
 	g := cmp.Or(v.byID[info.ID], &catalogue.Group{GroupInfo: *info})
-	return health.Group(v.state, g, sv.reportsOn(ctx, &g.GroupInfo))
+	return health.Group(v.state, g, sv.reportsOn(ctx, &g.GroupInfo), sv.others.gossip.roster(v).unseen()...)
 }
 
 // reportsOn asks all replicas of a group.

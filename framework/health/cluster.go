@@ -36,6 +36,7 @@ func (sv Survey) On(group engine.UUID) Reports {
 func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 	out := service.ClusterHealth{Cluster: s.Cluster, Level: s.FeatureLevel(), Nodes: []service.NodeHealth{}, Groups: []service.GroupSummary{}}
 	var problems []service.Problem
+	var away []engine.NodeID
 	nodes := map[engine.NodeID]*service.NodeHealth{}
 	for i := range s.Nodes {
 		n, a := &s.Nodes[i], sv[s.Nodes[i].ID]
@@ -43,11 +44,14 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 			ID: n.ID, Name: n.Name, Zone: n.Zone, Version: cmp.Or(a.Info.Version, n.Version), Reachable: a.Reached, Draining: n.Draining, NeededBy: []string{},
 		}
 		problems = append(problems, nodeProblems(n, &a)...)
+		if !a.Reached {
+			away = append(away, n.ID)
+		}
 	}
 	at := func(id engine.NodeID) *service.NodeHealth { return cmp.Or(nodes[id], new(service.NodeHealth)) }
 	for i := range s.Groups {
 		g := &s.Groups[i]
-		gs := Group(s, g, sv.On(g.ID))
+		gs := Group(s, g, sv.On(g.ID), away...)
 		out.Groups, problems = append(out.Groups, summary(s, &gs)), append(problems, gs.Health.Problems...)
 		at(gs.Leader).Leads++
 		for _, id := range g.Placed {

@@ -47,8 +47,9 @@ func isBetter(a, than *Report) bool {
 	return a.Membership.ID > than.Membership.ID
 }
 
-// Group judges a group and each of its replicas.
-func Group(s *catalogue.State, g *catalogue.Group, reports Reports) service.GroupStatus {
+// Group judges a group and each of its replicas. Its advice proposes no new replica on the nodes
+// that are known to be away.
+func Group(s *catalogue.State, g *catalogue.Group, reports Reports, away ...engine.NodeID) service.GroupStatus {
 	leader := reports.Best()
 	gs := service.GroupStatus{GroupInfo: g.GroupInfo, Term: leader.Status.Term, Leader: leader.Status.Leader, Membership: leader.Membership}
 	ids := slices.AppendSeq(slices.Clone(g.Placed), maps.Keys(reports))
@@ -71,7 +72,7 @@ func Group(s *catalogue.State, g *catalogue.Group, reports Reports) service.Grou
 	if h.Serves {
 		h.Survives = max(0, h.Working-quorum(h.Voters))
 	}
-	h.Problems, gs.Problems = groupProblems(s, g, &gs, &leader), []string{}
+	h.Problems, gs.Problems = groupProblems(s, g, &gs, &leader, away), []string{}
 	for _, p := range h.Problems {
 		gs.Problems = append(gs.Problems, p.Text)
 	}

@@ -26,7 +26,7 @@ type examination struct {
 	found []service.Problem
 }
 
-func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, leader *Report) []service.Problem {
+func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, leader *Report, away []engine.NodeID) []service.Problem {
 	e := &examination{s, g, gs, []service.Problem{}}
 	for i := range gs.Replicas {
 		if r := &gs.Replicas[i]; !e.isMoving(r) && e.checkMember(r) {
@@ -35,7 +35,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	}
 	e.checkHalted()
 	e.checkQuorum()
-	e.checkVoters()
+	e.checkVoters(away)
 	e.checkDigests(leader)
 	return e.found
 }
@@ -227,7 +227,7 @@ func (e *examination) checkQuorum() {
 	}
 }
 
-func (e *examination) checkVoters() {
+func (e *examination) checkVoters(away []engine.NodeID) {
 	h, name := &e.Health, e.state.NameOf
 	if m := e.group.Move; m != nil {
 		e.add(service.Warning, "moving", "", "%s", DescribeMove(e.state, m, e.GroupStatus))
@@ -244,12 +244,16 @@ func (e *examination) checkVoters() {
 	case learner >= 0:
 		advise(p, "; '%s' gives it one more", e.command("promote", name(e.Membership.Members[learner].ID)))
 	default:
-		var all []engine.NodeID
+		var present []engine.NodeID
 		for i := range e.state.Nodes {
-			all = append(all, e.state.Nodes[i].ID)
+			if id := e.state.Nodes[i].ID; !slices.Contains(away, id) {
+				present = append(present, id)
+			}
 		}
-		if spare := e.state.Spare(e.group, "", all); spare != "" {
+		if spare := e.state.Spare(e.group, "", present); spare != "" {
 			advise(p, "; run '%s', and then promote the learner", e.command("add-learner", name(spare)))
+		} else if spare := e.state.Spare(e.group, "", away); spare != "" {
+			advise(p, "; a node that could take a replica cannot be reached: start it, or run '%s' if it is gone for good", "diarchy node drain "+name(spare))
 		}
 	}
 }

@@ -123,3 +123,12 @@ func TestNoAdviceToUseANodeThatCannotHelp(t *testing.T) {
 		t.Errorf("with only a draining node to spare: %+v", h)
 	}
 }
+
+func TestNoReplicaIsAdvisedOnANodeThatIsDown(t *testing.T) {
+	s := state(2)
+	s.Groups[0].Replicas, s.Groups[0].Lost = 3, 1
+	p := Group(s, &s.Groups[0], reports("Lf"), "c", "d", "e").Health.Problems[0]
+	if p.Name != "too-few-voters" || p.Command != "diarchy node drain n3" {
+		t.Errorf("%+v", p)
+	}
+}
