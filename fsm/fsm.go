@@ -92,6 +92,12 @@ type Opened struct {
 	// the newest batch, nil if no batch is stored.
 	Host []byte
 
+	// Size, if set, returns the size of the state in bytes, and promises that the machine enforces
+	// Entry.Quota (see [Entry.CheckQuota]). The machine decides what it counts, but equal states
+	// must have equal sizes, so it cannot measure its memory or its files. The host calls Size after
+	// each batch, and never during Apply or Restore. It must be cheap.
+	Size func() int64 `json:"-"`
+
 	// Commands and Queries, if set, generate examples of what clients send. The tests of
 	// fsmtest and 'diarchy plugin verify' run these examples. Without examples the tests can
 	// only try random bytes. No node calls Commands or Queries.
@@ -153,6 +159,9 @@ type Entry struct {
 	Time int64
 	// Data is the command as the client sent it.
 	Data []byte
+	// Quota is the group's limit on the size of the state, in bytes; 0 for none. It is equal on all
+	// replicas. Only machines with Opened.Size heed it.
+	Quota int64
 }
 
 // A Result is the outcome of one command. Value and Err must be equal on all replicas.

@@ -172,6 +172,7 @@ func Checks() []Check {
 		{"ticks", "ticks are deterministic, and nothing stays due after a tick", checkTicks},
 		{"durable", "a durable machine that is opened again is in the state that its newest Batch.Host names", checkDurable},
 		{"frees-room", "FreesRoom takes any bytes and changes nothing", checkFreesRoom},
+		{"quota", "equal states have equal sizes, and a command that would grow the state beyond the quota is refused and changes nothing", checkQuota},
 		{"absent", "an optional method that is missing returns ErrUnsupported, and calling it does no harm", checkAbsent},
 		{"close", "Close may be called during a Query and a WriteTo, and both return", checkClose},
 	}

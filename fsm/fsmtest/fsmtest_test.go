@@ -33,6 +33,7 @@ var planted = map[string][]string{
 	"ticks":                    {"due-for-ever", "forgets-deadlines"},
 	"durable":                  {"not-stored", "host-not-stored", "restore-not-stored"},
 	"frees-room":               {"frees-room-writes", "frees-room-panics"},
+	"quota":                    {"quota-ignored", "quota-refuses-all", "quota-writes-first", "size-not-restored"},
 	"absent":                   {"restore-absent"},
 	"close":                    {"query-after-close", "write-hangs-on-close"},
 }
@@ -73,6 +74,9 @@ func TestCorrectMachinePasses(t *testing.T) {
 // durable.
 func runSample(t *testing.T, c Check, fault string, o Options) error {
 	factory := InProcess(func() fsm.Machine {
+		if c.Name == "quota" {
+			return &lastCommand{fault: fault}
+		}
 		s := newSample(fault)
 		s.durable = c.Name == "durable"
 		return s

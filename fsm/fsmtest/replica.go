@@ -16,6 +16,8 @@ type Replica struct {
 	// time that the next command or query gets. The test may advance it.
 	Index uint64
 	Time  time.Time
+	// Quota is the quota that the next command gets; 0 for none.
+	Quota int64
 
 	t testing.TB
 	m fsm.Machine
@@ -41,7 +43,7 @@ func (r *Replica) Propose(command string) (answer string, err error) {
 	r.t.Helper()
 	r.Index++
 	now, results := r.Time.UnixNano(), make([]fsm.Result, 1)
-	b := fsm.Batch{Time: now, Entries: []fsm.Entry{{Index: r.Index, Time: now, Data: []byte(command)}}}
+	b := fsm.Batch{Time: now, Entries: []fsm.Entry{{Index: r.Index, Time: now, Data: []byte(command), Quota: r.Quota}}}
 	if err := r.m.Apply(r.t.Context(), b, results); err != nil {
 		r.t.Fatalf("command %d, %q, lost the machine: %v", r.Index, command, err)
 	}

@@ -83,7 +83,8 @@ func (s *subject) applyAll(batches [][]fsm.Entry) ([]answer, error) {
 func (s *subject) applyRaw(entries []fsm.Entry) ([]fsm.Result, error) {
 	b := fsm.Batch{Entries: make([]fsm.Entry, len(entries))}
 	for i, e := range entries {
-		b.Entries[i] = fsm.Entry{Index: e.Index, Time: e.Time, Data: bytes.Clone(e.Data)}
+		e.Data = bytes.Clone(e.Data)
+		b.Entries[i] = e
 	}
 	last := entries[len(entries)-1]
 	b.Time, b.Host = last.Time, hostBytes(last.Index)

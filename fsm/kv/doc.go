@@ -16,6 +16,7 @@
 // with [fsm.Entry.Time], and a query with [fsm.Query.Time].
 //
 // Keys have 1 to [MaxKeyBytes] bytes and no NUL. Values have up to [MaxValueBytes].
+// Towards the group's quota, an item counts with its key, its value and [ItemOverhead].
 //
 // Each replica also keeps the newest changes, for watches (recent.go). These changes are not
 // part of the state.

@@ -17,8 +17,9 @@ type execution struct {
 	probe item // holds the key for look-ups
 	req   request
 	txn   txnRequest
-	undo  []change // changes of the current transaction
-	inTxn bool
+	// undo has the changes of the current command, if it may have to be undone.
+	undo     []change
+	undoable bool
 }
 
 // A change has what is needed to undo one write: the key, and the item that the key had before,
@@ -42,6 +43,15 @@ func (m *Machine) execute(e *fsm.Entry, out []byte) (_ []byte, refusal string) {
 		return out, "kv: " + fault
 	}
 	defer x.reset()
+	if e.Quota > 0 {
+		return m.withinQuota(e, out)
+	}
+	return m.perform(out)
+}
+
+// perform executes the decoded command.
+func (m *Machine) perform(out []byte) ([]byte, string) {
+	x := &m.exec
 	switch x.req.op {
 	case OpTxn:
 		return m.transact(out)
@@ -56,7 +66,7 @@ func (x *execution) reset() {
 	x.probe, x.req = item{}, request{}
 	x.txn.reset()
 	clear(x.undo)
-	x.undo = x.undo[:0]
+	x.undo, x.undoable = x.undo[:0], false
 }
 
 // operate executes any command that is not a transaction.
@@ -102,7 +112,7 @@ func (m *Machine) find(key []byte) *item {
 func (m *Machine) write(it *item) {
 	old := m.store.set(it)
 	m.recent.add(m.exec.index, Written, it)
-	if m.exec.inTxn {
+	if m.exec.undoable {
 		m.exec.undo = append(m.exec.undo, change{key: it.key, old: old})
 	}
 }
@@ -110,7 +120,7 @@ func (m *Machine) write(it *item) {
 func (m *Machine) erase(it *item) {
 	m.store.remove(it)
 	m.recent.add(m.exec.index, Deleted, it)
-	if m.exec.inTxn {
+	if m.exec.undoable {
 		m.exec.undo = append(m.exec.undo, change{key: it.key, old: it})
 	}
 }
@@ -174,7 +184,7 @@ func (m *Machine) extend(r *request, out []byte) ([]byte, string) {
 	}
 	it := old.extended(r.value, x.index)
 	m.write(it)
-	if x.inTxn && len(it.value) > cap(old.value) {
+	if x.undoable && len(it.value) > cap(old.value) {
 		// The value has moved. Undo from the copy, or a transaction would hold all its values twice.
 		same := *old
 		same.key, same.value = it.key, it.value[:len(old.value)]

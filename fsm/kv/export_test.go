@@ -30,9 +30,8 @@ func (b Budget) Used() int64 { return b.total.Load() }
 func UndoKeepsOldArray(m *Machine, key string) bool {
 	defer m.exec.reset()
 	old := m.find([]byte(key))
-	m.exec.inTxn = true
+	m.exec.undoable = true
 	m.extend(&request{key: old.key, value: []byte("x")}, nil)
-	m.exec.inTxn = false
 	kept := m.exec.undo[0].old
 	return &kept.value[0] == &old.value[0] || &kept.key[0] == &old.key[0]
 }

@@ -13,7 +13,7 @@ const (
 	Version = "1"
 )
 
-// Machine is the key-value machine. It supports digests and ticks.
+// Machine is the key-value machine. It supports digests, ticks and a quota.
 //
 // Apply holds mu for a whole batch, and queries hold it for reading. A snapshot is a
 // copy-on-write clone of the tree, so capturing a large state takes no longer than
@@ -52,6 +52,7 @@ func (m *Machine) Open(context.Context) (fsm.Opened, error) {
 		Name:         Name,
 		Version:      Version,
 		Capabilities: fsm.Capabilities{Digest: true, Ticks: true},
+		Size:         m.size,
 		Commands:     fsm.Draw(randomCommand),
 		Queries:      fsm.Draw(randomQuery),
 	}, nil

@@ -49,11 +49,12 @@ func (it *item) expired(now int64) bool { return it.expires != 0 && it.expires <
 
 // A store is the machine's whole state. Invariants: the tree "expiring" holds exactly those
 // items of byKey that have an expiry. sum is the sum of all items' hashes, so it depends only
-// on the state, not on the commands that led to it.
+// on the state, not on the commands that led to it. size is the sum of all items' sizes.
 type store struct {
 	byKey    *btree.BTreeG[*item]
 	expiring *btree.BTreeG[*item]
 	sum      uint64
+	size     int64
 }
 
 // treeDegree is a compromise. With a higher degree, the first write to a node after a
@@ -84,6 +85,7 @@ func (s *store) set(it *item) *item {
 	old, _ := s.byKey.ReplaceOrInsert(it)
 	s.unlink(old)
 	s.sum += it.sum
+	s.size += it.size()
 	if it.expires != 0 {
 		s.expiring.ReplaceOrInsert(it)
 	}
@@ -97,12 +99,13 @@ func (s *store) remove(probe *item) *item {
 	return old
 }
 
-// unlink removes a replaced item from the tree "expiring" and subtracts its hash from sum.
+// unlink removes a replaced item from the tree "expiring" and subtracts its hash and its size.
 func (s *store) unlink(old *item) {
 	if old == nil {
 		return
 	}
 	s.sum -= old.sum
+	s.size -= old.size()
 	if old.expires != 0 {
 		s.expiring.Delete(old)
 	}

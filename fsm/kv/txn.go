@@ -26,8 +26,7 @@ func (m *Machine) transact(out []byte) ([]byte, string) {
 	out = binary.AppendUvarint(out, uint64(len(ops)))
 
 	changes := len(m.recent.changes)
-	x.inTxn = true
-	defer func() { x.inTxn = false }()
+	x.undoable = true
 	for i := range ops {
 		var refusal string
 		out, refusal = m.operate(&ops[i], out)
@@ -79,7 +78,7 @@ func (g *Guard) holds(it *item) bool {
 	}
 }
 
-// undoAll reverts the writes of the current transaction, newest first.
+// undoAll reverts the writes of the current command, newest first.
 func (m *Machine) undoAll() {
 	x := &m.exec
 	for i := len(x.undo) - 1; i >= 0; i-- {

@@ -85,8 +85,11 @@ type Capabilities struct {
 	Durable bool                   `protobuf:"varint,2,opt,name=durable,proto3" json:"durable,omitempty"`
 	Ticks   bool                   `protobuf:"varint,3,opt,name=ticks,proto3" json:"ticks,omitempty"`
 	// commands and queries: the machine supports Examples for them.
-	Commands      bool `protobuf:"varint,4,opt,name=commands,proto3" json:"commands,omitempty"`
-	Queries       bool `protobuf:"varint,5,opt,name=queries,proto3" json:"queries,omitempty"`
+	Commands bool `protobuf:"varint,4,opt,name=commands,proto3" json:"commands,omitempty"`
+	Queries  bool `protobuf:"varint,5,opt,name=queries,proto3" json:"queries,omitempty"`
+	// quota: the machine enforces Entry.quota, and reports the size of its state in each
+	// field state_bytes.
+	Quota         bool `protobuf:"varint,6,opt,name=quota,proto3" json:"quota,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -152,6 +155,13 @@ func (x *Capabilities) GetCommands() bool {
 func (x *Capabilities) GetQueries() bool {
 	if x != nil {
 		return x.Queries
+	}
+	return false
+}
+
+func (x *Capabilities) GetQuota() bool {
+	if x != nil {
+		return x.Quota
 	}
 	return false
 }
@@ -233,7 +243,8 @@ type OpenReply struct {
 	Lane bool `protobuf:"varint,6,opt,name=lane,proto3" json:"lane,omitempty"`
 	// lane_queries: the host may connect to the lane a second time, and send queries there
 	// in the same way. The machine answers them in any order.
-	LaneQueries   bool `protobuf:"varint,7,opt,name=lane_queries,json=laneQueries,proto3" json:"lane_queries,omitempty"`
+	LaneQueries   bool  `protobuf:"varint,7,opt,name=lane_queries,json=laneQueries,proto3" json:"lane_queries,omitempty"`
+	StateBytes    int64 `protobuf:"varint,8,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -317,11 +328,20 @@ func (x *OpenReply) GetLaneQueries() bool {
 	return false
 }
 
+func (x *OpenReply) GetStateBytes() int64 {
+	if x != nil {
+		return x.StateBytes
+	}
+	return 0
+}
+
 type Entry struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Time          int64                  `protobuf:"fixed64,2,opt,name=time,proto3" json:"time,omitempty"`
-	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Time  int64                  `protobuf:"fixed64,2,opt,name=time,proto3" json:"time,omitempty"`
+	Data  []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// quota limits the size of the state, in bytes; 0 for none.
+	Quota         int64 `protobuf:"varint,4,opt,name=quota,proto3" json:"quota,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -375,6 +395,13 @@ func (x *Entry) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *Entry) GetQuota() int64 {
+	if x != nil {
+		return x.Quota
+	}
+	return 0
 }
 
 // ApplyRequest is a batch or a part of one. A batch of more than 1 MiB is sent in
@@ -527,7 +554,9 @@ type ApplyReply struct {
 	Results []*Result              `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`
 	Last    bool                   `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	// failure: the machine is lost, and this is the last message on the stream.
-	Failure       *Failure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure *Failure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
+	// state_bytes is the size of the state after the batch. Only the last message has it.
+	StateBytes    int64 `protobuf:"varint,5,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -588,6 +617,13 @@ func (x *ApplyReply) GetFailure() *Failure {
 		return x.Failure
 	}
 	return nil
+}
+
+func (x *ApplyReply) GetStateBytes() int64 {
+	if x != nil {
+		return x.StateBytes
+	}
+	return 0
 }
 
 type QueryRequest struct {
@@ -1013,6 +1049,7 @@ func (x *RestoreRequest) GetAbort() string {
 type RestoreReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Failure       *Failure               `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	StateBytes    int64                  `protobuf:"varint,2,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1052,6 +1089,13 @@ func (x *RestoreReply) GetFailure() *Failure {
 		return x.Failure
 	}
 	return nil
+}
+
+func (x *RestoreReply) GetStateBytes() int64 {
+	if x != nil {
+		return x.StateBytes
+	}
+	return 0
 }
 
 type DigestRequest struct {
@@ -1506,17 +1550,18 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x17plugins/fsmpb/fsm.proto\x12\x11diarchy.plugin.v1\"E\n" +
 	"\aFailure\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\bR\vunsupported\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\x8c\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xa2\x01\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
 	"\x05ticks\x18\x03 \x01(\bR\x05ticks\x12\x1a\n" +
 	"\bcommands\x18\x04 \x01(\bR\bcommands\x12\x18\n" +
-	"\aqueries\x18\x05 \x01(\bR\aqueries\"g\n" +
+	"\aqueries\x18\x05 \x01(\bR\aqueries\x12\x14\n" +
+	"\x05quota\x18\x06 \x01(\bR\x05quota\"g\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
-	"\fresult_bytes\x18\x03 \x01(\x03R\vresultBytes\"\xff\x01\n" +
+	"\fresult_bytes\x18\x03 \x01(\x03R\vresultBytes\"\xa0\x02\n" +
 	"\tOpenReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12C\n" +
@@ -1524,11 +1569,14 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x04host\x18\x04 \x01(\fR\x04host\x124\n" +
 	"\afailure\x18\x05 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\x12\x12\n" +
 	"\x04lane\x18\x06 \x01(\bR\x04lane\x12!\n" +
-	"\flane_queries\x18\a \x01(\bR\vlaneQueries\"E\n" +
+	"\flane_queries\x18\a \x01(\bR\vlaneQueries\x12\x1f\n" +
+	"\vstate_bytes\x18\b \x01(\x03R\n" +
+	"stateBytes\"[\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x10R\x04time\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"\x94\x01\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
+	"\x05quota\x18\x04 \x01(\x03R\x05quota\"\x94\x01\n" +
 	"\fApplyRequest\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x122\n" +
 	"\aentries\x18\x02 \x03(\v2\x18.diarchy.plugin.v1.EntryR\aentries\x12\x12\n" +
@@ -1538,13 +1586,15 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06Result\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x10\n" +
 	"\x03err\x18\x02 \x01(\fR\x03err\x12\x10\n" +
-	"\x03due\x18\x03 \x01(\x10R\x03due\"\xa1\x01\n" +
+	"\x03due\x18\x03 \x01(\x10R\x03due\"\xc2\x01\n" +
 	"\n" +
 	"ApplyReply\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x123\n" +
 	"\aresults\x18\x02 \x03(\v2\x19.diarchy.plugin.v1.ResultR\aresults\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04last\x124\n" +
-	"\afailure\x18\x04 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"t\n" +
+	"\afailure\x18\x04 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\x12\x1f\n" +
+	"\vstate_bytes\x18\x05 \x01(\x03R\n" +
+	"stateBytes\"t\n" +
 	"\fQueryRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
@@ -1575,9 +1625,11 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05chunk\x18\x02 \x01(\fR\x05chunk\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\bR\x03end\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x14\n" +
-	"\x05abort\x18\x05 \x01(\tR\x05abort\"D\n" +
+	"\x05abort\x18\x05 \x01(\tR\x05abort\"e\n" +
 	"\fRestoreReply\x124\n" +
-	"\afailure\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x0f\n" +
+	"\afailure\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\x12\x1f\n" +
+	"\vstate_bytes\x18\x02 \x01(\x03R\n" +
+	"stateBytes\"\x0f\n" +
 	"\rDigestRequest\"[\n" +
 	"\vDigestReply\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x124\n" +

@@ -46,6 +46,8 @@ type Client struct {
 	out    batchOut
 	in     resultsIn
 	closed atomic.Bool
+	// size is the size of the machine's state, from the newest reply that can change it.
+	size atomic.Int64
 	// queries sends queries over a second lane. It is nil if queries use gRPC.
 	queries *queries
 	// calls limits the queries over gRPC, whose answers the plugin queues without a limit.
@@ -117,8 +119,12 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 		}
 		c.queries = newQueries(c, conn)
 	}
+	var size func() int64
+	if c.size.Store(r.GetStateBytes()); r.GetCapabilities().GetQuota() {
+		size = c.size.Load
+	}
 	return fsm.Opened{
-		Name: r.GetName(), Version: r.GetVersion(), Host: r.GetHost(),
+		Name: r.GetName(), Version: r.GetVersion(), Host: r.GetHost(), Size: size,
 		Commands: c.examples(r.GetCapabilities().GetCommands(), false),
 		Queries:  c.examples(r.GetCapabilities().GetQueries(), true),
 		Capabilities: fsm.Capabilities{
@@ -257,6 +263,7 @@ func (c *Client) finish(results []fsm.Result, deliver portion.Deliver) error {
 	if c.in.filled != len(results) {
 		return c.lost(fmt.Errorf("apply: %d results, expected %d", c.in.filled, len(results)))
 	}
+	c.size.Store(c.in.state)
 	c.in = resultsIn{}
 	return nil
 }

@@ -25,11 +25,13 @@ const (
 	entryIndex = 1<<3 | tagVarint
 	entryTime  = 2<<3 | tagFixed64
 	entryData  = 3<<3 | tagBytes
+	entryQuota = 4<<3 | tagVarint
 
 	replyBatch   = 1<<3 | tagVarint
 	replyResults = 2<<3 | tagBytes
 	replyLast    = 3<<3 | tagVarint
 	replyFailure = 4<<3 | tagBytes
+	replyState   = 5<<3 | tagVarint
 
 	resultValue = 1<<3 | tagBytes
 	resultErr   = 2<<3 | tagBytes
@@ -65,6 +67,7 @@ func (f *batchOut) appendTo(b []byte) []byte {
 		b = appendVarintField(b, entryIndex, e.Index)
 		b = appendFixedField(b, entryTime, e.Time)
 		b = appendBytesField(b, entryData, e.Data)
+		b = appendVarintField(b, entryQuota, uint64(e.Quota))
 	}
 	if f.last {
 		b = append(b, requestLast, 1)
@@ -75,7 +78,7 @@ func (f *batchOut) appendTo(b []byte) []byte {
 }
 
 func sizeEntry(e *fsm.Entry) int {
-	return sizeVarintField(e.Index) + sizeFixedField(e.Time) + sizeBytesField(len(e.Data))
+	return sizeVarintField(e.Index) + sizeFixedField(e.Time) + sizeBytesField(len(e.Data)) + sizeVarintField(uint64(e.Quota))
 }
 
 // resultsOut encodes an ApplyReply.
@@ -84,11 +87,12 @@ type resultsOut struct {
 	results []fsm.Result
 	last    bool
 	failure []byte // an encoded Failure
+	state   int64  // size of the machine's state
 	bytes   int    // size of the results, encoded as fields
 }
 
 func (f *resultsOut) size() int {
-	n := f.bytes + sizeVarintField(f.batch) + sizeBytesField(len(f.failure))
+	n := f.bytes + sizeVarintField(f.batch) + sizeBytesField(len(f.failure)) + sizeVarintField(uint64(f.state))
 	if f.last {
 		n += 2
 	}
@@ -108,7 +112,8 @@ func (f *resultsOut) appendTo(b []byte) []byte {
 	if f.last {
 		b = append(b, replyLast, 1)
 	}
-	return appendBytesField(b, replyFailure, f.failure)
+	b = appendBytesField(b, replyFailure, f.failure)
+	return appendVarintField(b, replyState, uint64(f.state))
 }
 
 func sizeResult(r *fsm.Result) int {
@@ -219,6 +224,8 @@ func decodeEntry(b []byte) (e fsm.Entry, err error) {
 			e.Time = int64(v.num)
 		case entryData:
 			e.Data = v.bytes
+		case entryQuota:
+			e.Quota = int64(v.num)
 		}
 	}
 	return e, nil
@@ -232,6 +239,7 @@ type resultsIn struct {
 	filled  int
 	last    bool
 	failure *fsmpb.Failure
+	state   int64
 }
 
 var errTooMany = errors.New("more results than commands")
@@ -249,6 +257,8 @@ func (f *resultsIn) fill(data mem.BufferSlice) error {
 			return decodeResult(v.bytes, &f.results[f.filled-1])
 		case replyLast:
 			f.last = v.num != 0
+		case replyState:
+			f.state = int64(v.num)
 		case replyFailure:
 			f.failure = new(fsmpb.Failure)
 			return proto.Unmarshal(v.bytes, f.failure)

@@ -36,6 +36,7 @@ type Server struct {
 	events  Events
 
 	commands, queries fsm.Examples // set by Open
+	size              func() int64 // likewise
 
 	// Open also sets these. They decide in which portions a batch is executed.
 	durable     bool
@@ -62,18 +63,28 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 		l.SetLimits(int(r.GetCommandBytes()), int(r.GetResultBytes()))
 	}
 	o, err := s.machine.Open(fsm.WithDir(ctx, r.GetDir()))
-	s.commands, s.queries = o.Commands, o.Queries
+	s.commands, s.queries, s.size = o.Commands, o.Queries, o.Size
 	s.durable, s.resultBytes = o.Capabilities.Durable, int(r.GetResultBytes())
 	if s.events.Lane != nil {
 		go s.serveLane(s.events.Lane)
 	}
 	return &fsmpb.OpenReply{
 		Name: o.Name, Version: o.Version, Host: o.Host, Failure: failureOf(err), Lane: s.events.Lane != nil, LaneQueries: s.events.Lane != nil,
+		StateBytes: s.stateBytes(err),
 		Capabilities: &fsmpb.Capabilities{
 			Digest: o.Capabilities.Digest, Durable: o.Capabilities.Durable, Ticks: o.Capabilities.Ticks,
-			Commands: o.Commands != nil, Queries: o.Queries != nil,
+			Commands: o.Commands != nil, Queries: o.Queries != nil, Quota: o.Size != nil,
 		},
 	}, nil
+}
+
+// stateBytes returns the size of the state after a call that has returned err. The caller holds the
+// lock "state".
+func (s *Server) stateBytes(err error) int64 {
+	if err != nil || s.size == nil {
+		return 0
+	}
+	return s.size()
 }
 
 // Apply implements the service.
@@ -113,7 +124,7 @@ func (s *Server) serve(ctx context.Context, stream batches) error {
 		}
 		results = resultsFor(results, len(in.entries))
 		sent := 0
-		err := s.execute(ctx, &in, results, func(n int) error {
+		size, err := s.execute(ctx, &in, results, func(n int) error {
 			part := results[sent:n]
 			sent = n
 			return sendResults(stream, resultsOut{batch: in.batch, results: part})
@@ -121,7 +132,7 @@ func (s *Server) serve(ctx context.Context, stream batches) error {
 		if err != nil {
 			return stream.SendMsg(&resultsOut{batch: in.batch, last: true, failure: encodeFailure(err)})
 		}
-		if err := sendResults(stream, resultsOut{batch: in.batch, results: results[sent:], last: true}); err != nil {
+		if err := sendResults(stream, resultsOut{batch: in.batch, results: results[sent:], last: true, state: size}); err != nil {
 			return err
 		}
 	}
@@ -138,16 +149,18 @@ func resultsFor(reused []fsm.Result, n int) []fsm.Result {
 	return reused[:n]
 }
 
-// execute runs a batch on the machine. A durable machine gets it whole, because it stores the batch
-// in one transaction.
-func (s *Server) execute(ctx context.Context, in *batchIn, results []fsm.Result, deliver portion.Deliver) error {
+// execute runs a batch on the machine, and returns the size of its state. A durable machine gets the
+// batch whole, because it stores it in one transaction.
+func (s *Server) execute(ctx context.Context, in *batchIn, results []fsm.Result, deliver portion.Deliver) (size int64, err error) {
 	s.state.Lock()
 	defer s.state.Unlock()
 	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host}
 	if s.durable {
-		return s.machine.Apply(ctx, b, results)
+		err = s.machine.Apply(ctx, b, results)
+	} else {
+		err = portion.Apply(ctx, s.machine, b, results, s.resultBytes, deliver)
 	}
-	return portion.Apply(ctx, s.machine, b, results, s.resultBytes, deliver)
+	return s.stateBytes(err), err
 }
 
 // sendResults sends a reply in as few messages as ChunkBytes allows. It ignores the reply's field "bytes".
@@ -240,13 +253,14 @@ func (s *Server) Restore(stream grpc.ClientStreamingServer[fsmpb.RestoreRequest,
 	r := &chunkReader{next: stream.Recv}
 	s.state.Lock()
 	err = s.machine.Restore(stream.Context(), info, r)
+	size := s.stateBytes(err)
 	s.state.Unlock()
 	if err == nil {
 		// The machine may have stopped reading before the end of the snapshot. Read the rest, so that
 		// damage in the rest is detected.
 		_, err = io.Copy(io.Discard, r)
 	}
-	return stream.SendAndClose(&fsmpb.RestoreReply{Failure: failureOf(err)})
+	return stream.SendAndClose(&fsmpb.RestoreReply{Failure: failureOf(err), StateBytes: size})
 }
 
 // Digest implements the service.

@@ -96,6 +96,7 @@ func (c *Client) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader
 	case err != nil:
 		return c.failed(ctx, "restore", err)
 	}
+	c.size.Store(reply.GetStateBytes())
 	return errorOf(reply.GetFailure())
 }
 
