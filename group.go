@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // GroupSpec describes a group. Name must be set. Fields that are left out take the settings
@@ -20,8 +21,21 @@ import (
 type GroupSpec = service.GroupSpec
 
 // ErrRefused means that the state machine executed a command and refused it. The error's
-// message comes from the machine.
+// message comes from the machine. If the group's quota is the reason, the error also matches
+// [fsm.ErrOverQuota].
 var ErrRefused = &engine.Error{Code: codeRefused, Happened: engine.Yes, Message: "the machine refused the command"}
+
+// refused returns the error for a refusal by the machine.
+func refused(text string) error {
+	if fsm.IsOverQuota(text) {
+		return overQuota{ErrRefused.Because("%s", text)}
+	}
+	return ErrRefused.Because("%s", text)
+}
+
+type overQuota struct{ error }
+
+func (e overQuota) Unwrap() []error { return []error{e.error, fsm.ErrOverQuota} }
 
 // Group is a handle on a group whose machine takes commands of type C and answers them with
 // type R. If the machine embeds [fsm.Typed], use the same C and R. Commands and answers are

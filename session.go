@@ -57,7 +57,7 @@ func (g *group) propose(ctx context.Context, command []byte) ([]byte, error) {
 			}
 		}
 		if err == nil && r.Err != "" {
-			err = ErrRefused.Because("%s", r.Err)
+			err = refused(r.Err)
 		}
 		return r.Value, err
 	}

@@ -18,6 +18,10 @@ func (c *Client) Groups(ctx context.Context) ([]*pb.GroupInfo, error) {
 // CreateGroup makes a group. If the answer is lost, the group may exist.
 func (c *Client) CreateGroup(ctx context.Context, spec *pb.GroupSpec) (*pb.GroupInfo, error) {
 	res, err := unary(ctx, c, false, &pb.CreateGroupRequest{Spec: spec}, pb.DiarchyClient.CreateGroup)
+	if err == nil && spec.GetQuota() != 0 && res.GetGroup().GetSpec().GetQuota() == 0 {
+		return res.GetGroup(), &Error{Code: pb.CodeUnsupported, Happened: Yes,
+			Message: "the group exists now, but has no quota: the node that answered runs an earlier release; upgrade the cluster, then run 'diarchy group quota'"}
+	}
 	return res.GetGroup(), err
 }
 
@@ -142,6 +146,13 @@ func (g *Group) Replace(ctx context.Context, oldNode, newNode string, force bool
 // empty, any node will do.
 func (g *Group) PlaceLeader(ctx context.Context, node, zone string) error {
 	_, err := unary(ctx, g.c, true, &pb.PlaceLeaderRequest{Group: g.name, Node: node, Zone: zone}, pb.DiarchyClient.PlaceLeader)
+	return err
+}
+
+// SetQuota limits the size of the group's state, in bytes; 0 removes the limit. Afterwards, commands
+// that would grow the state beyond it fail with ErrOverQuota. A retry is safe.
+func (g *Group) SetQuota(ctx context.Context, bytes int64) error {
+	_, err := unary(ctx, g.c, true, &pb.SetQuotaRequest{Group: g.name, Quota: bytes}, pb.DiarchyClient.SetQuota)
 	return err
 }
 

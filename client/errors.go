@@ -57,10 +57,11 @@ func (e *Error) Error() string {
 // Unwrap returns the cause, such as context.DeadlineExceeded.
 func (e *Error) Unwrap() error { return e.cause }
 
-// Is compares codes, so that errors.Is finds the sentinels below.
+// Is compares codes, so that errors.Is finds the sentinels below. ErrOverQuota is a kind of
+// ErrRefused.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
-	return ok && t.Code == e.Code
+	return ok && (t.Code == e.Code || t.Code == pb.CodeRefused && e.Code == pb.CodeOverQuota)
 }
 
 // As converts the error to one of the types below if its code matches.
@@ -130,6 +131,7 @@ var (
 	ErrUnsupported    = &Error{Code: pb.CodeUnsupported}
 	ErrConflict       = &Error{Code: pb.CodeConflict}
 	ErrRefused        = &Error{Code: pb.CodeRefused, Happened: Yes}
+	ErrOverQuota      = &Error{Code: pb.CodeOverQuota, Happened: Yes}
 	ErrDenied         = &Error{Code: pb.CodeDenied}
 	ErrUnavailable    = &Error{Code: pb.CodeUnavailable}
 	ErrClosed         = &Error{Code: pb.CodeClosed}

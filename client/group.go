@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // Token names a state of a group: the number of a command, and the history that it belongs to.
@@ -165,7 +166,11 @@ func resultOf(ans answer, e *Error) (Result, error) {
 	}
 	res := Result{Token: ans.token, Value: ans.value, Duplicate: ans.duplicate}
 	if ans.refusal != "" {
-		return res, &Error{Code: pb.CodeRefused, Happened: Yes, Message: ans.refusal, Index: ans.token.Number}
+		code := pb.CodeRefused
+		if fsm.IsOverQuota(ans.refusal) {
+			code = pb.CodeOverQuota
+		}
+		return res, &Error{Code: code, Happened: Yes, Message: ans.refusal, Index: ans.token.Number}
 	}
 	return res, nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // CheckSpec validates a group before anything starts: names, ranges, engine, durability,
@@ -56,6 +57,9 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 	if g := n.views.get().byName[spec.Name]; g != nil {
 		if what, h, w := catalogue.Difference(g.GroupSpec, spec); what != "" {
 			return service.GroupInfo{}, n.router.clientError(engine.ErrConflict.Because("there is a group %q already, where %s is %v and not %v: choose another name, or destroy that group first", spec.Name, what, h, w))
+		}
+		if spec.Quota != 0 && spec.Quota != g.Quota {
+			return service.GroupInfo{}, engine.ErrGroupExists.Because("there is a group %q already, with another quota: 'diarchy group quota' changes that", spec.Name)
 		}
 	}
 	if err := n.checkLevelOf(spec); err != nil {
@@ -123,10 +127,16 @@ func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.
 	return info, nil
 }
 
-// checkLevelOf refuses a new group with options that nodes of earlier releases do not know.
+// checkLevelOf refuses a new group with settings that nodes of earlier releases do not know.
 func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 	v, check := n.views.get(), n.cfg.Engines[spec.Engine].CheckConfig
-	if check == nil || v.byName[spec.Name] != nil {
+	if v.byName[spec.Name] != nil {
+		return nil
+	}
+	if err := v.needsLevel("a quota", level.Quotas); err != nil && spec.Quota != 0 {
+		return err
+	}
+	if check == nil {
 		return nil
 	}
 	err := check(engine.Config{
@@ -189,6 +199,10 @@ func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.Grou
 					n.log.Warn("a group runs another version of its machine than the configuration says: 'diarchy group upgrade' changes it",
 						"group", g.Name, "runs", g.Machine, "configured", want.Machine)
 					want.Machine = g.Machine
+				}
+				if want.Quota != 0 && want.Quota != g.Quota {
+					n.log.Warn("a group has another quota than the configuration says, which applies only to a new group: 'diarchy group quota' changes it",
+						"group", g.Name, "has", g.Quota, "configured", want.Quota)
 				}
 				err = catalogue.CheckSame(g.GroupSpec, want)
 			}

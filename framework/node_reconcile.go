@@ -206,6 +206,7 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *catalogueView, r 
 	}
 	if !g.System {
 		rc.announceUpgrade(ctx, r, g)
+		rc.reconcileQuota(ctx, r, g)
 	}
 }
 
@@ -292,7 +293,7 @@ func (rc *reconciler) announceGroup(ctx context.Context, v *catalogueView, r *ho
 		return
 	}
 	spec, members := info.GroupSpec, service.SortedIDs(memberIDs(status.Membership))
-	spec.Machine, spec.Nodes = info.OriginalMachine(), nil
+	spec.Machine, spec.Quota, spec.Nodes = info.OriginalMachine(), info.OriginalQuota(), nil
 	gone := slices.ContainsFunc(members, func(id engine.NodeID) bool {
 		return v.nodes[id] == nil || v.nodes[id].Draining || v.nodes[id].Former != ""
 	})

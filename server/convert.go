@@ -5,6 +5,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/specpb"
 )
@@ -114,8 +115,16 @@ func statusPB(st service.GroupStatus) *pb.GroupStatusResponse {
 				return &pb.Member{Node: string(m.ID), Suffrage: m.Suffrage.String()}
 			}),
 		},
-		Replicas: each(st.Replicas, replicaPB), Problems: st.Problems, Health: healthPB(st.Health),
+		Replicas: each(st.Replicas, replicaPB), Problems: st.Problems, Health: healthPB(st.Health), Usage: usagePB(health.UsageOf(&st)),
 	}
+}
+
+// usagePB returns nil if nothing is known.
+func usagePB(u service.Usage) *pb.Usage {
+	if u == (service.Usage{}) {
+		return nil
+	}
+	return &pb.Usage{Counted: u.Counted, Size: u.Size, Quota: u.Quota}
 }
 
 // healthPB returns nil for a group that has not been judged.

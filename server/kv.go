@@ -13,6 +13,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
@@ -103,7 +104,11 @@ func (s *Server) keyCommand(r *request, command []byte) (kv.Outcome, service.Rec
 
 // refused is the error for a command that the state machine refused.
 func refused(rec service.Receipt) error {
-	return &engine.Error{Code: pb.CodeRefused, Happened: engine.Yes, Message: rec.Err, Index: rec.Token.Number}
+	code := engine.Code(pb.CodeRefused)
+	if fsm.IsOverQuota(rec.Err) {
+		code = pb.CodeOverQuota
+	}
+	return &engine.Error{Code: code, Happened: engine.Yes, Message: rec.Err, Index: rec.Token.Number}
 }
 
 // notKV is the error if a group's answer shows that the group does not run the key-value

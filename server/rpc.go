@@ -51,6 +51,7 @@ var procedures = map[string]need{
 	pb.DiarchyFinishUpgradeProcedure: {admin, clusterData},
 	pb.DiarchyDrainNodeProcedure:     {admin, clusterData},
 	pb.DiarchyPlaceLeaderProcedure:   {admin, groupData},
+	pb.DiarchySetQuotaProcedure:      {admin, groupData},
 
 	pb.DiarchyListAccessProcedure:   {reader, clusterData},
 	pb.DiarchySetAccessProcedure:    {admin, clusterData},

@@ -76,3 +76,16 @@ func (p *rpc) PlaceLeader(ctx context.Context, m *pb.PlaceLeaderRequest) (*pb.Pl
 	}
 	return &pb.PlaceLeaderResponse{}, nil
 }
+
+func (p *rpc) SetQuota(ctx context.Context, m *pb.SetQuotaRequest) (*pb.SetQuotaResponse, error) {
+	quotas, err := serviceAs[service.Quotas](p, "set quotas")
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := p.shortContext(ctx)
+	defer cancel()
+	if err := quotas.SetQuota(ctx, m.Group, m.Quota); err != nil {
+		return nil, toConnect(err)
+	}
+	return &pb.SetQuotaResponse{}, nil
+}

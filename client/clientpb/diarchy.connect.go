@@ -104,6 +104,8 @@ const (
 	DiarchyDrainNodeProcedure = "/diarchy.v1.Diarchy/DrainNode"
 	// DiarchyPlaceLeaderProcedure is the fully-qualified name of the Diarchy's PlaceLeader RPC.
 	DiarchyPlaceLeaderProcedure = "/diarchy.v1.Diarchy/PlaceLeader"
+	// DiarchySetQuotaProcedure is the fully-qualified name of the Diarchy's SetQuota RPC.
+	DiarchySetQuotaProcedure = "/diarchy.v1.Diarchy/SetQuota"
 	// DiarchyListAccessProcedure is the fully-qualified name of the Diarchy's ListAccess RPC.
 	DiarchyListAccessProcedure = "/diarchy.v1.Diarchy/ListAccess"
 	// DiarchySetAccessProcedure is the fully-qualified name of the Diarchy's SetAccess RPC.
@@ -177,6 +179,8 @@ type DiarchyClient interface {
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
 	// PlaceLeader says where a group's leader should be.
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
+	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
+	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
 	// ListAccess lists the tokens and certificates with access rules.
 	ListAccess(context.Context, *ListAccessRequest) (*ListAccessResponse, error)
 	// SetAccess adds a token or certificate with its rules, or changes the rules of an
@@ -401,6 +405,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("PlaceLeader")),
 			connect.WithClientOptions(opts...),
 		),
+		setQuota: connect.NewClient[SetQuotaRequest, SetQuotaResponse](
+			httpClient,
+			baseURL+DiarchySetQuotaProcedure,
+			connect.WithSchema(diarchyMethods.ByName("SetQuota")),
+			connect.WithClientOptions(opts...),
+		),
 		listAccess: connect.NewClient[ListAccessRequest, ListAccessResponse](
 			httpClient,
 			baseURL+DiarchyListAccessProcedure,
@@ -458,6 +468,7 @@ type diarchyClient struct {
 	finishUpgrade    *connect.Client[FinishUpgradeRequest, FinishUpgradeResponse]
 	drainNode        *connect.Client[DrainNodeRequest, DrainNodeResponse]
 	placeLeader      *connect.Client[PlaceLeaderRequest, PlaceLeaderResponse]
+	setQuota         *connect.Client[SetQuotaRequest, SetQuotaResponse]
 	listAccess       *connect.Client[ListAccessRequest, ListAccessResponse]
 	setAccess        *connect.Client[SetAccessRequest, SetAccessResponse]
 	removeAccess     *connect.Client[RemoveAccessRequest, RemoveAccessResponse]
@@ -753,6 +764,15 @@ func (c *diarchyClient) PlaceLeader(ctx context.Context, req *PlaceLeaderRequest
 	return nil, err
 }
 
+// SetQuota calls diarchy.v1.Diarchy.SetQuota.
+func (c *diarchyClient) SetQuota(ctx context.Context, req *SetQuotaRequest) (*SetQuotaResponse, error) {
+	response, err := c.setQuota.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // ListAccess calls diarchy.v1.Diarchy.ListAccess.
 func (c *diarchyClient) ListAccess(ctx context.Context, req *ListAccessRequest) (*ListAccessResponse, error) {
 	response, err := c.listAccess.CallUnary(ctx, connect.NewRequest(req))
@@ -845,6 +865,8 @@ type DiarchyHandler interface {
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
 	// PlaceLeader says where a group's leader should be.
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
+	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
+	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
 	// ListAccess lists the tokens and certificates with access rules.
 	ListAccess(context.Context, *ListAccessRequest) (*ListAccessResponse, error)
 	// SetAccess adds a token or certificate with its rules, or changes the rules of an
@@ -1065,6 +1087,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("PlaceLeader")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchySetQuotaHandler := connect.NewUnaryHandlerSimple(
+		DiarchySetQuotaProcedure,
+		svc.SetQuota,
+		connect.WithSchema(diarchyMethods.ByName("SetQuota")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchyListAccessHandler := connect.NewUnaryHandlerSimple(
 		DiarchyListAccessProcedure,
 		svc.ListAccess,
@@ -1153,6 +1181,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyDrainNodeHandler.ServeHTTP(w, r)
 		case DiarchyPlaceLeaderProcedure:
 			diarchyPlaceLeaderHandler.ServeHTTP(w, r)
+		case DiarchySetQuotaProcedure:
+			diarchySetQuotaHandler.ServeHTTP(w, r)
 		case DiarchyListAccessProcedure:
 			diarchyListAccessHandler.ServeHTTP(w, r)
 		case DiarchySetAccessProcedure:
@@ -1302,6 +1332,10 @@ func (UnimplementedDiarchyHandler) DrainNode(context.Context, *DrainNodeRequest)
 
 func (UnimplementedDiarchyHandler) PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.PlaceLeader is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetQuota is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) ListAccess(context.Context, *ListAccessRequest) (*ListAccessResponse, error) {

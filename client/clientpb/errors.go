@@ -80,6 +80,7 @@ const (
 	CodeInternal          = "internal"
 
 	CodeRefused          = "refused"
+	CodeOverQuota        = "over_quota"
 	CodeNotFound         = "not_found"
 	CodeUnauthenticated  = "unauthenticated"
 	CodeCrossOrigin      = "cross_origin"
@@ -162,6 +163,8 @@ var Table = []Row{
 
 	{CodeRefused, yes, connect.CodeFailedPrecondition, http.StatusUnprocessableEntity, 1, Return,
 		"The state machine executed the command and refused it; the message is the machine's. Nothing failed. Over gRPC this is the field `error` of the answer, not a status."},
+	{CodeOverQuota, yes, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Return,
+		"Like `refused`, because the command would grow the group's state beyond its quota. Nothing was changed. Delete data or run `diarchy group quota`, then send it as a new command. Over gRPC the field `error` begins with `over the group's quota:`."},
 	{CodeNotFound, no, connect.CodeNotFound, http.StatusNotFound, 1, Return,
 		"The key, path or method does not exist."},
 	{CodeUnauthenticated, no, connect.CodeUnauthenticated, http.StatusUnauthorized, 1, Return,

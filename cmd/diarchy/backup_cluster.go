@@ -91,6 +91,12 @@ func (c clusterClient) Upgrade(ctx context.Context, group, machine string) (serv
 	return service.UpgradeReport{Machine: machine}, nodeError(err)
 }
 
+func (c clusterClient) SetQuota(ctx context.Context, group string, bytes int64) error {
+	ctx, cancel := c.short(ctx)
+	defer cancel()
+	return nodeError(c.Group(group).SetQuota(ctx, bytes))
+}
+
 func (c clusterClient) Restore(ctx context.Context, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
 	rep, err := c.Group(group).Restore(ctx, r, client.RestoreOptions(o))
 	out := service.SnapshotReport{Number: rep.GetNumber(), Bytes: rep.GetBytes()}

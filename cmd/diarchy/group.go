@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/spf13/cobra"
 )
@@ -26,7 +27,8 @@ func groupCommand(io stdio) *cobra.Command {
 		changeCommand("promote", pb.ChangeOp_CHANGE_OP_PROMOTE, "Make a learner a voter, once it has caught up"),
 		changeCommand("demote", pb.ChangeOp_CHANGE_OP_DEMOTE, "Make a voter a learner"),
 		changeCommand("remove", pb.ChangeOp_CHANGE_OP_REMOVE, "Remove a node's replica from the group"),
-		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(), groupUpgradeCommand(), groupRebuildCommand(), groupResolveCommand(), groupRecoverCommand(), snapshotCommand(io),
+		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(), groupQuotaCommand(),
+		groupUpgradeCommand(), groupRebuildCommand(), groupResolveCommand(), groupRecoverCommand(), snapshotCommand(io),
 	))
 }
 
@@ -62,13 +64,14 @@ type groupRow struct {
 	Nodes       []string `json:"nodes"`
 	Incarnation uint32   `json:"incarnation"`
 	System      bool     `json:"system,omitempty"`
+	Quota       int64    `json:"quota,omitempty"`
 }
 
 func groupRowOf(g *pb.GroupInfo, names func(string) string) groupRow {
 	s := g.GetSpec()
 	r := groupRow{
 		Name: s.GetName(), ID: g.GetId(), Engine: s.GetEngine(), Machine: s.GetMachine(), Replicas: s.GetReplicas(),
-		Durability: s.GetDurability(), Incarnation: g.GetIncarnation(), System: g.GetSystem(), Nodes: []string{},
+		Durability: s.GetDurability(), Incarnation: g.GetIncarnation(), System: g.GetSystem(), Quota: s.GetQuota(), Nodes: []string{},
 	}
 	for _, n := range g.GetPlaced() {
 		r.Nodes = append(r.Nodes, names(n))
@@ -118,6 +121,7 @@ type statusRow struct {
 	Problems []string     `json:"problems"`
 	// Health is nil if the node that answered runs an earlier release.
 	Health *service.GroupHealth `json:"health,omitempty"`
+	Usage  service.Usage        `json:"usage,omitzero"`
 }
 
 type replicaRow struct {
@@ -149,7 +153,7 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 		s.Leader = names(a.GetLeader())
 	}
 	s.Problems = append(s.Problems, a.GetProblems()...)
-	s.Health = groupHealthOf(a.GetHealth())
+	s.Health, s.Usage = groupHealthOf(a.GetHealth()), usageOf(a)
 	for _, r := range a.GetReplicas() {
 		name := r.GetName()
 		if name == "" {
@@ -219,6 +223,11 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 		fmt.Fprintf(w, "voters that work: %s; the group survives %s\n", votersText(*h), survivesText(*h))
 	} else if h != nil {
 		fmt.Fprintf(w, "voters that work: %s; the group takes no commands\n", votersText(*h))
+	}
+	if u := s.Usage; u.Counted && u.Quota == 0 {
+		fmt.Fprintf(w, "state: %s, no quota\n", health.DescribeUsage(u))
+	} else if u.Counted {
+		fmt.Fprintf(w, "state: %s\n", health.DescribeUsage(u))
 	}
 	fmt.Fprintln(w)
 	rows := [][]string{}

@@ -13,12 +13,16 @@ import (
 
 func groupCreateCommand() *cobra.Command {
 	spec := &pb.GroupSpec{Limits: &pb.Limits{}}
+	var quota string
 	cmd := &cobra.Command{
 		Use: "create GROUP", Short: "Create a group",
 		Long:    "Create a group. Every node that gets a replica must have the state machine. Every node\nhas builtin:kv; plugin:NAME needs a plugin block of that name in the node's configuration.",
 		Example: "  diarchy group create cache --machine builtin:kv\n  diarchy group create cache --engine vsr --durability memory\n  diarchy group create orders --machine plugin:orders --replicas 5 --option log_store=boltdb", Args: exactly("GROUP"),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			spec.Name = args[0]
+			if spec.Quota, err = parseQuota(quota); err != nil {
+				return err
+			}
 			return call(cmd, func(ctx context.Context, t *target) error {
 				g, err := t.CreateGroup(ctx, spec)
 				if err != nil {
@@ -41,6 +45,7 @@ func groupCreateCommand() *cobra.Command {
 	f.StringToStringVar(&spec.Options, "option", nil, "a setting of the engine, KEY=VALUE; may be repeated")
 	f.Int64Var(&spec.Limits.CommandBytes, "command-bytes", 0, "maximum size of a command (default 1 MiB, at most 32 MiB)")
 	f.Int64Var(&spec.Limits.ResultBytes, "result-bytes", 0, "maximum size of a result (default: same as for commands, at least 1 MiB)")
+	f.StringVar(&quota, "quota", "none", "maximum size of the group's state, such as 2GiB; 'diarchy group quota' changes it")
 	complete(cmd, "engine", engineNames()...)
 	complete(cmd, "durability", "disk", "memory")
 	return cmd

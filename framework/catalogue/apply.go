@@ -34,6 +34,7 @@ const (
 	OpMove        Op = "move"        // ID, Move, Nodes: the group's Placed when the move was chosen
 	OpStage       Op = "stage"       // ID, Move, Stage
 	OpVote        Op = "vote"        // ID, Target, Cancel: an operator has promoted the replica; with Cancel, demoted it
+	OpQuota       Op = "quota"       // ID, Quota; QuotaAt, if the group has this quota already
 )
 
 // Command is one command, as JSON.
@@ -57,6 +58,8 @@ type Command struct {
 	Restored    *RestoredGrant     `json:"restored,omitempty"`
 	Move        *Move              `json:"move,omitempty"`
 	Stage       Stage              `json:"stage,omitempty"`
+	Quota       int64              `json:"quota,omitempty"`
+	QuotaAt     uint64             `json:"quota_at,omitempty"`
 }
 
 // Encode returns the command's bytes for the log.
@@ -106,6 +109,10 @@ func (s *State) apply(data []byte) (any, error) {
 	case OpMove, OpStage, OpVote:
 		if s.FeatureLevel() >= level.Moves {
 			return nil, s.applyMove(c)
+		}
+	case OpQuota:
+		if s.FeatureLevel() >= level.Quotas {
+			return nil, s.setQuota(c)
 		}
 	case OpGrant, OpRevoke:
 		if s.FeatureLevel() >= level.AccessRules {
@@ -203,6 +210,9 @@ func (s *State) create(c Command) (any, error) {
 		return nil, engine.ErrInvalid.Because("the cluster has not formed yet")
 	}
 	spec := c.Spec.WithDefaults()
+	if s.FeatureLevel() < level.Quotas {
+		spec.Quota = 0 // as on the replicas of earlier releases, which do not know the field
+	}
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}

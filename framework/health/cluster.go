@@ -75,6 +75,7 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 func summary(s *catalogue.State, gs *service.GroupStatus) service.GroupSummary {
 	out := service.GroupSummary{
 		ID: gs.ID, Name: gs.Name, Engine: gs.Engine, Machine: gs.Machine, Durability: gs.Durability, Leader: s.NameOf(gs.Leader), Health: gs.Health,
+		Usage: UsageOf(gs),
 	}
 	for i := range gs.Replicas {
 		r := &gs.Replicas[i]

@@ -37,6 +37,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkQuorum()
 	e.checkVoters(away)
 	e.checkDigests(leader)
+	e.checkQuota()
 	return e.found
 }
 

@@ -78,6 +78,7 @@ type shared struct {
 
 	progress      appliedProgress
 	state         machineState
+	usage         usage
 	due           atomic.Int64  // the earliest deadline that the machine waits for; 0 for none
 	snapshotBytes atomic.Int64  // bytes written so far of the current snapshot; -1 for none
 	snapshotSlot  chan struct{} // holds one token while a snapshot is written
@@ -104,6 +105,7 @@ type replicatedState struct {
 	active   activeMachine
 	sessions *sessionTable
 	digests  digests
+	quota    quota
 	// incarnation is the newest incarnation for which no jump of the numbers is due. It is 0 below
 	// level.NumbersJump.
 	incarnation uint32

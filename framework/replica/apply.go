@@ -122,7 +122,7 @@ func (a *applier) admit(h *header, data []byte) {
 	}
 	a.st.number = number
 	e := extend(&b.entries)
-	e.Index, e.Time, e.Data = number, a.st.time, data
+	e.Index, e.Time, e.Data, e.Quota = number, a.st.time, data, a.st.quota.bytes
 	if a.opened.Capabilities.Durable {
 		b.weight += a.weigh(data)
 	}
@@ -267,6 +267,9 @@ func (a *applier) answer(s *step, resultsKnown bool) (service.Receipt, error) {
 	case s.verdict == execute:
 		res := &a.batch.results[s.result]
 		r.Value, r.Err = bytes.Clone(res.Value), res.Err
+		if r.Err != "" && fsm.IsOverQuota(r.Err) {
+			a.metrics.overQuota.Inc()
+		}
 	}
 	return r, s.err
 }
@@ -295,6 +298,7 @@ func (a *applier) advanceTo(to engine.Position) {
 }
 
 func (a *applier) publish() {
+	a.publishUsage()
 	a.progress.set(a.at, a.st.number, a.st.time, a.history)
 	if a.at < a.replayTo || a.state.phase() != phaseReplaying {
 		return

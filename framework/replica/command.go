@@ -50,6 +50,7 @@ const (
 	controlRaiseLevel     control = 13 // body: uvarint feature level, from level.NumbersJump on also uvarint incarnation; proposed only if the cluster is at level.InSnapshots or higher
 	controlRestoreEmpty   control = 14 // like controlRestore, but refused if the group has executed a command; proposed only at level.RestoreEmpty or higher
 	controlRecovered      control = 15 // body: uvarint incarnation; see numbers.go; proposed only at level.NumbersJump or higher
+	controlQuota          control = 16 // body: see quota.append; proposed only at level.Quotas or higher
 )
 
 // header precedes the command in every entry.

@@ -88,6 +88,8 @@ func (a *applier) executeControl(h *header, data []byte, at engine.Position) (re
 		return nil, nil
 	case controlRaiseLevel:
 		return nil, a.raiseLevel(&d, at)
+	case controlQuota:
+		return nil, a.changeQuota(&d, at)
 	case controlRecovered:
 		incarnation := d.uvarint()
 		if d.bad {

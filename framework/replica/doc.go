@@ -39,6 +39,7 @@
 //     used session is removed. Its later commands are refused, never executed twice.
 //   - A result that is longer than the group allows: it becomes an error, and the
 //     command's effect stays.
+//   - The quota that a command is executed with (quota.go).
 //   - A restored backup. The entry has only the hash of the backup, and a replica that
 //     lacks the backup fetches it. Command numbers jump above all that were given out
 //     before (numbers.go), sessions end, and a new history begins.

@@ -49,6 +49,9 @@ type GroupConfig struct {
 	MachineName string
 	Machines    func(name string) (fsm.Factory, error)
 	Limits      service.Limits
+	// FirstQuota is the quota that the group was created with, equal on all replicas; 0 for none.
+	// See Group.WantQuota for later changes.
+	FirstQuota int64
 	// CreatedLevel is the cluster's feature level when the group was created; 0 means 1.
 	// NodeLevel is this node's own feature level, which the engine gets. ClusterLevel
 	// returns the cluster's present level, which the group adopts. If ClusterLevel is nil,

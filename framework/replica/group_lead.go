@@ -57,6 +57,9 @@ func (g *Group) lead(ctx context.Context) {
 			if raise := g.nextLevel(); raise != nil && g.a.state.healthy(tickEvery) {
 				g.proposeControl(ctx, raise)
 			}
+			if change := g.nextQuota(); change != nil && g.a.state.healthy(tickEvery) {
+				g.proposeControl(ctx, change)
+			}
 			g.considerHandOver(ctx, s, &next)
 			if s.Last != last {
 				last, since = s.Last, time.Now()

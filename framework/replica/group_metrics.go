@@ -20,6 +20,7 @@ type groupMetrics struct {
 	hung      prometheus.Counter
 	died      prometheus.Counter
 	full      prometheus.Counter
+	overQuota prometheus.Counter
 	syncs     prometheus.Histogram
 	all       []prometheus.Collector
 }
@@ -43,6 +44,7 @@ func newGroupMetrics() *groupMetrics {
 		hung:      losses("hung"),
 		died:      losses("died"),
 		full:      count("proposals_refused_total", "Commands refused because the queue of commands without a result was full.", nil),
+		overQuota: count("quota_refusals_total", "Commands proposed here that the machine refused because of the group's quota.", nil),
 		syncs: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "diarchy", Name: "log_sync_duration_seconds",
 			Help:    "Time that a write of log entries takes until they are durable.",
@@ -52,7 +54,7 @@ func newGroupMetrics() *groupMetrics {
 	done := prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "diarchy", Name: "proposals_total", Help: proposalsHelp, ConstLabels: prometheus.Labels{"outcome": "done"},
 	}, func() float64 { return float64(m.latency.total()) })
-	m.all = []prometheus.Collector{&m.latency, done, m.snapshots, m.hung, m.died, m.full, m.syncs, m.outcomes[engine.No], m.outcomes[engine.Maybe], m.outcomes[engine.Yes]}
+	m.all = []prometheus.Collector{&m.latency, done, m.snapshots, m.hung, m.died, m.full, m.overQuota, m.syncs, m.outcomes[engine.No], m.outcomes[engine.Maybe], m.outcomes[engine.Yes]}
 	return m
 }
 
@@ -95,6 +97,8 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("replicas_disputed", "Replicas whose machines differ, while none has a majority.", func(s *service.ReplicaStatus) float64 { return float64(s.Digests.Disputed()) })
 	gauge("machine_busy_seconds", "Duration of the current call into the machine.", func(*service.ReplicaStatus) float64 { return g.a.state.busyFor().Seconds() })
 	gauge("machine_restarts", "Deprecated: use diarchy_machine_lost_total. Machines lost since this replica started.", func(s *service.ReplicaStatus) float64 { return float64(s.Machine.Restarts) })
+	gauge("state_bytes", "Size of the state, as the machine counts it; 0 if it does not.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Size) })
+	gauge("quota_bytes", "The group's limit on diarchy_state_bytes; 0 for none.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Quota) })
 	gauge("proposals_waiting", "Commands proposed here that have no result yet.", func(*service.ReplicaStatus) float64 { return float64(g.a.pending.waiting()) })
 	return m
 }

@@ -24,7 +24,8 @@ import (
 // an engine stores and sends it without reading it.
 //
 //	8 bytes   magic "DIARCHYP"
-//	2 bytes   format version, little-endian: 1, 2 with the group's feature level, 3 with its incarnation too
+//	2 bytes   format version, little-endian: 1, 2 with the group's feature level, 3 with its incarnation too,
+//	          4 with its quota too
 //	chunks    4 bytes length, 4 bytes CRC-32C of the bytes, then the bytes
 //	end       4 bytes zero, 4 bytes CRC-32C over all chunk checksums
 //
@@ -38,6 +39,7 @@ const (
 	payloadFirst     = 1
 	payloadLevelled  = 2
 	payloadRecovered = 3
+	payloadQuota     = 4
 	chunkBytes       = 256 << 10
 	infoBytesMax     = 1 << 30
 )
@@ -53,6 +55,7 @@ var crcTable = crc32.MakeTable(crc32.Castagnoli)
 type payloadInfo struct {
 	level                          int    // written only from level 2 on
 	incarnation                    uint32 // see replicatedState; written only if it is not 0
+	quota                          quota  // written only if it has changed since the group was created
 	number                         uint64
 	time                           int64
 	history                        engine.UUID
@@ -81,6 +84,9 @@ func (p *payloadInfo) append(b []byte) []byte {
 	if p.version() >= payloadRecovered {
 		b = binary.AppendUvarint(b, uint64(p.incarnation))
 	}
+	if p.version() >= payloadQuota {
+		b = p.quota.append(b)
+	}
 	return b
 }
 
@@ -89,6 +95,8 @@ func (p *payloadInfo) version() uint16 {
 	switch {
 	case p.level < level.InSnapshots:
 		return payloadFirst
+	case p.quota.at != 0:
+		return payloadQuota
 	case p.incarnation == 0:
 		return payloadLevelled
 	}
@@ -109,6 +117,9 @@ func (p *payloadInfo) read(b []byte, version uint16) error {
 	}
 	if version >= payloadRecovered {
 		p.incarnation = uint32(d.uvarint())
+	}
+	if version >= payloadQuota {
+		p.quota = d.quota()
 	}
 	if d.bad || len(d.b) != 0 {
 		return &DamagedError{"the snapshot's description"}
@@ -292,8 +303,8 @@ func openPayload(r io.Reader) (*payloadReader, error) {
 		return nil, &DamagedError{"this is not a snapshot of a group"}
 	}
 	version := binary.LittleEndian.Uint16(head[len(payloadMagic):])
-	if version < payloadFirst || version > payloadRecovered {
-		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, payloadRecovered)
+	if version < payloadFirst || version > payloadQuota {
+		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, payloadQuota)
 	}
 	p := &payloadReader{chunks: &chunkReader{r: br}}
 	var err error

@@ -120,7 +120,7 @@ func (s *shared) closeHeld(h *heldMachine) {
 // that was active at that snapshot. It also restores the machine from the snapshot, unless
 // the machine itself has stored a state that is at least as new and can be used.
 func (a *applier) restoreNewest() (engine.Position, error) {
-	a.st = replicatedState{sessions: newSessionTable(a.limits)}
+	a.st = replicatedState{sessions: newSessionTable(a.limits), quota: quota{bytes: a.cfg.FirstQuota}}
 	a.setLevel(max(1, a.cfg.CreatedLevel))
 	a.setHistory(FirstHistory(a.cfg.Identity.ID))
 	at, r, err := a.consensus.openSnapshot()
@@ -194,6 +194,9 @@ func (a *applier) adoptState(info *payloadInfo) error {
 	a.addSkipped(info.skipped...)
 	a.setHistory(info.history)
 	a.setIncarnation(info.incarnation)
+	if info.quota.at != 0 {
+		a.st.quota = info.quota
+	}
 	rest, err := a.st.sessions.readFrom(info.sessions)
 	if err == nil && len(rest) > 0 {
 		err = errBadSessions

@@ -136,7 +136,7 @@ func (g *Group) tryHalted(ctx context.Context, m fsm.Machine, w *payloadWriter, 
 	}
 	b := fsm.Batch{Time: max(w.info.time, h.time), Host: w.host}
 	if !stop.Tick {
-		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data}}
+		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data, Quota: w.info.quota.bytes}}
 	}
 	if err := m.Apply(ctx, b, make([]fsm.Result, 1)); err != nil {
 		return fmt.Errorf("it dies on %s as well: %w", stop.What(), err)

@@ -133,6 +133,9 @@ func (s GroupSpec) validateSizes() error {
 			return engine.ErrInvalid.Because("group %q: option %.20q is over %d bytes", s.Name, k, optionBytesMax)
 		}
 	}
+	if s.Quota < 0 {
+		return engine.ErrInvalid.Because("group %q: quota = %d, expected a number of bytes, or 0 for none", s.Name, s.Quota)
+	}
 	l := s.Limits
 	for _, x := range []struct {
 		name        string
@@ -177,6 +180,9 @@ type GroupSpec struct {
 	Durability string            `json:"durability"`
 	Options    map[string]string `json:"options,omitempty"`
 	Limits     Limits            `json:"limits"`
+	// Quota limits the size of the group's state, in bytes as its machine counts them; 0 for no limit.
+	// Unlike the limits, it can be changed later: see Quotas.
+	Quota int64 `json:"quota,omitempty"`
 }
 
 // Limits influence the results of commands, so all replicas of a group must use the same
@@ -220,6 +226,10 @@ type GroupInfo struct {
 	// LeaderNode or LeaderZone is where the group's leader should be; empty for anywhere.
 	LeaderNode engine.NodeID `json:"leader_node,omitempty"`
 	LeaderZone string        `json:"leader_zone,omitempty"`
+	// QuotaAt grows with each change of the quota, and is 0 before the first. From then on, FirstQuota
+	// is the quota that the group was created with.
+	QuotaAt    uint64 `json:"quota_at,omitempty"`
+	FirstQuota int64  `json:"first_quota,omitempty"`
 }
 
 // OriginalMachine is the machine that the group was created with.

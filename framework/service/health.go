@@ -147,6 +147,7 @@ type GroupSummary struct {
 	Leader string `json:"leader"`
 	// Number is the newest command that a replica has applied.
 	Number   uint64           `json:"number"`
+	Usage    Usage            `json:"usage,omitzero"`
 	Health   GroupHealth      `json:"health"`
 	Replicas []ReplicaSummary `json:"replicas"`
 }

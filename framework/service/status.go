@@ -67,6 +67,8 @@ type ReplicaStatus struct {
 	Lag     int64         `json:"lag"`
 	LagAge  time.Duration `json:"lag_age"`
 	Machine MachineStatus `json:"machine"`
+	// Usage is zero until the machine has started.
+	Usage Usage `json:"usage,omitzero"`
 	// Condition is the replica's health. CatchUp is how long it takes to store what the group has
 	// committed. Both are set in a GroupStatus only.
 	Condition Condition     `json:"condition,omitempty"`

@@ -51,6 +51,7 @@ type Cluster interface {
 	Backup(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error)
 	Upgrade(ctx context.Context, group, machine string) (service.UpgradeReport, error)
 	service.Restorer
+	service.Quotas
 }
 
 // Contents is the first file of a backup.

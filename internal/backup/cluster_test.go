@@ -180,6 +180,13 @@ func (c *cluster) Upgrade(_ context.Context, name, machine string) (service.Upgr
 	return service.UpgradeReport{Machine: machine}, nil
 }
 
+func (c *cluster) SetQuota(_ context.Context, name string, bytes int64) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.groups[name].Quota = bytes
+	return nil
+}
+
 func mustSave(t *testing.T, c Cluster, w io.Writer, o SaveOptions) *Summary {
 	t.Helper()
 	o.TempDir = t.TempDir()

@@ -155,7 +155,7 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	if g.System {
 		return r.restoreSystem(ctx, archive)
 	}
-	machine, err := r.ensure(ctx, g.GroupSpec)
+	have, err := r.ensure(ctx, g.GroupSpec)
 	if err != nil {
 		return failed(g.Name, err)
 	}
@@ -167,11 +167,18 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	if number > 0 && !replace {
 		return Outcome{Name: g.Name, Result: Kept, Why: fmt.Sprintf("it has data, up to command %d; to replace it, add --confirm %s", number, g.Name)}
 	}
+	// The configuration of a new cluster may have created the group without the quota that it got later.
+	// A group with data keeps its quota.
+	if number == 0 && g.Quota != 0 && g.Quota != have.Quota {
+		if err := r.retry(ctx, func() error { return r.SetQuota(ctx, g.Name, g.Quota) }); err != nil {
+			return failed(g.Name, fmt.Errorf("give it the backup's quota: %w", err))
+		}
+	}
 	out := Outcome{Name: g.Name, Result: Restored}
 	_, err = r.load(ctx, g.Name, archive, !replace)
 	// The configuration of a new cluster may have created the group with the machine that it had
 	// before its upgrades. A group with data keeps its machine, because the restore may still fail.
-	if errors.Is(err, engine.ErrUnsupported) && number == 0 && machine != g.Machine {
+	if errors.Is(err, engine.ErrUnsupported) && number == 0 && have.Machine != g.Machine {
 		if why := r.upgrade(ctx, g.Name, g.Machine); why != nil {
 			return failed(g.Name, fmt.Errorf("%w. The backup's machine is %s, and the group cannot change to it: %w", err, g.Machine, why))
 		}
@@ -198,16 +205,16 @@ func failed(group string, err error) Outcome {
 	return Outcome{Name: group, Result: Failed, Why: err.Error()}
 }
 
-// ensure creates a group unless it exists, and returns the group's machine.
-func (r *restorer) ensure(ctx context.Context, spec service.GroupSpec) (machine string, err error) {
-	machine = spec.Machine
+// ensure creates a group unless it exists, and returns the group's settings.
+func (r *restorer) ensure(ctx context.Context, spec service.GroupSpec) (have service.GroupSpec, err error) {
+	have = spec
 	err = r.retry(ctx, func() error {
 		groups, err := r.Groups(ctx)
 		if err != nil {
 			return err
 		}
 		if i := slices.IndexFunc(groups, func(g service.GroupInfo) bool { return g.Name == spec.Name }); i >= 0 {
-			machine = groups[i].Machine
+			have = groups[i].GroupSpec
 			return nil
 		}
 		spec.Nodes = nil // these nodes may not exist in this cluster
@@ -216,7 +223,7 @@ func (r *restorer) ensure(ctx context.Context, spec service.GroupSpec) (machine 
 		}
 		return err
 	})
-	return machine, err
+	return have, err
 }
 
 // lastCommand waits for the group's leader, and returns the number of its last command.

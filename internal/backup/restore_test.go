@@ -202,3 +202,22 @@ func TestRestoreIntoOlderVersion(t *testing.T) {
 		})
 	}
 }
+
+// TestQuotaIsRestored: a group gets the backup's quota, unless it has data.
+func TestQuotaIsRestored(t *testing.T) {
+	old, c := newCluster("missing", "empty", "replaced"), newCluster("replaced")
+	c.add("empty", "")
+	for _, g := range old.groups {
+		g.Quota = 1000
+	}
+	var buf bytes.Buffer
+	mustSave(t, old, &buf, SaveOptions{})
+	if _, err := Restore(t.Context(), c, bytes.NewReader(buf.Bytes()), RestoreOptions{TempDir: t.TempDir(), Replace: []string{"replaced"}}); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]int64{"missing": 1000, "empty": 1000, "replaced": 0} {
+		if got := c.groups[name].Quota; got != want {
+			t.Errorf("group %s has the quota %d, want %d", name, got, want)
+		}
+	}
+}

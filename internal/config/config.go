@@ -141,8 +141,10 @@ type Group struct {
 	// Options are the engine's options.
 	Options map[string]string
 	Limits  Limits
-	at      Place
-	where   map[string]Place
+	// Quota limits the size of a new group's state, in bytes; 0 for no limit.
+	Quota int64
+	at    Place
+	where map[string]Place
 }
 
 // Limits affect how commands are executed, so the catalogue records them. Zero fields take

@@ -88,6 +88,7 @@ var groupSettings = []setting[Group]{
 	{"replicas", "", func(g *Group) any { return &g.Replicas }},
 	{"durability", "", func(g *Group) any { return &g.Durability }},
 	{"options", "", func(g *Group) any { return &g.Options }},
+	{"quota", "", func(g *Group) any { return size{&g.Quota} }},
 	{"limits.command_bytes", "", func(g *Group) any { return sizeInt{&g.Limits.CommandBytes} }},
 	{"limits.result_bytes", "", func(g *Group) any { return sizeInt{&g.Limits.ResultBytes} }},
 	{"limits.sessions", "", func(g *Group) any { return &g.Limits.Sessions }},

@@ -81,11 +81,11 @@ func setText(into any, s string) error {
 		*to = n
 		return err
 	case size:
-		n, err := parseSize(s)
+		n, err := ParseSize(s)
 		*to.to = n
 		return err
 	case sizeInt:
-		n, err := parseSize(s)
+		n, err := ParseSize(s)
 		*to.to = int(n)
 		return err
 	case *time.Duration:
@@ -157,7 +157,8 @@ var sizeUnits = []struct {
 
 const sizeMax = 1 << 40
 
-func parseSize(s string) (int64, error) {
+// ParseSize reads a number of bytes with a unit, such as 64MiB or 2GB.
+func ParseSize(s string) (int64, error) {
 	text, factor := strings.TrimSpace(s), int64(1)
 	for _, u := range sizeUnits {
 		if rest, ok := strings.CutSuffix(text, u.suffix); ok {

@@ -58,6 +58,8 @@ const (
 	Moves = 3
 	// StaysOut: the catalogue has the nodes that have left for good, and refuses them.
 	StaysOut = 3
+	// Quotas: groups can have a quota, which is in the catalogue, and in their logs and snapshots.
+	Quotas = 3
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -27,7 +27,7 @@ func fill(t *testing.T, v reflect.Value) {
 			fill(t, f)
 		case reflect.String:
 			f.SetString(v.Type().Field(i).Name)
-		case reflect.Int:
+		case reflect.Int, reflect.Int64:
 			f.SetInt(int64(i) + 1)
 		default:
 			if f.IsZero() {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
 )
@@ -15,8 +16,9 @@ import (
 type groupView struct {
 	Name, Engine, Class, Machine string
 	Leader, Term                 string
-	Memory                       bool // durability "memory": nothing is stored on disk
-	Keys                         bool // its keys can be browsed
+	Usage                        string // its size, if it has a quota
+	Memory                       bool   // durability "memory": nothing is stored on disk
+	Keys                         bool   // its keys can be browsed
 	Replicas                     []replicaView
 
 	Rate, RateTop, RateHalf string
@@ -73,6 +75,9 @@ func newAxis(now time.Time, groups []*groupState) *axis {
 
 func (p *Page) groupView(v *view, s *service.GroupSummary, g *groupState, a *axis) groupView {
 	out := groupView{Name: s.Name, Engine: s.Engine, Class: v.colour[s.Engine], Machine: s.Machine, Memory: s.Durability == "memory"}
+	if s.Usage.Quota != 0 {
+		out.Usage = health.DescribeUsage(s.Usage)
+	}
 	for _, r := range g.replicas {
 		out.Keys = out.Keys || p.cfg.Keys && r.Machine.Name == kv.Name
 	}

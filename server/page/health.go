@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -53,7 +54,7 @@ func summaryOf(ctx context.Context, src Source, g *service.GroupInfo) service.Gr
 	if err != nil {
 		s = service.GroupStatus{Problems: []string{"status not available: " + err.Error()}}
 	}
-	out := service.GroupSummary{ID: g.ID, Name: g.Name, Engine: g.Engine, Machine: g.Machine, Durability: g.Durability, Health: s.Health}
+	out := service.GroupSummary{ID: g.ID, Name: g.Name, Engine: g.Engine, Machine: g.Machine, Durability: g.Durability, Health: s.Health, Usage: health.UsageOf(&s)}
 	out.Health.Problems = problemsOf(&s)
 	for i := range s.Replicas {
 		r := &s.Replicas[i]

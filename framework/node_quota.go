@@ -1,0 +1,66 @@
+package framework
+
+import (
+	"context"
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+var _ service.Quotas = (*Node)(nil)
+
+// SetQuota implements service.Quotas. It changes the catalogue, and waits until the group's leader has
+// carried the change into the group's log.
+func (n *Node) SetQuota(ctx context.Context, group string, bytes int64) error {
+	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
+	defer cancel()
+	n.catalogue.renew(ctx)
+	t, err := n.catalogue.resolve(ctx, group)
+	if err != nil {
+		return err
+	}
+	if err := n.views.get().needsLevel("a quota", level.Quotas); err != nil {
+		return err
+	}
+	if bytes > 0 && !t.info.System {
+		if s := n.survey.statusOf(ctx, t.info); health.Uncounted(&s) != nil {
+			return engine.ErrUnsupported.Because("the machine of group %q, %s, does not count its size, so it cannot have a quota; nothing was changed: upgrade the group to a version that does",
+				group, t.info.Machine)
+		}
+	}
+	known, err := n.catalogue.change(ctx, catalogue.Command{Op: catalogue.OpQuota, ID: t.info.ID, Quota: bytes})
+	if err != nil {
+		return n.router.clientError(err)
+	}
+	for known && ctx.Err() == nil && n.ctx.Err() == nil {
+		g := n.views.get().byID[t.info.ID]
+		if g == nil {
+			return engine.ErrNoSuchGroup.Because("group %q was destroyed", group)
+		}
+		if slices.ContainsFunc(n.survey.statusOf(ctx, &g.GroupInfo).Replicas, func(r service.ReplicaStatus) bool { return r.Usage.QuotaAt >= g.QuotaAt }) {
+			return nil
+		}
+		sleep(ctx, n.cfg.Tick/8)
+	}
+	return engine.ErrMaybe.Because("the new quota is stored, and takes effect as soon as group %q executes commands: see 'diarchy group status %s'", group, group)
+}
+
+// reconcileQuota tells a replica which quota the catalogue has for its group. If the catalogue has lost
+// the latest change, the group's leader tells the catalogue.
+func (rc *reconciler) reconcileQuota(ctx context.Context, r *hosted, g *catalogue.Group) {
+	live := r.live.Load()
+	if live == nil {
+		return
+	}
+	live.WantQuota(g.Quota, g.QuotaAt)
+	if u := live.Usage(); u.QuotaAt > g.QuotaAt && live.EngineStatus().Role == engine.RoleLeader {
+		cmd := catalogue.Command{Op: catalogue.OpQuota, ID: g.ID, Quota: u.Quota, QuotaAt: u.QuotaAt}
+		if _, err := rc.catalogue.propose(ctx, cmd, nil); err != nil {
+			rc.log.Debug("the catalogue could not be told of a quota yet", "group", g.Name, "err", err)
+		}
+	}
+}
