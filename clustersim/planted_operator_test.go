@@ -22,6 +22,7 @@ func TestWrongAdviceIsFound(t *testing.T) {
 		{`"no problem" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "rehearse a loss")},
 		{`"ready" serves`, atSecond(3, "disks hang after a restart"), atSecond(3, "restart a node")},
 		{"a refused command changes nothing", atSecond(3.2, "stranger upgrades the machine"), atSecond(3, "make a mistake")},
+		{"a quota applies once it is set", atSecond(2.5, "stranger raises the quota"), atSecond(3, "set a quota")},
 		{"a group keeps its voters", atSecond(2, "stranger removes a voter"), atSecond(3, "take a snapshot")},
 	} {
 		t.Run(c.check, func(t *testing.T) {

@@ -41,7 +41,7 @@ const (
 // counted are the errors that clients should meet in some runs.
 var counted = []string{
 	pb.CodeBusy, pb.CodeCompacted, pb.CodeDeadline, pb.CodeNoQuorum, pb.CodeNoSuchGroup, pb.CodeOtherHistory,
-	pb.CodeOutcomeUnknown, pb.CodeSessionExpired, pb.CodeUnavailable,
+	pb.CodeOutcomeUnknown, pb.CodeOverQuota, pb.CodeSessionExpired, pb.CodeUnavailable,
 }
 
 // impossible are the errors for which the clients give no reason.
@@ -173,7 +173,7 @@ func (j *judge) written(c *call, w *write, res client.Result, err error) kv.Outc
 		return got
 	}
 	j.l.Acknowledge(res.Token.History, e.Number)
-	if _, want := j.stateAt(e.Parent).execute(w, e.Number); !reflect.DeepEqual(got, want) {
+	if _, want := j.stateAt(e.Parent).execute(w, e); !reflect.DeepEqual(got, want) {
 		j.fail(c, checkLinearizable, "got %+v, but the answer to %s is %+v", got, e, want)
 	}
 	if f := c.floors[j.l.Identity(res.Token.History)]; e.Number <= f.Number {

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"strconv"
@@ -44,8 +45,17 @@ func (w *write) String() string {
 // state is the clients' items. It is never changed.
 type state map[string]kv.Item
 
-// execute returns the state after a write with the given number, and the right answer.
-func (s state) execute(w *write, number uint64) (state, kv.Outcome) {
+func (s state) size() (bytes int64) {
+	for _, item := range s {
+		bytes += int64(len(item.Key) + len(item.Value) + kv.ItemOverhead)
+	}
+	return bytes
+}
+
+// execute returns the state after a write at an entry, and the right answer. That is zero if the quota
+// forbids the write.
+func (s state) execute(w *write, e *ledger.Entry) (state, kv.Outcome) {
+	number := e.Number
 	old, out := s[w.key], kv.Outcome{Op: w.op, OK: true, Revision: number}
 	item := kv.Item{Key: w.key, Value: w.value, Revision: number}
 	switch {
@@ -59,6 +69,9 @@ func (s state) execute(w *write, number uint64) (state, kv.Outcome) {
 	next := state{}
 	maps.Copy(next, s)
 	next[w.key] = item
+	if size := next.size(); e.Quota > 0 && size > e.Quota && size > s.size() {
+		return s, kv.Outcome{}
+	}
 	return next, out
 }
 
@@ -75,10 +88,24 @@ func (m model) stateAt(e *ledger.Entry) state {
 	}
 	s = m.stateAt(e.Parent)
 	if w := m.writes[string(e.Command)]; w != nil {
-		s, _ = s.execute(w, e.Number)
+		s, _ = s.execute(w, e)
+	} else if w := strangePut(e.Command); w != nil {
+		s, _ = s.execute(w, e)
 	}
 	m.states[e] = s
 	return s
+}
+
+// strangePut decodes a put without a time to live, or returns nil. Some faults write a key of their
+// own, which counts towards the quota.
+func strangePut(command []byte) *write {
+	uses, err := kv.Uses(command)
+	if err != nil || kv.Op(command[0]) != kv.OpPut {
+		return nil
+	}
+	sized := command[len(kv.Put(uses[0].Key, nil, 0))-1:]
+	_, n := binary.Uvarint(sized)
+	return &write{op: kv.OpPut, key: uses[0].Key, value: sized[n:]}
 }
 
 func same(a, b kv.Item) bool { return a.Revision == b.Revision && bytes.Equal(a.Value, b.Value) }

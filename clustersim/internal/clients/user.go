@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -159,10 +160,13 @@ func (u *user) writeInOrder() {
 	}
 }
 
-// write returns no error for a compare-and-set that was refused.
+// write returns no error for a command that the machine has refused.
 func (u *user) write(ctx context.Context, w *write, propose proposer) (client.Token, error) {
 	c := u.judge.beginWrite(ctx, u, w)
 	res, err := propose(ctx, w.command())
+	if errors.Is(err, client.ErrOverQuota) {
+		u.w.Count(countError + pb.CodeOverQuota)
+	}
 	if errors.Is(err, client.ErrRefused) {
 		err = nil
 	}

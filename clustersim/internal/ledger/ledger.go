@@ -37,6 +37,7 @@ type Entry struct {
 	Number  uint64
 	Time    int64
 	Command []byte
+	Quota   int64
 
 	serial, depth int
 	version       string // of the machine that has executed it
@@ -143,7 +144,7 @@ func (l *Ledger) Acknowledged(id ID) uint64 {
 // executed returns the entry of a command that a machine has just executed. The caller holds mu.
 func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 	for _, e := range m.at.children {
-		if e.Number == c.Index && e.Time == c.Time && e.version == m.version && bytes.Equal(e.Command, c.Data) {
+		if e.Number == c.Index && e.Time == c.Time && e.Quota == c.Quota && e.version == m.version && bytes.Equal(e.Command, c.Data) {
 			if !bytes.Equal(e.result.Value, result.Value) || e.result.Err != result.Err {
 				l.fail(Agree, "%s has the result %q %q for %s, another replica had %q %q", m, result.Value, result.Err, e, e.result.Value, e.result.Err)
 			}
@@ -151,7 +152,7 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 		}
 	}
 	e := &Entry{
-		Parent: m.at, Number: c.Index, Time: c.Time, Command: bytes.Clone(c.Data),
+		Parent: m.at, Number: c.Index, Time: c.Time, Command: bytes.Clone(c.Data), Quota: c.Quota,
 		serial: len(l.entries), depth: m.at.depth + 1, version: m.version, result: result,
 	}
 	l.entries, m.at.children = append(l.entries, e), append(m.at.children, e)

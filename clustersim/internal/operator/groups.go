@@ -45,14 +45,16 @@ func (o *Operator) Install() {
 	}
 }
 
-func (o *Operator) create(g plan.Group) command {
+func (o *Operator) create(g plan.Group) command { return o.createWithQuota(g, 0) }
+
+func (o *Operator) createWithQuota(g plan.Group, quota int64) command {
 	return commandf(func(ctx context.Context, cl *client.Client) error {
 		_, err := cl.CreateGroup(ctx, &pb.GroupSpec{
-			Name: g.Name, Engine: g.Engine, Machine: ledger.OldMachine, Replicas: int64(g.Replicas), Options: g.Options,
+			Name: g.Name, Engine: g.Engine, Machine: ledger.OldMachine, Replicas: int64(g.Replicas), Options: g.Options, Quota: quota,
 			Limits: &pb.Limits{Sessions: int64(g.Sessions), SessionWindow: int64(g.SessionWindow)},
 		})
 		return err
-	}, "group create %s --engine %s --replicas %d", g.Name, g.Engine, g.Replicas)
+	}, "group create %s --engine %s --replicas %d --quota %s", g.Name, g.Engine, g.Replicas, quotaText(quota))
 }
 
 func (o *Operator) createGroup(ctx context.Context, r *rand.Rand) {
@@ -65,7 +67,11 @@ func (o *Operator) createNamed(ctx context.Context, r *rand.Rand, name string) {
 		g.Replicas = 3
 	}
 	o.w.Ledger.Expect(ledger.Create, name)
-	o.count("a group is created", o.finish(ctx, r, o.create(g)))
+	var quota int64
+	if o.w.Plan.Setup.Level == 0 && r.IntN(3) == 0 {
+		quota = drawQuota(r)
+	}
+	o.count("a group is created", o.finish(ctx, r, o.createWithQuota(g, quota)))
 }
 
 // destroyGroup destroys a group, and often gives its name to a new one.

@@ -81,7 +81,7 @@ func (m *mending) look() error {
 	wrong := []error{m.nodesAgree()}
 	for _, s := range m.seen {
 		m.checkVoters(s)
-		wrong = append(wrong, m.isWell(s))
+		wrong = append(wrong, m.isWell(s), m.makeRoom(s))
 		if time.Since(m.began) > outage && strings.Contains(strings.Join(s.GetProblems(), " "), "have not been compared") {
 			_ = write(ctx, cl, s.GetInfo(), pause) // after a rebuild, an idle group may have no point that all its replicas know
 		}

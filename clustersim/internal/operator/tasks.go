@@ -19,6 +19,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("raise the feature level", 2, 1, 10*ms, 10*s, o.raiseLevel),
 		task("transfer a leadership", 4, 5, 10*ms, 10*s, o.onReplica(o.transfer)),
 		task("place a leader", 8, 2, 10*ms, 10*s, o.onReplica(o.placeLeader)),
+		task("set a quota", 4, 4, 10*ms, 10*s, o.changeQuota),
 		task("take a snapshot", 6, 4, 10*ms, 10*s, o.onReplica(o.takeSnapshot)),
 		task("rebuild a replica", 6, 3, 10*ms, 10*s, o.onReplica(o.rebuildReplica)),
 		task("add a node", 3, 2, 5*s, 20*s, o.addNode),
@@ -49,7 +50,7 @@ func task(name string, oneIn, most int, shortest, longest time.Duration, do func
 func Counters() []string {
 	return []string{
 		"a group is created", "a group is destroyed", "a machine is upgraded", "the feature level is raised by a command",
-		"a leadership is transferred", "a leader is placed", "a snapshot is ordered", "a replica is rebuilt",
+		"a leadership is transferred", "a leader is placed", "a snapshot is ordered", "a replica is rebuilt", quotaSet, quotaTried,
 		"group add-learner", "group promote", "group demote", "group remove", "a replica is replaced",
 		"a node is added", "a node is drained", "a drain is refused", "a drained node is started again", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
