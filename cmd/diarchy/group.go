@@ -153,7 +153,7 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 		s.Leader = names(a.GetLeader())
 	}
 	s.Problems = append(s.Problems, a.GetProblems()...)
-	s.Health, s.Usage = groupHealthOf(a.GetHealth()), usageOf(a)
+	s.Health, s.Usage = groupHealthOf(a.GetHealth()), groupUsage(a)
 	for _, r := range a.GetReplicas() {
 		name := r.GetName()
 		if name == "" {

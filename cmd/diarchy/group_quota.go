@@ -33,7 +33,7 @@ func groupQuotaCommand() *cobra.Command {
 					return done(cmd, value, "group %s has no quota", args[0])
 				}
 				s, _ := g.Status(ctx) // the quota is set, whether or not the size can be shown
-				if u := usageOf(s); u.Counted && u.Quota == quota {
+				if u := groupUsage(s); u.Counted && u.Quota == quota {
 					return done(cmd, value, "group %s has a new quota: its state has %s", args[0], health.DescribeUsage(u))
 				}
 				return done(cmd, value, "group %s has a quota of %s", args[0], args[1])
@@ -54,8 +54,8 @@ func parseQuota(text string) (int64, error) {
 	return bytes, nil
 }
 
-// usageOf returns the size and the quota of a group.
-func usageOf(a *pb.GroupStatusResponse) service.Usage {
+// groupUsage returns the size and the quota of a group.
+func groupUsage(a *pb.GroupStatusResponse) service.Usage {
 	u := a.GetUsage()
 	return service.Usage{Counted: u.GetCounted(), Size: u.GetSize(), Quota: u.GetQuota()}
 }

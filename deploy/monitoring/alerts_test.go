@@ -45,6 +45,7 @@ func TestAlertsFire_monitoring(t *testing.T) {
 	f.await("a backup", "diarchy_backup_last_success_timestamp_seconds")
 	f.do(os.Rename(backups, backups+"-moved")) // all further backups fail
 
+	f.exceedQuota(c.Group("on-vsr"))
 	f.causeRepeatedFaults(c)
 	go func() { // the answer can take half a minute, because killed machines restart after longer and longer pauses
 		if _, err := c.Group("crashing").Propose(t.Context(), []byte("put key")); err == nil {
@@ -152,6 +153,15 @@ func (f *faults) causeRepeatedFaults(c *client.Client) {
 	f.awaitAlert("ReplicaQuarantined")
 	f.awaitAlert("LeaderChangesOften")
 	f.awaitAlert("MachineDown", `group="crashing"`) // not "differing": there, the quarantined replica causes the same alert
+}
+
+func (f *faults) exceedQuota(g *client.Group) {
+	f.do(g.SetQuota(f.t.Context(), 100))
+	stop := f.repeat(func(ctx context.Context) { _, _ = g.KV().Append(ctx, "key", []byte("more")) })
+	f.awaitAlert("QuotaNearlyUsed")
+	f.awaitAlert("OverQuota")
+	stop()
+	f.do(g.SetQuota(f.t.Context(), 0))
 }
 
 // slowDisks makes the disks of two nodes slow, so that every majority includes a slow disk. Clients

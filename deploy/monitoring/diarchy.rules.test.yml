@@ -210,3 +210,25 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyDiskHangs", alertstate="firing", instance="n1", job="diarchy", severity="critical"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_state_bytes{job="diarchy",group="orders",instance="n1"}', values: '800+0x20'}
+      - {series: 'diarchy_quota_bytes{job="diarchy",group="orders",instance="n1"}', values: '1000+0x20'}
+      - {series: 'diarchy_state_bytes{job="diarchy",group="roomy",instance="n1"}', values: '799+0x20'}
+      - {series: 'diarchy_quota_bytes{job="diarchy",group="roomy",instance="n1"}', values: '1000+0x20'}
+      - {series: 'diarchy_state_bytes{job="diarchy",group="unlimited",instance="n1"}', values: '800+0x20'}
+      - {series: 'diarchy_quota_bytes{job="diarchy",group="unlimited",instance="n1"}', values: '0+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyQuotaNearlyUsed", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_quota_refusals_total{job="diarchy",group="orders",instance="n1"}', values: '0+5x20'}
+      - {series: 'diarchy_quota_refusals_total{job="diarchy",group="mended",instance="n1"}', values: '70+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyOverQuota", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]

@@ -98,6 +98,22 @@ groups:
           summary: 'Replicas of group {{ $labels.group }} compute different results'
           description: 'The replica on {{ $labels.instance }} is quarantined, or no majority agrees on the right result.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-machine-computes-different-results-on-one-replica
+      - alert: DiarchyQuotaNearlyUsed
+        expr: 'max by (job, group) (diarchy_state_bytes / (diarchy_quota_bytes > 0)) >= 0.8'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Group {{ $labels.group }} is near its quota'
+          description: 'Its state has {{ $value | humanizePercentage }} of its quota. Commands that would exceed the quota are refused.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-group-is-near-its-quota
+      - alert: DiarchyOverQuota
+        expr: 'sum by (job, group) (rate(diarchy_quota_refusals_total[5m])) > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Group {{ $labels.group }} refuses commands because of its quota'
+          description: '{{ $value | humanize }} commands a second would grow its state beyond its quota.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-group-is-near-its-quota
       - alert: DiarchyDiskNearlyFull
         expr: 'diarchy_disk_free_bytes / diarchy_disk_size_bytes < 0.1'
         for: 5m

@@ -13,7 +13,7 @@ class Counter(diarchy.Machine):
     version = "1"
 
     def __init__(self):
-        self.totals = {}
+        self.totals, self.size = {}, 0
 
     def apply(self, command):
         """Adds to a counter. A command is {"name": "apples", "by": 3}."""
@@ -29,7 +29,9 @@ class Counter(diarchy.Machine):
         total = self.totals.get(name, 0) + by
         if not -LIMIT <= total < LIMIT:
             raise diarchy.Refused("the total does not fit into 64 bits")
-        self.totals[name] = total
+        size = self.size if name in self.totals else self.size + size_of(name)
+        diarchy.check_quota(command, self.size, size)
+        self.totals[name], self.size = total, size
         return encode({"name": name, "total": total})
 
     def query(self, query):
@@ -46,6 +48,12 @@ class Counter(diarchy.Machine):
 
     def restore(self, state):
         self.totals = json.loads(state)
+        self.size = sum(map(size_of, self.totals))
+
+
+def size_of(name):
+    """Returns how many bytes a counter takes of the group's quota."""
+    return len(encode(name)) + 8
 
 
 def encode(value):

@@ -39,6 +39,13 @@ class Refused(Exception):
     """
 
 
+def check_quota(command, size, after):
+    """Raises Refused if the command may not change the state's size from size to after."""
+    if command.quota and after > command.quota and after > size:
+        raise Refused("over the group's quota: the state would grow from %d to %d bytes, and the quota is %d; nothing was changed: "
+                      "delete data, or raise the quota with 'diarchy group quota'" % (size, after, command.quota))
+
+
 class Machine:
     """One replica's copy of the state.
 
@@ -52,6 +59,9 @@ class Machine:
 
     name = ""
     version = "1"
+    # A machine that enforces the group's quota keeps the size of its state here, in bytes, and
+    # calls check_quota before it changes anything. Equal states must have equal sizes.
+    size = None
 
     def apply(self, command):
         """Executes command.data and returns the answer as bytes, or raises Refused.
@@ -145,7 +155,8 @@ class _Service:
 
     def open(self, request, context):
         threading.Thread(target=self.serve_lane, daemon=True).start()
-        return pb.OpenReply(name=self.machine.name, version=self.machine.version, lane=True)
+        return pb.OpenReply(name=self.machine.name, version=self.machine.version, lane=True,
+                            capabilities=pb.Capabilities(quota=self.machine.size is not None), state_bytes=self.machine.size)
 
     def apply(self, requests, context=None):
         """Executes batches and answers each. A batch has one or more requests."""
@@ -155,7 +166,7 @@ class _Service:
             if not request.last:
                 continue
             try:  # results are sent as they are made, because thousands of them can be large
-                yield from _replies(request.batch, (self.execute(c) for c in commands))
+                yield from _replies(request.batch, self.machine, (self.execute(c) for c in commands))
             except Exception as e:
                 yield pb.ApplyReply(batch=request.batch, last=True, failure=_failure(e))
                 return
@@ -226,7 +237,7 @@ class _Service:
         try:
             with self.lock:
                 self.machine.restore(bytes(state))
-            return pb.RestoreReply()
+            return pb.RestoreReply(state_bytes=self.machine.size)
         except Exception as e:
             return pb.RestoreReply(failure=_failure(e))
 
@@ -242,7 +253,7 @@ class _Service:
         os._exit(0)
 
 
-def _replies(batch, results):
+def _replies(batch, machine, results):
     """Yields all results in as few messages as CHUNK_BYTES allows; a tick has one result."""
     part, size = pb.ApplyReply(batch=batch), 0
     for result in results:
@@ -254,7 +265,7 @@ def _replies(batch, results):
         size += n
     if not part.results:
         part.results.append(pb.Result())
-    part.last = True
+    part.last, part.state_bytes = True, machine.size or 0
     yield part
 
 

@@ -138,6 +138,7 @@ group "orders" {
   replicas   = 3
   durability = "disk"
   options    = { log_store = "wal" }
+  quota      = "2GiB"
   limits {
     command_bytes        = "2MiB"
     result_bytes         = 4096
@@ -214,8 +215,8 @@ func TestEveryKeyIsRead(t *testing.T) {
 		}},
 		Groups: []Group{{
 			Name: "orders", Engine: "raft", Machine: "plugin:orders", Replicas: 3, Durability: "disk",
-			Options: map[string]string{"log_store": "wal"},
-			Limits:  Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5},
+			Options: map[string]string{"log_store": "wal"}, Quota: 2 << 30,
+			Limits: Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5},
 		}},
 		Timing: Timing{
 			Heartbeat: 200 * time.Millisecond, Election: time.Second,

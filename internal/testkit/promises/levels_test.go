@@ -73,6 +73,7 @@ func sharedFormats(t *testing.T) (out []string) {
 		{"entry flag", "framework/replica/command.go", "flagSession"},
 		{"snapshot format", "framework/replica/payload.go", "payloadFirst"},
 		{"snapshot format", "framework/replica/payload.go", "payloadLevelled"},
+		{"snapshot format", "framework/replica/payload.go", "payloadRecovered"},
 		{"snapshot format", "framework/replica/payload.go", "payloadQuota"},
 		{"durable machine format", "framework/replica/control.go", "hostFormat"},
 		{"handshake version", "framework/streamnet/handshake.go", "handshakeVersion"},
