@@ -6,6 +6,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 )
 
 // txnResult is the JSON response to a transaction.
@@ -41,7 +42,11 @@ func (s *Server) postTxn(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	txn, err := kv.ParseTxn(string(body))
+	text, err := textfile.Text(body)
+	if err != nil {
+		return engine.ErrInvalid.Because("the transaction: %s", err)
+	}
+	txn, err := kv.ParseTxn(text)
 	if err != nil {
 		return engine.ErrInvalid.Because("%s", err)
 	}

@@ -66,3 +66,14 @@ func TestFailedConditionsFitTheResultLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestEncodingsOfATransaction(t *testing.T) {
+	p := serve(t, nil)
+	post := func(start, key string) reply {
+		return p.do("POST", "/v1/groups/orders/kv", start+`{"then":[{"op":"put","key":"`+key+`","text":"1"}]}`, "Content-Type: application/json")
+	}
+	p.want(post("", "M\xfcller"), 400, "invalid")
+	p.want(post("", `M\udcfcller`), 400, "invalid")
+	p.want(post("\ufeff", "Müller"), 200, "")
+	p.want(p.do("GET", "/v1/groups/orders/kv/M%C3%BCller", ""), 200, "")
+}

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -44,8 +45,16 @@ func ParseCommand(text string) ([]byte, error) {
 // ParseTxn reads a transaction given as text (see CommandUsage; the word txn may be missing)
 // or as JSON (see docs/http-api.md). Its errors wrap ErrInvalid and say what was expected.
 func ParseTxn(text string) (Txn, error) {
+	if err := checkUTF8(text); err != nil {
+		return Txn{}, err
+	}
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
-		return txnFromJSON([]byte(text))
+		b := []byte(text)
+		t, err := txnFromJSON(b)
+		if err == nil {
+			err = cmp.Or(checkSurrogates(b), checkFields(b))
+		}
+		return t, err
 	}
 	p, err := newParser(text)
 	if err != nil {
@@ -112,6 +121,9 @@ func newParser(text string) (*parser, error) {
 			quoted, err := strconv.QuotedPrefix(text)
 			if err != nil {
 				return nil, invalid("a quoted string has no closing \": %.40s", text)
+			}
+			if err := checkUTF8(quoted); err != nil {
+				return nil, err
 			}
 			word, err := strconv.Unquote(quoted)
 			if err != nil {

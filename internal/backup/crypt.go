@@ -10,6 +10,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/diarchy/diarchy/internal/display"
 	"github.com/diarchy/diarchy/internal/files/textfile"
 )
 
@@ -23,13 +24,21 @@ const ageMagic = "age-encryption.org/"
 func ParseRecipients(keys []string) ([]age.Recipient, error) {
 	var out []age.Recipient
 	for _, k := range keys {
-		r, err := age.ParseRecipients(strings.NewReader(k))
+		r, err := age.ParseRecipients(strings.NewReader(textfile.TrimLines(k)))
 		if err != nil || len(r) != 1 {
-			return nil, fmt.Errorf("%q: expected the public key that age-keygen prints, age1…", k)
+			var secrets display.Secrets
+			secrets.Add(k)
+			return nil, fmt.Errorf("%q: expected the public key that age-keygen prints, age1…", secrets.Hide(k))
 		}
 		out = append(out, r...)
 	}
 	return out, nil
+}
+
+// CheckRecipients returns an error if one backup cannot be encrypted for all of the keys.
+func CheckRecipients(to []age.Recipient) error {
+	_, err := encrypt(io.Discard, to)
+	return err
 }
 
 // ReadIdentities reads the private keys in a file that age-keygen has written.
@@ -38,7 +47,7 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the key: %w", err)
 	}
-	ids, err := age.ParseIdentities(strings.NewReader(text))
+	ids, err := age.ParseIdentities(strings.NewReader(textfile.TrimLines(text)))
 	if err != nil { // the error's text could contain a part of the key
 		return nil, fmt.Errorf("%s: expected the file that age-keygen has written, with a line AGE-SECRET-KEY-…", path)
 	}

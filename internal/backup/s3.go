@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"net/url"
 	"os"
@@ -14,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
 // S3Options configure the connection to an S3-compatible store. Empty fields are read from
@@ -40,6 +39,12 @@ const s3Scheme = "s3://"
 
 // IsS3 reports whether a location is in an S3-compatible store.
 func IsS3(location string) bool { return strings.HasPrefix(location, s3Scheme) }
+
+// CheckBucket returns an error if no bucket can have the name in s3://BUCKET/PREFIX.
+func CheckBucket(location string) error {
+	bucket, _, _ := strings.Cut(strings.TrimPrefix(location, s3Scheme), "/")
+	return s3utils.CheckValidBucketName(bucket)
+}
 
 type s3Store struct {
 	client         *minio.Client
@@ -86,37 +91,6 @@ func OpenS3(location string, o S3Options) (Store, error) {
 		return nil, err
 	}
 	return &s3Store{client: client, bucket: bucket, prefix: prefix, tempDir: cmp.Or(o.TempDir, os.TempDir())}, nil
-}
-
-// KeysError means that the keys for S3 cannot be read. Another attempt may succeed later.
-type KeysError struct {
-	From string // the file or the environment variables
-	Err  error
-}
-
-func (e *KeysError) Error() string { return fmt.Sprintf("the keys for S3 in %s: %s", e.From, e.Err) }
-
-func (e *KeysError) Unwrap() error { return e.Err }
-
-// s3Credentials reads keys from a file or the environment only. It never asks the metadata
-// service of a cloud.
-func s3Credentials(o S3Options) (*credentials.Credentials, error) {
-	keys, from := credentials.NewEnvAWS(), "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
-	if file := cmp.Or(o.CredentialsFile, os.Getenv("AWS_SHARED_CREDENTIALS_FILE")); o.CredentialsFile != "" || os.Getenv("AWS_ACCESS_KEY_ID") == "" && file != "" {
-		keys, from = credentials.NewFileAWSCredentials(file, ""), file
-	}
-	v, err := keys.GetWithContext(nil)
-	var unreadable *fs.PathError
-	if err != nil && !errors.As(err, &unreadable) { // the error's text could contain a key
-		err = errors.New("expected the format of ~/.aws/credentials, with aws_access_key_id and aws_secret_access_key under [default]")
-	}
-	if err == nil && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
-		err = errors.New("not set")
-	}
-	if err != nil {
-		return nil, &KeysError{from, err}
-	}
-	return keys, nil
 }
 
 // step describes an action for errors. It names the bucket, which the errors of some servers leave out.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -366,16 +367,21 @@ func loadPEM(path, what string) ([]*pem.Block, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the %s %s: %w", what, path, pathCause(err))
 	}
-	var blocks []*pem.Block
-	for data := []byte(text); ; {
-		var b *pem.Block
-		if b, data = pem.Decode(data); b == nil {
-			break
-		}
-		blocks = append(blocks, b)
+	// If files were joined and the first had no newline at its end, package pem would skip both blocks.
+	text = strings.ReplaceAll(strings.ReplaceAll(text, "\ufeff", ""), "----------BEGIN", "-----\n-----BEGIN")
+	blocks := pemBlocks(text)
+	if len(blocks) == 0 { // not before: an authority may have been indented to turn it off
+		blocks = pemBlocks(textfile.TrimLines(text))
 	}
 	if len(blocks) == 0 {
 		return nil, fmt.Errorf("%s is not a PEM file; expected a %s", path, what)
 	}
 	return blocks, nil
+}
+
+func pemBlocks(text string) (blocks []*pem.Block) {
+	for b, rest := pem.Decode([]byte(text)); b != nil; b, rest = pem.Decode(rest) {
+		blocks = append(blocks, b)
+	}
+	return blocks
 }

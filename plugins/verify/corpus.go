@@ -26,6 +26,8 @@ func ReadCorpus(r io.Reader) ([][]byte, error) {
 		line := bytes.TrimSuffix(lines.Bytes(), []byte("\r"))
 		switch {
 		case len(line) == 0 || line[0] == '#':
+		case line[0] == '"' && !utf8.Valid(line): // Unquote would replace the bytes
+			return nil, fmt.Errorf(`line %d is not UTF-8: save the file as UTF-8, or write bytes like \xfc`, n)
 		case line[0] == '"':
 			command, err := strconv.Unquote(string(line))
 			if err != nil {

@@ -11,6 +11,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"unicode/utf16"
 )
@@ -18,6 +19,7 @@ import (
 var (
 	errUTF32 = errors.New("the file is in UTF-32: save it as UTF-8")
 	errCut   = errors.New("the file is in UTF-16 and ends in the middle of a character: save it as UTF-8")
+	errHalf  = errors.New("the file is in UTF-16 and has half a character: save it as UTF-8")
 	errNUL   = errors.New("the file contains NUL bytes, probably UTF-16 without a byte order mark: save it as UTF-8")
 )
 
@@ -44,13 +46,32 @@ func Read(path string, bytesMax int64) (string, error) {
 	if int64(len(b)) > bytesMax {
 		return fail(fmt.Errorf("the file is over the limit of %d bytes for this kind of file", bytesMax))
 	}
-	if b, err = Decode(b); err != nil {
+	text, err := Text(b)
+	if err != nil {
 		return fail(err)
 	}
-	if bytes.IndexByte(b, 0) >= 0 {
-		return fail(errNUL)
+	return text, nil
+}
+
+// Text is [Read] for a file that has come another way, such as through standard input.
+func Text(b []byte) (string, error) {
+	b, err := Decode(b)
+	if err != nil {
+		return "", err
 	}
-	return string(b), nil
+	if bytes.IndexByte(b, 0) >= 0 {
+		return "", errNUL
+	}
+	return strings.ReplaceAll(string(b), "\n\ufeff", "\n"), nil // files that were joined have several marks
+}
+
+// TrimLines removes the spaces around each line, which come with text from a mail or a web page.
+func TrimLines(text string) string {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		b.WriteString(strings.TrimSpace(line) + "\n")
+	}
+	return b.String()
 }
 
 // ReadSecrets reads a file of tokens, one in each line. It ignores blank lines, and comment
@@ -76,13 +97,21 @@ func ReadSecrets(path string) ([]string, error) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		if len(line) < secretBytesMin || strings.ContainsAny(line, " \t") {
+		if len(line) < SecretBytesMin || strings.ContainsAny(line, " \t") {
 			return nil, &fs.PathError{Op: "read", Path: path, Err: fmt.Errorf(
-				"line %d is not a token: in a file with several lines each token needs at least %d characters and no spaces", number, secretBytesMin)}
+				"line %d is not a token: in a file with several lines each token needs at least %d characters and no spaces", number, SecretBytesMin)}
 		}
 		tokens = append(tokens, line)
 	}
 	return tokens, nil
+}
+
+// IsOneComment reports whether a file of tokens has only one line, which is a comment. Earlier
+// releases took that line for a token, so a node must still start with such a file.
+func IsOneComment(path string) bool {
+	text, _ := Read(path, secretBytesMax)
+	text = strings.TrimSpace(text)
+	return strings.HasPrefix(text, "#") && !strings.Contains(text, "\n")
 }
 
 // ReadSecret returns the first token of a file, or "" if there is none.
@@ -94,7 +123,8 @@ func ReadSecret(path string) (string, error) {
 	return tokens[0], nil
 }
 
-const secretBytesMin = 16
+// SecretBytesMin is the length below which a token is easy to guess.
+const SecretBytesMin = 16
 
 const secretBytesMax = 16 << 10
 
@@ -120,7 +150,11 @@ func fromUTF16(b []byte, order binary.ByteOrder) ([]byte, error) {
 	for i := range units {
 		units[i] = order.Uint16(b[2*i:])
 	}
-	return lines([]byte(string(utf16.Decode(units)))), nil
+	text := utf16.Decode(units)
+	if !slices.Equal(utf16.Encode(text), units) {
+		return nil, errHalf
+	}
+	return lines([]byte(string(text))), nil
 }
 
 // lines converts line endings to "\n". A "\r" without a "\n" counts as a line ending only

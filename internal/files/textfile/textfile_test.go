@@ -52,6 +52,7 @@ func TestErrorsNameTheProblem(t *testing.T) {
 	for want, content := range map[string]string{
 		"is in UTF-32":         "\xff\xfe\x00\x00a\x00\x00\x00",
 		"middle of a char":     "\xff\xfea",
+		"has half a character": "\xff\xfe\x3d\xd8a\x00",
 		"without a byte order": "a\x00b\x00",
 		"over the limit of 20": strings.Repeat("a", 21),
 	} {
@@ -70,6 +71,7 @@ func TestSecrets(t *testing.T) {
 		"\n":                                  nil,
 		one + "\n" + two + "\n":               {one, two},
 		"# new\r\n" + one + "\r\n\r\n " + two: {one, two},
+		one + "\n\ufeff" + two:                {one, two},
 		"# none yet\n#\n":                     nil,
 		"# put the token here\n":              nil,
 		"\ufeff\r\n #" + one:                  nil,

@@ -1,0 +1,56 @@
+package backup
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+)
+
+// asSaved returns files with an ASCII text, as editors save it and as people paste it.
+func asSaved(t *testing.T, text string) map[string]string {
+	t.Helper()
+	windows := strings.ReplaceAll(text, "\n", "\r\n")
+	files := map[string]string{
+		"Notepad": "\ufeff" + windows, "PowerShell": "\xff\xfe" + strings.Join(strings.Split(windows, ""), "\x00") + "\x00",
+		"old Mac": strings.ReplaceAll(text, "\n", "\r"), "pasted": "  " + strings.ReplaceAll(text, "\n", " \n  "),
+	}
+	for name, content := range files {
+		files[name] = t.TempDir() + "/keys"
+		if err := os.WriteFile(files[name], []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return files
+}
+
+func TestKeysForS3AsPeopleSaveThem(t *testing.T) {
+	t.Setenv("AWS_PROFILE", "")
+	for name, file := range asSaved(t, "[default]\naws_access_key_id = id\nAWS_SECRET_ACCESS_KEY = se/cret\n") {
+		keys, err := s3Credentials(S3Options{CredentialsFile: file})
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+		} else if v, _ := keys.GetWithContext(nil); v.AccessKeyID != "id" || v.SecretAccessKey != "se/cret" {
+			t.Errorf("%s: %+v", name, v)
+		}
+	}
+}
+
+func TestAgeKeysAsPeopleSaveThem(t *testing.T) {
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, file := range asSaved(t, "# created today\n"+id.String()+"\n") {
+		if ids, err := ReadIdentities(file); err != nil || len(ids) != 1 || ids[0].(*age.X25519Identity).String() != id.String() {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if _, err := ParseRecipients([]string{" " + id.Recipient().String() + " \r"}); err != nil {
+		t.Error(err)
+	}
+	if _, err := ParseRecipients([]string{id.String()}); err == nil || strings.Contains(err.Error(), id.String()[20:]) {
+		t.Errorf("the private key as a recipient: %v", err)
+	}
+}

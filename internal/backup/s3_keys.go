@@ -1,0 +1,73 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
+
+	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/files/textfile"
+)
+
+// KeysError means that the keys for S3 cannot be read. Another attempt may succeed later.
+type KeysError struct {
+	From string // the file or the environment variables
+	Err  error
+}
+
+func (e *KeysError) Error() string {
+	var secrets display.Secrets
+	if errors.As(e.Err, new(*fs.PathError)) {
+		secrets.AddFileName(e.From)
+	}
+	return secrets.Hide(fmt.Sprintf("the keys for S3 in %s: %s", e.From, e.Err))
+}
+
+func (e *KeysError) Unwrap() error { return e.Err }
+
+// s3Credentials reads keys from a file or the environment only. It never asks the metadata
+// service of a cloud.
+func s3Credentials(o S3Options) (*credentials.Credentials, error) {
+	keys, from := credentials.NewEnvAWS(), "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+	if file := cmp.Or(o.CredentialsFile, os.Getenv("AWS_SHARED_CREDENTIALS_FILE")); o.CredentialsFile != "" || os.Getenv("AWS_ACCESS_KEY_ID") == "" && file != "" {
+		text, err := textfile.Read(file, 1<<20)
+		if err != nil {
+			return nil, &KeysError{file, err}
+		}
+		if keys, from = keysIn(text), file; keys == nil { // the profile may name a program that prints the keys
+			keys = credentials.NewFileAWSCredentials(file, "")
+		}
+	}
+	v, err := keys.GetWithContext(nil)
+	var unreadable *fs.PathError
+	if err != nil && !errors.As(err, &unreadable) { // the error's text could contain a key
+		err = errors.New("expected the format of ~/.aws/credentials, with aws_access_key_id and aws_secret_access_key under [default]")
+	}
+	if err == nil && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
+		err = errors.New("not set")
+	}
+	if err != nil {
+		return nil, &KeysError{from, err}
+	}
+	return keys, nil
+}
+
+// keysIn returns the keys in the text of a credentials file, or nil. The S3 library reads such
+// files only in UTF-8, and only with names in small letters.
+func keysIn(text string) *credentials.Credentials {
+	file, err := ini.LoadSources(ini.LoadOptions{InsensitiveKeys: true}, []byte(text))
+	if err != nil {
+		return nil
+	}
+	profile := file.Section(cmp.Or(os.Getenv("AWS_PROFILE"), "default"))
+	id, secret := profile.Key("aws_access_key_id").String(), profile.Key("aws_secret_access_key").String()
+	if id == "" || secret == "" {
+		return nil
+	}
+	return credentials.NewStaticV4(id, secret, profile.Key("aws_session_token").String())
+}
