@@ -96,22 +96,9 @@ func cpuProfile(r *request, d time.Duration) ([]byte, error) {
 // statusWithoutData is the node's status without the texts of state machines, which may quote
 // users' data.
 func (s *Server) statusWithoutData(ctx context.Context) nodeStatus {
-	const leftOut = "left out, because it may contain users' data"
 	st := s.status(ctx)
 	for name, r := range st.Replicas {
-		for _, text := range []*string{&r.Machine.Err, &r.Machine.Lost} {
-			if *text != "" {
-				*text = leftOut
-			}
-		}
-		if r.Machine.Upgrade != nil && r.Machine.Upgrade.Err != "" {
-			u := *r.Machine.Upgrade
-			u.Err, r.Machine.Upgrade = leftOut, &u
-		}
-		if r.Machine.Halted != nil {
-			h := *r.Machine.Halted
-			h.Cause, r.Machine.Halted = leftOut, &h
-		}
+		r.Machine = withoutTexts(r.Machine)
 		st.Replicas[name] = r
 	}
 	if len(st.Missing) > 0 { // these reasons quote the same texts of state machines

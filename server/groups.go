@@ -31,7 +31,7 @@ func (s *Server) getGroup(w http.ResponseWriter, r *request) error {
 		if err != nil {
 			return err
 		}
-		writeJSON(w, http.StatusOK, st)
+		writeJSON(w, http.StatusOK, r.who.replicaFor(r.group, st))
 		return nil
 	}
 	ctx, cancel, err := s.context(r)
@@ -43,7 +43,7 @@ func (s *Server) getGroup(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, st)
+	writeJSON(w, http.StatusOK, r.who.groupFor(r.group, st))
 	return nil
 }
 

@@ -26,6 +26,7 @@ func (s *Server) healthz(w http.ResponseWriter, _ *request) error {
 func (s *Server) readyz(q service.Question) func(http.ResponseWriter, *request) error {
 	return func(w http.ResponseWriter, r *request) error {
 		if missing := s.unready(r.Context(), q); len(missing) > 0 {
+			missing = s.reasonsFor(r.Request, missing)
 			writeJSON(w, http.StatusServiceUnavailable, struct {
 				errorBody
 				Missing []string `json:"missing"`

@@ -27,7 +27,7 @@ func (p *rpc) GroupStatus(ctx context.Context, m *pb.GroupStatusRequest) (*pb.Gr
 			return nil, toConnect(err)
 		}
 		return &pb.GroupStatusResponse{
-			Leader: string(r.Leader), Term: uint64(r.Term), Replicas: []*pb.ReplicaStatus{replicaPB(r)},
+			Leader: string(r.Leader), Term: uint64(r.Term), Replicas: []*pb.ReplicaStatus{replicaPB(callInfoFrom(ctx).replicaFor(m.Group, r))},
 			Info: &pb.GroupInfo{Spec: &pb.GroupSpec{Name: m.Group}},
 		}, nil
 	}
@@ -37,7 +37,7 @@ func (p *rpc) GroupStatus(ctx context.Context, m *pb.GroupStatusRequest) (*pb.Gr
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	return statusPB(st), nil
+	return statusPB(callInfoFrom(ctx).groupFor(m.Group, st)), nil
 }
 
 func (p *rpc) CreateGroup(ctx context.Context, m *pb.CreateGroupRequest) (*pb.CreateGroupResponse, error) {

@@ -1,0 +1,95 @@
+package server
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// A machine's errors and output may quote any data of its group. So they are only for those who may
+// read the whole group. This file removes them from the answers that others get too: probes, a
+// group's status, and waiting for a command.
+
+const leftOut = "left out, because it may contain users' data"
+
+// mayReadAll reports whether the sender may read all data of a group; "" stands for all groups.
+func (s sender) mayReadAll(group string) bool {
+	n := need{reader, groupData}
+	if group == "" {
+		n.about = clusterData
+	}
+	_, err := s.check(n, group)
+	return err == nil
+}
+
+// reasonsFor cuts off the causes in a probe's reasons, unless the request has the right to them. A
+// reason has the form "[group NAME: ]STATE[: CAUSE]", and only a cause quotes machines or other nodes.
+func (s *Server) reasonsFor(r *http.Request, reasons []string) []string {
+	var who sender
+	if s.guard.check(r) == nil {
+		who = s.callers.sender(r)
+	}
+	return each(reasons, func(reason string) string {
+		parts, group := strings.SplitN(reason, ": ", 3), ""
+		kept := 1
+		if name, ok := strings.CutPrefix(parts[0], "group "); ok && service.ValidName(name) == nil {
+			group, kept = name, 2
+		}
+		if len(parts) <= kept || who.mayReadAll(group) {
+			return reason
+		}
+		return strings.Join(parts[:kept], ": ") + " (a token that may read shows why)"
+	})
+}
+
+// groupFor returns a group's status as the sender may see it.
+func (s sender) groupFor(group string, st service.GroupStatus) service.GroupStatus {
+	if s.mayReadAll(group) {
+		return st
+	}
+	st.Replicas = each(st.Replicas, func(r service.ReplicaStatus) service.ReplicaStatus { return s.replicaFor(group, r) })
+	st.Problems, st.Health.Problems = slices.Clone(st.Problems), slices.Clone(st.Health.Problems)
+	for i := range st.Problems {
+		st.Problems[i] = "the text of a problem is " + leftOut
+	}
+	for i, p := range st.Health.Problems {
+		st.Health.Problems[i].Text = p.Name + ": the text is " + leftOut
+	}
+	return st
+}
+
+// replicaFor returns a replica's status as the sender may see it.
+func (s sender) replicaFor(group string, r service.ReplicaStatus) service.ReplicaStatus {
+	if !s.mayReadAll(group) {
+		r.Machine = withoutTexts(r.Machine)
+		leaveOut(&r.Err)
+		r.Leaderships = slices.Clone(r.Leaderships)
+		for i := range r.Leaderships {
+			leaveOut(&r.Leaderships[i].Why)
+		}
+	}
+	return r
+}
+
+// withoutTexts returns a machine's status without the texts that the machine has written.
+func withoutTexts(m service.MachineStatus) service.MachineStatus {
+	leaveOut(&m.Err)
+	leaveOut(&m.Lost)
+	if m.Upgrade != nil {
+		m.Upgrade = new(*m.Upgrade)
+		leaveOut(&m.Upgrade.Err)
+	}
+	if m.Halted != nil {
+		m.Halted = new(*m.Halted)
+		leaveOut(&m.Halted.Cause)
+	}
+	return m
+}
+
+func leaveOut(text *string) {
+	if *text != "" {
+		*text = leftOut
+	}
+}

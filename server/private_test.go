@@ -1,0 +1,82 @@
+package server
+
+import (
+	"context"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/server/servertest"
+)
+
+const card = "CARD-4111"
+
+// telling is a node whose machine quotes users' data wherever it can.
+type telling struct{ *fakeRules }
+
+func (n telling) LocalStatus(group string) (service.ReplicaStatus, error) {
+	r, err := n.fakeRules.LocalStatus(group)
+	r.Err, r.Machine.State, r.Machine.Err, r.Machine.Lost = card, "down", card, card
+	r.Machine.Upgrade, r.Machine.Halted = &service.UpgradeStatus{Err: card}, &service.HaltedCommand{Cause: card}
+	r.Leaderships = []service.Leadership{{Why: card}}
+	return r, err
+}
+
+func (n telling) GroupStatus(_ context.Context, group string) (service.GroupStatus, error) {
+	r, err := n.LocalStatus(group)
+	return service.GroupStatus{
+		Replicas: []service.ReplicaStatus{r}, Problems: []string{card}, Health: service.GroupHealth{Problems: []service.Problem{{Text: card}}},
+	}, err
+}
+
+func (n telling) Unready(context.Context, service.Question) []string {
+	r, _ := n.LocalStatus("orders")
+	return each(health.Unready(&r), func(text string) string { return "group orders: " + text })
+}
+
+func (telling) ClusterHealth(context.Context) (h service.ClusterHealth, _ error) { return h, nil }
+
+func (telling) WaitAfter(context.Context, string, service.Token) (service.Token, error) {
+	return service.Token{}, engine.ErrMachineDown.Because(card)
+}
+
+func (n telling) WaitIndex(ctx context.Context, group string, _ uint64) (uint64, error) {
+	_, err := n.WaitAfter(ctx, group, service.Token{})
+	return 0, err
+}
+
+func TestAMachinesTextNeedsTheRightToItsGroup(t *testing.T) {
+	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	grant := func(name, groups, keys string) service.Grant {
+		return service.Grant{Name: name, Token: hashOf(name), Rules: []service.AccessRule{{Right: service.MayRead, Groups: groups, Keys: keys}}}
+	}
+	rules.set(grant("whole", "orders", ""), grant("keys", "orders", "a/"), grant("other", "stock", ""))
+	guarded, open := newServer(t, Config{Service: telling{rules}, AdminToken: "admin"}), newServer(t, Config{Service: telling{rules}})
+	for _, line := range []string{
+		"GET /readyz", "GET /readyz/clients", "GET /readyz/restart", "GET /v1/groups/orders", "GET /v1/groups/orders?local",
+		`POST /diarchy.v1.Diarchy/GroupStatus {"group":"orders"}`, `POST /diarchy.v1.Diarchy/GroupStatus {"group":"orders","local":true}`,
+	} {
+		ask := func(s *Server, token string) string {
+			parts := strings.Split(line+" ", " ")
+			r, w := httptest.NewRequest(parts[0], parts[1], strings.NewReader(parts[2])), httptest.NewRecorder()
+			r.Header.Set("Content-Type", "application/json")
+			r.Header.Set("Authorization", "Bearer "+token)
+			s.ServeHTTP(w, r)
+			return w.Body.String()
+		}
+		for token, sees := range map[string]bool{"": false, "wrong": false, "other": false, "keys": false, "whole": true, "admin": true} {
+			if got := ask(guarded, token); strings.Contains(got, card) != sees {
+				t.Errorf("%s with the token %q: %s", line, token, got)
+			}
+		}
+		if got := ask(open, ""); !strings.Contains(got, card) {
+			t.Errorf("%s on a node without tokens: %s", line, got)
+		}
+		if got := ask(guarded, ""); strings.Contains(line, "readyz") && !strings.Contains(got, "group orders: the machine is down") {
+			t.Errorf("%s does not name the state: %s", line, got)
+		}
+	}
+}
