@@ -19,6 +19,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/display"
 	"github.com/diarchy/diarchy/internal/loopback"
 	"github.com/diarchy/diarchy/internal/member"
 	"github.com/diarchy/diarchy/raftengine"
@@ -101,7 +102,7 @@ type Node struct {
 func Open(ctx context.Context, c Config) (*Node, error) {
 	conf, err := c.member()
 	if err != nil {
-		return nil, fmt.Errorf("open node %q: %w", c.Name, err)
+		return nil, c.secrets().HideIn(fmt.Errorf("open node %q: %w", c.Name, err))
 	}
 	n := &Node{cfg: c, groups: map[string]*group{}}
 	n.close = sync.OnceValue(n.shut)
@@ -146,6 +147,9 @@ func (c *Config) member() (conf member.Config, err error) {
 	if loopback.Addr(c.Gossip) {
 		conf.Gossip.Timing = discovery.Local()
 	}
+	if !loopback.Addr(c.Gossip) && c.GossipKeyFile == "" {
+		c.Logger.Warn("gossip is beyond loopback without Config.GossipKeyFile: whoever reaches the port can list the nodes, join the pool, and report nodes as failed")
+	}
 	if _, err = discovery.LoadKeys("", c.GossipKeyFile); err != nil {
 		return conf, fmt.Errorf("Config.GossipKeyFile: %w", err)
 	}
@@ -156,6 +160,15 @@ func (c *Config) member() (conf member.Config, err error) {
 		}
 	}
 	return conf, nil
+}
+
+// secrets returns the keys that were given in place of their files, and passwords in addresses.
+func (c *Config) secrets() *display.Secrets {
+	s := new(display.Secrets)
+	s.AddFileName(c.GossipKeyFile)
+	s.AddFileName(c.TLS.KeyFile)
+	s.Add(strings.Join(append([]string{c.Gossip, c.Peer, c.TLS.CAFile, c.TLS.CertFile}, c.Join...), "\n"))
+	return s
 }
 
 func (c *Config) listen(ctx context.Context) (net.Listener, error) {

@@ -89,8 +89,8 @@ const (
 // StartBootstrap starts forming or joining a cluster. It fails if the stored promise
 // cannot be read or published.
 func StartBootstrap(c BootstrapConfig) (*Bootstrapper, error) {
-	if c.Expect < 0 || c.Expect > ExpectMax {
-		return nil, invalid("bootstrap_expect is %d: expected 0 (join only) to %d; more nodes join once the cluster is formed", c.Expect, ExpectMax)
+	if err := CheckExpect(c.Expect); err != nil {
+		return nil, err
 	}
 	if c.Settle == 0 {
 		c.Settle = settleDefault

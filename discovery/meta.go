@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -91,20 +92,38 @@ func (m *Meta) encode() ([]byte, error) {
 	return b, nil
 }
 
+// CheckExpect checks the number of nodes that form a new cluster.
+func CheckExpect(n int) error {
+	if n < 0 || n > ExpectMax {
+		return invalid("bootstrap_expect is %d: expected 0 (join only) to %d; more nodes join once the cluster is formed", n, ExpectMax)
+	}
+	return nil
+}
+
+// CheckClientAddr checks that gossip can carry an address for clients.
+func CheckClientAddr(addr string) error {
+	switch {
+	case len(addr) > ClientBytesMax:
+		return invalid("the client address %q is %d bytes long, at most %d are allowed", addr, len(addr), ClientBytesMax)
+	case !printable(addr):
+		return invalid("the client address holds characters other than printable ASCII")
+	}
+	return nil
+}
+
 // check validates records before they are sent and after they are received.
 func (m *Meta) check() error {
+	if err := cmp.Or(CheckClientAddr(m.Client), CheckExpect(m.Expect)); err != nil {
+		return err
+	}
 	a := m.Agreement
 	switch {
 	case m.ID == engine.UUID{}:
 		return errors.New("node metadata without an id")
-	case len(m.Client) > ClientBytesMax:
-		return fmt.Errorf("the client address %q is %d bytes long, at most %d are allowed", m.Client, len(m.Client), ClientBytesMax)
 	case len(m.Version) > VersionBytesMax:
 		return fmt.Errorf("the version %q is %d bytes long, at most %d are allowed", m.Version, len(m.Version), VersionBytesMax)
-	case !printable(m.Client) || !printable(m.Version):
-		return errors.New("the client address or version holds characters other than printable ASCII")
-	case m.Expect < 0 || m.Expect > ExpectMax:
-		return fmt.Errorf("bootstrap_expect is %d: expected 0 (join only) to %d; more nodes join once the cluster is formed", m.Expect, ExpectMax)
+	case !printable(m.Version):
+		return errors.New("the version holds characters other than printable ASCII")
 	case a.Phase > PhaseFormed:
 		return fmt.Errorf("unknown phase %d", a.Phase)
 	case (a.Phase == PhaseFormed) != (m.Cluster != engine.UUID{}) || a.Cluster != m.Cluster:

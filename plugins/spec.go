@@ -110,6 +110,8 @@ func (s Spec) check() error {
 		return fail("version %q: expected at most 64 letters, digits, '.', '_' or '-'", s.Version)
 	case s.Path == "":
 		return fail("no path is given")
+	case strings.Contains(strings.Join(s.Args, "")+strings.Join(s.Env, ""), "\x00"):
+		return fail("an argument or a variable has a NUL byte, which no process can get")
 	}
 	if err := s.checkPin("sha256", s.SHA256); err != nil {
 		return err

@@ -112,8 +112,9 @@ const closeGrace = 5 * time.Second
 // open, Start closes the parts that are already open.
 func Start(ctx context.Context, o Options) (*Agent, error) {
 	a := &Agent{c: o.Config, program: o.Program, forceNew: o.ForceNew, faults: o.Faults, simulated: o.Simulated, done: make(chan struct{})}
-	a.log = a.recent.with(newLogger(o.Log, a.c.Log, &a.level), &a.level)
+	a.log = a.recent.with(newLogger(a.c.Secrets.Writer(o.Log), a.c.Log, &a.level), &a.level)
 	a.logStart(o.Warnings)
+	a.hideFromPlugins(a.c)
 	for _, g := range a.c.Groups {
 		a.pendingGroups.Store(g.Name, "waiting for the cluster to form")
 	}
@@ -121,7 +122,7 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 		a.openCertificates, a.openMetrics, a.openTracer, a.openPlugins, a.openMember, a.openServer, a.joinCluster, a.openBackups, a.openGroups,
 	} {
 		if err := part(ctx); err != nil {
-			return nil, errors.Join(err, a.closeParts())
+			return nil, a.c.Secrets.HideIn(errors.Join(err, a.closeParts()))
 		}
 	}
 	a.onClose(a.stopServing)
@@ -139,6 +140,16 @@ func (a *Agent) logStart(warnings config.Problems) {
 	}
 	if a.faults != nil {
 		a.log.Warn("fault injection is on: the parent process can break this node's network and disk")
+	}
+}
+
+// hideFromPlugins protects this process before the first plugin starts.
+func (a *Agent) hideFromPlugins(c *config.Config) {
+	if len(c.Plugins) == 0 {
+		return
+	}
+	if err := keepPrivate(); err != nil {
+		a.log.Warn("plugins that run as the node's user can read its environment and memory", "err", err)
 	}
 }
 
@@ -192,6 +203,7 @@ func (a *Agent) Reload(c *config.Config) {
 	if err := a.member.Pool().SetKeyFile(c.Gossip.EncryptFile); err != nil {
 		a.log.Error("the changed gossip keys are invalid; keeping the previous ones", "err", err)
 	}
+	a.hideFromPlugins(c)
 	added, err := a.host.Add(specsOf(c.Plugins))
 	if err != nil {
 		a.log.Error("the added plugins are invalid; keeping the previous ones", "err", err)

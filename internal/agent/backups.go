@@ -125,7 +125,8 @@ func checkBackup(c *config.Config) (string, error) {
 	if _, err := backup.ParseSchedule(b.Schedule); err != nil {
 		return "backup.schedule", fmt.Errorf("%q: %w", b.Schedule, err)
 	}
-	if _, err := backup.ParseRecipients(b.Recipients); err != nil {
+	recipients, err := backup.ParseRecipients(b.Recipients)
+	if err != nil {
 		return "backup.recipients", err
 	}
 	if b.To == "" {
@@ -136,13 +137,25 @@ func checkBackup(c *config.Config) (string, error) {
 		if keys := (*backup.KeysError)(nil); errors.As(err, &keys) { // the file may be on a drive that is not mounted yet
 			err = config.Warning(fmt.Sprintf("%s: backups fail until the keys can be read", err))
 		}
-		return "backup.to", err
-	}
-	if !isDirectory(b.To, os.Stat) {
+		if err == nil {
+			err = backupsFail(backup.CheckBucket(b.To))
+		}
+		if err != nil {
+			return "backup.to", err
+		}
+	} else if !isDirectory(b.To, os.Stat) {
 		// The directory may be on a network drive that is not mounted yet.
 		return "backup.to", config.Warning(fmt.Sprintf("%q is not a directory now: backups fail until it is one", b.To))
 	}
-	return "", nil
+	return "backup.recipients", backupsFail(backup.CheckRecipients(recipients))
+}
+
+// backupsFail turns an error into a warning: the node works without backups.
+func backupsFail(err error) error {
+	if err == nil {
+		return nil
+	}
+	return config.Warning(fmt.Sprintf("%s: every backup will fail", err))
 }
 
 // isDirectory returns false if the disk does not answer: a hung disk must not keep a

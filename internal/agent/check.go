@@ -1,10 +1,12 @@
 package agent
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +15,8 @@ import (
 	"github.com/diarchy/diarchy/internal/certs"
 	"github.com/diarchy/diarchy/internal/config"
 	"github.com/diarchy/diarchy/internal/files/textfile"
+	"github.com/diarchy/diarchy/internal/loopback"
+	"github.com/diarchy/diarchy/internal/tracing"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/server"
 )
@@ -30,12 +34,38 @@ func (p Program) checks() []func(*config.Config) (string, error) {
 		},
 		func(c *config.Config) (string, error) { return "data_dir", plugins.Check(pluginOptions(c, nil)) },
 		func(c *config.Config) (string, error) { return "gossip.label", discovery.CheckLabel(c.Gossip.Label) },
-		checkGossipKeys, checkCertificates, checkTokens, p.checkTiming, checkBackup,
+		func(c *config.Config) (string, error) {
+			return "gossip.bootstrap_expect", discovery.CheckExpect(c.Gossip.BootstrapExpect)
+		},
+		func(c *config.Config) (string, error) {
+			return "client.advertise", discovery.CheckClientAddr(c.Client.Advertise)
+		},
+		func(*config.Config) (string, error) { return "traces", tracing.Check() },
+		checkAnnounced, checkGossipKeys, checkCertificates, checkTokens, p.checkTiming, checkBackup,
 	}
 }
 
+// checkAnnounced checks the addresses that gossip reads, which is stricter than the operating system.
+func checkAnnounced(c *config.Config) (string, error) {
+	for _, a := range [][2]string{{"gossip.bind", c.Gossip.Bind}, {"gossip.advertise", c.Gossip.Advertise}, {"peer.advertise", c.Peer.Advertise}} {
+		if _, err := config.CheckAddress(a[1]); err != nil {
+			continue // already reported
+		}
+		if _, err := discovery.ParseSource(a[1]); err != nil && !strings.HasPrefix(a[1], ":") {
+			return a[0], err
+		}
+	}
+	if strings.Contains(c.Gossip.Advertise, "%") {
+		return "gossip.advertise", fmt.Errorf("%q: expected an address without a zone after %%", c.Gossip.Advertise)
+	}
+	return "", nil
+}
+
 func checkGossipKeys(c *config.Config) (string, error) {
-	_, err := discovery.LoadKeys("", c.Gossip.EncryptFile)
+	keys, err := discovery.LoadKeys("", c.Gossip.EncryptFile)
+	if slices.ContainsFunc(keys, func(key []byte) bool { return len(key) == 0 }) && !loopback.Addr(c.Gossip.Bind) {
+		return "gossip.encrypt_file", config.Warning(fmt.Sprintf("it has the line %q, so %s; remove the line when every node has a key", discovery.Plain, config.OpenGossipRisk))
+	}
 	if err != nil {
 		err = errors.New(strings.TrimLeft(strings.TrimPrefix(err.Error(), "encrypt_file"), ": "))
 	}
@@ -97,13 +127,24 @@ func pluginOptions(c *config.Config, log *slog.Logger) plugins.Options {
 	return plugins.Options{RunDir: filepath.Join(c.DataDir, "run"), Specs: specsOf(c.Plugins), Logger: log}
 }
 
-// tokensIn reads the tokens from the two token files, which have one token per line. It
-// returns "" for a file that is not configured.
+// tokensIn returns the tokens for a node's start. For a file with only a comment it makes a token
+// that nobody knows, so the port stays closed until the file has one.
 func tokensIn(c config.Client) (admin, reader string, err error) {
-	if admin, err = tokensOf(c.TokenFile); err != nil {
+	return readTokens(c, func(file string) (string, error) {
+		if textfile.IsOneComment(file) {
+			return rand.Text(), nil
+		}
+		return tokensOf(file)
+	})
+}
+
+// readTokens reads the tokens from the two token files, which have one token per line. It
+// returns "" for a file that is not configured.
+func readTokens(c config.Client, read func(file string) (string, error)) (admin, reader string, err error) {
+	if admin, err = read(c.TokenFile); err != nil {
 		return "", "", err
 	}
-	if reader, err = tokensOf(c.ReadonlyTokenFile); err != nil {
+	if reader, err = read(c.ReadonlyTokenFile); err != nil {
 		return "", "", err
 	}
 	return admin, reader, server.CheckTokens(admin, reader)

@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 )
 
 const (
 	// tokensEvery is the time between two readings of the token files.
 	tokensEvery = time.Second
 	// tokenBytesMin is the length of the shortest token that takes effect without a signal.
-	tokenBytesMin = 16
+	tokenBytesMin = textfile.SecretBytesMin
 )
 
 // tokens keeps the client port's tokens equal to those in the files.
@@ -55,7 +56,7 @@ func (t *tokens) use(c config.Client, admin, reader string) {
 func (t *tokens) reload(c config.Client) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	admin, reader, err := tokensIn(c)
+	admin, reader, err := readTokens(c, tokensOf)
 	if err == nil {
 		err = t.set(admin, reader)
 	}

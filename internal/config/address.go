@@ -208,5 +208,18 @@ func wildcard(host string) bool {
 func clash(a, b string) bool {
 	ha, pa, erra := net.SplitHostPort(a)
 	hb, pb, errb := net.SplitHostPort(b)
-	return erra == nil && errb == nil && pa == pb && (ha == hb || wildcard(ha) || wildcard(hb))
+	na, _ := strconv.Atoi(pa)
+	nb, _ := strconv.Atoi(pb)
+	return erra == nil && errb == nil && na == nb && (listensAt(ha) == listensAt(hb) || wildcard(ha) || wildcard(hb))
+}
+
+// listensAt returns one spelling for each address. For localhost, Go listens on IPv4.
+func listensAt(host string) string {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return ip.Unmap().String()
+	}
+	if host = strings.ToLower(host); host == "localhost" {
+		return "127.0.0.1"
+	}
+	return host
 }

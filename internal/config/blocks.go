@@ -26,7 +26,7 @@ func (k *checker) plugin(p *Plugin) {
 		}
 		k.ps.add(at, "plugin %q: "+format, append([]any{p.label()}, args...)...)
 	}
-	if !nameForm.MatchString(p.Name) {
+	if !isName(p.Name) {
 		refuse("", "the name: expected %s", nameFormWords)
 	}
 	for key, d := range map[string]time.Duration{"batch_deadline": p.BatchDeadline, "load_deadline": p.LoadDeadline} {
@@ -92,7 +92,7 @@ func (k *checker) group(g *Group) {
 		k.ps.add(at(key), "group %q: "+format, append([]any{g.Name}, args...)...)
 	}
 	switch {
-	case !nameForm.MatchString(g.Name):
+	case !isName(g.Name):
 		refuse("", "the name: expected %s", nameFormWords)
 	case slices.Contains(k.known.ReservedGroups, g.Name):
 		refuse("", "the name is reserved: choose another")

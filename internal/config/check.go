@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/internal/files/textfile"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/loopback"
 )
 
@@ -78,7 +77,7 @@ func (c *Config) Check(known Known) Problems {
 			k.ps.add(k.at(setting), "%s: %s", setting, err)
 		}
 	}
-	return k.ps.sorted()
+	return c.withoutSecrets(k.ps)
 }
 
 // at returns the place where a node setting was set, or the zero Place if it has its
@@ -90,7 +89,12 @@ func (k *checker) refuse(path, format string, args ...any) {
 	k.ps.add(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
 }
 
-var nameForm = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}$`)
+func (k *checker) warn(path, format string, args ...any) {
+	k.ps.warn(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
+}
+
+// isName is the catalogue's own check of the names of nodes, zones and groups.
+func isName(s string) bool { return service.ValidName(s) == nil }
 
 const nameFormWords = "1 to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit"
 
@@ -102,13 +106,20 @@ func (k *checker) node() {
 	switch {
 	case c.Name == "":
 		k.refuse("name", "is not set, and this machine's name cannot be used: expected this node's name, unique in the pool (%s)", nameFormWords)
-	case !nameForm.MatchString(c.Name):
+	case !isName(c.Name):
 		k.refuse("name", "= %q: expected %s", c.Name, nameFormWords)
 	}
 	if c.DataDir == "" {
 		k.refuse("data_dir", "is not set: expected a directory for the node's data (it is created if it does not exist)")
 	} else if info, err := os.Stat(c.DataDir); err == nil && !info.IsDir() {
 		k.refuse("data_dir", "= %q is not a directory", c.DataDir)
+	}
+	switch {
+	case c.Zone == "" || isName(c.Zone):
+	case holdsNode(c.DataDir): // a node that the catalogue has already works without its zone
+		k.warn("zone", "= %q is refused by the cluster: expected %s", c.Zone, nameFormWords)
+	default:
+		k.refuse("zone", "= %q: expected %s", c.Zone, nameFormWords)
 	}
 	if t := c.Timing; t.Heartbeat > 0 && t.Election > 0 && t.Election < t.Heartbeat {
 		k.refuse("timing.election", "= %s is less than timing.heartbeat = %s: expected at least as much", t.Election, t.Heartbeat)
@@ -137,7 +148,7 @@ func (k *checker) hostName() string {
 		hostname = os.Hostname
 	}
 	name, err := hostname()
-	if err != nil || !nameForm.MatchString(name) {
+	if err != nil || !isName(name) {
 		return ""
 	}
 	return name
@@ -160,12 +171,13 @@ func (k *checker) security() {
 	if file := c.Gossip.EncryptFile; file != "" {
 		k.readable("gossip.encrypt_file", file, "the pool's key ('diarchy keygen' makes one)")
 	}
-	k.secret("client.token_file", c.Client.TokenFile, "the administrator's token ('diarchy keygen' makes one)")
-	k.secret("client.readonly_token_file", c.Client.ReadonlyTokenFile, "the read-only token ('diarchy keygen' makes one)")
+	k.tokenFile("client.token_file", c.Client.TokenFile, "the administrator's token ('diarchy keygen' makes one)")
+	k.tokenFile("client.readonly_token_file", c.Client.ReadonlyTokenFile, "the read-only token ('diarchy keygen' makes one)")
 	if c.Client.ReadonlyTokenFile != "" && c.Client.TokenFile == "" {
 		k.refuse("client.readonly_token_file", "is set but client.token_file is not: without it everyone is an administrator")
 	}
 	k.exposed()
+	k.unwise()
 }
 
 // exposed adds an error for each port that anyone on the network could use.
@@ -202,20 +214,6 @@ func (k *checker) readable(path, file, what string) {
 		k.refuse(path, "= %q: %s; expected %s", file, reason(err), what)
 	case info.IsDir():
 		k.refuse(path, "= %q is a directory; expected %s", file, what)
-	}
-}
-
-// secret checks a file that must have at least one token.
-func (k *checker) secret(path, file, what string) {
-	if file == "" {
-		return
-	}
-	tokens, err := textfile.ReadSecrets(file)
-	switch {
-	case err != nil:
-		k.refuse(path, "= %q: %s; expected %s", file, reason(err), what)
-	case len(tokens) == 0:
-		k.refuse(path, "= %q is empty, or has only comments; expected %s", file, what)
 	}
 }
 

@@ -10,6 +10,8 @@ package config
 import (
 	"slices"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/display"
 )
 
 // Config is a node's configuration.
@@ -38,6 +40,8 @@ type Config struct {
 	Backup         Backup
 	Plugins        []Plugin
 	Groups         []Group
+	// Secrets has what looks like a secret in the sources. Problems are without it already.
+	Secrets display.Secrets
 
 	where map[string]Place
 }

@@ -178,7 +178,7 @@ backup {
 func files(t *testing.T) string {
 	dir := t.TempDir()
 	for _, f := range []string{"gossip.key", "token", "rtoken", "ca.pem", "n1.pem", "n1-key.pem"} {
-		write(t, filepath.Join(dir, f), "x", 0o600)
+		write(t, filepath.Join(dir, f), "a-secret-that-nobody-guesses", 0o600)
 	}
 	write(t, filepath.Join(dir, "empty"), "\n", 0o600)
 	write(t, filepath.Join(dir, "orders"), "#!machine", 0o700)

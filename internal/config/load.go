@@ -43,6 +43,7 @@ const (
 func Load(src Sources) (*Config, Problems) {
 	c := New()
 	var ps Problems
+	c.Secrets.Add(strings.Join(src.Paths, "\n"))
 	for _, path := range expand(src.Paths, &ps) {
 		text, err := textfile.Read(path, fileBytesMax)
 		if err != nil {
@@ -53,9 +54,13 @@ func Load(src Sources) (*Config, Problems) {
 	}
 	ofFiles := c.DataDir
 	c.environment(src, &ps)
-	c.DataDir = dataDirIn(c.DataDir, ofFiles)
+	root := c.DataDir
+	c.DataDir = dataDirIn(root, ofFiles)
 	c.flags(src.Flags, &ps)
-	return c, ps.sorted()
+	if c.DataDir == root && isIn(root, ofFiles) && holdsNode(root) && holdsNode(ofFiles) {
+		ps.warn(c.where["data_dir"], "both %s and %s hold a node's data, and this node uses the first: remove the data that is out of date", root, ofFiles)
+	}
+	return c, c.withoutSecrets(ps)
 }
 
 // Parse parses the text of one file, like Load.
@@ -63,7 +68,7 @@ func Parse(name string, text []byte) (*Config, Problems) {
 	c := New()
 	var ps Problems
 	c.merge(name, text, &ps)
-	return c, ps.sorted()
+	return c, c.withoutSecrets(ps)
 }
 
 // expand lists the files that the paths refer to.
@@ -116,6 +121,7 @@ func reason(err error) string {
 
 // merge applies the settings of a file. They override the settings of earlier files.
 func (c *Config) merge(name string, text []byte, ps *Problems) {
+	c.Secrets.Add(strings.ReplaceAll(string(text), `\n`, "\n"))
 	if line, deep := tooDeep(text); deep {
 		ps.add(Place{File: name, Line: line}, "brackets are nested more than %d deep", nestingMax)
 		return
@@ -304,6 +310,7 @@ func (c *Config) flags(flags map[string]string, ps *Problems) {
 
 func (c *Config) override(s setting[Config], value string, at Place, ps *Problems) {
 	c.where[s.path] = at
+	c.Secrets.Add(value)
 	if err := setText(s.into(c), value); err != nil {
 		ps.add(at, "%s", err)
 	}

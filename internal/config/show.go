@@ -24,7 +24,7 @@ func (c *Config) WithoutSecrets() string {
 	for i := range c.Groups {
 		show(b, "group "+c.Groups[i].Name+" ", groupSettings, &c.Groups[i])
 	}
-	return b.String()
+	return c.Secrets.Hide(b.String())
 }
 
 func hidden(values []string) []string {

@@ -96,6 +96,9 @@ func setText(into any, s string) error {
 		*to = d
 	case *[]string:
 		*to = strings.FieldsFunc(s, func(r rune) bool { return r == ',' })
+		for i, element := range *to {
+			(*to)[i] = strings.TrimSpace(element)
+		}
 	default:
 		return fmt.Errorf("cannot be set from text")
 	}

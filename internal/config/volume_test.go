@@ -35,5 +35,8 @@ func TestDataDirInAVolume(t *testing.T) {
 		if err = errors.Join(err, problems.Err()); err != nil || got.DataDir != filepath.Join(root, c.want) {
 			t.Errorf("%s: %s in the volume %s, expected %q: %v", name, got.DataDir, root, c.want, err)
 		}
+		if warned := len(problems.Warnings()) > 0; warned != (name == "data in both") {
+			t.Errorf("%s: warnings: %v", name, problems)
+		}
 	}
 }

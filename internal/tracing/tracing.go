@@ -44,13 +44,21 @@ func Wanted() bool {
 		cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"), os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT")) != ""
 }
 
+// Check returns an error if the environment asks for traces that cannot be sent.
+func Check() error {
+	protocol := cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL"), os.Getenv("OTEL_EXPORTER_OTLP_PROTOCOL"), "http/protobuf")
+	if Wanted() && protocol != "http/protobuf" {
+		return fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL=%s is not supported: use http/protobuf, which receivers take on port 4318", protocol)
+	}
+	return nil
+}
+
 // New creates a tracer with the settings in the OTEL_ environment variables. Close it at the
 // end. OpenTelemetry has one error handler for the whole process. New replaces it: from then on,
 // the parameter "log" gets the errors of all tracers that cannot send their traces.
 func New(ctx context.Context, node, version string, log *slog.Logger) (*Tracer, error) {
-	protocol := cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL"), os.Getenv("OTEL_EXPORTER_OTLP_PROTOCOL"), "http/protobuf")
-	if protocol != "http/protobuf" {
-		return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL=%s is not supported: use http/protobuf, which receivers take on port 4318", protocol)
+	if err := Check(); err != nil {
+		return nil, err
 	}
 	exporter, err := otlptracehttp.New(ctx)
 	if err != nil {
