@@ -27,8 +27,8 @@ func accessCommand(io stdio) *cobra.Command {
 
 const rulesHelp = `Each rule is a group's name, the beginning of names with a star ('orders-*'), or '*' for
 all groups and the cluster itself. In groups that run the key-value machine,
-'orders:users/' means only the keys that begin with 'users/'. --admin includes --write,
-and --write includes --read.`
+'orders:users/' means only the keys that begin with 'users/'; it needs no star. --admin
+includes --write, and --write includes --read.`
 
 // ruleFlags adds the flags for access rules. The returned function reads the rules from the
 // flags.
@@ -45,7 +45,15 @@ func ruleFlags(cmd *cobra.Command) func() ([]*pb.AccessRule, error) {
 			rules []string
 		}{{"read", read}, {"write", write}, {"admin", admin}} {
 			for _, rule := range f.rules {
-				groups, keys, _ := strings.Cut(rule, ":")
+				groups, keys, limited := strings.Cut(rule, ":")
+				switch {
+				case limited && keys == "": // most likely "$GROUP:$PREFIX" with an unset variable
+					return nil, usagef("--%s %q has no keys after the colon: add their beginning, or leave out the colon for the whole group", f.right, rule)
+				case strings.Contains(keys, "*"):
+					start, _, _ := strings.Cut(keys, "*")
+					fmt.Fprintf(cmd.ErrOrStderr(), "warning: --%s %q: in keys a star is an ordinary character; %q means all keys that begin with %q\n",
+						f.right, rule, strings.TrimSuffix(groups+":"+start, ":"), start)
+				}
 				rules = append(rules, &pb.AccessRule{Right: f.right, Groups: groups, Keys: keys})
 			}
 		}
@@ -74,6 +82,11 @@ func accessAddCommand(stdio) *cobra.Command {
 		rules, err := rulesOf()
 		if err != nil {
 			return err
+		}
+		for flag, value := range map[string]string{"certificate": certificate, "save": file} {
+			if value == "" && cmd.Flags().Changed(flag) { // the command would print a token
+				return usagef("--%s is empty", flag)
+			}
 		}
 		a := &pb.Access{Name: args[0], Rules: rules}
 		if certificate != "" {

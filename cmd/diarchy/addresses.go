@@ -26,7 +26,7 @@ func addressesOf(cmd *cobra.Command) (addrs []string, scheme string, err error) 
 			s, hostPort = scheme, a
 		}
 		hostPort = strings.TrimSuffix(hostPort, "/")
-		if _, port, err := net.SplitHostPort(hostPort); err != nil || port == "" || strings.Contains(hostPort, "/") || isURL && s != "http" && s != "https" {
+		if _, port, err := net.SplitHostPort(hostPort); err != nil || port == "" || strings.ContainsAny(hostPort, "/@") || isURL && s != "http" && s != "https" {
 			return nil, "", usagef("address %q: expected HOST:PORT, or the https://HOST:PORT that the agent prints; separate several by commas (flag --addr or DIARCHY_ADDR)", a)
 		}
 		if scheme != "" && s != scheme {

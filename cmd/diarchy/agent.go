@@ -167,7 +167,7 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	}
 	banner(io.out, c, a.ID())
 	failure := serveAgent(a, signals, func() { reloadAgent(cmd, f.files, a) })
-	return errors.Join(failure, closeAgent(a, signals))
+	return c.Secrets.HideIn(errors.Join(failure, closeAgent(a, signals)))
 }
 
 // serveAgent waits until a signal, a client's leave request or a failure asks to stop the node.
@@ -191,6 +191,9 @@ func reloadAgent(cmd *cobra.Command, files []string, a *agent.Agent) {
 	if err := problems.Err(); err != nil {
 		a.Logger().Error("the changed configuration is invalid; keeping the previous one", "err", err)
 		return
+	}
+	for _, w := range problems {
+		a.Logger().Warn(w.String())
 	}
 	a.Reload(c)
 }

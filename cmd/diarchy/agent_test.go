@@ -322,7 +322,7 @@ func TestCommands(t *testing.T) {
 		{"plugin info nothing", 2, `has no plugin "nothing"`},
 		{"force-leave n2", 1, `n2 .*is alive`},
 		{"force-leave n9", 1, `no member "n9"`},
-		{"join 127.0.0.1:1", 2, `no other node answered`},
+		{"join " + closedPort(t), 2, `no other node answered`},
 		{"join " + dev.Loopback(cl.Nodes[1].Gossip), 0, `1 of 1 addresses answered`},
 	} {
 		words, err := shellWords("diarchy " + row.line)

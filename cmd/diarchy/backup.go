@@ -60,6 +60,9 @@ func placeOf(cmd *cobra.Command, args []string) (backupPlace, error) {
 		p.location = args[0]
 	}
 	p.s3.TempDir = workDir()
+	if backup.IsS3(p.location) && backup.CheckBucket(p.location) != nil { // not quoted: it may have keys in it
+		return p, usagef("no bucket can have this name: expected s3://BUCKET/PREFIX, without keys")
+	}
 	if p.location == "" {
 		return p, usagef("'%s' needs FILE, or --config-file with a backup block", cmd.CommandPath())
 	}
@@ -107,7 +110,7 @@ func backupSaveCommand(stdio) *cobra.Command {
 		}
 		if p.location == "-" {
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				sum, err := backup.Save(ctx, clusterClient{t}, cmd.OutOrStdout(), o)
+				sum, err := backup.Save(ctx, clusterClient{t}, rawOutput(cmd), o)
 				if err != nil {
 					return err
 				}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/compare/command"
+	"github.com/diarchy/diarchy/internal/display"
 	"github.com/spf13/cobra"
 )
 
@@ -105,5 +106,5 @@ func runCompare(cmd *cobra.Command, io stdio, f *compareFlags) error {
 	v := thisVersion()
 	f.Command, f.Version, f.Commit = append([]string{"diarchy"}, os.Args[1:]...), v.Version, v.Commit
 	f.JSON = jsonOutput(cmd)
-	return f.Run(ctx, cmd.OutOrStdout(), io.err, isTerminal(io.err))
+	return f.Run(ctx, cmd.OutOrStdout(), display.Raw(io.err), isTerminal(io.err))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/files/textfile"
 )
 
 // kvMachine is the name of the bundled key-value machine.
@@ -33,7 +34,7 @@ func proposeCommand(io stdio) *cobra.Command {
 			return call(cmd, func(ctx context.Context, t *target) error {
 				text := !raw && t.isKV(ctx, args[0])
 				if text {
-					if data, err = kv.ParseCommand(string(data)); err != nil {
+					if data, err = parseText(args[1], data, kv.ParseCommand); err != nil {
 						return usageOf(err)
 					}
 				}
@@ -70,7 +71,7 @@ func queryCommand(io stdio) *cobra.Command {
 			return call(cmd, func(ctx context.Context, t *target) error {
 				text := !raw && t.isKV(ctx, args[0])
 				if text {
-					if data, err = kv.ParseQuery(string(data)); err != nil {
+					if data, err = parseText(args[1], data, kv.ParseQuery); err != nil {
 						return usageOf(err)
 					}
 				}
@@ -119,6 +120,17 @@ func argument(in stdio, arg string) ([]byte, error) {
 	return b, nil
 }
 
+// parseText parses the bytes of an argument. Standard input may be a file from any editor.
+func parseText[T any](arg string, data []byte, parse func(string) (T, error)) (parsed T, err error) {
+	text := string(data)
+	if arg == "-" {
+		if text, err = textfile.Text(data); err != nil {
+			return parsed, usagef("standard input: %s", err)
+		}
+	}
+	return parse(text)
+}
+
 // usageOf returns a usage error if err says that a command or query cannot be parsed.
 func usageOf(err error) error {
 	if errors.Is(err, kv.ErrInvalid) {
@@ -160,12 +172,15 @@ func printResult(cmd *cobra.Command, r client.Result, text bool) error {
 	return printBytes(cmd, r.Value)
 }
 
-// printBytes prints b. It adds a missing newline at the end, unless --raw is given.
+// printBytes prints b as a value, and adds a missing newline at the end. With --raw it changes nothing.
 func printBytes(cmd *cobra.Command, b []byte) error {
-	if raw, _ := cmd.Flags().GetBool("raw"); !raw && !bytes.HasSuffix(b, []byte("\n")) {
+	out := valueOutput(cmd)
+	if raw, _ := cmd.Flags().GetBool("raw"); raw {
+		out = rawOutput(cmd)
+	} else if !bytes.HasSuffix(b, []byte("\n")) {
 		b = append(b[:len(b):len(b)], '\n')
 	}
-	_, err := cmd.OutOrStdout().Write(b)
+	_, err := out.Write(b)
 	return err
 }
 

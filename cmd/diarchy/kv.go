@@ -21,6 +21,7 @@ func kvCommand(io stdio) *cobra.Command {
 		Example: "  diarchy kv put greeting hello\n  diarchy kv get greeting\n  diarchy kv list",
 	}, kvPutCommand(io), kvGetCommand(), kvDeleteCommand(), kvCASCommand(io), kvListCommand(), kvTxnCommand(io), kvWatchCommand())
 	cmd.PersistentFlags().StringP("group", "g", "", "the group (default: the group named kv, or the only key-value group)")
+	keyBase64Flag(cmd)
 	return targetFlags(cmd)
 }
 
@@ -197,7 +198,10 @@ func printWatched(cmd *cobra.Command, key string, item kv.Item, found bool) erro
 	if found {
 		return printItem(cmd, item)
 	}
-	return done(cmd, map[string]any{"key": key, "found": false}, "(key %q is not there)", key)
+	return done(cmd, struct {
+		keyJSON
+		Found bool `json:"found"`
+	}{keyJSON: keyJSONOf(key)}, "(key %q is not there)", key)
 }
 
 func kvCASCommand(io stdio) *cobra.Command {
@@ -262,7 +266,7 @@ func errNoKey(what string) error {
 }
 
 type itemRow struct {
-	Key      string     `json:"key"`
+	keyJSON
 	Value    string     `json:"value,omitempty"`
 	Bytes    []byte     `json:"bytes,omitempty"`
 	Revision uint64     `json:"revision"`
@@ -272,7 +276,7 @@ type itemRow struct {
 // itemRowOf converts a key and its value for printing. A value that is not valid UTF-8 goes
 // into the field Bytes, which JSON shows as base64.
 func itemRowOf(i kv.Item) itemRow {
-	r := itemRow{Key: i.Key, Revision: i.Revision}
+	r := itemRow{keyJSON: keyJSONOf(i.Key), Revision: i.Revision}
 	if utf8.Valid(i.Value) {
 		r.Value = string(i.Value)
 	} else {
@@ -290,7 +294,7 @@ func printItem(cmd *cobra.Command, item kv.Item) error {
 		printJSON(cmd.OutOrStdout(), itemRowOf(item))
 		return nil
 	}
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s\n", item.Value)
+	_, err := fmt.Fprintf(valueOutput(cmd), "%s\n", item.Value)
 	return err
 }
 
@@ -308,7 +312,7 @@ func printItems(cmd *cobra.Command, items []kv.Item, more bool) error {
 		return err
 	}
 	if more {
-		fmt.Fprintf(cmd.ErrOrStderr(), "there are more: --after %q\n", items[len(items)-1].Key)
+		fmt.Fprintf(cmd.ErrOrStderr(), "there are more: --after %s\n", keyArgument(cmd, items[len(items)-1].Key))
 	}
 	return nil
 }

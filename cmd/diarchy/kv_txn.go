@@ -29,11 +29,12 @@ func kvTxnCommand(io stdio) *cobra.Command {
 			"  diarchy kv txn 'then put a 1; put b 2' -o json",
 		Args: between(nil, []string{"TRANSACTION"}),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := argument(io, strings.Join(append(args, "-")[:1], ""))
+			arg := append(args, "-")[0]
+			text, err := argument(io, arg)
 			if err != nil {
 				return err
 			}
-			txn, err := kv.ParseTxn(string(text))
+			txn, err := parseText(arg, text, kv.ParseTxn)
 			if err != nil {
 				return &usageError{err.Error()}
 			}

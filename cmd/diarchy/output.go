@@ -7,7 +7,9 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode/utf8"
 
+	"github.com/diarchy/diarchy/internal/display"
 	"github.com/spf13/cobra"
 )
 
@@ -27,7 +29,7 @@ func printJSON(w io.Writer, v any) {
 // and, if the answer is valid JSON, unchanged under "json".
 func withValue(answer []byte, fields map[string]any) map[string]any {
 	fields["value"] = answer
-	if json.Valid(answer) {
+	if json.Valid(answer) && utf8.Valid(answer) {
 		fields["json"] = json.RawMessage(answer)
 	}
 	return fields
@@ -46,7 +48,11 @@ func writeTable(w io.Writer, headings []string, rows [][]string) error {
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(t, strings.Join(headings, "\t"))
 	for _, r := range rows {
-		fmt.Fprintln(t, strings.Join(r, "\t"))
+		cells := make([]string, len(r))
+		for i := range r {
+			cells[i] = display.Cell(r[i])
+		}
+		fmt.Fprintln(t, strings.Join(cells, "\t"))
 	}
 	return t.Flush()
 }

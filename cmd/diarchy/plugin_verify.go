@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/display"
 	"github.com/diarchy/diarchy/internal/files/textfile"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/verify"
@@ -218,18 +218,9 @@ func (p *verifyPrinter) progress(r *verify.Report, next string) {
 
 func (p *verifyPrinter) clear() {
 	if p.running {
-		fmt.Fprint(p.cmd.ErrOrStderr(), "\r\x1b[K")
+		fmt.Fprint(display.Raw(p.cmd.ErrOrStderr()), "\r\x1b[K")
 		p.running = false
 	}
-}
-
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
 func (p *verifyPrinter) introduce(r *verify.Report) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/display"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -45,8 +46,13 @@ type silent struct{ err error }
 
 func (s *silent) Error() string { return s.err.Error() }
 
-// run executes one command line and returns the exit code.
+// run executes one command line and returns the exit code. No command needs to escape the texts of
+// users, machines and nodes, or to keep secrets out of its error: both happen here.
 func run(args []string, io stdio) int {
+	out, errs := display.NewWriter(io.out), display.NewWriter(io.err)
+	defer out.Flush()
+	defer errs.Flush()
+	io.out, io.err = out, errs
 	root := newRoot(io)
 	root.SetArgs(twoDashes(root, args))
 	root.SetIn(io.in)
@@ -58,7 +64,7 @@ func run(args []string, io stdio) int {
 	}
 	var printed *silent
 	if !errors.As(err, &printed) {
-		report(io.err, cmd, err)
+		report(io.err, cmd, secretsGiven(cmd, args).HideIn(err))
 	}
 	return exitCode(err)
 }

@@ -42,7 +42,7 @@ func snapshotSaveCommand() *cobra.Command {
 			}
 			if args[1] == "-" {
 				return follow(cmd, func(ctx context.Context, t *target) error {
-					_, err := t.saveTo(ctx, cmd.OutOrStdout(), args[0], stale, progress(cmd, "saved"))
+					_, err := t.saveTo(ctx, rawOutput(cmd), args[0], stale, progress(cmd, "saved"))
 					return err
 				})
 			}

@@ -119,7 +119,7 @@ func TestStatusAndSeveralAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer hangs.Close()
-	addresses := strings.NewReplacer("DEAD", "127.0.0.1:1", "HANGS", hangs.Addr().String(),
+	addresses := strings.NewReplacer("DEAD", closedPort(t), "GONE", closedPort(t), "HANGS", hangs.Addr().String(),
 		"WELL", judged{health: clusterOf(2, 0)}.serve(t),
 		"ILL", judged{health: clusterOf(2, 1), unready: map[service.Question][]string{service.ForRestart: {"it is behind"}}}.serve(t),
 		"OLD", judged{earlier: true}.serve(t),
@@ -145,7 +145,7 @@ func TestStatusAndSeveralAddresses(t *testing.T) {
 	check("status --addr WELL --addr ILL", 1, "1 problem") // the last one wins
 	check("status --addr HANGS,WELL", 0, "All is well")
 	check("kv put a b -g orders --addr HANGS,DEAD,WELL", 0, "")
-	check("group list --addr DEAD,127.0.0.1:2", 1, "none of the 2 addresses works: no connection to DEAD")
+	check("group list --addr DEAD,GONE", 1, "none of the 2 addresses works: no connection to DEAD")
 	check("group list --addr WELL,", 2, "expected HOST:PORT")
 	check("group list --addr http://WELL,https://ILL", 2, "not both")
 	for _, want := range []string{"voters that work: 2 of 3; the group takes no commands", "behind by 40s", "$ diarchy mend g001"} {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/diarchy/diarchy/server"
 	"github.com/diarchy/diarchy/server/servertest"
@@ -40,6 +41,17 @@ func nodeInMemory(t *testing.T, c *tls.Config) string {
 		<-served
 	})
 	return l.Addr().String()
+}
+
+// closedPort returns an address at which nothing listens. The port was opened and closed again, and
+// stays reserved, so no other test takes it.
+func closedPort(t *testing.T) string {
+	t.Helper()
+	port, err := dev.Port(0, map[int]bool{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dev.Loopback(port)
 }
 
 // diarchy runs a command line as main does, but in the test's process. That saves time: the
@@ -86,6 +98,7 @@ func TestErrorNamesTheFlagToChange(t *testing.T) {
 	other, _ := certificates(t, "n2")
 	secure, plain := nodeInMemory(t, settings), nodeInMemory(t, nil)
 	t.Setenv("DIARCHY_TOKEN", "right")
+	dead := closedPort(t)
 	for _, row := range []struct {
 		line string
 		code int
@@ -102,7 +115,7 @@ func TestErrorNamesTheFlagToChange(t *testing.T) {
 		{"kv put a b -g g --addr http://" + secure + " --ca-file " + ca, 2, "leave one of them out"},
 		{"kv put a b -g g --addr ftp://" + plain, 2, "expected HOST:PORT"},
 		{"kv put a b -g g --addr " + plain + "/path", 2, "expected HOST:PORT"},
-		{"kv put a b -g g --addr 127.0.0.1:1", 1, "no connection to 127.0.0.1:1: connect: connection refused; start a node"},
+		{"kv put a b -g g --addr " + dead, 1, "no connection to " + dead + ": connect: connection refused; start a node"},
 	} {
 		if out, code := diarchy(t, strings.Fields(row.line)...); code != row.code || !strings.Contains(out, row.want) {
 			t.Errorf("%s: %d, expected %d and %q:\n%s", row.line, code, row.code, row.want, out)
@@ -138,7 +151,7 @@ func TestShellCompletion(t *testing.T) {
 			t.Errorf("%s: %d, expected %q first:\n%s", line, code, want, out)
 		}
 	}
-	t.Setenv("DIARCHY_ADDR", "127.0.0.1:1")
+	t.Setenv("DIARCHY_ADDR", closedPort(t))
 	if out, code := diarchy(t, "__complete", "group", "status", ""); code != 0 || !strings.HasPrefix(out, none) {
 		t.Errorf("without a node: %d, %s", code, out)
 	}
