@@ -133,6 +133,7 @@ var (
 	ErrRefused        = &Error{Code: pb.CodeRefused, Happened: Yes}
 	ErrOverQuota      = &Error{Code: pb.CodeOverQuota, Happened: Yes}
 	ErrDenied         = &Error{Code: pb.CodeDenied}
+	ErrNoRoom         = &Error{Code: pb.CodeNoRoom}
 	ErrUnavailable    = &Error{Code: pb.CodeUnavailable}
 	ErrClosed         = &Error{Code: pb.CodeClosed}
 )

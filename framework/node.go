@@ -29,6 +29,7 @@ type Node struct {
 	views    *views      // node_view.go
 	gossip   *gossip     // node_gossip.go
 	others   *others     // node_others.go
+	room     *room       // node_room.go
 	replicas *replicaSet // node_replicas.go
 	survey   *survey     // node_survey.go
 
@@ -77,7 +78,8 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.creating = make(chan struct{}, 1)
 	n.identity = &identity{nodeEnv: env, dir: n.dir}
 	n.others = &others{env, peers, n.gossip, newPolled()}
-	n.replicas = newReplicaSet(&replicaHost{env, n.dir, n.identity, n.views, n.gossip, n.others, &diskWatch{cfg: c, dir: n.dir}})
+	n.room = newRoom(env, n.dir, n.others.polled)
+	n.replicas = newReplicaSet(&replicaHost{env, n.dir, n.identity, n.views, n.gossip, n.others, &diskWatch{cfg: c, dir: n.dir}, n.room})
 	n.survey = &survey{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas}
 	n.router = &router{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas, survey: n.survey}
 	n.catalogue = &catalogueClient{
@@ -136,6 +138,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
 		n.catalogue.follow, n.gossip.follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
+		n.room.watchMemory, func(ctx context.Context) { n.room.watchDisk(ctx, n.replicas) }, func(ctx context.Context) { n.room.giveUp(ctx, n.replicas) },
 	} {
 		loops.Go(func() { loop(running) })
 	}

@@ -28,6 +28,7 @@ type nodeMetrics struct {
 	clock, diskFree, diskSize, logBytes, snapshotBytes, level series
 	survives, voters, votersWanted, groupProblem              series
 	memberCondition, memberCatchUp, diskSync, diskHangs       series
+	room, reserve                                             series
 }
 
 type series struct {
@@ -72,6 +73,8 @@ func newNodeMetrics(replicas *replicaSet, disk *diskUse) *nodeMetrics {
 		clock:    gauge("clock_ahead_seconds", "How far another node's clock is ahead of this node's, as measured by leaders.", "node"),
 		diskFree: gauge("disk_free_bytes", "Free space on the disk of the data directory."),
 		diskSize: gauge("disk_size_bytes", "Size of the disk of the data directory."),
+		room:     gauge("room_bytes", "How much more memory or disk the node's groups may use; below 0 the node is short of it.", "resource"),
+		reserve:  gauge("room_reserve_bytes", "How much memory or disk the node keeps in reserve.", "resource"),
 		level:    gauge("feature_level", "The cluster's feature level, as this node knows it."),
 	}
 }
@@ -81,7 +84,7 @@ func (m *nodeMetrics) Describe(out chan<- *prometheus.Desc) {
 	for _, s := range []series{
 		m.info, m.running, m.problem, m.hasLeader, m.changes, m.last, m.commit, m.first, m.snapshot, m.logBytes, m.snapshotBytes,
 		m.memberUp, m.memberLag, m.memberContact, m.memberStuck, m.clock, m.diskFree, m.diskSize, m.level,
-		m.survives, m.voters, m.votersWanted, m.groupProblem, m.memberCondition, m.memberCatchUp, m.diskSync, m.diskHangs,
+		m.survives, m.voters, m.votersWanted, m.groupProblem, m.memberCondition, m.memberCatchUp, m.diskSync, m.diskHangs, m.room, m.reserve,
 	} {
 		out <- s.desc
 	}
@@ -96,6 +99,10 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 	if use.known {
 		send(m.diskFree, float64(use.free))
 		send(m.diskSize, float64(use.size))
+	}
+	for _, r := range m.replicas.room.measured() {
+		send(m.room, float64(r.Left()), string(r.Resource))
+		send(m.reserve, float64(r.Reserve), string(r.Resource))
 	}
 	view, disk := m.views.get(), m.replicas.disk.status()
 	send(m.diskSync, disk.Sync.Seconds())

@@ -51,6 +51,10 @@ type NodeConfig struct {
 	// OpenFiles returns how many file descriptors the process has open, and its limit (0 if
 	// unknown). A node that is near its limit gets no new replicas. OpenFiles may be nil.
 	OpenFiles func() (open, limit int)
+	// Memory measures the room in the process's memory. While that is below its reserve, the node's
+	// groups take only commands that free room. One goroutine calls it. If Memory is nil, the node is
+	// never short of memory.
+	Memory func() service.Room
 
 	// SystemEngine is the system group's engine ("raft"), SystemOptions its settings.
 	// SystemReplicas is how many of the founding nodes vote in the system group (5).

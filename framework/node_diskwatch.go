@@ -33,17 +33,24 @@ func (w *diskWatch) run(ctx context.Context) {
 		return
 	}
 	for sleep(ctx, probeEvery); ctx.Err() == nil; sleep(ctx, probeEvery) {
-		done := make(chan struct{})
-		go func() { defer close(done); w.probe() }()
+		awaitDisk(ctx, w.probe)
+	}
+}
+
+// awaitDisk calls a function that uses the disk. It returns false if it has left the call behind.
+func awaitDisk(ctx context.Context, f func()) bool {
+	done := make(chan struct{})
+	go func() { defer close(done); f() }()
+	select {
+	case <-done:
+	case <-ctx.Done():
 		select {
 		case <-done:
-		case <-ctx.Done():
-			select {
-			case <-done:
-			case <-time.After(probeGrace):
-			}
+		case <-time.After(probeGrace):
+			return false
 		}
 	}
+	return true
 }
 
 // probe ignores errors: the replicas report a disk that refuses writes.

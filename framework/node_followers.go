@@ -72,6 +72,7 @@ func (f *followers) poll(ctx context.Context, afterRound func(*catalogueView)) {
 		}
 		v := f.views.get()
 		f.others.polled.sweep(func(id engine.NodeID) bool { return v.nodes[id] != nil })
+		f.replicas.room.publish()
 		afterRound(v)
 	}
 }

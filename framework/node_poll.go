@@ -90,6 +90,21 @@ func (p *polled) unseen(id engine.NodeID) []engine.NodeID {
 	return n.info.Unseen
 }
 
+// shortages returns what the nodes that have answered lately are short of.
+func (p *polled) shortages() (all []service.Shortage) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, n := range p.nodes {
+		if time.Since(n.at) > polledFor {
+			continue
+		}
+		for _, r := range n.info.Short {
+			all = append(all, service.Shortage{Node: id, Name: n.info.Name, Room: r})
+		}
+	}
+	return all
+}
+
 func (p *polled) put(info service.NodeInfo, reports map[engine.UUID]health.Report) {
 	now := time.Now()
 	p.mu.Lock()

@@ -26,6 +26,7 @@ type replicaHost struct {
 	gossip   *gossip
 	others   *others
 	disk     *diskWatch
+	room     *room
 }
 
 // hosted is this node's replica of one group. It exists from the time when the group is
@@ -177,9 +178,12 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 			bootstrap = append(bootstrap, engine.Member{ID: id, Suffrage: engine.Voter})
 		}
 	}
-	id := r.id
+	id, shortages := r.id, r.room.shortages
+	if info.System { // it is small, and the operator needs it to end a shortage
+		shortages = nil
+	}
 	return replica.GroupConfig{
-		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone, Disk: r.disk.status,
+		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone, Disk: r.disk.status, Shortages: shortages,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
 		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap,
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.get().state.FeatureLevel() },

@@ -18,6 +18,7 @@ type cache struct {
 	lo, hi   uint64
 	bytes    int
 	bytesMax int
+	short    func() bool // the node is short of memory; may be nil
 }
 
 // newCache returns an empty cache. One for 0 entries stays empty.
@@ -42,6 +43,10 @@ func (c *cache) add(logs []*raft.Log) {
 	if len(c.ring) == 0 {
 		return
 	}
+	bytesMax := c.bytesMax
+	if c.short != nil && c.short() {
+		bytesMax = 0
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range logs {
@@ -56,7 +61,7 @@ func (c *cache) add(logs []*raft.Log) {
 		*c.place(l.Index) = l
 		c.hi = l.Index
 		c.bytes += len(l.Data)
-		for c.bytes > c.bytesMax && c.lo < c.hi {
+		for c.bytes > bytesMax && c.lo < c.hi {
 			c.dropOldest()
 		}
 	}

@@ -48,6 +48,8 @@ type replica struct {
 
 	committed *commitNote
 
+	shortForLog func() bool // the node is short of what the log is stored in; may be nil
+
 	raft atomic.Pointer[raft.Raft] // restart.go replaces it
 
 	unregister func() // removes the metrics
@@ -190,9 +192,12 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	if e.set.stock {
 		e.store.cache = newCache(0, 0)
 	}
+	e.store.cache.short, e.shortForLog = c.ShortOfMemory, c.ShortOfDisk
 	e.store.onChange, e.store.onFail = e.wake, e.storageFailed
 	if _, memory := e.disk.(memoryBackend); !memory {
 		e.store.onSynced = c.LogSynced
+	} else {
+		e.shortForLog = c.ShortOfMemory
 	}
 	e.snaps, err = snapstore.Open(e.dir.fs, e.dir.path, e.log)
 	if err != nil {

@@ -186,3 +186,14 @@ func TestCacheMatchesTheLog(t *testing.T) {
 		}
 	})
 }
+
+func TestCacheShrinksInAShortage(t *testing.T) {
+	c, short := newCache(8, 1000), false
+	c.short = func() bool { return short }
+	c.add([]*raft.Log{{Index: 1, Data: make([]byte, 100)}, {Index: 2, Data: make([]byte, 100)}})
+	before := c.bytes
+	short = true
+	if c.add([]*raft.Log{{Index: 3, Data: make([]byte, 1)}}); before != 200 || c.bytes != 1 {
+		t.Errorf("the cache has %d bytes, and then %d", before, c.bytes)
+	}
+}

@@ -103,18 +103,22 @@ func (b *cancelableWriter) Write(p []byte) (int, error) {
 const deleteStep = 16 << 10
 
 // compactLog deletes the oldest entries of the log, but none after the index of the older of the
-// two stored snapshots. It keeps the newest set.trailing entries, and those that a follower
-// needs after a snapshot (catchup.go).
+// two stored snapshots. It keeps the newest set.trailing entries if the node has room, and those
+// that a follower needs after a snapshot (catchup.go).
 func (e *replica) compactLog() error {
 	all := e.snaps.Intact()
 	if len(all) < snapstore.Kept {
 		return nil
 	}
 	first, last := e.store.bounds()
-	if last <= e.set.trailing {
+	trailing := e.set.trailing
+	if e.shortForLog != nil && e.shortForLog() {
+		trailing = 0
+	}
+	if last <= trailing {
 		return nil
 	}
-	high := min(all[len(all)-1].Index, all[0].Index-1, last-e.set.trailing)
+	high := min(all[len(all)-1].Index, all[0].Index-1, last-trailing)
 	if from := e.trans.peers.keepFrom(last); from != 0 && !e.set.stock {
 		high = min(high, from-1)
 	}

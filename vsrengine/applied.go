@@ -17,7 +17,8 @@ import (
 // The mutex mu guards the field "first" and all fields after it.
 type applied struct {
 	mu      sync.Mutex
-	max     int // limit for the field "bytes"; 0: no limit
+	max     int         // limit for the field "bytes"; 0: no limit
+	short   func() bool // the node is short of memory; may be nil
 	read    func([]vsr.Entry) (int, error)
 	first   vsr.Op       // the op of items[0], or the next op if there are no items
 	items   []appliedOp  // the announced ops, in order and without gaps
@@ -66,7 +67,11 @@ func (a *applied) add(entries []vsr.Entry) {
 			a.warm, a.bytes = len(a.items), 0
 		}
 	}
-	for a.max > 0 && a.bytes > a.max && a.warm < len(a.items) {
+	keep := a.max
+	if a.short != nil && a.short() {
+		keep = 0
+	}
+	for a.max > 0 && a.bytes > keep && a.warm < len(a.items) {
 		x := &a.items[a.warm]
 		a.bytes -= len(x.body)
 		x.body = nil

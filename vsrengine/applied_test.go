@@ -34,3 +34,12 @@ func TestAppliedTrim(t *testing.T) {
 		}
 	}
 }
+
+func TestBodiesLeaveMemoryInAShortage(t *testing.T) {
+	for limit, want := range map[int]int{warmBytes: 0, 0: 100} { // in memory mode there is no other copy
+		a := &applied{max: limit, first: 1, short: func() bool { return true }}
+		if a.add([]vsr.Entry{{Header: vsr.Header{Op: 1, Size: 100}, Body: make([]byte, 100)}}); a.bytes != want {
+			t.Errorf("with the limit %d, %d bytes stay", limit, a.bytes)
+		}
+	}
+}

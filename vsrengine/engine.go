@@ -189,7 +189,7 @@ func newEngine(c *engine.Config, set settings) *replica {
 	e.reads.asked = map[uint64]*enginekit.ReadRound{}
 	e.refusal = engine.ErrNotLeader
 	if !set.memory {
-		e.applied.max = warmBytes
+		e.applied.max, e.applied.short = warmBytes, c.ShortOfMemory
 	}
 	e.applied.read, e.now = e.readBodies, e.begun
 	return e

@@ -77,6 +77,7 @@ const (
 	CodeNotUpgraded       = "not_upgraded"
 	CodeConflict          = "conflict"
 	CodeDenied            = "denied"
+	CodeNoRoom            = "no_room"
 	CodeInternal          = "internal"
 
 	CodeRefused          = "refused"
@@ -158,6 +159,8 @@ var Table = []Row{
 		"The request contradicts what exists; the message names both. From `kv`: the key's revision is not the given one."},
 	{CodeDenied, no, connect.CodePermissionDenied, http.StatusForbidden, 1, Return,
 		"The token allows only reads, or the operation is not allowed here."},
+	{CodeNoRoom, no, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Return,
+		"A node of the group is short of memory or disk; the message names it and its limit. Reads and commands that free room still work, and the others do again when there is room."},
 	{CodeInternal, maybe, connect.CodeInternal, http.StatusInternalServerError, 1, InSession,
 		"An internal error of the server; see its log."},
 

@@ -361,7 +361,11 @@ type Config struct {
 	// replicas, because its machine's state is known to be wrong. It is quick, and may be
 	// nil.
 	Withhold func() bool
-	Logger   *slog.Logger
+	// ShortOfMemory and ShortOfDisk return true while the node is short of these. The engine should
+	// then keep as little as it can, in its caches and of the entries before its snapshots. They are
+	// quick, and may be nil.
+	ShortOfMemory, ShortOfDisk func() bool
+	Logger                     *slog.Logger
 	// LogSynced is called after each write that made log entries durable, with the time
 	// that the write took. It is quick, and may be nil.
 	LogSynced func(took time.Duration)

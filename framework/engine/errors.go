@@ -55,6 +55,7 @@ const (
 	CodeNotUpgraded       Code = "not_upgraded"
 	CodeConflict          Code = "conflict"
 	CodeDenied            Code = "denied"
+	CodeNoRoom            Code = "no_room"
 	CodeInternal          Code = "internal"
 )
 
@@ -115,6 +116,7 @@ var (
 	ErrNotUpgraded       = &Error{Code: CodeNotUpgraded, Message: "too few replicas had the new machine ready in time: the old one keeps running, and nothing was changed"}
 	ErrConflict          = &Error{Code: CodeConflict, Message: "conflicts with what exists"}
 	ErrDenied            = &Error{Code: CodeDenied, Message: "not allowed"}
+	ErrNoRoom            = &Error{Code: CodeNoRoom, Message: "a node is short of memory or disk: the group takes only commands that free room"}
 
 	// The request may have happened.
 	ErrMaybe          = &Error{Code: CodeMaybe, Happened: Maybe, Message: "the command may have happened: the answer was lost"}

@@ -102,6 +102,13 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 	case disk.Sync >= SlowSync:
 		add(nameOf(service.DiskSlow), "has a slow disk: a small write takes %s; find what else uses the disk, or drain the node", disk.Sync.Round(time.Millisecond))
 	}
+	for _, r := range a.Info.Short {
+		if a.Reached {
+			found = append(found, service.Problem{
+				Name: "short-of-" + string(r.Resource), Severity: service.Warning, Node: n.Name, Text: DescribeShortage(n.Name, r), Command: "diarchy kv delete --help",
+			})
+		}
+	}
 	if n.Draining {
 		add("draining", "is being drained and gets no new replicas: finish that, or end it with --cancel")
 	}

@@ -35,6 +35,9 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	}
 	e.checkHalted()
 	e.checkQuorum()
+	if leader.NoRoom != "" {
+		e.add(service.Critical, "no-room", "", "the group takes only commands that free room, because %s", leader.NoRoom)
+	}
 	e.checkVoters(away)
 	e.checkDigests(leader)
 	e.checkQuota()

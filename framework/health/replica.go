@@ -27,6 +27,8 @@ type Report struct {
 	Followers map[engine.NodeID]Follower `json:"followers,omitempty"`
 	// Stuck has the followers that make no progress, each with the reason.
 	Stuck map[engine.NodeID]string `json:"stuck,omitempty"`
+	// NoRoom is why the leader takes only commands that free room; "" if it takes all.
+	NoRoom string `json:"no_room,omitempty"`
 }
 
 // Follower is what a leader has measured of another member.

@@ -29,6 +29,7 @@ func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
 	c.engine, err = cfg.Engine.New(ctx, engine.Config{
 		Cluster: cfg.Cluster, Group: cfg.Identity, Self: cfg.Self, Dir: EngineDir(cfg.Dir), FS: cfg.FS, Bootstrap: cfg.Bootstrap, Streams: cfg.Streams, Host: c,
 		Durability: cfg.Durability, Gone: cfg.Gone, Withhold: s.quarantined.Load, Level: cfg.NodeLevel, Options: cfg.EngineOptions,
+		ShortOfMemory: cfg.shortOf(service.Memory), ShortOfDisk: cfg.shortOf(service.Disk),
 		Heartbeat: cfg.Heartbeat, Election: cfg.Election, StallAfter: cfg.StallAfter, DiskFaults: cfg.DiskFaults,
 		EntryBytesMax: cfg.Limits.EntryBytesMax(), QueueBytesMax: cfg.Queues.ProposalBytes, QueueMax: cfg.Queues.Proposals,
 		Logger: cfg.Logger, Metrics: cfg.Metrics, LogSynced: func(took time.Duration) { s.metrics.syncs.Observe(took.Seconds()) },

@@ -24,7 +24,8 @@
 // The other files: session.go recognises retries, payload.go and snapshots.go save the state,
 // reload.go restarts a lost machine, poison.go finds a command that crashes every machine,
 // halt.go stops the machine before that command, upgrade.go switches to another version of the
-// machine, and compare.go, diverge.go and quarantine.go find replicas that diverge.
+// machine, room.go refuses commands while memory or disk is short, and
+// compare.go, diverge.go and quarantine.go find replicas that diverge.
 //
 // # What the log decides
 //

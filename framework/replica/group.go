@@ -78,6 +78,9 @@ type GroupConfig struct {
 	PeerState func(engine.NodeID) (service.ReplicaStatus, bool)
 	// Disk returns what the node knows of its disk. May be nil.
 	Disk func() service.DiskStatus
+	// Shortages returns what this node and others are short of. It is called for every batch of
+	// commands, and the result is not modified. May be nil.
+	Shortages func() []service.Shortage
 	// MayLead reports whether the group's leader may be on a node. The operator can limit the
 	// leader to one node or zone. nil allows every node.
 	MayLead func(engine.NodeID) bool
@@ -121,6 +124,8 @@ type Group struct {
 	leadWake  chan struct{} // wakes the method "lead" when a request ends a quiet time
 	leaders   leaderships
 	catchUps  catchUps
+	screening screening
+	gaveUpAt  engine.Position // of the last snapshot that GiveUpRoom has tried
 	// earlyPause counts down batches of reads. While it is above 0, the machine is not queried before
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64

@@ -48,7 +48,7 @@ func (g *Group) Report() health.Report {
 	s := g.consensus.status()
 	r := health.Report{Status: g.statusWith(s), Incarnation: g.cfg.Identity.Incarnation, Membership: s.Membership, Peers: s.Peers}
 	if s.Role == engine.RoleLeader {
-		r.Followers = g.catchUps.ofFollowers(&s)
+		r.Followers, r.NoRoom = g.catchUps.ofFollowers(&s), g.noRoom()
 	}
 	return r
 }

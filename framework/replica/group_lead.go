@@ -28,6 +28,7 @@ func (g *Group) lead(ctx context.Context) {
 	var lastTick, lastCompared time.Time
 	var next handOvers
 	var upgrade upgradeAttempt
+	var nudged nudges
 	var last engine.Position
 	since := time.Now() // when the log last grew
 	for {
@@ -61,7 +62,7 @@ func (g *Group) lead(ctx context.Context) {
 				g.proposeControl(ctx, change)
 			}
 			g.considerHandOver(ctx, s, &next)
-			if s.Last != last {
+			if g.nudge(ctx, &s, &nudged) || s.Last != last { // only a group that is not quiet learns soon that a shortage is over
 				last, since = s.Last, time.Now()
 			}
 			if pause == leadEvery && time.Since(since) > quietAfter && g.a.due.Load() == 0 && !g.a.renumbering.Load() && g.a.state.healthy(tickEvery) {

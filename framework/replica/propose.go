@@ -14,18 +14,22 @@ import (
 // the later commands are refused too, so that no command overtakes another. The errors are
 // those of Propose.
 func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done func(i int, r service.Receipt, err error)) {
-	g.submit(ctx, engine.KindCommand, cs, done)
+	if why := g.noRoom(); why != "" || g.screening.commands.Load() > 0 {
+		g.screen(ctx, why, cs, done)
+		return
+	}
+	g.submit(ctx, engine.KindCommand, cs, map[int]error{}, done)
 }
 
 // Propose executes a command and returns its result. Errors:
 //   - did not happen: ErrNotLeader, ErrBusy, ErrHalted, ErrTooLarge, ErrDeadline,
-//     ErrStopped, ErrWindow, ErrOutOfOrder
+//     ErrStopped, ErrWindow, ErrOutOfOrder, ErrNoRoom
 //   - may have happened: ErrMaybe (also when ctx ends after the command was sent),
 //     ErrSessionExpired
 //   - happened: ErrResultGone
 func (g *Group) Propose(ctx context.Context, c service.Command) (service.Receipt, error) {
 	return notify.Await(c, func(cs []service.Command, done func(int, service.Receipt, error)) {
-		g.submit(ctx, engine.KindCommand, cs, done)
+		g.ProposeAsync(ctx, cs, done)
 	})
 }
 
@@ -40,17 +44,17 @@ func (g *Group) control(ctx context.Context, body []byte) (service.Receipt, erro
 // controlUnchecked is like control, but also proposes while the machine is halted.
 func (g *Group) controlUnchecked(ctx context.Context, body []byte) (service.Receipt, error) {
 	return notify.Await(service.Command{Data: body}, func(cs []service.Command, done func(int, service.Receipt, error)) {
-		g.submit(ctx, engine.KindControl, cs, done)
+		g.submit(ctx, engine.KindControl, cs, map[int]error{}, done)
 	})
 }
 
 // submit is the only way into the log. Each entry gets exactly one answer: its refusal, the
-// engine's error, the applier's result, or ErrMaybe when ctx ends.
-func (g *Group) submit(ctx context.Context, kind engine.Kind, cs []service.Command, done func(int, service.Receipt, error)) {
+// engine's error, the applier's result, or ErrMaybe when ctx ends. The map "refused" has the
+// commands that the caller has refused already.
+func (g *Group) submit(ctx context.Context, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error)) {
 	w := &call{done: done}
 	w.open.Store(int64(len(cs)) + 1)
 	defer w.finish() // only after w.stop is set, because the last answer calls w.stop
-	refused := make(map[int]error)
 	if kind == engine.KindCommand {
 		w.metrics = g.a.metrics
 		for i := range cs {

@@ -111,6 +111,15 @@ func (t *tail) dropOldest() {
 	t.blocks, t.bytes, t.spare = slices.Delete(t.blocks, 0, 1), t.bytes-b.bytes, b.entries[:0]
 }
 
+// trim drops the oldest blocks until the others have at most so many bytes.
+func (t *tail) trim(bytes int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for t.bytes > bytes && len(t.blocks) > 0 {
+		t.dropOldest()
+	}
+}
+
 // skip adds an entry for a command that was not executed. Subscribers do not get it.
 func (t *tail) skip(number uint64) { t.add([]fsm.Entry{{Index: number, Time: skippedTime}}) }
 

@@ -202,6 +202,8 @@ type NodeInfo struct {
 	Unseen []engine.NodeID `json:"unseen"`
 	// Disk is zero if the node has not reported it.
 	Disk DiskStatus `json:"disk,omitzero"`
+	// Short has the resources that the node is short of.
+	Short []Room `json:"short,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

@@ -106,8 +106,8 @@ func (m *Member) open(ctx context.Context) (err error) {
 		return err
 	}
 	c.Streams, c.Members, c.MembersChanged, c.Secrets = m.streams, m.gossip.members, m.gossip.changed, m.secrets
-	if c.FS == nil { // the files of another file system need no descriptors
-		c.OpenFiles = openFiles
+	if c.FS == nil { // a node on another file system is not on the real computer
+		c.OpenFiles, c.Memory = openFiles, memory
 	}
 	node, err := framework.OpenNode(ctx, *c)
 	if err == nil {

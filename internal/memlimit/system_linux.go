@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-func ofSystem() []Limit { return read(os.DirFS("/")) }
+func ofSystem() []Limit { return read(os.DirFS("/"), usageNow()) }
 
 // read finds the limits in /proc and /sys. A file that is missing gives no limit.
-func read(root fs.FS) (limits []Limit) {
+func read(root fs.FS, u usage) (limits []Limit) {
 	text := func(path ...string) string {
 		b, _ := fs.ReadFile(root, strings.TrimPrefix(filepath.Join(path...), "/"))
 		return string(b)
@@ -23,13 +23,13 @@ func read(root fs.FS) (limits []Limit) {
 		}
 	}
 	status, computer, process := text("/proc/self/status"), text("/proc/meminfo"), text("/proc/self/limits")
-	own := number(status, "RssAnon:") << 10
+	own := min(number(status, "RssAnon:")<<10, u.resident)
 	if total := number(computer, "MemTotal:") << 10; strings.Contains(computer, "MemAvailable:") {
 		add("the computer's memory", total, total-number(computer, "MemAvailable:")<<10-own)
 	}
-	add("ulimit -d", number(process, "Max data size"), 0)
-	// The Go runtime reserves much address space that it never uses.
-	add("ulimit -v", number(process, "Max address space"), (number(status, "VmSize:")-number(status, "VmData:"))<<10)
+	// These two count address space. The heap cannot have the program's, nor what Go has only reserved.
+	add("ulimit -d", number(process, "Max data size")-max(0, number(status, "VmData:")<<10-u.mapped), 0)
+	add("ulimit -v", number(process, "Max address space")-max(0, number(status, "VmSize:")<<10-u.mapped), 0)
 
 	dir, v1 := OwnGroup([]byte(text("/proc/self/cgroup")), []byte(text("/proc/self/mountinfo")))
 	file, prefix, anon := "memory.max", "", "anon "

@@ -18,7 +18,7 @@ func TestRead(t *testing.T) {
 			"proc/self/status": status,
 			"proc/meminfo":     "MemTotal:  1000 kB\nMemFree: 1 kB\nMemAvailable:  600 kB\n",
 			"proc/self/limits": "Max data size  7000  unlimited  bytes\nMax address space  9000000  unlimited  bytes\n",
-		}, []Limit{{"the computer's memory", 1000 << 10, 300 << 10}, {"ulimit -d", 7000, 0}, {"ulimit -v", 9000000, 4000 << 10}}},
+		}, []Limit{{"the computer's memory", 1000 << 10, 300 << 10}, {"ulimit -d", 7000 - 1<<10, 0}, {"ulimit -v", 9000000 - 4001<<10, 0}}},
 		"a service with plugins, in version 2": {map[string]string{
 			"proc/self/status":                   status,
 			"proc/self/limits":                   "Max data size  unlimited  unlimited  bytes\n",
@@ -41,7 +41,7 @@ func TestRead(t *testing.T) {
 		for path, text := range c.files {
 			root[path] = &fstest.MapFile{Data: []byte(text)}
 		}
-		if got := read(root); !reflect.DeepEqual(got, c.want) {
+		if got := read(root, usage{mapped: 999 << 10, resident: 200 << 10}); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}

@@ -80,6 +80,9 @@ func (j *Journal) prepare() bool {
 			}
 			return true
 		}
+		if old.name == "" {
+			size = j.c.fitDisk(size, j.c.sizeAfter(0, write, large))
+		}
 		g, err := j.c.makeSegment(base, size, old.name)
 		if err != nil && (j.limitOldFiles(0) || j.makeRoomIfFull(err)) {
 			continue // there may be room now

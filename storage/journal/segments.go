@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -56,6 +57,17 @@ func (c *Config) sizeAfter(kept, write uint64, large bool) uint64 {
 		size *= 2
 	}
 	return min(size, top)
+}
+
+// fitDisk lowers the size of a new segment to an eighth of the disk's free space, but not below the
+// given least size. So a disk fills in small steps, and its node can refuse writes in time.
+func (c *Config) fitDisk(size, least uint64) uint64 {
+	if disk, ok := c.FS.(storage.FS); ok {
+		if free, _, known := disk.Free(c.Dir); known {
+			return min(size, max(least, free/8/block*block))
+		}
+	}
+	return size
 }
 
 // memberBytesMax is the largest body of a membership change. Tests lower it to have

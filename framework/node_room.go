@@ -1,0 +1,181 @@
+package framework
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/storage/journal"
+)
+
+// room is the part of a node that knows which nodes are short of memory or disk. It measures this
+// node in the background, so that a command only has to load one pointer. replica/room.go acts on it.
+type room struct {
+	nodeEnv
+	dir    *dataDir
+	polled *polled
+	short  chan struct{} // gets an element when this node is found short
+
+	all atomic.Pointer[[]service.Shortage] // replaced under mu
+
+	mu  sync.Mutex
+	own map[service.Resource]service.Room // the newest measurements
+}
+
+func newRoom(env nodeEnv, dir *dataDir, p *polled) *room {
+	r := &room{nodeEnv: env, dir: dir, polled: p, short: make(chan struct{}, 1), own: map[service.Resource]service.Room{}}
+	r.all.Store(new([]service.Shortage))
+	return r
+}
+
+// shortages implements GroupConfig.Shortages.
+func (r *room) shortages() []service.Shortage { return *r.all.Load() }
+
+// measured returns this node's resources, as far as they are known.
+func (r *room) measured() []service.Room {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Values(r.own))
+}
+
+// lacking returns the resources that this node is short of.
+func (r *room) lacking() (rooms []service.Room) {
+	for _, s := range r.shortages() {
+		if s.Node == r.cfg.ID {
+			rooms = append(rooms, s.Room)
+		}
+	}
+	return rooms
+}
+
+// publish updates the result of the method "shortages".
+func (r *room) publish() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var all []service.Shortage
+	for _, resource := range [...]service.Resource{service.Memory, service.Disk} {
+		if own := r.own[resource]; own.Left() < 0 {
+			all = append(all, service.Shortage{Node: r.cfg.ID, Name: r.cfg.Name, Room: own})
+		}
+	}
+	all = append(all, r.polled.shortages()...)
+	r.all.Store(&all)
+}
+
+// note records a measurement of this node.
+func (r *room) note(resource service.Resource, now service.Room) {
+	now.Resource = resource
+	r.mu.Lock()
+	was := r.own[resource]
+	if r.own[resource] = now; now.Size == 0 {
+		delete(r.own, resource)
+	}
+	r.mu.Unlock()
+	r.publish()
+	switch short := now.Left() < 0; {
+	case short && was.Left() >= 0:
+		r.log.Warn(health.DescribeShortage(r.cfg.Name, now))
+		select {
+		case r.short <- struct{}{}:
+		default:
+		}
+	case !short && was.Left() < 0:
+		r.log.Info("the node has room again", "resource", resource)
+	}
+}
+
+// lookAfter returns when to measure again: before half of the reserve can be gone, at 1 GB a second.
+func lookAfter(r service.Room) time.Duration {
+	const soonest, inShortage, latest = 50 * time.Millisecond, 250 * time.Millisecond, 2 * time.Second
+	switch {
+	case r.Size == 0:
+		return latest
+	case r.Left() < 0:
+		return inShortage
+	}
+	return min(max(time.Duration(r.Left()+r.Reserve/2)*time.Nanosecond, soonest), latest)
+}
+
+func (r *room) watchMemory(ctx context.Context) {
+	for r.cfg.Memory != nil && ctx.Err() == nil {
+		now := r.cfg.Memory()
+		r.note(service.Memory, now)
+		sleep(ctx, lookAfter(now))
+	}
+}
+
+func (r *room) watchDisk(ctx context.Context, replicas *replicaSet) {
+	g := &diskGauge{dir: r.dir, replicas: replicas}
+	for !r.dir.volatile && awaitDisk(ctx, g.measure) && ctx.Err() == nil {
+		r.note(service.Disk, g.now)
+		sleep(ctx, max(lookAfter(g.now), 10*g.took))
+	}
+}
+
+// diskGauge compares the free space with what the replicas need.
+type diskGauge struct {
+	dir      *dataDir
+	replicas *replicaSet
+
+	now     service.Room
+	counted service.Room  // when the replicas' files were last counted
+	took    time.Duration // by the last measurement
+}
+
+func (g *diskGauge) measure() {
+	began := time.Now()
+	if g.read(); g.now.Left() < 0 && journal.RemoveOldFiles(g.dir.fs) {
+		g.read()
+	}
+	g.took = min(time.Since(began), time.Second)
+}
+
+// read counts the files only if the free space has changed enough to matter: a node may have
+// thousands of groups.
+func (g *diskGauge) read() {
+	free, size, known := g.dir.space()
+	if !known || size == 0 {
+		g.now = service.Room{}
+		return
+	}
+	g.now = service.Room{Limit: "the disk of data_dir", Size: int64(min(size, 1<<62)), Free: int64(min(free, 1<<62)), Reserve: g.counted.Reserve}
+	if change := g.now.Free - g.counted.Free; g.counted.Size != 0 && max(change, -change) <= max(0, g.counted.Left()/8) {
+		return
+	}
+	var files []health.Files
+	for id := range g.replicas.all().byID {
+		b := g.dir.sizeOf(id)
+		files = append(files, health.Files{Log: b.log, Snapshots: b.snapshots, LargestSnapshot: b.largestSnapshot})
+	}
+	g.now.Reserve = health.DiskReserve(g.now.Size, files)
+	g.counted = g.now
+}
+
+// giveUp makes the replicas get rid of what they can, while this node is short. They take their
+// snapshots one after the other, and in a fifth of the time at most.
+func (r *room) giveUp(ctx context.Context, replicas *replicaSet) {
+	for {
+		select {
+		case <-r.short:
+		case <-ctx.Done():
+			return
+		}
+		for ctx.Err() == nil && len(r.lacking()) > 0 {
+			began := time.Now()
+			for _, h := range replicas.all().byID {
+				if g := h.live.Load(); g != nil {
+					awaitDisk(ctx, func() { g.GiveUpRoom(ctx) })
+				}
+				if ctx.Err() != nil {
+					return
+				}
+			}
+			sleep(ctx, max(time.Second, 4*time.Since(began)))
+		}
+	}
+}

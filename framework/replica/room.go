@@ -1,0 +1,182 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+)
+
+// This file is what a replica does while a node is short of memory or disk. The leader refuses the
+// commands that free no room, and each replica that is short gets rid of what it can.
+
+func (c *GroupConfig) shortages() []service.Shortage {
+	if c.Shortages == nil {
+		return nil
+	}
+	return c.Shortages()
+}
+
+// shortOf returns a function that reports whether this replica's own node is short of a resource.
+func (c *GroupConfig) shortOf(r service.Resource) func() bool {
+	return func() bool {
+		return slices.ContainsFunc(c.shortages(), func(s service.Shortage) bool { return s.Node == c.Self && s.Resource == r })
+	}
+}
+
+// noRoom returns why this replica leads and refuses the commands that free no room, or "".
+func (g *Group) noRoom() string {
+	shortages := g.cfg.shortages()
+	if len(shortages) == 0 {
+		return ""
+	}
+	s := g.consensus.status()
+	if s.Role != engine.RoleLeader {
+		return ""
+	}
+	short := health.Blocking(shortages, s.Membership, func(id engine.NodeID) bool {
+		return id == g.cfg.Self || slices.ContainsFunc(s.Peers, func(p engine.PeerProgress) bool {
+			return p.Node == id && time.Since(p.Contact) <= health.SilenceMax
+		})
+	})
+	if short == nil {
+		return ""
+	}
+	return health.DescribeShortage(short.Name, short.Room)
+}
+
+// screening has the commands that wait while the machine is asked whether they free room. Each batch
+// has a goroutine, because a proposal must not block and a plugin may be slow.
+type screening struct {
+	commands atomic.Int64 // changed under mu
+
+	mu    sync.Mutex
+	bytes int
+	last  chan struct{} // closed when the newest batch has left; nil before the first
+}
+
+// enter adds a batch, unless the queue is full. The batch must wait for the channel "turn" if that is
+// not nil, and then call the function "leave".
+func (s *screening) enter(cs []service.Command, limits QueueLimits) (turn <-chan struct{}, leave func()) {
+	size := 0
+	for i := range cs {
+		size += len(cs[i].Data)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := int(s.commands.Load()); n > 0 && (n+len(cs) > limits.Proposals || s.bytes+size > limits.ProposalBytes) {
+		return nil, nil
+	}
+	left := make(chan struct{})
+	turn, s.last, s.bytes = s.last, left, s.bytes+size
+	s.commands.Add(int64(len(cs)))
+	return turn, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.bytes -= size
+		s.commands.Add(-int64(len(cs)))
+		close(left)
+	}
+}
+
+// screen proposes the commands that free room, and refuses the others for the given reason. With the
+// reason "" it proposes all, behind those that wait: no command overtakes another when a shortage ends.
+func (g *Group) screen(ctx context.Context, why string, cs []service.Command, done func(int, service.Receipt, error)) {
+	turn, leave := g.screening.enter(cs, g.cfg.Queues)
+	if leave == nil {
+		for i := range cs {
+			g.a.metrics.full.Inc()
+			g.a.metrics.failed(engine.ErrBusy)
+			done(i, service.Receipt{}, engine.ErrBusy)
+		}
+		return
+	}
+	go func() {
+		defer leave()
+		refused := map[int]error{}
+		if why != "" {
+			g.askMachine(ctx, why, cs, refused)
+		}
+		if turn != nil {
+			<-turn
+		}
+		g.submit(ctx, engine.KindCommand, cs, refused, done)
+	}()
+}
+
+// askMachine adds the commands that free no room to the map "refused".
+func (g *Group) askMachine(ctx context.Context, why string, cs []service.Command, refused map[int]error) {
+	h, down := g.a.state.acquire()
+	if down != nil {
+		for i := range cs {
+			refused[i] = down
+		}
+		return
+	}
+	defer g.a.state.release(h)
+	m, marks := h.Machine.(fsm.RoomFreer)
+	noRoom := engine.ErrNoRoom.Because("group %q takes only commands that free room, because %s", g.cfg.Identity.Name, why)
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.MachineStallAfter)
+	defer cancel()
+	for i := range cs {
+		switch {
+		case marks && m.FreesRoom(ctx, cs[i].Data):
+		case ctx.Err() != nil:
+			refused[i] = engine.ErrBusy.Because("the machine has not said in time whether the command frees room, and %s", why)
+		default:
+			refused[i] = noRoom
+		}
+	}
+}
+
+// nudges are ticks that a leader proposes while a member is short and no commands come. Engines
+// shrink their caches at a new entry, and drop an old snapshot only after two at later positions.
+// The pauses grow, because each tick takes a little room too.
+type nudges struct {
+	number uint64 // of the newest command
+	pause  time.Duration
+	next   time.Time
+}
+
+const nudgePauseMax = 10 * time.Minute
+
+// nudge proposes a tick if one is due. It reports whether a member is short.
+func (g *Group) nudge(ctx context.Context, s *engine.Status, n *nudges) bool {
+	if !slices.ContainsFunc(g.cfg.shortages(), func(short service.Shortage) bool { _, ok := s.Membership.Find(short.Node); return ok }) {
+		*n = nudges{}
+		return false
+	}
+	switch _, number, _, _ := g.a.progress.get(); {
+	case n.pause == 0 || number != n.number:
+		*n = nudges{number, time.Second, time.Now().Add(time.Second)}
+	case time.Now().After(n.next) && g.a.state.healthy(tickEvery):
+		n.pause = min(2*n.pause, nudgePauseMax)
+		n.next = time.Now().Add(n.pause)
+		g.proposeControl(ctx, []byte{byte(controlTick)})
+	}
+	return true
+}
+
+// GiveUpRoom gets rid of what this replica can do without, while its own node is short. It may take
+// a snapshot, so that the engine can shorten the log. Only one goroutine may call it.
+func (g *Group) GiveUpRoom(ctx context.Context) {
+	memory := g.cfg.shortOf(service.Memory)()
+	if memory {
+		g.a.tail.trim(g.cfg.Queues.TailBytes / 8)
+	}
+	if !g.cfg.shortOf(service.Disk)() && (!memory || g.cfg.Durability != "memory") {
+		return
+	}
+	if at := g.a.progress.position(); at > max(g.gaveUpAt, g.consensus.status().Snapshot) {
+		g.gaveUpAt = at // a snapshot that does not fit is not tried again before something has changed
+		if _, err := g.Snapshot(ctx); err != nil {
+			g.cfg.Logger.Debug("no snapshot to free room", "err", err)
+		}
+	}
+}

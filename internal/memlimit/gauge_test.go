@@ -1,0 +1,68 @@
+package memlimit
+
+import (
+	"runtime"
+	"runtime/debug"
+	"testing"
+	"time"
+)
+
+const mib = 1 << 20
+
+func TestTightest(t *testing.T) {
+	own, computer := Limit{"own", 400 * mib, 0}, Limit{"computer", 64000 * mib, 63700 * mib}
+	for _, c := range []struct {
+		limits []Limit
+		want   Room
+	}{
+		{nil, Room{}},
+		{[]Limit{{"computer", 64000 * mib, 0}, own}, Room{own, 300 * mib, 100 * mib}},
+		{[]Limit{own, computer}, Room{computer, 200 * mib, 128 * mib}}, // not a share of what others use
+	} {
+		if got := tightest(c.limits, 100*mib); got != c.want {
+			t.Errorf("%v: got %v, want %v", c.limits, got, c.want)
+		}
+	}
+}
+
+func TestMustCollect(t *testing.T) {
+	for _, c := range []struct {
+		free, allocated int64
+		rested, want    bool
+	}{
+		{150, 100, true, false}, {150, 101, false, true}, {99, 0, true, true}, {0, 50, false, false}, {0, 51, false, true},
+	} {
+		if got := mustCollect(Room{Limit{Bytes: 400}, c.free, 100}, c.allocated, c.rested); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestMeasureFollowsTheHeap(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(32 * mib))
+	data := make([]byte, 30*mib)
+	if r := Measure(); r.left() >= 0 {
+		t.Errorf("with the data: %+v", r)
+	}
+	runtime.KeepAlive(data)
+	collector.restsUntil = time.Time{}
+	if r := Measure(); r.left() < 0 {
+		t.Errorf("without the data, and without a new allocation: %+v", r)
+	}
+}
+
+func TestTellRuntime(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 62))
+	defer told.Store(0)
+	t.Setenv("GOMEMLIMIT", "")
+	limit := Bytes()
+	TellRuntime()
+	if got := debug.SetMemoryLimit(-1); got >= limit {
+		t.Errorf("the runtime's limit is %d, under a limit of %d", got, limit)
+	}
+	for _, l := range All() {
+		if l.Name == "GOMEMLIMIT" {
+			t.Errorf("an operator is told to raise %s, which is not set", l.Name)
+		}
+	}
+}
