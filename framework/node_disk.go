@@ -75,10 +75,7 @@ func (u *diskUse) get() diskReport {
 
 func (u *diskUse) measure() diskReport {
 	r := diskReport{replicas: map[engine.UUID]replicaBytes{}}
-	r.free, r.size, r.known = u.dir.space()
-	if u.faults != nil && errors.Is(u.faults.Store(), syscall.ENOSPC) {
-		r.free = 0
-	}
+	r.free, r.size, r.known = u.dir.space(u.faults)
 	for id := range u.replicas.all().byID {
 		r.replicas[id] = u.dir.sizeOf(id)
 	}
@@ -87,7 +84,13 @@ func (u *diskUse) measure() diskReport {
 }
 
 // space returns the free space and the size of the directory's disk, if they are known.
-func (d *dataDir) space() (free, size uint64, known bool) { return d.fs.Free(d.path) }
+func (d *dataDir) space(faults *engine.DiskFaults) (free, size uint64, known bool) {
+	free, size, known = d.fs.Free(d.path)
+	if faults != nil && errors.Is(faults.Store(), syscall.ENOSPC) {
+		free = 0
+	}
+	return free, size, known
+}
 
 // sizeOf adds up an engine's files. Files in a directory whose name begins with "snap"
 // count as snapshots, because both engines keep their snapshots there. sizeOf ignores

@@ -138,7 +138,7 @@ func (g *diskGauge) measure() {
 // read counts the files only if the free space has changed enough to matter: a node may have
 // thousands of groups.
 func (g *diskGauge) read() {
-	free, size, known := g.dir.space()
+	free, size, known := g.dir.space(g.replicas.cfg.DiskFaults)
 	if !known || size == 0 {
 		g.now = service.Room{}
 		return

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
@@ -140,9 +142,15 @@ func TestVSRRecoversFromAFullDisk(t *testing.T) {
 	if kept == 100 {
 		t.Fatal("the disk did not become full, so the test proves nothing")
 	}
-	if out := must(t, "group", "status", "g", "--addr", addr); !strings.Contains(out, "disk is full") {
-		t.Errorf("the status does not report the full disk:\n%s", out)
-	}
+	// The node may have refused the puts before the log has met the full disk. It lets this command through.
+	large := kv.Txn{If: []kv.Guard{kv.ValueIs("first", make([]byte, 512<<10))}}.Command()
+	eventually.True(t, "the status reports the full disk", func() bool {
+		if r, err := http.Post("http://"+addr+"/v1/groups/g/propose?timeout=300ms", "application/octet-stream", bytes.NewReader(large)); err == nil {
+			_ = r.Body.Close()
+		}
+		out := must(t, "group", "status", "g", "--addr", addr)
+		return strings.Contains(out, "disk is full")
+	})
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}

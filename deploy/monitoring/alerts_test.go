@@ -194,6 +194,8 @@ func (f *faults) fillDisk(n *dev.Node) {
 	f.do(f.cl.FullDisk(n))
 	f.await("the disk has no free space", "diarchy_disk_free_bytes == 0")
 	f.awaitAlert("DiskNearlyFull")
+	f.awaitAlert("RoomLow")
+	f.awaitAlert("NoRoom")
 	f.awaitAlert("ReplicaProblem")
 	c := f.connect() // the failed replica is removed, and the new one finds no room
 	stop := f.repeat(func(ctx context.Context) { _ = c.Group("on-vsr").Replace(ctx, n.Name, n.Name, false) })

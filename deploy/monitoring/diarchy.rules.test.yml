@@ -232,3 +232,22 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyOverQuota", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_room_bytes{job="diarchy",instance="n1",resource="memory"}', values: '49+0x20'}
+      - {series: 'diarchy_room_reserve_bytes{job="diarchy",instance="n1",resource="memory"}', values: '100+0x20'}
+      - {series: 'diarchy_room_bytes{job="diarchy",instance="n1",resource="disk"}', values: '50+0x20'}
+      - {series: 'diarchy_room_reserve_bytes{job="diarchy",instance="n1",resource="disk"}', values: '100+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyRoomLow", alertstate="firing", instance="n1", job="diarchy", resource="memory", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_room_bytes{job="diarchy",instance="n1",resource="memory"}', values: '-1+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyNoRoom", alertstate="firing", instance="n1", job="diarchy", resource="memory", severity="critical"}', value: 1}]

@@ -122,6 +122,22 @@ groups:
           summary: 'The disk of {{ $labels.instance }} is nearly full'
           description: '{{ $value | humanizePercentage }} of the data directory''s disk are free.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-full-disk
+      - alert: DiarchyRoomLow
+        expr: 'diarchy_room_bytes < diarchy_room_reserve_bytes / 2'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has little {{ $labels.resource }} left'
+          description: 'Its groups may use {{ $value | humanize1024 }}B more. Then they take only commands that free room.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-node-is-short-of-memory-or-disk
+      - alert: DiarchyNoRoom
+        expr: 'diarchy_room_bytes < 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} is short of {{ $labels.resource }}'
+          description: 'It has less than its reserve. ''diarchy status'' names the groups that refuse commands because of that.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-node-is-short-of-memory-or-disk
       - alert: DiarchyDiskHangs
         expr: 'diarchy_disk_hangs > 0'
         for: 1m
