@@ -65,11 +65,13 @@ type nodeEnv struct {
 	log     *slog.Logger
 	ctx     context.Context // ends when Close begins
 	changed *notify.Signal  // notifies of changes of this node's replicas, cluster and registration
+	// neighbours tells each replica how busy the others are.
+	neighbours *replica.Neighbours
 }
 
 // newNode connects the parts of a node. It opens no file and starts nothing.
 func newNode(ctx context.Context, c *NodeConfig) *Node {
-	env := nodeEnv{cfg: c, log: c.Logger.With("node", c.Name), ctx: ctx, changed: notify.New()}
+	env := nodeEnv{cfg: c, log: c.Logger.With("node", c.Name), ctx: ctx, changed: notify.New(), neighbours: replica.NewNeighbours()}
 	limits := replica.GroupConfig{Queues: c.Queues}
 	limits.WithDefaults()
 	peers := peer.NewPool(c.Streams, peer.Limits{Ops: limits.Queues.Proposals, Bytes: limits.Queues.ProposalBytes})

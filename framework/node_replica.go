@@ -189,7 +189,7 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.get().state.FeatureLevel() },
 		Engine: driver, EngineOptions: info.Options,
 		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
-		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues,
+		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours,
 		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
 		Machines:  func(name string) (fsm.Factory, error) { return r.cfg.Machines(info.Name, name) },
 		PeerState: func(peer engine.NodeID) (service.ReplicaStatus, bool) { return r.others.polled.get(id, peer) },

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"sync/atomic"
@@ -20,11 +21,16 @@ type consensus struct {
 	engine  engine.Engine
 	ring    *ring    // gets the committed entries
 	pending *pending // gets the outcomes of proposals
+	turns   *turns   // gets the proposals first
 }
 
 // startConsensus starts the engine of a replica. The engine may report before this function returns.
 func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
 	c, cfg := &consensus{ring: s.ring, pending: s.pending}, s.cfg
+	c.turns = &turns{
+		ctx: s.ctx, node: cmp.Or(cfg.Neighbours, NewNeighbours()), pending: s.pending, settled: make(chan struct{}, 1),
+		engine: func(batch []engine.Proposal) { c.engine.Propose(batch) },
+	}
 	var err error
 	c.engine, err = cfg.Engine.New(ctx, engine.Config{
 		Cluster: cfg.Cluster, Group: cfg.Identity, Self: cfg.Self, Dir: EngineDir(cfg.Dir), FS: cfg.FS, Bootstrap: cfg.Bootstrap, Streams: cfg.Streams, Host: c,
@@ -42,6 +48,7 @@ func (c *consensus) Announce(entries []engine.Entry, through engine.Position) {
 	if c.ring.announce(entries, through) && c.pending.waiting() > 0 {
 		c.ring.endGathering()
 	}
+	c.turns.committed(entries)
 }
 
 // Install implements engine.Host.
@@ -50,6 +57,7 @@ func (c *consensus) Install(at engine.Position) { c.ring.announceInstall(at) }
 // Resolve implements engine.Host.
 func (c *consensus) Resolve(outcomes []engine.Outcome) {
 	c.pending.committed(outcomes)
+	c.turns.resolved(len(outcomes))
 	for i := range outcomes {
 		if outcomes[i].Err == nil {
 			continue // the caller is answered when the entry is applied
@@ -60,7 +68,7 @@ func (c *consensus) Resolve(outcomes []engine.Outcome) {
 	}
 }
 
-func (c *consensus) propose(batch []engine.Proposal) { c.engine.Propose(batch) }
+func (c *consensus) propose(batch []engine.Proposal) { c.turns.propose(batch) }
 
 // readIndex asks a quorum for the position of a linearizable read, and returns at once. It calls the
 // given function once, at the latest when ctx ends. The function must not block.

@@ -8,11 +8,12 @@
 //
 //	propose.go    submit checks the commands and adds a header to each (command.go)
 //	pending.go    the caller's function is registered here
+//	turns.go      the entries of a heavy group wait here while the node's other groups have their turn
 //	consensus.go  the engine replicates the entries, and announces them once they are committed
 //	ring.go       committed entries wait here for the applier
 //	applier.go    the group's applier goroutine takes the entries out in batches
 //	apply.go      decides from the log alone which commands are executed, executes them, and
-//	              calls the callers' functions
+//	              calls the callers' functions; portions.go bounds the results that are in memory
 //
 // Every read takes one path too, whether it comes from QueryAsync or Query:
 //

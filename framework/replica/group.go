@@ -64,6 +64,9 @@ type GroupConfig struct {
 	Election     time.Duration
 	Snapshots    SnapshotPolicy
 	Queues       QueueLimits
+	// Neighbours is shared by the replicas of a node, so that a heavy group leaves time to the others.
+	// nil means that the replica is alone.
+	Neighbours *Neighbours
 	// StallAfter is how long a storage call may last before a leader hands leadership over.
 	// Zero means 2 s. MachineStallAfter is how long one call into the machine may last before
 	// the machine counts as slow and a leader hands leadership over. Zero means 1 s.

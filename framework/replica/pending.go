@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -127,6 +128,13 @@ func (p *pending) takeLocked(ref uint64) (waiter, bool) {
 		p.idle = nil
 	}
 	return w, true
+}
+
+// keepAwaited removes the proposals whose waiters are gone.
+func (p *pending) keepAwaited(batch []engine.Proposal) []engine.Proposal {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.DeleteFunc(batch, func(x engine.Proposal) bool { return p.slots[x.Ref&uint64(len(p.slots)-1)].ref != x.Ref })
 }
 
 // drained returns a channel that is closed once nobody waits.

@@ -1,0 +1,290 @@
+package replica
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+)
+
+// A group that writes as much as it can fills the queues of processors, disks and networks, and each
+// small command of another group waits in all of them. A smaller share of the bytes would not help the
+// other group: it needs times at which those queues are empty. So a heavy group takes turns with its
+// busy neighbours. Its leader proposes for turnLength, waits until all is committed, and then pauses as
+// long as that took. Meanwhile its commands wait, in their order.
+//
+// Every replica sees what its group commits, so a leader knows its neighbours wherever they are led.
+// It does not know groups that have no replica on its node.
+const (
+	// A group is heavy while it is heavyBytes ahead of heavyBytesPerSec. So a group that turns have
+	// slowed to that rate takes no more of them. backlogBytesMax limits how long a group stays heavy.
+	heavyBytesPerSec, heavyBytes, backlogBytesMax = 8 << 20, 2 << 20, 8 << 20
+	// busyWithin is the longest time between two commits of a busy group, apart from the delay that heavy
+	// groups cause.
+	busyWithin = 250 * time.Millisecond
+	// turnLength is how long a leader proposes in one turn. With less, the engine's pipeline would be
+	// empty too often.
+	turnLength = 100 * time.Millisecond
+	// A turn proposes in steps. Given all held commands at once, raft takes twice as long.
+	stepBytes, stepsInFlight = 512 << 10, 6
+	// turnMax is how long the outcomes of a turn are waited for. A turn earns at most pauseMax of pause.
+	turnMax, pauseMax = 2 * time.Second, 250 * time.Millisecond
+	// pauseSteps is how often a pause looks at the neighbours.
+	pauseSteps = 8
+)
+
+// Neighbours is what the replicas of one node know of each other's load.
+type Neighbours struct {
+	since time.Time
+	// busyAt is the newest commit of a group that is busy and not heavy, and heavyAt that of a heavy
+	// group. Both are results of the method "now".
+	busyAt, heavyAt atomic.Int64
+	// delay is how long a recent proposal of a heavy group has taken. The others wait about as long.
+	delay atomic.Int64
+}
+
+// NewNeighbours returns the value of GroupConfig.Neighbours for all replicas of a node.
+func NewNeighbours() *Neighbours {
+	return &Neighbours{since: time.Now().Add(-time.Hour)} // so that the time 0 is long ago
+}
+
+func (n *Neighbours) now() time.Duration { return time.Since(n.since) }
+
+// load is how much a group has committed of late.
+type load struct {
+	at      time.Duration // of the newest commit
+	backlog float64       // bytes ahead of heavyBytesPerSec at that time
+}
+
+func (l load) backlogAt(now time.Duration) float64 {
+	return max(0, l.backlog-(now-l.at).Seconds()*heavyBytesPerSec)
+}
+
+func (l load) isHeavy(now time.Duration) bool { return l.backlogAt(now) > heavyBytes }
+
+// add returns the load after a further commit.
+func (l load) add(now time.Duration, bytes int) load {
+	return load{now, min(l.backlogAt(now)+float64(bytes), backlogBytesMax)}
+}
+
+// pause is the wait of a heavy group after a turn.
+type pause struct {
+	turn, began time.Duration // how long the turn took, and when it ended
+	at          time.Duration // when the pause was last looked at
+	given       time.Duration // the time so far in which no heavy group has committed
+}
+
+// advance returns the pause at a later time, and whether it is over. It is over when the busy groups have
+// had as much time to themselves as the turn took, or have fallen silent. It is also over after a while,
+// because another heavy group may never pause.
+func (p pause) advance(now, busyAt, heavyAt time.Duration) (next pause, over bool) {
+	if heavyAt <= p.at {
+		p.given += now - p.at
+	}
+	p.at = now
+	heard := max(p.began, busyAt)
+	silent := now-max(heard, heavyAt) >= p.turn/4 || now-heard >= p.turn
+	return p, p.given >= p.turn || silent || now-p.began >= 4*p.turn
+}
+
+// turns passes a group's proposals to its engine: at once, or in turns.
+//
+// Invariants:
+//   - While "holding" is true, one goroutine runs the method "take", and only it proposes.
+//   - The field "held" is empty unless "holding" is true.
+type turns struct {
+	ctx     context.Context
+	node    *Neighbours
+	pending *pending
+	engine  func([]engine.Proposal)
+	settled chan struct{} // capacity 1; gets a value when inFlight falls while "holding" is true
+
+	mu        sync.Mutex
+	load      load
+	noticed   time.Duration // a Neighbours.busyAt up to this time is this group's own, or has had its pause
+	inFlight  int           // proposals that the engine has, without an outcome
+	timedAt   time.Duration // when the proposal was made that measures Neighbours.delay
+	timedIn   int           // outcomes until that proposal's; 0 or less if none is measured
+	holding   bool
+	held      []engine.Proposal
+	heldBytes int
+}
+
+// committed records the entries that the group has committed, on any replica.
+func (t *turns) committed(entries []engine.Entry) {
+	bytes := 0
+	for i := range entries {
+		if entries[i].Kind == engine.KindCommand {
+			bytes += len(entries[i].Data)
+		}
+	}
+	if bytes == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.node.now()
+	busy := now-t.load.at < busyWithin+2*time.Duration(t.node.delay.Load())
+	if t.load = t.load.add(now, bytes); t.load.isHeavy(now) {
+		t.node.heavyAt.Store(int64(now))
+	} else if busy {
+		t.noticed = now
+		t.node.busyAt.Store(int64(now))
+	}
+}
+
+// proposed records that the engine gets n proposals. The caller holds mu.
+func (t *turns) proposed(n int) {
+	t.inFlight += n
+	if t.timedIn <= 0 && t.load.backlog > heavyBytes {
+		t.timedAt, t.timedIn = t.node.now(), t.inFlight
+	}
+}
+
+// resolved records that the engine has reported n outcomes.
+func (t *turns) resolved(n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.timedIn > 0 {
+		if t.timedIn -= n; t.timedIn <= 0 {
+			t.node.delay.Store(int64(t.node.now() - t.timedAt))
+		}
+	}
+	if t.inFlight -= n; t.holding {
+		select {
+		case t.settled <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// owesPause reports whether the group is heavy and a neighbour is busy. The caller holds mu.
+func (t *turns) owesPause() bool {
+	busyAt := time.Duration(t.node.busyAt.Load())
+	if t.load.backlog <= heavyBytes || busyAt <= t.noticed {
+		return false
+	}
+	now := t.node.now()
+	return t.load.isHeavy(now) && now-busyAt < busyWithin
+}
+
+// propose does not block.
+func (t *turns) propose(batch []engine.Proposal) {
+	t.mu.Lock()
+	if !t.holding && !t.owesPause() {
+		t.proposed(len(batch))
+		t.mu.Unlock()
+		t.engine(batch)
+		return
+	}
+	defer t.mu.Unlock()
+	t.held = append(t.held, batch...)
+	t.heldBytes += proposalBytes(batch)
+	// The table "pending" limits the proposals whose callers wait. The others need not be proposed.
+	if limit := &t.pending.limit; len(t.held) > 2*limit.Proposals || t.heldBytes > 2*limit.ProposalBytes {
+		t.held = t.pending.keepAwaited(t.held)
+		t.heldBytes = proposalBytes(t.held)
+	}
+	if !t.holding {
+		t.holding = true
+		go t.take(t.inFlight > 0)
+	}
+}
+
+func proposalBytes(batch []engine.Proposal) (n int) {
+	for i := range batch {
+		n += len(batch[i].Data)
+	}
+	return n
+}
+
+// take takes turns until no proposal is held. If the engine has proposals already, they count as the
+// first turn.
+func (t *turns) take(begun bool) {
+	if begun {
+		t.endTurn(t.node.now())
+	}
+	for {
+		began := t.node.now()
+		t.mu.Lock()
+		if len(t.held) == 0 {
+			t.holding, t.held = false, nil
+			t.mu.Unlock()
+			return
+		}
+		owed := t.owesPause()
+		t.mu.Unlock()
+		if !owed {
+			t.pass(math.MaxInt)
+			continue
+		}
+		for t.node.now()-began < turnLength {
+			n := t.pass(stepBytes)
+			if n == 0 {
+				break
+			}
+			t.awaitOutcomes((stepsInFlight-1)*n, began)
+		}
+		t.endTurn(began)
+	}
+}
+
+// pass gives held proposals to the engine until they reach the given bytes, and returns their number.
+func (t *turns) pass(bytes int) (n int) {
+	t.mu.Lock()
+	for ; n < len(t.held) && bytes > 0; n++ {
+		bytes -= len(t.held[n].Data)
+	}
+	batch := slices.Clone(t.held[:n])
+	t.held = slices.Delete(t.held, 0, n)
+	t.heldBytes -= proposalBytes(batch)
+	t.proposed(n)
+	t.mu.Unlock()
+	if n > 0 {
+		t.engine(batch)
+	}
+	return n
+}
+
+// awaitOutcomes waits until the engine has at most n proposals, or the turn has lasted turnMax.
+func (t *turns) awaitOutcomes(n int, began time.Duration) {
+	timeout := time.NewTimer(began + turnMax - t.node.now())
+	defer timeout.Stop()
+	for {
+		t.mu.Lock()
+		few := t.inFlight <= n
+		t.mu.Unlock()
+		if few {
+			return
+		}
+		select {
+		case <-t.settled:
+		case <-timeout.C:
+			return
+		case <-t.ctx.Done():
+			return
+		}
+	}
+}
+
+// endTurn waits for the end of a turn, and then for the end of its pause.
+func (t *turns) endTurn(began time.Duration) {
+	t.awaitOutcomes(0, began)
+	ended := t.node.now()
+	t.mu.Lock()
+	t.noticed = ended
+	t.mu.Unlock()
+	p := pause{turn: min(ended-began, pauseMax), began: ended, at: ended}
+	for over := false; !over; {
+		select {
+		case <-time.After(p.turn / pauseSteps):
+		case <-t.ctx.Done():
+			return
+		}
+		p, over = p.advance(t.node.now(), time.Duration(t.node.busyAt.Load()), time.Duration(t.node.heavyAt.Load()))
+	}
+}
