@@ -21,6 +21,8 @@ type batch struct {
 	// weight is how large the results of the entries can get. It is counted only for a durable machine
 	// (see weigh).
 	weight int
+	// unexecuted is the size of the entries with retries and refused commands.
+	unexecuted int
 	// The first doneResults results and doneSteps steps were finished before the batch ended (see deliver).
 	doneResults, doneSteps int
 	// began is the time when the machine got the batch. The field "took" is how long the
@@ -47,7 +49,7 @@ func (b *batch) reset() {
 	clear(b.results)
 	clear(b.steps)
 	b.entries, b.results, b.steps = b.entries[:0], b.results[:0], b.steps[:0]
-	b.began, b.took, b.weight, b.doneResults, b.doneSteps = time.Time{}, 0, 0, 0, 0
+	b.began, b.took, b.weight, b.unexecuted, b.doneResults, b.doneSteps = time.Time{}, 0, 0, 0, 0, 0
 }
 
 // applyBatch executes committed entries as one batch. It splits the batch only at control
@@ -117,6 +119,7 @@ func (a *applier) admit(h *header, data []byte) {
 			s.session, s.verdict, s.err = a.st.sessions.admit(h.session, number)
 		}
 		if s.verdict != execute {
+			b.unexecuted += len(data) + service.EntryOverhead
 			return
 		}
 	}
@@ -156,6 +159,7 @@ func (a *applier) flush(to engine.Position) error {
 		a.st.digests.Blind = true
 	}
 	a.tail.add(b.entries)
+	a.tail.charge(b.unexecuted)
 	a.at = max(a.at, to)
 	a.publish()
 	a.finish(b.steps[b.doneSteps:], isNew)

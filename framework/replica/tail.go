@@ -111,6 +111,21 @@ func (t *tail) dropOldest() {
 	t.blocks, t.bytes, t.spare = slices.Delete(t.blocks, 0, 1), t.bytes-b.bytes, b.entries[:0]
 }
 
+// charge counts the bytes of entries that were not executed. The tail does not keep these entries, but
+// they may share an array with commands that it keeps, such as the message that brought them.
+func (t *tail) charge(bytes int) {
+	if bytes == 0 {
+		return
+	}
+	t.mu.Lock()
+	if len(t.blocks) > 0 {
+		t.blocks[len(t.blocks)-1].bytes += bytes
+		t.bytes += bytes
+	}
+	t.mu.Unlock()
+	t.trim(t.max)
+}
+
 // trim drops the oldest blocks until the others have at most so many bytes.
 func (t *tail) trim(bytes int) {
 	t.mu.Lock()

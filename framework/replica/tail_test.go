@@ -45,6 +45,21 @@ func TestTailGivesEveryCommandInOrder(t *testing.T) {
 	}
 }
 
+// A short command keeps the whole message in memory that it came in, with the refused commands beside it.
+func TestTailCountsCommandsThatWereNotExecuted(t *testing.T) {
+	r := newRig(t, func(r *rig) { r.cfg.Queues.TailBytes = 10_000 })
+	for range 50 {
+		r.mustAdd(1, service.Session{})
+		refused := service.Command{Data: make([]byte, 1000), Session: service.Session{ID: service.SessionID{1}, Seq: 1}}
+		if _, err := r.g.Propose(t.Context(), refused); !errors.Is(err, engine.ErrSessionExpired) {
+			t.Fatal(err)
+		}
+	}
+	if _, oldest := r.g.a.tail.from(1, nil); oldest < 40 || oldest > 45 {
+		t.Errorf("the tail begins at command %d of 50", oldest)
+	}
+}
+
 func TestTailOfCompactedCommands(t *testing.T) {
 	r := newRig(t, func(r *rig) { r.cfg.Queues.TailBytes = 500 })
 	for range 100 {
