@@ -34,6 +34,10 @@ func newGroup(n *Node, info service.GroupInfo) *group {
 	return &group{n: n, name: info.Name, window: info.Limits.WithDefaults().SessionWindow, turn: make(chan struct{}, 1)}
 }
 
+// programOwner owns the sessions of programs that embed a node, so that clients with a token can
+// neither use them nor crowd them out. No access can have this name.
+var programOwner = service.OwnerOf("embedding program")
+
 // sessionsMax is the number of sessions in which a command is tried before it fails with
 // ErrBusy. That many sessions in a row expire only if the group evicts them as soon as they
 // are opened.
@@ -75,7 +79,7 @@ func (g *group) send(ctx context.Context, s *session, command []byte) (r service
 		return r, false, fmt.Errorf("group %q: %w: %w", g.name, err, engine.ErrDeadline.Because("%d commands are in flight, and this one was not sent", g.window))
 	}
 	defer s.window.Leave(seq)
-	c := service.Command{Data: command, Session: service.Session{ID: s.id, Seq: seq}}
+	c := service.Command{Data: command, Session: service.Session{ID: s.id, Seq: seq, Owner: programOwner}}
 	sentBefore, err = g.n.persist(ctx, true, func() (err error) {
 		c.Session.AckedBelow = s.window.AckedBelow() // a full window has room once it hears of the earlier commands
 		r, err = g.n.Framework().Propose(ctx, g.name, c)
@@ -120,7 +124,7 @@ func (g *group) open(ctx context.Context) (*session, error) {
 	s := &session{window: window.New(g.window)}
 	_, _ = rand.Read(s.id[:]) // never fails
 	_, err := g.n.persist(ctx, false, func() error {
-		return g.n.Framework().OpenSession(ctx, g.name, s.id, service.SessionOptions{})
+		return g.n.Framework().OpenSession(ctx, g.name, s.id, service.SessionOptions{Owner: programOwner})
 	})
 	if err != nil {
 		return nil, err

@@ -24,7 +24,8 @@ func (c *Client) ListAccess(ctx context.Context) ([]*pb.Access, error) {
 
 // AddAccess makes a token valid, with rules for what it may do. The cluster receives and stores
 // only the token's hash. If a.Certificate is set, token must be empty, and the rules are for
-// that client certificate. If the answer is lost, retry.
+// that client certificate. a.Owner may name an access that this one replaces, whose sessions it
+// then shares. If the answer is lost, retry.
 func (c *Client) AddAccess(ctx context.Context, a *pb.Access, token string) error {
 	if (token == "") == (a.GetCertificate() == "") {
 		return &Error{Code: pb.CodeInvalid, Message: "expected a token or a certificate, and not both"}
@@ -38,10 +39,17 @@ func (c *Client) AddAccess(ctx context.Context, a *pb.Access, token string) erro
 	return err
 }
 
-// ChangeAccess replaces the rules of an existing token or certificate. If the answer is lost,
-// retry.
+// ChangeAccess replaces the rules of an existing token or certificate. Its rate limit stays. If the
+// answer is lost, retry.
 func (c *Client) ChangeAccess(ctx context.Context, name string, rules []*pb.AccessRule) error {
 	_, err := unary(ctx, c, true, &pb.SetAccessRequest{Access: &pb.Access{Name: name, Rules: rules}}, pb.DiarchyClient.SetAccess)
+	return err
+}
+
+// SetRateLimit sets how many requests a second each node takes from an existing token or certificate.
+// Zero removes the limit. If the answer is lost, retry.
+func (c *Client) SetRateLimit(ctx context.Context, name string, perSecond uint32) error {
+	_, err := unary(ctx, c, true, &pb.SetAccessRequest{Access: &pb.Access{Name: name, RateLimit: &perSecond}}, pb.DiarchyClient.SetAccess)
 	return err
 }
 

@@ -134,6 +134,7 @@ var (
 	ErrOverQuota      = &Error{Code: pb.CodeOverQuota, Happened: Yes}
 	ErrDenied         = &Error{Code: pb.CodeDenied}
 	ErrNoRoom         = &Error{Code: pb.CodeNoRoom}
+	ErrRateLimited    = &Error{Code: pb.CodeRateLimited}
 	ErrUnavailable    = &Error{Code: pb.CodeUnavailable}
 	ErrClosed         = &Error{Code: pb.CodeClosed}
 )

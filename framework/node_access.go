@@ -20,10 +20,35 @@ func (n *Node) AccessRules() ([]service.Grant, <-chan struct{}) {
 
 // SetAccess implements service.Access.
 func (n *Node) SetAccess(ctx context.Context, g service.Grant) error {
+	isNew := len(g.Token) > 0 || g.Certificate != ""
+	if !isNew && g.Owner != "" {
+		return engine.ErrInvalid.Because("only a new token or certificate can take over the sessions of another")
+	}
+	if !isNew && len(g.Rules) == 0 && g.RateLimit != nil {
+		return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpLimit, Grant: &g}, nil)
+	}
 	if err := g.Validate(); err != nil {
 		return err
 	}
-	return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpGrant, Grant: &g}, nil)
+	return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpGrant, Grant: &g}, func(s *catalogue.State) (err error) {
+		if g.Owner != "" {
+			g.Owner, err = ownerBehind(s.Access, g.Owner)
+		}
+		return err
+	})
+}
+
+// ownerBehind returns the name under which the sessions of a grant are kept. So they pass from one
+// token to the next through any number of replacements.
+func ownerBehind(list []service.Grant, name string) (string, error) {
+	if i := slices.IndexFunc(list, func(g service.Grant) bool { return g.Name == name }); i >= 0 {
+		return list[i].OwnerName(), nil
+	}
+	if slices.ContainsFunc(list, func(g service.Grant) bool { return g.Owner == name }) {
+		return name, nil
+	}
+	return "", engine.ErrInvalid.Because("the access to replace does not exist; 'diarchy access list' shows all. " +
+		"To get the sessions of one that was removed, add the new one under its name")
 }
 
 // RemoveAccess implements service.Access.
@@ -45,6 +70,11 @@ func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func
 	n.catalogue.renew(ctx)
 	if err := n.views.get().needsLevel("access rules", level.AccessRules); err != nil {
 		return err
+	}
+	if c.Grant.Owner != "" || c.Grant.RateLimit != nil {
+		if err := n.views.get().needsLevel("rate limits and replacements of tokens", level.GrantSettings); err != nil {
+			return err
+		}
 	}
 	if check != nil {
 		if err := check(n.views.get().state); err != nil {

@@ -77,12 +77,21 @@ var writes = &requestKind[service.Command, service.Receipt]{
 
 // OpenSession implements Service.
 func (n *Node) OpenSession(ctx context.Context, group string, id service.SessionID, o service.SessionOptions) error {
-	return n.session(ctx, group, &peerpb.SessionRequest{Id: id[:], Ordered: o.Ordered}, func(g *replica.Group) error { return g.OpenSession(ctx, id, o) })
+	q := &peerpb.SessionRequest{Id: id[:], Ordered: o.Ordered, Owner: uint64(o.Owner)}
+	return n.session(ctx, group, q, func(g *replica.Group) error { return g.OpenSession(ctx, id, o) })
 }
 
 // CloseSession implements Service.
 func (n *Node) CloseSession(ctx context.Context, group string, id service.SessionID) error {
-	return n.session(ctx, group, &peerpb.SessionRequest{Id: id[:], Close: true}, func(g *replica.Group) error { return g.CloseSession(ctx, id) })
+	return n.CloseSessionAs(ctx, group, id, 0)
+}
+
+var _ service.OwnedSessions = (*Node)(nil)
+
+// CloseSessionAs implements service.OwnedSessions.
+func (n *Node) CloseSessionAs(ctx context.Context, group string, id service.SessionID, owner service.Owner) error {
+	q := &peerpb.SessionRequest{Id: id[:], Close: true, Owner: uint64(owner)}
+	return n.session(ctx, group, q, func(g *replica.Group) error { return g.CloseSessionAs(ctx, id, owner) })
 }
 
 func (n *Node) session(ctx context.Context, group string, q *peerpb.SessionRequest, local func(*replica.Group) error) error {

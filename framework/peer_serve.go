@@ -71,9 +71,9 @@ func (s *peerService) Session(ctx context.Context, q *peerpb.SessionRequest) (*p
 		return nil, peer.WireStatus(engine.ErrInvalid.Because("a session id has 16 bytes, not %d", len(q.Id)))
 	}
 	if q.Close {
-		err = g.CloseSession(ctx, service.SessionID(q.Id))
+		err = g.CloseSessionAs(ctx, service.SessionID(q.Id), service.Owner(q.Owner))
 	} else {
-		err = g.OpenSession(ctx, service.SessionID(q.Id), service.SessionOptions{Ordered: q.Ordered})
+		err = g.OpenSession(ctx, service.SessionID(q.Id), service.SessionOptions{Ordered: q.Ordered, Owner: service.Owner(q.Owner)})
 	}
 	return &peerpb.Empty{}, peer.WireStatus(err)
 }

@@ -52,7 +52,7 @@ func (s *peerService) proposeRun(ctx context.Context, ops []*peerpb.Op, o *outbo
 	for i, op := range ops {
 		cs[i].Data, cs[i].Measure = op.Data, op.Measure
 		if len(op.Session) == len(service.SessionID{}) {
-			cs[i].Session = service.Session{ID: service.SessionID(op.Session), Seq: op.Seq, AckedBelow: op.AckedBelow}
+			cs[i].Session = service.Session{ID: service.SessionID(op.Session), Seq: op.Seq, AckedBelow: op.AckedBelow, Owner: service.Owner(op.Owner)}
 		} else if len(op.Session) != 0 {
 			fail(engine.ErrInvalid.Because("a session id has 16 bytes, not %d", len(op.Session)))
 			return

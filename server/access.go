@@ -2,9 +2,11 @@ package server
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -58,10 +60,27 @@ type caller struct {
 	name  string     // for the audit log
 	all   permission // the caller's rights to the cluster and all groups
 	rules []service.AccessRule
+	owner service.Owner // of its sessions; zero if everybody is an administrator
+	rate  *rateLimit    // nil without a limit
 	// The context "life" ends when the caller is removed or its access rules change. The
 	// context is nil if everybody is an administrator.
 	life context.Context
 	end  context.CancelFunc
+}
+
+// fileCaller is the holder of a token from the file of a setting. All tokens of one file have the same
+// sessions, so a new line replaces an old one without a loss. No grant can have their owner's name.
+func fileCaller(setting string, all permission) *caller {
+	return &caller{name: setting, all: all, owner: service.OwnerOf("file " + setting)}
+}
+
+func grantCaller(g *service.Grant) *caller {
+	return &caller{name: g.Name, rules: g.Rules, owner: service.OwnerOf(g.OwnerName()), rate: newRateLimit(g)}
+}
+
+// sameAs reports whether two callers have the same name and the same rights.
+func (c *caller) sameAs(o *caller) bool {
+	return c.name == o.name && c.all == o.all && slices.Equal(c.rules, o.rules) && c.owner == o.owner && c.rate.perSecond() == o.rate.perSecond()
 }
 
 var permissionOf = map[service.Right]permission{service.MayRead: reader, service.MayWrite: writer, service.MayAdmin: admin}
@@ -72,6 +91,14 @@ type sender struct {
 	// most is the highest permission that this request can have, even if the caller has a
 	// higher one: see tokenOf.
 	most permission
+}
+
+// who returns the sender's name, or "" if it has no valid token or certificate.
+func (s sender) who() string {
+	if s.caller == nil {
+		return ""
+	}
+	return s.name
 }
 
 // ended returns a channel that is closed when the sender's rights change. It returns nil if
@@ -142,6 +169,21 @@ func (s sender) refusal(n need, group string) error {
 	return engine.ErrDenied.Because("access %q does not include the right to %s group %s", s.name, right, quote(group))
 }
 
+// letIn applies the limits of a caller to a request that passed the check of its rights. A stream
+// counts its commands and queries against the rate limit instead.
+func (s *Server) letIn(r *http.Request, who sender) error {
+	if s.isStopping() {
+		return errStopping
+	}
+	if who.caller == nil {
+		return nil
+	}
+	if err := s.places.claim(r.Context(), who.caller); err != nil || r.URL.Path == directPath || r.URL.Path == pb.DiarchyStreamProcedure {
+		return err
+	}
+	return who.rate.take()
+}
+
 // checkKeys checks a command or query of a sender who has rights to some keys only. It
 // returns an error if the command or query uses other keys, or if its keys cannot be
 // determined.
@@ -182,6 +224,14 @@ func (s *Server) checkData(ctx context.Context, who sender, p permission, group 
 		err = s.checkKeys(ctx, who, group, data)
 	}
 	return err
+}
+
+// closeSession closes a session, unless it is another caller's.
+func (s *Server) closeSession(ctx context.Context, who sender, group string, id service.SessionID) error {
+	if owned, ok := s.svc.(service.OwnedSessions); ok {
+		return owned.CloseSessionAs(ctx, group, id, who.owner)
+	}
+	return s.svc.CloseSession(ctx, group, id)
 }
 
 // errAccessChanged ends the running requests of a sender whose rights have changed.

@@ -1,15 +1,16 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
-	"os"
-	"strconv"
+	"sync"
 	"time"
+	"unicode/utf8"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -19,7 +20,7 @@ import (
 type auditRecord struct {
 	Time time.Time `json:"time"`
 	// Who is the sender's name in the access rules. For a token from a token file, it is the
-	// setting for that file, such as "client.token_file".
+	// setting for that file, such as "client.token_file". Without a valid token it is empty.
 	Who string `json:"who"`
 	// From is the client's address.
 	From string `json:"from"`
@@ -28,136 +29,223 @@ type auditRecord struct {
 	Request json.RawMessage `json:"request,omitempty"`
 	// Result is "done" or the error's text.
 	Result string `json:"result"`
+	// Refused: the server did not let the request in, because of the sender's rights or rate limit.
+	Refused bool `json:"refused,omitempty"`
+	// Omitted is how many refused attempts of this sender have no record, just before this one.
+	Omitted int `json:"omitted,omitempty"`
 }
+
+func (r *auditRecord) account() account { return account{r.Who, r.Refused} }
 
 const (
-	// The log has at most auditFiles files of auditBytes each.
-	auditBytes = 8 << 20
-	auditFiles = 5
-	// auditQueue is how many records may wait to be written. If a slow disk lets the queue
-	// fill up, further records go to the node's log instead.
-	auditQueue = 1024
+	// The log has at most auditFiles files of auditBytes each, and its overflow has overflowFiles.
+	auditBytes    = 8 << 20
+	auditFiles    = 5
+	overflowFiles = 2
+	// auditQueue is how many records may wait to be written, and auditQueueEach how many of one account.
+	// Refused attempts get only half of the queue. If a slow disk lets it fill up, further records go
+	// to the node's log instead.
+	auditQueue     = 1024
+	auditQueueEach = auditQueue / 4
+	// A sender's refused attempts get refusedBurst records, and then one at each refusedEvery. That
+	// is slow enough for its share of the log to last (auditSpace).
+	refusedBurst = 200
+	refusedEvery = 30 * time.Minute
+
+	// These limit a record's request, and its other texts. JSON may take six bytes for one of a text.
+	requestBytesMax        = 16 << 10
+	refusedRequestBytesMax = 1 << 10
+	textBytesMax           = 500
+	recordBytesMax         = 32 << 10
 )
 
-// auditLog keeps a file with a record of each request that administers the cluster. Requests
+// auditLog keeps a file with a record of each request that administers the cluster, or tries to. Requests
 // never wait for the file: a disk that hangs must not keep an operator from moving a leader away.
+//
+// A caller's records cannot push others out (auditSpace). Beyond its share they go to the overflow, where
+// the newest replace the oldest. So a caller who has filled its share still leaves a trace.
 type auditLog struct {
-	path  string
-	max   int64 // auditBytes, except in tests
-	log   *slog.Logger
-	queue chan auditRecord
-	file  *os.File
-	size  int64
+	log        *slog.Logger
+	queue      chan auditRecord
+	attempts   paces[string]  // the records of refused attempts, by sender
+	missing    paces[account] // the lines in the node's log for records that are missing
+	overShares paces[account] // the lines in the node's log for a share that is used up
+
+	mu     sync.Mutex
+	queued map[account]int
+
+	// Only the method "run" uses these.
+	main, overflow rotatingFile
+	space          *auditSpace
 }
 
-func openAuditLog(path string, log *slog.Logger) (*auditLog, error) {
-	a := &auditLog{path: path, max: auditBytes, log: log, queue: make(chan auditRecord, auditQueue)}
-	return a, a.open()
-}
-
-func (a *auditLog) open() error {
-	f, err := os.OpenFile(a.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
-	if err != nil {
-		return fmt.Errorf("open the audit log: %w", err)
+// openAuditLog opens a log whose files have up to fileBytes each.
+func openAuditLog(path string, fileBytes int64, log *slog.Logger) (*auditLog, error) {
+	a := &auditLog{
+		log: log, queue: make(chan auditRecord, auditQueue), queued: map[account]int{},
+		main:     rotatingFile{path: path, files: auditFiles, max: fileBytes},
+		overflow: rotatingFile{path: path + ".overflow", files: overflowFiles, max: fileBytes},
+		space:    newAuditSpace((auditFiles - 1) * (fileBytes - recordBytesMax)),
 	}
-	info, err := f.Stat()
-	if err != nil {
-		return errors.Join(err, f.Close())
-	}
-	a.file, a.size = f, info.Size()
-	return nil
+	a.attempts.first = pace{every: refusedEvery, burst: refusedBurst}
+	a.missing.first = pace{every: time.Second, burst: 100}
+	a.overShares.first = pace{every: time.Hour, burst: 1}
+	return a, a.main.open()
 }
 
 // run writes records until ctx ends, and then the records still in the queue.
 func (a *auditLog) run(ctx context.Context) {
-	defer func() { _ = a.file.Close() }()
-	for {
+	defer a.main.close()
+	defer a.overflow.close()
+	for i := range auditFiles {
+		a.space.load(a.main.name(i))
+	}
+	for ctx.Err() == nil || len(a.queue) > 0 {
 		select {
 		case r := <-a.queue:
-			a.write(r)
+			a.writeQueued(r)
 		case <-ctx.Done():
-			for len(a.queue) > 0 {
-				a.write(<-a.queue)
-			}
-			return
 		}
 	}
 }
 
+// writeQueued writes a record and those that wait behind it. They share one sync, so that the log keeps
+// up with callers who send many requests.
+func (a *auditLog) writeQueued(first auditRecord) {
+	a.write(first)
+	for range len(a.queue) {
+		a.write(<-a.queue)
+	}
+	if err := errors.Join(a.main.sync(), a.overflow.sync()); err != nil {
+		a.noteMissing(&first, err)
+	}
+}
+
+var errAuditSlow = errors.New("the disk is too slow")
+
 func (a *auditLog) add(r auditRecord) {
-	select {
-	case a.queue <- r:
-	default:
-		a.log.Error("the disk is too slow for the audit log: this record is missing there", "who", r.Who, "from", r.From, "what", r.What, "result", r.Result)
+	most := auditQueue
+	if r.Refused {
+		most /= 2
+	}
+	a.mu.Lock()
+	fits := len(a.queue) < most && a.queued[r.account()] < auditQueueEach
+	if fits {
+		a.queued[r.account()]++
+		a.queue <- r
+	}
+	a.mu.Unlock()
+	if !fits {
+		a.noteMissing(&r, errAuditSlow)
 	}
 }
 
 func (a *auditLog) write(r auditRecord) {
-	line, err := json.Marshal(r)
-	if err == nil && a.size > 0 && a.size+int64(len(line)) >= a.max {
-		err = a.rotate()
+	a.mu.Lock()
+	if a.queued[r.account()]--; a.queued[r.account()] <= 0 {
+		delete(a.queued, r.account())
 	}
-	if err == nil {
-		var n int
-		n, err = a.file.Write(append(line, '\n'))
-		a.size += int64(n)
-		err = errors.Join(err, a.file.Sync())
+	a.mu.Unlock()
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false) // or the request could grow beyond its limit
+	err := e.Encode(r)
+	switch line := b.Bytes(); {
+	case err != nil:
+	case a.space.take(&r, int64(len(line))):
+		err = a.main.write(line)
+	case r.Refused:
+		a.noteOverShare(&r, "a caller's refused attempts have used up their share of the audit log: they are only counted")
+	default:
+		a.noteOverShare(&r, "a caller has used up its share of the audit log: its records go to audit.log.overflow")
+		err = a.overflow.write(line)
 	}
 	if err != nil {
-		a.log.Error("a record is missing in the audit log", "err", err, "who", r.Who, "from", r.From, "what", r.What, "result", r.Result)
+		a.noteMissing(&r, err)
 	}
 }
 
-// rotate renames audit.log to audit.log.1, audit.log.1 to audit.log.2, and so on. The
-// oldest file is overwritten.
-func (a *auditLog) rotate() error {
-	name := func(i int) string {
-		if i == 0 {
-			return a.path
-		}
-		return a.path + "." + strconv.Itoa(i)
+func (a *auditLog) noteOverShare(r *auditRecord, message string) {
+	if _, ok := a.overShares.allow(r.account(), time.Now()); ok {
+		a.log.Warn(message, "who", r.Who)
 	}
-	_ = a.file.Close() // before the renames, because Windows refuses them for open files
-	var renamed error
-	for i := auditFiles - 1; i > 0 && renamed == nil; i-- {
-		if err := os.Rename(name(i-1), name(i)); !errors.Is(err, os.ErrNotExist) {
-			renamed = err
-		}
-	}
-	return errors.Join(renamed, a.open())
 }
 
-// audit records a request that administers the cluster.
+func (a *auditLog) noteMissing(r *auditRecord, err error) {
+	if missed, ok := a.missing.allow(r.account(), time.Now()); ok {
+		a.log.Error("a record is missing in the audit log", "err", err, "who", r.Who, "from", r.From, "what", r.What, "result", r.Result, "omitted", missed)
+	}
+}
+
+// audit records a request that administers the cluster, or that was refused.
 func (s *Server) audit(who sender, from, what string, request any, err error) {
 	if s.auditLog == nil {
 		return
 	}
-	r := auditRecord{Time: time.Now().UTC(), Who: who.name, From: from, What: what, Result: "done"}
+	now := time.Now()
+	r := auditRecord{Time: now.UTC(), Who: who.who(), From: from, What: clip(what, textBytesMax), Result: "done"}
+	most := requestBytesMax
+	switch reasonOf(err) {
+	case pb.CodeUnauthenticated, pb.CodeDenied, pb.CodeCrossOrigin, pb.CodeRateLimited, reasonConnections:
+		if r.Omitted, r.Refused = s.auditLog.attempts.allow(r.Who, now); !r.Refused {
+			return
+		}
+		most = refusedRequestBytesMax
+	}
 	if err != nil {
-		r.Result = err.Error()
+		r.Result = clip(err.Error(), textBytesMax)
 	}
 	if m, ok := request.(proto.Message); ok {
-		r.Request = withoutBytes(m)
+		r.Request = requestJSON(m, most)
 	}
 	s.auditLog.add(r)
 }
 
-// requestBytesMax limits the length of the request in a record.
-const requestBytesMax = 16 << 10
+// requestJSON returns a message as JSON of up to "most" bytes, without its fields of the type bytes,
+// such as data and hashes. Of a longer message it keeps the outline, so that padding does not hide which
+// group or name the request was about.
+func requestJSON(m proto.Message, most int) json.RawMessage {
+	for _, outline := range []bool{false, true} {
+		short := forAudit(m.ProtoReflect(), outline).Interface()
+		if proto.Size(short) > most {
+			continue
+		}
+		if b, err := protojson.Marshal(short); err == nil && len(b) <= most {
+			return b
+		}
+	}
+	return nil
+}
 
-// withoutBytes returns a message as JSON, without its fields of the type bytes, such as data and
-// hashes. If the JSON is longer than requestBytesMax, the result is nil.
-func withoutBytes(m proto.Message) json.RawMessage {
-	m = proto.Clone(m)
-	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-		if f.Kind() == protoreflect.BytesKind {
-			m.ProtoReflect().Clear(f)
+// outlineTextBytes is enough for any name.
+const outlineTextBytes = 64
+
+// forAudit returns a shallow copy of a message without its fields of the type bytes. An outline has
+// no lists and maps either, and only the beginnings of texts.
+func forAudit(m protoreflect.Message, outline bool) protoreflect.Message {
+	out := m.New()
+	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		switch many := f.IsList() || f.IsMap(); {
+		case f.Kind() == protoreflect.BytesKind, outline && many:
+		case outline && f.Kind() == protoreflect.StringKind:
+			out.Set(f, protoreflect.ValueOfString(clip(v.String(), outlineTextBytes)))
+		case !many && f.Kind() == protoreflect.MessageKind:
+			out.Set(f, protoreflect.ValueOfMessage(forAudit(v.Message(), outline)))
+		default:
+			out.Set(f, v)
 		}
 		return true
 	})
-	b, err := protojson.Marshal(m)
-	if err != nil || len(b) > requestBytesMax {
-		return nil
+	return out
+}
+
+// clip shortens a text to about "most" bytes, between two characters.
+func clip(s string, most int) string {
+	if len(s) <= most {
+		return s
 	}
-	return b
+	for most > 0 && !utf8.RuneStart(s[most]) {
+		most--
+	}
+	return s[:most] + "…"
 }

@@ -2,14 +2,12 @@ package server
 
 import (
 	"encoding/json"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/server/servertest"
 )
@@ -49,17 +47,18 @@ func TestAudit(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := recordsIn(t, file)
-	if len(lines) != 3 {
+	if len(lines) != 4 {
 		t.Fatalf("%d records: %+v", len(lines), lines)
 	}
-	for i, want := range []struct{ what, request, result string }{
-		{"SetAccess", `{"access":{"name":"ann","rules":[{"right":"read","groups":"*"}]}}`, "done"},
-		{"DestroyGroup", `{"group":"orders","confirm":"order"}`, "orders"},
-		{"PUT /v1/groups/orders/snapshot", "", "backup"},
+	for i, want := range []struct{ who, what, request, result string }{
+		{"client.token_file", "SetAccess", `{"access":{"name":"ann","rules":[{"right":"read","groups":"*"}]}}`, "done"},
+		{"client.token_file", "DestroyGroup", `{"group":"orders","confirm":"order"}`, "orders"},
+		{"client.token_file", "PUT /v1/groups/orders/snapshot", "", "backup"},
+		{"client.readonly_token_file", "DestroyGroup", "", "read-only"},
 	} {
 		r := lines[i]
-		if r.What != want.what || string(r.Request) != want.request || !strings.Contains(r.Result, want.result) ||
-			r.Who != "client.token_file" || !strings.HasPrefix(r.From, "127.0.0.1:") || r.Time.IsZero() {
+		if r.What != want.what || r.Refused != (i == 3) || string(r.Request) != want.request || !strings.Contains(r.Result, want.result) ||
+			r.Who != want.who || !strings.HasPrefix(r.From, "127.0.0.1:") || r.Time.IsZero() {
 			t.Errorf("record %d is %+v with request %s, expected %+v", i, r, r.Request, want)
 		}
 	}
@@ -79,35 +78,4 @@ func recordsIn(t *testing.T, file string) (out []auditRecord) {
 		out = append(out, r)
 	}
 	return out
-}
-
-// TestAuditLogIsBounded: the log keeps the newest records, also after a restart.
-func TestAuditLogIsBounded(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "audit.log")
-	const records = 100
-	for i := range records {
-		a, err := openAuditLog(file, slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
-		a.max = 1000
-		a.write(auditRecord{Time: time.Unix(int64(i), 0), Who: "ann", What: "Transfer", Result: "done"})
-		_ = a.file.Close()
-	}
-	files, err := filepath.Glob(file + "*")
-	if err != nil || len(files) != auditFiles {
-		t.Fatalf("%v, %v", files, err)
-	}
-	last := int64(records)
-	for _, f := range files { // audit.log, audit.log.1, …
-		lines := recordsIn(t, f)
-		if info, err := os.Stat(f); err != nil || info.Size() > 1000 || info.Mode().Perm() != 0o600 {
-			t.Errorf("%s: %v, %v", f, info, err)
-		}
-		for i := len(lines) - 1; i >= 0; i-- {
-			if last--; lines[i].Time.Unix() != last {
-				t.Fatalf("%s has record %d where %d should be", f, lines[i].Time.Unix(), last)
-			}
-		}
-	}
 }

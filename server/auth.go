@@ -104,19 +104,22 @@ func (g *guard) hostIsOurs(r *http.Request) bool {
 // address and response writer.
 type callInfo struct {
 	sender
-	from string
-	out  *stallWriter
+	from  string
+	out   *stallWriter
+	noted bool // gate.ended has seen the call
 }
 
 type callInfoKey struct{}
 
-func withCallInfo(ctx context.Context, d callInfo) context.Context {
+func withCallInfo(ctx context.Context, d *callInfo) context.Context {
 	return context.WithValue(ctx, callInfoKey{}, d)
 }
 
 // callInfoFrom returns the callInfo in ctx. Without one it returns the zero value, whose
 // sender has no rights.
-func callInfoFrom(ctx context.Context) callInfo {
-	d, _ := ctx.Value(callInfoKey{}).(callInfo)
-	return d
+func callInfoFrom(ctx context.Context) *callInfo {
+	if d, ok := ctx.Value(callInfoKey{}).(*callInfo); ok {
+		return d
+	}
+	return &callInfo{}
 }

@@ -206,6 +206,7 @@ func (b *batches) sendAll(done *outcomes, ping bool) error {
 	if done != nil {
 		defer done.free()
 		rest = done.list
+		b.noteRefusals(rest)
 	}
 	for len(rest) > 0 || ping {
 		var m *pb.StreamResponse
@@ -362,13 +363,16 @@ func (r *run) propose(m *pb.Run) {
 		err := refusal
 		var session service.Session
 		if err == nil {
-			session, err = sessionFromPB(m.Session, p.Seq, m.AckedBelow)
+			session, err = sessionFromPB(b.who, m.Session, p.Seq, m.AckedBelow)
 		}
 		if err == nil {
 			err = b.s.checkSize(p.Data)
 		}
 		if err == nil && limited {
 			err = b.s.checkKeys(r.ctx, b.who, r.group, p.Data)
+		}
+		if err == nil {
+			err = b.who.rate.take()
 		}
 		if err != nil {
 			r.finish(i, outcome{err: err})

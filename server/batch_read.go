@@ -27,6 +27,9 @@ func (r *run) read(m *pb.Run) {
 		if err == nil && limited {
 			err = b.s.checkKeys(r.ctx, b.who, r.group, q.Data)
 		}
+		if err == nil {
+			err = b.who.rate.take()
+		}
 		if err != nil {
 			r.finish(i, outcome{err: err})
 			continue

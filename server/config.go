@@ -87,8 +87,8 @@ type Config struct {
 	// group then applies its own limits.command_bytes. The default is the highest limit that a
 	// group can have.
 	CommandBytesMax int
-	// ConnsMax limits the open connections; default 4096. The server closes further
-	// connections at once.
+	// ConnsMax limits the open connections that have sent a request with a token; default 4096.
+	// Other connections get what is left, and a sixteenth more. The oldest of them make room for new ones.
 	ConnsMax int
 	// StreamCallsMax and StreamBytesMax limit the calls that one Stream may have in flight;
 	// defaults 16,384 and 64 MiB. Over the limit the server stops reading from the stream.

@@ -62,7 +62,7 @@ func sessionIDFromPB(b []byte) (service.SessionID, error) {
 	return id, nil
 }
 
-func sessionFromPB(id []byte, seq, ackedBelow uint64) (service.Session, error) {
+func sessionFromPB(who sender, id []byte, seq, ackedBelow uint64) (service.Session, error) {
 	if len(id) == 0 {
 		if seq != 0 {
 			return service.Session{}, engine.ErrInvalid.Because("seq %d without a session", seq)
@@ -73,7 +73,7 @@ func sessionFromPB(id []byte, seq, ackedBelow uint64) (service.Session, error) {
 	if err == nil && seq == 0 {
 		err = engine.ErrInvalid.Because("a command in a session needs seq, its number in the session from 1")
 	}
-	return service.Session{ID: sid, Seq: seq, AckedBelow: ackedBelow}, err
+	return service.Session{ID: sid, Seq: seq, AckedBelow: ackedBelow, Owner: who.owner}, err
 }
 
 var levels = map[pb.Consistency]service.Consistency{

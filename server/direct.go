@@ -195,7 +195,9 @@ func (s *Server) serveDirect(gs grpc.ServerStream) error {
 	if !ok {
 		return status.Error(codes.Internal, "not an upgraded connection")
 	}
-	return toStatus(s.serveBatches(gs.Context(), info.conn.who, directPipe{gs, info.conn, s.metrics.cut.Inc}))
+	err := s.serveBatches(gs.Context(), info.conn.who, directPipe{gs, info.conn, s.metrics.cut.Inc})
+	s.refusals.note(info.conn.who, info.conn.RemoteAddr().String(), "Stream", err)
+	return toStatus(err)
 }
 
 // toStatus converts an error to its gRPC form for grpc-go, as toConnect does for the

@@ -70,7 +70,7 @@ func toConnect(err error) error {
 		return err
 	}
 	e := engine.AsError(err)
-	c := connect.NewError(pb.RowOf(string(e.Code)).GRPC, errors.New(e.Error()))
+	c := connect.NewError(pb.RowOf(string(e.Code)).GRPC, e)
 	if d, err := connect.NewErrorDetail(errorPB(e)); err == nil {
 		c.AddDetail(d)
 	}

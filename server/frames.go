@@ -56,7 +56,9 @@ func (f *framesServer) start(s *Server, conn net.Conn, who sender) bool {
 		defer conn.Close()
 		defer context.AfterFunc(f.life, func() { conn.Close() })()
 		p := newFramesPipe(s, conn)
-		p.close(s.serveBatches(f.life, who, p), s.cfg.HeaderTimeout)
+		why := s.serveBatches(f.life, who, p)
+		s.refusals.note(who, conn.RemoteAddr().String(), "Stream", why)
+		p.close(why, s.cfg.HeaderTimeout)
 	})
 	return true
 }

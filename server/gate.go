@@ -12,7 +12,7 @@ import (
 // group and the keys that the call names. It does so before the method runs. The method Stream
 // is an exception: it checks each of its commands and queries itself (batch.go).
 //
-// The gate also writes the calls that administer the cluster to the audit log.
+// The gate also notes how each call ends: for the count of refusals, and for the audit log.
 type gate struct{ s *Server }
 
 // check returns an error if the sender may not make this call. The argument "message" is the
@@ -42,19 +42,23 @@ func groupOf(message any) string {
 // WrapUnary implements connect.Interceptor.
 func (g gate) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
-		if err := g.check(ctx, r.Spec().Procedure, r.Any()); err != nil {
-			return nil, err
+		var res connect.AnyResponse
+		err := g.check(ctx, r.Spec().Procedure, r.Any())
+		if err == nil {
+			res, err = next(ctx, r)
 		}
-		res, err := next(ctx, r)
-		g.audit(ctx, r.Spec().Procedure, r.Any(), err)
+		g.ended(callInfoFrom(ctx), r.Spec().Procedure, r.Any(), err)
 		return res, err
 	}
 }
 
-func (g gate) audit(ctx context.Context, procedure string, message any, err error) {
+// ended notes the end of a call. The message is nil if the call was refused before it was read.
+func (g gate) ended(call *callInfo, procedure string, message any, err error) {
+	call.noted = true
+	method := path.Base(rpcRoute(procedure))
+	g.s.refusals.note(call.sender, call.from, method, err)
 	if procedures[procedure].permission == admin {
-		who := callInfoFrom(ctx)
-		g.s.audit(who.sender, who.from, path.Base(procedure), message, err)
+		g.s.audit(call.sender, call.from, method, message, err)
 	}
 }
 
@@ -67,14 +71,16 @@ func (gate) WrapStreamingClient(next connect.StreamingClientFunc) connect.Stream
 func (g gate) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
 		if procedures[conn.Spec().Procedure].about == noData {
-			return next(ctx, conn)
+			err := next(ctx, conn)
+			g.ended(callInfoFrom(ctx), conn.Spec().Procedure, nil, err)
+			return err
 		}
 		c := &gatedConn{StreamingHandlerConn: conn, ctx: ctx, gate: g}
 		err := next(ctx, c)
 		if c.refused != nil {
-			return c.refused
+			err = c.refused
 		}
-		g.audit(ctx, conn.Spec().Procedure, &pb.RestoreSnapshotRequest{Group: c.group}, err)
+		g.ended(callInfoFrom(ctx), conn.Spec().Procedure, &pb.RestoreSnapshotRequest{Group: c.group}, err)
 		return err
 	}
 }

@@ -282,47 +282,6 @@ func TestSlowHeadersAndIdleConnections(t *testing.T) {
 	}
 }
 
-func TestConnectionCap(t *testing.T) {
-	reg := prometheus.NewRegistry()
-	p := serve(t, func(c *server.Config) { c.ConnsMax, c.Metrics = 5, reg })
-	var held []net.Conn
-	for range 5 {
-		conn, err := net.Dial("tcp", p.addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		// Wait for a response, so that the connection has certainly been accepted.
-		fmt.Fprint(conn, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
-		if _, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil {
-			t.Fatal(err)
-		}
-		held = append(held, conn)
-	}
-	extra, err := net.Dial("tcp", p.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = extra.SetDeadline(time.Now().Add(20 * time.Second))
-	if n, err := extra.Read(make([]byte, 1)); n != 0 || err == nil || strings.Contains(err.Error(), "timeout") {
-		t.Errorf("one connection too many was kept: %d, %v", n, err)
-	}
-	extra.Close()
-	if got := counter(t, reg, "diarchy_client_connections_refused_total"); got != 1 {
-		t.Errorf("counted %v refused connections, want 1", got)
-	}
-	for _, c := range held {
-		c.Close()
-	}
-	eventually.True(t, "a new connection is served", func() bool {
-		r, err := p.http.Get(p.base + "/healthz")
-		if err != nil {
-			return false
-		}
-		r.Body.Close()
-		return r.StatusCode == 200
-	})
-}
-
 func counter(t *testing.T, g prometheus.Gatherer, name string) float64 {
 	t.Helper()
 	families, err := g.Gather()

@@ -8,6 +8,7 @@ import (
 type metrics struct {
 	requests *prometheus.CounterVec
 	refused  prometheus.Counter
+	refusals *prometheus.CounterVec
 	calls    *prometheus.CounterVec
 	streams  prometheus.Gauge
 	cut      prometheus.Counter
@@ -22,6 +23,9 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "diarchy_client_connections_refused_total", Help: "Connections closed because the limit of open connections was reached.",
 		}),
+		refusals: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "diarchy_client_refusals_total", Help: "Requests, commands, queries and connections that were turned away for a right or a limit, by reason.",
+		}, []string{"reason"}),
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "diarchy_client_stream_calls_total", Help: "Calls on the data path by kind.",
 		}, []string{"kind"}),
@@ -38,7 +42,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	if r == nil {
 		return m, nil
 	}
-	for _, c := range []prometheus.Collector{m.requests, m.refused, m.calls, m.streams, m.cut, m.panics} {
+	for _, c := range []prometheus.Collector{m.requests, m.refused, m.refusals, m.calls, m.streams, m.cut, m.panics} {
 		if err := r.Register(c); err != nil {
 			return nil, err
 		}

@@ -67,7 +67,7 @@ func (s *Server) putSession(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	defer cancel()
-	if err := s.svc.OpenSession(ctx, r.group, id, service.SessionOptions{Ordered: ordered}); err != nil {
+	if err := s.svc.OpenSession(ctx, r.group, id, service.SessionOptions{Ordered: ordered, Owner: r.who.owner}); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -84,7 +84,7 @@ func (s *Server) deleteSession(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	defer cancel()
-	if err := s.svc.CloseSession(ctx, r.group, id); err != nil {
+	if err := s.closeSession(ctx, r.who, r.group, id); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -96,6 +96,7 @@ func (s *Server) proposeHTTP(ctx context.Context, r *request, command []byte) (s
 	if err != nil {
 		return service.Receipt{}, err
 	}
+	session.Owner = r.who.owner
 	noForward, err := r.flag("no_forward")
 	if err != nil {
 		return service.Receipt{}, err

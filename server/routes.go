@@ -147,19 +147,33 @@ func (s *Server) serveRoute(w *statusWriter, r *http.Request) string {
 	return name
 }
 
-// serveFound checks the sender's rights to a route, then serves the request.
+// serveFound serves a request for a route, and notes how it ends.
 func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars) error {
 	var who sender
+	if rt.need != public {
+		who = s.callers.sender(r)
+	}
+	err := s.serveAs(w, r, rt, v, who)
+	if err != nil {
+		s.refusals.note(who, r.RemoteAddr, rt.method+" "+rt.path, err)
+	}
+	if rt.need.permission == admin && (rt.method != http.MethodGet || reasonOf(err) != "") {
+		s.audit(who, r.RemoteAddr, r.Method+" "+r.URL.Path, nil, err)
+	}
+	return err
+}
+
+// serveAs checks the sender's rights to a route, then serves the request.
+func (s *Server) serveAs(w *statusWriter, r *http.Request, rt *route, v vars, who sender) error {
 	if rt.need != public {
 		if err := s.guard.check(r); err != nil {
 			return err
 		}
-		who = s.callers.sender(r)
 		if _, err := who.check(rt.need, v.group); err != nil {
 			return err
 		}
-		if s.isStopping() {
-			return errStopping
+		if err := s.letIn(r, who); err != nil {
+			return err
 		}
 	}
 	q, err := rt.parse(r.URL.RawQuery)
@@ -171,11 +185,7 @@ func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars)
 	if who.ended() != nil {
 		r = r.WithContext(ctx)
 	}
-	err = rt.serve(w, &request{Request: r, vars: v, query: q, who: who})
-	if rt.need.permission == admin && rt.method != http.MethodGet {
-		s.audit(who, r.RemoteAddr, r.Method+" "+r.URL.Path, nil, err)
-	}
-	return err
+	return rt.serve(w, &request{Request: r, vars: v, query: q, who: who})
 }
 
 func (rt *route) parse(raw string) (url.Values, error) {

@@ -111,7 +111,7 @@ func within(ctx context.Context, limit time.Duration) (context.Context, context.
 func leaveTimeToAnswer(d time.Duration) time.Duration { return d - min(d/10, 100*time.Millisecond) }
 
 func (p *rpc) Propose(ctx context.Context, m *pb.ProposeRequest) (*pb.ProposeResponse, error) {
-	session, err := sessionFromPB(m.Session, m.Seq, m.AckedBelow)
+	session, err := sessionFromPB(callInfoFrom(ctx).sender, m.Session, m.Seq, m.AckedBelow)
 	if err == nil {
 		err = p.s.checkSize(m.Data)
 	}
@@ -151,7 +151,7 @@ func (p *rpc) OpenSession(ctx context.Context, m *pb.OpenSessionRequest) (*pb.Op
 	}
 	ctx, cancel := p.shortContext(ctx)
 	defer cancel()
-	if err := p.svc.OpenSession(ctx, m.Group, id, service.SessionOptions{Ordered: m.Ordered}); err != nil {
+	if err := p.svc.OpenSession(ctx, m.Group, id, service.SessionOptions{Ordered: m.Ordered, Owner: callInfoFrom(ctx).owner}); err != nil {
 		return nil, toConnect(err)
 	}
 	return &pb.OpenSessionResponse{}, nil
@@ -164,7 +164,7 @@ func (p *rpc) CloseSession(ctx context.Context, m *pb.CloseSessionRequest) (*pb.
 	}
 	ctx, cancel := p.shortContext(ctx)
 	defer cancel()
-	if err := p.svc.CloseSession(ctx, m.Group, id); err != nil {
+	if err := p.s.closeSession(ctx, callInfoFrom(ctx).sender, m.Group, id); err != nil {
 		return nil, toConnect(err)
 	}
 	return &pb.CloseSessionResponse{}, nil

@@ -15,7 +15,7 @@ func (p *rpc) ListAccess(context.Context, *pb.ListAccessRequest) (*pb.ListAccess
 	}
 	list, _ := access.AccessRules()
 	return &pb.ListAccessResponse{Access: each(list, func(g service.Grant) *pb.Access {
-		return &pb.Access{Name: g.Name, Certificate: g.Certificate, Rules: each(g.Rules, func(r service.AccessRule) *pb.AccessRule {
+		return &pb.Access{Name: g.Name, Certificate: g.Certificate, Owner: g.Owner, RateLimit: g.RateLimit, Rules: each(g.Rules, func(r service.AccessRule) *pb.AccessRule {
 			return &pb.AccessRule{Right: string(r.Right), Groups: r.Groups, Keys: r.Keys}
 		})}
 	})}, nil
@@ -34,6 +34,9 @@ func (p *rpc) SetAccess(ctx context.Context, m *pb.SetAccessRequest) (*pb.SetAcc
 		return nil, toConnect(errNoTokenFile)
 	}
 	g := service.Grant{Name: m.GetAccess().GetName(), Token: m.TokenSha256, Certificate: m.GetAccess().GetCertificate()}
+	if a := m.GetAccess(); a != nil {
+		g.Owner, g.RateLimit = a.Owner, a.RateLimit
+	}
 	for _, r := range m.GetAccess().GetRules() {
 		g.Rules = append(g.Rules, service.AccessRule{Right: service.Right(r.Right), Groups: r.Groups, Keys: r.Keys})
 	}

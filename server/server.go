@@ -32,6 +32,8 @@ type Server struct {
 	follow       service.Follower    // likewise
 	metrics      *metrics
 	callers      callers
+	places       *places
+	refusals     *refusals
 	guard        *guard
 	rpc          map[string]http.Handler // handlers by path prefix, such as "/pkg.Service/"
 	routes       []route
@@ -65,10 +67,12 @@ func New(c Config) (*Server, error) {
 		guard:  newGuard(&c),
 		rpcErr: connect.NewErrorWriter(), stop: make(chan struct{}),
 	}
+	s.refusals = newRefusals(c.Logger, m.refusals)
+	s.places = newPlaces(c.ConnsMax, s.noteEvicted)
 	s.callers.open = c.AdminToken == ""
 	s.callers.setTokens(c.AdminToken, c.ReadToken)
 	if c.AuditFile != "" {
-		if s.auditLog, err = openAuditLog(c.AuditFile, c.Logger); err != nil {
+		if s.auditLog, err = openAuditLog(c.AuditFile, auditBytes, c.Logger); err != nil {
 			return nil, err
 		}
 	}
@@ -110,13 +114,14 @@ func (s *Server) httpServer() *http.Server {
 			PingTimeout:          s.cfg.HeaderTimeout,
 		},
 		BaseContext: func(net.Listener) context.Context { return s.ctx },
+		ConnContext: withConn,
 		ErrorLog:    slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
 }
 
 // Serve serves l until Close, and closes l. After Close it returns nil.
 func (s *Server) Serve(l net.Listener) error {
-	l = newCappedListener(s.ctx, l, s.cfg.ConnsMax, s.metrics.refused)
+	l = &placedListener{Listener: l, ctx: s.ctx, places: s.places}
 	if s.cfg.TLS != nil {
 		t := s.cfg.TLS.Clone()
 		t.NextProtos = []string{"h2", "http/1.1"}
@@ -299,10 +304,12 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string) {
 			err = who.known(need)
 		}
 	}
-	if err == nil && s.isStopping() {
-		err = errStopping
+	if err == nil {
+		err = s.letIn(r, who)
 	}
+	call := &callInfo{sender: who, from: r.RemoteAddr, out: w.stallWriter}
 	if err != nil {
+		gate{s}.ended(call, r.URL.Path, nil, err)
 		_ = s.rpcErr.Write(w, r, toConnect(err))
 		return
 	}
@@ -312,7 +319,10 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string) {
 		ctx, done = whileAllowed(ctx, who)
 		defer done()
 	}
-	s.rpc[prefix].ServeHTTP(w, r.WithContext(withCallInfo(ctx, callInfo{who, r.RemoteAddr, w.stallWriter})))
+	s.rpc[prefix].ServeHTTP(w, r.WithContext(withCallInfo(ctx, call)))
+	if !call.noted && refusedAsTooLarge(w) {
+		gate{s}.ended(call, r.URL.Path, nil, errMessageTooLarge)
+	}
 }
 
 func errMethod(r *http.Request, allowed string) error {

@@ -94,7 +94,7 @@ func (c *callers) setTokens(adminToken, readToken string) {
 	var next []credentialOf
 	add := func(setting, name string, all permission) {
 		for _, t := range splitTokens(setting) {
-			next = append(next, credentialOf{credential{token: sha256.Sum256([]byte(t))}, &caller{name: name, all: all}})
+			next = append(next, credentialOf{credential{token: sha256.Sum256([]byte(t))}, fileCaller(name, all)})
 		}
 	}
 	add(adminToken, "client.token_file", admin)
@@ -106,7 +106,7 @@ func (c *callers) setTokens(adminToken, readToken string) {
 func (c *callers) setRules(list []service.Grant) {
 	next := make([]credentialOf, len(list))
 	for i, g := range list {
-		next[i] = credentialOf{credential{certificate: g.Certificate}, &caller{name: g.Name, rules: g.Rules}}
+		next[i] = credentialOf{credential{certificate: g.Certificate}, grantCaller(&g)}
 		copy(next[i].token[:], g.Token)
 	}
 	c.replace(&c.rules, next)
@@ -122,7 +122,7 @@ func (c *callers) replace(part *[]credentialOf, next []credentialOf) {
 		before[k.credential] = k.caller
 	}
 	for i, k := range next {
-		if old := before[k.credential]; old != nil && old.name == k.name && old.all == k.all && slices.Equal(old.rules, k.caller.rules) {
+		if old := before[k.credential]; old != nil && old.sameAs(k.caller) {
 			next[i].caller = old
 			delete(before, k.credential)
 			continue

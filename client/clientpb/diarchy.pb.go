@@ -6166,8 +6166,14 @@ type Access struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The identity in a client certificate, such as client/ann; empty for a token.
-	Certificate   string        `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Rules         []*AccessRule `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
+	Certificate string        `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Rules       []*AccessRule `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
+	// The name under which the holder's sessions are kept, if it is not its own. For a new token or
+	// certificate, give the name of the one that it replaces: both then have the same sessions.
+	Owner string `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	// How many requests a second each node takes from the holder. In a change, 0 removes the limit,
+	// and without the field it stays. A change with this field and no rules keeps the rules.
+	RateLimit     *uint32 `protobuf:"varint,5,opt,name=rate_limit,json=rateLimit,proto3,oneof" json:"rate_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6221,6 +6227,20 @@ func (x *Access) GetRules() []*AccessRule {
 		return x.Rules
 	}
 	return nil
+}
+
+func (x *Access) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Access) GetRateLimit() uint32 {
+	if x != nil && x.RateLimit != nil {
+		return *x.RateLimit
+	}
+	return 0
 }
 
 type ListAccessRequest struct {
@@ -6900,11 +6920,15 @@ const file_diarchy_proto_rawDesc = "" +
 	"AccessRule\x12\x14\n" +
 	"\x05right\x18\x01 \x01(\tR\x05right\x12\x16\n" +
 	"\x06groups\x18\x02 \x01(\tR\x06groups\x12\x12\n" +
-	"\x04keys\x18\x03 \x01(\tR\x04keys\"l\n" +
+	"\x04keys\x18\x03 \x01(\tR\x04keys\"\xb5\x01\n" +
 	"\x06Access\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\tR\vcertificate\x12,\n" +
-	"\x05rules\x18\x03 \x03(\v2\x16.diarchy.v1.AccessRuleR\x05rules\"\x13\n" +
+	"\x05rules\x18\x03 \x03(\v2\x16.diarchy.v1.AccessRuleR\x05rules\x12\x14\n" +
+	"\x05owner\x18\x04 \x01(\tR\x05owner\x12\"\n" +
+	"\n" +
+	"rate_limit\x18\x05 \x01(\rH\x00R\trateLimit\x88\x01\x01B\r\n" +
+	"\v_rate_limit\"\x13\n" +
 	"\x11ListAccessRequest\"@\n" +
 	"\x12ListAccessResponse\x12*\n" +
 	"\x06access\x18\x01 \x03(\v2\x12.diarchy.v1.AccessR\x06access\"a\n" +
@@ -7229,6 +7253,7 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
+	file_diarchy_proto_msgTypes[93].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -84,6 +84,7 @@ const (
 	CodeOverQuota        = "over_quota"
 	CodeNotFound         = "not_found"
 	CodeUnauthenticated  = "unauthenticated"
+	CodeRateLimited      = "rate_limited"
 	CodeCrossOrigin      = "cross_origin"
 	CodeMediaType        = "media_type"
 	CodeMethodNotAllowed = "method_not_allowed"
@@ -172,6 +173,8 @@ var Table = []Row{
 		"The key, path or method does not exist."},
 	{CodeUnauthenticated, no, connect.CodeUnauthenticated, http.StatusUnauthorized, 1, Return,
 		"A token is required, and the request had none or a wrong one."},
+	{CodeRateLimited, no, connect.CodeResourceExhausted, http.StatusTooManyRequests, 1, Later,
+		"The token or certificate has sent this node more requests a second than its rate limit allows; see `diarchy access list`."},
 	{CodeCrossOrigin, no, connect.CodePermissionDenied, http.StatusForbidden, 1, Return,
 		"The request came from a page of another site in a browser."},
 	{CodeMediaType, no, connect.CodeInvalidArgument, http.StatusUnsupportedMediaType, 1, Return,

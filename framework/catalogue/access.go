@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // accessMax is the maximum number of grants in the catalogue.
@@ -14,31 +15,52 @@ const accessMax = 1024
 
 // changeAccess adds, changes or removes a grant, which has the access rules of one token or
 // certificate. If the command's grant has neither a token nor a certificate, changeAccess
-// changes the rules of the existing grant with the same name.
+// changes the existing grant with the same name.
 func (s *State) changeAccess(c Command) error {
 	if c.Grant == nil || c.Op == OpGrant && c.Grant.Validate() != nil {
 		return engine.ErrInvalid.Because("invalid access")
 	}
 	g := *c.Grant
+	if s.FeatureLevel() < level.GrantSettings {
+		g.Owner, g.RateLimit = "", nil // as earlier releases do, which do not know these fields
+	}
 	i, exists := slices.BinarySearchFunc(s.Access, g.Name, func(g service.Grant, name string) int { return cmp.Compare(g.Name, name) })
 	switch isNew := len(g.Token) > 0 || g.Certificate != ""; {
 	case c.Op == OpRevoke && exists:
 		s.Access = slices.Delete(s.Access, i, i+1)
 	case c.Op == OpRevoke:
-	case !isNew && !exists:
+	case !exists && (!isNew || c.Op == OpLimit):
 		return engine.ErrConflict.Because("no access %q", g.Name)
+	case c.Op == OpLimit:
+		setRateLimit(&s.Access[i], g.RateLimit)
 	case !isNew:
 		s.Access[i].Rules = g.Rules
+		setRateLimit(&s.Access[i], g.RateLimit)
 	case slices.ContainsFunc(s.Access, func(other service.Grant) bool { return sameHolder(&g, &other) != (g.Name == other.Name) }):
 		return engine.ErrConflict.Because("access %q exists, or its token or certificate does", g.Name)
+	case exists && g.Owner != "" && g.Owner != s.Access[i].OwnerName():
+		return engine.ErrConflict.Because("access %q exists, with other sessions", g.Name)
 	case exists:
 		s.Access[i].Rules = g.Rules
+		setRateLimit(&s.Access[i], g.RateLimit)
 	case len(s.Access) >= accessMax:
 		return engine.ErrTooLarge.Because("%d accesses already", accessMax)
 	default:
 		s.Access = slices.Insert(s.Access, i, g)
+		setRateLimit(&s.Access[i], g.RateLimit)
 	}
 	return nil
+}
+
+// setRateLimit keeps the limit for nil, and removes it for zero.
+func setRateLimit(g *service.Grant, limit *uint32) {
+	switch {
+	case limit == nil:
+	case *limit == 0:
+		g.RateLimit = nil
+	default:
+		g.RateLimit = limit
+	}
 }
 
 // RestoredGrant names a grant in a backup of another cluster's catalogue. A restore adds the

@@ -30,6 +30,7 @@ const (
 	OpForget      Op = "forget"      // Target: the node has left for good
 	OpRaise       Op = "raise"       // Level, Nodes: the nodes that are ready for the new feature level
 	OpGrant       Op = "grant"       // Grant: a new token or certificate with its rules, or new rules for an existing grant; Restored, if it is from a backup
+	OpLimit       Op = "limit"       // Grant: the name of an existing grant, and its new rate limit
 	OpRevoke      Op = "revoke"      // Grant: the grant's name
 	OpMove        Op = "move"        // ID, Move, Nodes: the group's Placed when the move was chosen
 	OpStage       Op = "stage"       // ID, Move, Stage
@@ -113,6 +114,10 @@ func (s *State) apply(data []byte) (any, error) {
 	case OpQuota:
 		if s.FeatureLevel() >= level.Quotas {
 			return nil, s.setQuota(c)
+		}
+	case OpLimit:
+		if s.FeatureLevel() >= level.GrantSettings {
+			return nil, s.changeAccess(c)
 		}
 	case OpGrant, OpRevoke:
 		if s.FeatureLevel() >= level.AccessRules {

@@ -119,6 +119,7 @@ func (c *laneOp) wire(ref uint64) *peerpb.Op {
 	op.Ref, op.Group, op.Data, op.Measure = ref, w.group[:], slices.Clone(c.Data), c.Measure
 	if w.session != (service.SessionID{}) {
 		op.Session, op.Seq, op.AckedBelow = w.session[:], c.Session.Seq, c.Session.AckedBelow
+		op.Owner = uint64(c.Session.Owner)
 	}
 	if !c.deadline.IsZero() {
 		op.TimeoutNs = max(1, int64(time.Until(c.deadline)))

@@ -248,7 +248,9 @@ type Op struct {
 	// What is left of the caller's time, 0 for no end.
 	TimeoutNs int64 `protobuf:"varint,7,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
 	// Asks for the outcome's stages.
-	Measure       bool `protobuf:"varint,8,opt,name=measure,proto3" json:"measure,omitempty"`
+	Measure bool `protobuf:"varint,8,opt,name=measure,proto3" json:"measure,omitempty"`
+	// Who sends the command in its session (service.Owner).
+	Owner         uint64 `protobuf:"fixed64,9,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,6 +339,13 @@ func (x *Op) GetMeasure() bool {
 		return x.Measure
 	}
 	return false
+}
+
+func (x *Op) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
 }
 
 type Outcomes struct {
@@ -766,6 +775,7 @@ type SessionRequest struct {
 	Id            []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Ordered       bool                   `protobuf:"varint,3,opt,name=ordered,proto3" json:"ordered,omitempty"`
 	Close         bool                   `protobuf:"varint,4,opt,name=close,proto3" json:"close,omitempty"`
+	Owner         uint64                 `protobuf:"fixed64,5,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -826,6 +836,13 @@ func (x *SessionRequest) GetClose() bool {
 		return x.Close
 	}
 	return false
+}
+
+func (x *SessionRequest) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
 }
 
 type TailRequest struct {
@@ -2007,7 +2024,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"leaderAddr\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\",\n" +
 	"\x03Ops\x12%\n" +
-	"\x03ops\x18\x01 \x03(\v2\x13.diarchy.peer.v1.OpR\x03ops\"\xc6\x01\n" +
+	"\x03ops\x18\x01 \x03(\v2\x13.diarchy.peer.v1.OpR\x03ops\"\xdc\x01\n" +
 	"\x02Op\x12\x10\n" +
 	"\x03ref\x18\x01 \x01(\x04R\x03ref\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\fR\x05group\x12\x12\n" +
@@ -2018,7 +2035,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"ackedBelow\x12\x1d\n" +
 	"\n" +
 	"timeout_ns\x18\a \x01(\x03R\ttimeoutNs\x12\x18\n" +
-	"\ameasure\x18\b \x01(\bR\ameasure\"@\n" +
+	"\ameasure\x18\b \x01(\bR\ameasure\x12\x14\n" +
+	"\x05owner\x18\t \x01(\x06R\x05owner\"@\n" +
 	"\bOutcomes\x124\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x18.diarchy.peer.v1.OutcomeR\boutcomes\"\xe9\x01\n" +
 	"\aOutcome\x12\x10\n" +
@@ -2051,12 +2069,13 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\atime_ns\x18\x04 \x01(\x03R\x06timeNs\x12\x15\n" +
 	"\x06age_ns\x18\x05 \x01(\x03R\x05ageNs\x12\x10\n" +
 	"\x03ref\x18\x06 \x01(\x04R\x03ref\x12,\n" +
-	"\x05error\x18\a \x01(\v2\x16.diarchy.peer.v1.ErrorR\x05error\"f\n" +
+	"\x05error\x18\a \x01(\v2\x16.diarchy.peer.v1.ErrorR\x05error\"|\n" +
 	"\x0eSessionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x18\n" +
 	"\aordered\x18\x03 \x01(\bR\aordered\x12\x14\n" +
-	"\x05close\x18\x04 \x01(\bR\x05close\"7\n" +
+	"\x05close\x18\x04 \x01(\bR\x05close\x12\x14\n" +
+	"\x05owner\x18\x05 \x01(\x06R\x05owner\"7\n" +
 	"\vTailRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\"A\n" +

@@ -401,5 +401,5 @@ func TestProposeErrorsSayWhetherItMayHaveHappened(t *testing.T) {
 
 // entryOf returns the entry with this header and command.
 func entryOf(h *header, data []byte) []byte {
-	return appendEntry(nil, h.origin, h.ref, h.time, &service.Command{Session: h.session, Data: data})
+	return appendEntry(nil, h.origin, h.ref, h.time, &service.Command{Session: h.session, Data: data}, h.session.Owner != ownerUnknown)
 }

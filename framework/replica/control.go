@@ -49,14 +49,14 @@ func (a *applier) executeControl(h *header, data []byte, at engine.Position) (re
 		var id service.SessionID
 		copy(id[:], d.take(len(id)))
 		ordered := kind == controlOpenSession && d.byte()&1 == 1
+		owner := a.controlOwner(&d)
 		switch {
 		case d.bad:
 			return nil, unknownEntry(at, errUnknownControl)
 		case kind == controlOpenSession:
-			return a.st.sessions.open(id, ordered), nil
+			return a.st.sessions.open(id, service.SessionOptions{Ordered: ordered, Owner: owner}), nil
 		}
-		a.st.sessions.close(id)
-		return nil, nil
+		return a.st.sessions.close(id, owner), nil
 	case controlTick:
 		return nil, a.tick(at)
 	case controlRestore, controlRestoreEmpty:

@@ -37,8 +37,8 @@
 //   - A command's time: the leader's clock, never less than the previous command's time.
 //     A leader whose clock is wrong by more than [ClockBound] shows a warning, and hands
 //     leadership to a replica with a better clock.
-//   - Whether a command is a retry. When the table of sessions is full, the least recently
-//     used session is removed. Its later commands are refused, never executed twice.
+//   - Whether a command is a retry. When the table of sessions is full, the owner with the most
+//     sessions loses its least recently used one. Its later commands are refused, never executed twice.
 //   - A result that is longer than the group allows: it becomes an error, and the
 //     command's effect stays.
 //   - The quota that a command is executed with (quota.go).

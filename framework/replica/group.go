@@ -212,25 +212,6 @@ func drawOrigin() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// OpenSession registers a session. It may be repeated with the same id.
-func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service.SessionOptions) error {
-	if id == (service.SessionID{}) {
-		return engine.ErrInvalid.Because("a session needs an id of 128 random bits")
-	}
-	if err := g.checkRenumbered(); err != nil {
-		return err
-	}
-	body := append([]byte{byte(controlOpenSession)}, id[:]...)
-	_, err := g.control(ctx, append(body, boolByte(o.Ordered)))
-	return err
-}
-
-// CloseSession removes a session.
-func (g *Group) CloseSession(ctx context.Context, id service.SessionID) error {
-	_, err := g.control(ctx, append([]byte{byte(controlCloseSession)}, id[:]...))
-	return err
-}
-
 // relayChanges reports each change of the engine as a change of the group.
 func (g *Group) relayChanges(ctx context.Context) {
 	for {

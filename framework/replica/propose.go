@@ -120,6 +120,7 @@ func (g *Group) enqueue(w *call, kind engine.Kind, cs []service.Command, refused
 		batch = make([]engine.Proposal, 0, len(cs))
 	}
 	var room entryRoom
+	withOwner := g.namesOwners()
 	p := g.a.pending
 	full := false
 	p.mu.Lock()
@@ -127,7 +128,7 @@ func (g *Group) enqueue(w *call, kind engine.Kind, cs []service.Command, refused
 		if refused[i] != nil {
 			continue
 		}
-		n := encodedBytes(&cs[i])
+		n := encodedBytes(&cs[i], withOwner)
 		var ref uint64
 		if !full {
 			ref = p.addLocked(w, i, n, began, timesOf(&cs[i]))
@@ -144,7 +145,7 @@ func (g *Group) enqueue(w *call, kind engine.Kind, cs []service.Command, refused
 	rest := batch
 	for i := range cs {
 		if refused[i] == nil {
-			rest[0].Data = appendEntry(room.take(encodedBytes(&cs[i])), g.a.origin, rest[0].Ref, now.UnixNano(), &cs[i])
+			rest[0].Data = appendEntry(room.take(encodedBytes(&cs[i], withOwner)), g.a.origin, rest[0].Ref, now.UnixNano(), &cs[i], withOwner)
 			rest = rest[1:]
 		}
 	}

@@ -15,8 +15,7 @@ import (
 // which session is evicted.
 //
 // Invariants:
-//   - len(byID) <= limit; every session is in byID and in the list exactly once.
-//   - The list is sorted by the position of each session's last entry in the log, the oldest first.
+//   - len(byID) <= limit; every session is in byID and in the list of its owner exactly once.
 //   - A session's records are sorted by seq, all >= acked and < acked+window.
 //   - resultBytes is the sum over the session's kept results, <= resultMax.
 //
@@ -24,7 +23,7 @@ import (
 type sessionTable struct {
 	limit, window, resultMax int
 	byID                     map[service.SessionID]*session
-	oldest, newest           *session
+	owners                   holdings
 }
 
 type session struct {
@@ -34,7 +33,8 @@ type session struct {
 	next        uint64 // one above the highest seq executed
 	records     []record
 	resultBytes int
-	prev, after *session
+	holding     *holding
+	prev, after *session // in the list of the holding
 }
 
 // record says that a command of the session was executed. It has the command's sequence
@@ -51,33 +51,39 @@ func (r *record) bytes() int { return len(r.value) + len(r.err) }
 func newSessionTable(l service.Limits) *sessionTable {
 	return &sessionTable{
 		limit: l.Sessions, window: l.SessionWindow, resultMax: l.SessionResultBytes,
-		byID: map[service.SessionID]*session{},
+		byID: map[service.SessionID]*session{}, owners: holdings{byOwner: map[service.Owner]*holding{}},
 	}
 }
 
-// open registers a session. If the table is full, it evicts the session that has been without an
-// entry in the log for longest. A session may be opened again, but only with the same options.
-func (t *sessionTable) open(id service.SessionID, ordered bool) error {
+// open registers a session. If the table is full, it evicts one: see holdings.victim. A session may be
+// opened again, but only with the same options. That does not change its owner.
+func (t *sessionTable) open(id service.SessionID, o service.SessionOptions) error {
 	if s := t.byID[id]; s != nil {
-		if s.ordered != ordered {
+		if !s.holding.allows(o.Owner) {
+			return errTaken
+		}
+		if s.ordered != o.Ordered {
 			return engine.ErrInvalid.Because("session %x is open already with ordered=%v", id[:4], s.ordered)
 		}
-		t.touch(s)
+		s.holding.touch(s)
 		return nil
 	}
 	if len(t.byID) >= t.limit {
-		t.remove(t.oldest)
+		t.remove(t.owners.victim(o.Owner))
 	}
-	s := &session{id: id, ordered: ordered, acked: 1, next: 1}
-	t.byID[id] = s
-	t.push(s)
+	t.add(&session{id: id, ordered: o.Ordered, acked: 1, next: 1}, o.Owner)
 	return nil
 }
 
-func (t *sessionTable) close(id service.SessionID) {
-	if s := t.byID[id]; s != nil {
+func (t *sessionTable) close(id service.SessionID, sender service.Owner) error {
+	switch s := t.byID[id]; {
+	case s == nil:
+	case !s.holding.allows(sender):
+		return errTaken
+	default:
 		t.remove(s)
 	}
+	return nil
 }
 
 // verdict is whether a committed command is executed, and if not, why.
@@ -97,7 +103,13 @@ func (t *sessionTable) admit(c service.Session, number uint64) (*session, verdic
 	if s == nil {
 		return nil, refused, engine.ErrSessionExpired
 	}
-	t.touch(s)
+	if !s.holding.allows(c.Owner) {
+		if c.Owner == ownerUnknown {
+			return nil, refused, errOwnerUnknown
+		}
+		return nil, refused, errNotYours
+	}
+	s.holding.touch(s)
 	if c.Seq == 0 {
 		return s, refused, engine.ErrInvalid.Because("sequence numbers of a session start at 1")
 	}
@@ -169,68 +181,56 @@ func (s *session) keep(seq uint64, value []byte, err string, resultMax int) {
 	}
 }
 
-func (t *sessionTable) push(s *session) {
-	s.prev, s.after = t.newest, nil
-	if t.newest != nil {
-		t.newest.after = s
-	} else {
-		t.oldest = s
-	}
-	t.newest = s
-}
-
-func (t *sessionTable) unlink(s *session) {
-	if s.prev != nil {
-		s.prev.after = s.after
-	} else {
-		t.oldest = s.after
-	}
-	if s.after != nil {
-		s.after.prev = s.prev
-	} else {
-		t.newest = s.prev
-	}
-}
-
-func (t *sessionTable) touch(s *session) {
-	if t.newest != s {
-		t.unlink(s)
-		t.push(s)
-	}
+func (t *sessionTable) add(s *session, owner service.Owner) {
+	t.byID[s.id] = s
+	t.owners.add(s, owner)
 }
 
 func (t *sessionTable) remove(s *session) {
-	t.unlink(s)
+	t.owners.remove(s)
 	delete(t.byID, s.id)
 }
 
-// appendTo writes the number of sessions, then the sessions in the order of the list. A session is
-// id, flags, acked, next, number of records, and the records. A record is seq, number, kept, and
-// the result if it is kept. A snapshot has room for at most resultsMax bytes of results, so older
-// sessions may lose their results.
+// The flags of a session in a snapshot.
+const (
+	sessionOrdered = 1
+	sessionOwned   = 2 // only from level.SessionOwners on
+)
+
+// appendTo writes the number of sessions, then the list of each owner, the longest first. A snapshot
+// has room for at most resultsMax bytes of results, so the first sessions may lose their results.
 func (t *sessionTable) appendTo(b []byte, resultsMax int) []byte {
 	b = binary.AppendUvarint(b, uint64(len(t.byID)))
 	results := 0
-	for s := t.oldest; s != nil; s = s.after {
+	for _, s := range t.byID {
 		results += s.resultBytes
 	}
-	for s := t.oldest; s != nil; s = s.after {
-		fits := results <= resultsMax
-		results -= s.resultBytes
-		b = append(b, s.id[:]...)
-		b = append(b, boolByte(s.ordered))
-		b = binary.AppendUvarint(b, s.acked)
-		b = binary.AppendUvarint(b, s.next)
-		b = binary.AppendUvarint(b, uint64(len(s.records)))
-		for i := range s.records {
-			r := &s.records[i]
-			b = binary.AppendUvarint(b, r.seq)
-			b = binary.AppendUvarint(b, r.number)
-			b = append(b, boolByte(r.kept && fits))
-			if r.kept && fits {
-				b = appendBytes(b, r.value)
-				b = appendBytes(b, []byte(r.err))
-			}
+	for _, h := range slices.SortedFunc(slices.Values(t.owners.heap), largestFirst) {
+		for s := h.oldest; s != nil; s = s.after {
+			b = s.appendTo(b, results <= resultsMax)
+			results -= s.resultBytes
+		}
+	}
+	return b
+}
+
+// appendTo writes id, flags, the owner if there is one, acked, next, the number of records, and the
+// records. A record is seq, number, kept, and the result if it is kept.
+func (s *session) appendTo(b []byte, withResults bool) []byte {
+	b = append(b, s.id[:]...)
+	b = append(b, boolByte(s.ordered)*sessionOrdered|boolByte(s.holding.owner != 0)*sessionOwned)
+	b = appendOwner(b, s.holding.owner)
+	b = binary.AppendUvarint(b, s.acked)
+	b = binary.AppendUvarint(b, s.next)
+	b = binary.AppendUvarint(b, uint64(len(s.records)))
+	for i := range s.records {
+		r := &s.records[i]
+		b = binary.AppendUvarint(b, r.seq)
+		b = binary.AppendUvarint(b, r.number)
+		b = append(b, boolByte(r.kept && withResults))
+		if r.kept && withResults {
+			b = appendBytes(b, r.value)
+			b = appendBytes(b, []byte(r.err))
 		}
 	}
 	return b
@@ -245,7 +245,10 @@ func (t *sessionTable) readFrom(b []byte) ([]byte, error) {
 	for range d.count(16) {
 		s := &session{}
 		copy(s.id[:], d.take(16))
-		s.ordered = d.byte() == 1
+		flags, owner := d.byte(), service.Owner(0)
+		if s.ordered = flags&sessionOrdered != 0; flags&sessionOwned != 0 {
+			owner = service.Owner(d.uint64())
+		}
 		s.acked, s.next = d.uvarint(), d.uvarint()
 		for range d.count(3) {
 			r := record{seq: d.uvarint(), number: d.uvarint(), kept: d.byte() == 1}
@@ -262,8 +265,7 @@ func (t *sessionTable) readFrom(b []byte) ([]byte, error) {
 		if d.bad || t.byID[s.id] != nil {
 			return nil, errBadSessions
 		}
-		t.byID[s.id] = s
-		t.push(s)
+		t.add(s, owner)
 	}
 	if d.bad {
 		return nil, errBadSessions

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -16,7 +17,8 @@ type Access interface {
 	// AccessRules returns the rules that this node knows, and a channel that is closed
 	// when they change. The list must not be changed.
 	AccessRules() (list []Grant, changed <-chan struct{})
-	// SetAccess adds a grant, or changes the rules of an existing one. It is idempotent.
+	// SetAccess adds a grant, or changes an existing one: its rules if g has any, and its rate
+	// limit if g has one. It is idempotent.
 	SetAccess(ctx context.Context, g Grant) error
 	// RemoveAccess removes a grant. It returns when the grant no longer applies on this
 	// node.
@@ -32,7 +34,16 @@ type Grant struct {
 	// has a Token or a Certificate, not both.
 	Certificate string       `json:"certificate,omitempty"`
 	Rules       []AccessRule `json:"rules,omitempty"`
+	// Owner is the name under which the holder's sessions are kept, if it is not Name. It is set when
+	// the grant is added: name the grant that this one replaces, and both have the same sessions.
+	Owner string `json:"owner,omitempty"`
+	// RateLimit is how many requests a second each node takes from the holder. Nil and zero mean no
+	// limit. If an existing grant is changed, nil keeps its limit and zero removes it.
+	RateLimit *uint32 `json:"rate_limit,omitempty"`
 }
+
+// OwnerName returns the name under which the holder's sessions are kept.
+func (g *Grant) OwnerName() string { return cmp.Or(g.Owner, g.Name) }
 
 // AccessRule allows one kind of request to some groups. A request needs a rule that allows it.
 type AccessRule struct {

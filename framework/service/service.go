@@ -22,7 +22,7 @@ type Service interface {
 	ProposeAsync(ctx context.Context, group string, cs []Command, done func(i int, r Receipt, err error))
 	Query(ctx context.Context, group string, q ReadQuery) (Answer, error)
 
-	// OpenSession may be repeated with the same id. CloseSession removes the session.
+	// OpenSession may be repeated with the same id. CloseSession removes the session, whoever owns it.
 	OpenSession(ctx context.Context, group string, id SessionID, o SessionOptions) error
 	CloseSession(ctx context.Context, group string, id SessionID) error
 
@@ -108,12 +108,16 @@ type Session struct {
 	// AckedBelow: the client has received the answers of all commands below this
 	// number.
 	AckedBelow uint64
+	// Owner is who sends the command. For another owner's session the error is ErrSessionExpired.
+	Owner Owner
 }
 
 // SessionOptions are fixed when a session is opened.
 type SessionOptions struct {
 	// Ordered: commands apply in the order of Seq, without gaps.
 	Ordered bool
+	// Owner is who opens the session. If the id belongs to another owner, the error is ErrDenied.
+	Owner Owner
 }
 
 // Command is a client's write.

@@ -60,6 +60,10 @@ const (
 	StaysOut = 3
 	// Quotas: groups can have a quota, which is in the catalogue, and in their logs and snapshots.
 	Quotas = 3
+	// SessionOwners: a session belongs to who opened it, and entries name the sender of a command in a session.
+	SessionOwners = 3
+	// GrantSettings: a grant may have a rate limit, and the name of another owner for its sessions.
+	GrantSettings = 3
 )
 
 // Check returns an error if this release does not support the given level. The error begins

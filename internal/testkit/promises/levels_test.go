@@ -71,6 +71,8 @@ func sharedFormats(t *testing.T) (out []string) {
 	for _, c := range []struct{ what, file, name string }{
 		{"entry format", "framework/replica/command.go", "entryFormat"},
 		{"entry flag", "framework/replica/command.go", "flagSession"},
+		{"entry flag", "framework/replica/command.go", "flagOwner"},
+		{"session flag", "framework/replica/session.go", "sessionOwned"},
 		{"snapshot format", "framework/replica/payload.go", "payloadFirst"},
 		{"snapshot format", "framework/replica/payload.go", "payloadLevelled"},
 		{"snapshot format", "framework/replica/payload.go", "payloadRecovered"},

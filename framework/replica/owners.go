@@ -1,0 +1,193 @@
+package replica
+
+import (
+	"cmp"
+	"container/heap"
+	"context"
+	"encoding/binary"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// ownerUnknown is the sender of a command whose entry names none, because the leader knew of no feature
+// level with owners. service.OwnerOf never returns it.
+const ownerUnknown service.Owner = 1
+
+var (
+	// For its sender the session does not exist. So a client whose token has got another name opens a
+	// new session, and does not repeat a command that may have happened.
+	errNotYours = engine.ErrSessionExpired.Because("this session belongs to another token or certificate: open one with another id. " +
+		"A new token keeps the sessions of an old one if it is added with 'diarchy access add --replaces'")
+	errTaken        = engine.ErrDenied.Because("a session with this id belongs to another token or certificate: choose 128 random bits as the id")
+	errOwnerUnknown = engine.ErrBusy.Because("the leader had not yet learned the group's feature level; retry")
+)
+
+// OpenSession registers a session. It may be repeated with the same id.
+func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service.SessionOptions) error {
+	if id == (service.SessionID{}) {
+		return engine.ErrInvalid.Because("a session needs an id of 128 random bits")
+	}
+	if err := g.checkRenumbered(); err != nil {
+		return err
+	}
+	// A new or quiet group follows the cluster's level late, and the session would have no owner.
+	if o.Owner != 0 && g.a.level.Load() < level.SessionOwners && g.namesOwners() {
+		if raise := g.nextLevel(); raise != nil {
+			if _, err := g.control(ctx, raise); err != nil {
+				return err
+			}
+		}
+	}
+	body := append(append([]byte{byte(controlOpenSession)}, id[:]...), boolByte(o.Ordered))
+	_, err := g.control(ctx, appendOwner(body, o.Owner))
+	return err
+}
+
+// CloseSession removes a session, whoever owns it.
+func (g *Group) CloseSession(ctx context.Context, id service.SessionID) error {
+	return g.CloseSessionAs(ctx, id, 0)
+}
+
+// CloseSessionAs removes a session, unless it belongs to another owner.
+func (g *Group) CloseSessionAs(ctx context.Context, id service.SessionID, owner service.Owner) error {
+	_, err := g.control(ctx, appendOwner(append([]byte{byte(controlCloseSession)}, id[:]...), owner))
+	return err
+}
+
+// namesOwners reports whether all replicas can read commands that name their owner. The cluster's
+// level counts too, because a new leader may not have executed its log yet.
+func (g *Group) namesOwners() bool {
+	return g.a.level.Load() >= level.SessionOwners || g.cfg.ClusterLevel != nil && g.cfg.ClusterLevel() >= level.SessionOwners
+}
+
+func appendOwner(b []byte, o service.Owner) []byte {
+	if o == 0 {
+		return b
+	}
+	return binary.LittleEndian.AppendUint64(b, uint64(o))
+}
+
+// controlOwner reads the owner at the end of a controlOpenSession or controlCloseSession. Earlier
+// releases ignore these bytes, so below the level this one does too.
+func (a *applier) controlOwner(d *decoder) service.Owner {
+	if a.st.level < level.SessionOwners || len(d.b) == 0 {
+		return 0
+	}
+	return service.Owner(d.uint64())
+}
+
+// holding is the sessions of one owner, as a list. The list is sorted by the position of each session's
+// last entry in the log, the oldest first.
+type holding struct {
+	owner          service.Owner
+	count          int
+	oldest, newest *session
+	rank           int // the index in holdings.heap
+}
+
+// allows reports whether a sender may use these sessions.
+func (h *holding) allows(sender service.Owner) bool {
+	return h.owner == sender || h.owner == 0 || sender == 0
+}
+
+func (h *holding) push(s *session) {
+	s.prev, s.after = h.newest, nil
+	if h.newest != nil {
+		h.newest.after = s
+	} else {
+		h.oldest = s
+	}
+	h.newest = s
+}
+
+func (h *holding) unlink(s *session) {
+	if s.prev != nil {
+		s.prev.after = s.after
+	} else {
+		h.oldest = s.after
+	}
+	if s.after != nil {
+		s.after.prev = s.prev
+	} else {
+		h.newest = s.prev
+	}
+}
+
+func (h *holding) touch(s *session) {
+	if h.newest != s {
+		h.unlink(s)
+		h.push(s)
+	}
+}
+
+// largestFirst is a total order. So the top of the heap does not depend on how the heap was built,
+// from the log or from a snapshot.
+func largestFirst(a, b *holding) int {
+	return cmp.Or(cmp.Compare(b.count, a.count), cmp.Compare(a.owner, b.owner))
+}
+
+// holdings has a holding for each owner that has a session.
+type holdings struct {
+	byOwner map[service.Owner]*holding
+	heap    holdingHeap
+}
+
+func (hs *holdings) add(s *session, owner service.Owner) {
+	h := hs.byOwner[owner]
+	if h == nil {
+		h = &holding{owner: owner}
+		hs.byOwner[owner] = h
+		heap.Push(&hs.heap, h)
+	}
+	s.holding = h
+	h.push(s)
+	h.count++
+	heap.Fix(&hs.heap, h.rank)
+}
+
+func (hs *holdings) remove(s *session) {
+	h := s.holding
+	h.unlink(s)
+	if h.count--; h.count > 0 {
+		heap.Fix(&hs.heap, h.rank)
+		return
+	}
+	heap.Remove(&hs.heap, h.rank)
+	delete(hs.byOwner, h.owner)
+}
+
+// victim returns the session that makes room for a new one of the given owner: the oldest of the owner
+// with the most sessions. Nobody loses a session to an owner who has as many.
+func (hs *holdings) victim(opener service.Owner) *session {
+	most := hs.heap[0]
+	if own := hs.byOwner[opener]; own != nil && own.count == most.count {
+		return own.oldest
+	}
+	return most.oldest
+}
+
+// holdingHeap implements heap.Interface.
+type holdingHeap []*holding
+
+func (q holdingHeap) Len() int           { return len(q) }
+func (q holdingHeap) Less(i, j int) bool { return largestFirst(q[i], q[j]) < 0 }
+
+func (q holdingHeap) Swap(i, j int) {
+	q[i], q[j] = q[j], q[i]
+	q[i].rank, q[j].rank = i, j
+}
+
+func (q *holdingHeap) Push(x any) {
+	h := x.(*holding)
+	h.rank = len(*q)
+	*q = append(*q, h)
+}
+
+func (q *holdingHeap) Pop() any {
+	last := len(*q) - 1
+	h := (*q)[last]
+	(*q)[last], *q = nil, (*q)[:last]
+	return h
+}
