@@ -297,12 +297,15 @@ func (g *Group) callStream(ctx context.Context, t *try, r request) (answer, *Err
 			return ans, nil
 		}
 		if t.session != nil {
-			e = t.session.unlessBehindGap(r.seq, e)
+			e = t.session.afterAttempt(r.seq, e)
 		}
 		if end := t.afterFailure(ctx, g.c, n, e); end != nil {
 			return answer{}, end
 		}
 		if t.session != nil {
+			if !t.session.awaitTurn(ctx, r.seq) {
+				return answer{}, t.giveUp(ctx)
+			}
 			r.acked = t.session.window.AckedBelow()
 		}
 		if g.c.cfg.OnRetry != nil {

@@ -34,6 +34,7 @@ type Session struct {
 
 	mu        sync.Mutex
 	abandoned uint64 // the first command of an ordered session that its caller has given up; 0 for none
+	limited   uint64 // the last command that a rate limit has refused; 0 for none
 }
 
 // OpenSession makes a session. You need one only to execute commands in order, because
@@ -75,6 +76,15 @@ func (s *Session) propose(ctx context.Context, command []byte) (Result, *propose
 	seq, acked, err := s.enter(ctx)
 	if err != nil {
 		return Result{}, &proposeError{err: err}
+	}
+	if !s.awaitTurn(ctx, seq) {
+		e := errClosed
+		if ctx.Err() != nil {
+			e = &Error{Code: pb.CodeRateLimited, cause: ctx.Err(),
+				Message: "earlier commands of this ordered session wait for the token's rate limit, and the caller stopped waiting: " + ctx.Err().Error()}
+		}
+		s.leave(seq, e)
+		return Result{}, &proposeError{err: e}
 	}
 	t := s.g.c.newTry(s.g, true, true)
 	t.session = s
@@ -146,12 +156,28 @@ func (s *Session) leave(seq uint64, e *Error) {
 	s.window.End(afterGap(seq))
 }
 
-// unlessBehindGap returns the error of an attempt. If the command waits for an earlier one that was
+// awaitTurn holds a command of an ordered session back while earlier ones wait for a rate limit. The
+// group would refuse it as out of order, and it would use up the rate that those need. The result is
+// false if ctx or the client has ended.
+func (s *Session) awaitTurn(ctx context.Context, seq uint64) bool {
+	if !s.ordered {
+		return true
+	}
+	s.mu.Lock()
+	before := min(seq-1, s.limited)
+	s.mu.Unlock()
+	return s.window.Await(ctx, s.g.c.ctx.Done(), before)
+}
+
+// afterAttempt notes an attempt's error, and returns it. If the command waits for an earlier one that was
 // abandoned, it returns an error that ends the retries.
-func (s *Session) unlessBehindGap(seq uint64, e *Error) *Error {
+func (s *Session) afterAttempt(seq uint64, e *Error) *Error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.abandoned != 0 && s.abandoned < seq && (e.Code == pb.CodeSessionOrder || e.Code == pb.CodeSessionWindow) {
+	if e.Code == pb.CodeRateLimited {
+		s.limited = max(s.limited, seq)
+	}
+	if s.abandoned != 0 && s.abandoned < seq && (e.Code == pb.CodeRateLimited || e.Code == pb.CodeSessionOrder || e.Code == pb.CodeSessionWindow) {
 		return afterGap(s.abandoned)
 	}
 	return e

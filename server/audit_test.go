@@ -1,14 +1,22 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/server/servertest"
 )
 
@@ -78,4 +86,113 @@ func recordsIn(t *testing.T, file string) (out []auditRecord) {
 		out = append(out, r)
 	}
 	return out
+}
+
+func TestAuditHasRefusedAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "audit.log")
+		rules := &fakeRules{Node: servertest.New(1).Node(0)}
+		rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{{Right: service.MayAdmin, Groups: "stock"}}})
+		s := newServer(t, Config{Service: rules, AdminToken: "admin", AuditFile: file})
+		const json = "application/json"
+		for range refusedBurst + 30 {
+			ask(s, "POST", "Leave", "wrong", json, "{}")
+			synctest.Wait()
+		}
+		padding := strings.Repeat("<", 30<<10)
+		ask(s, "POST", "DestroyGroup", "ann", json, `{"group":"orders","confirm":"`+padding+`"}`)
+		ask(s, "POST", "DestroyGroup", "ann", json, `{"group":"stock","confirm":"`+padding+`"}`)
+		ask(s, "POST", "RestoreSnapshot", "ann", "application/grpc", grpcMessage(&pb.RestoreSnapshotRequest{Group: "orders"}))
+		ask(s, "PUT", "/v1/groups/orders"+padding+"/snapshot", "ann", "", "")
+		ask(s, "GET", "/v1/debug", "ann", "", "")
+		time.Sleep(refusedEvery) // the bubble's time
+		ask(s, "POST", "Leave", "wrong", json, "{}")
+		synctest.Wait()
+		var got []string
+		for _, r := range recordsIn(t, file)[refusedBurst-1:] {
+			got = append(got, fmt.Sprintf("%s|%.21s|%.16s|%v|%d", r.Who, r.What, r.Request, r.Refused, r.Omitted))
+			if n := len(r.What) + len(r.Request) + len(r.Result); n > 1200 {
+				t.Errorf("the record of %.20s has %d bytes", r.What, n)
+			}
+		}
+		if want := []string{
+			"|Leave||true|0", `ann|DestroyGroup|{"group":"orders|true|0`, `ann|DestroyGroup|{"group":"stock"|false|0`,
+			`ann|RestoreSnapshot|{"group":"orders|true|0`, "ann|PUT /v1/groups/orders||true|0", "ann|GET /v1/debug||true|0", "|Leave||true|30",
+		}; !slices.Equal(got, want) {
+			t.Errorf("the records are\n%s", strings.Join(got, "\n"))
+		}
+	})
+}
+
+const smallAuditFile = 2 * recordBytesMax
+
+// writeAudit is one life of a node that writes n records of 1 KiB, and then stops.
+func writeAudit(t *testing.T, file string, n int, r auditRecord) {
+	t.Helper()
+	a, err := openAuditLog(file, smallAuditFile, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for r.Result = strings.Repeat("x", 900); n > 0; n-- {
+		a.add(r)
+	}
+	ended, end := context.WithCancel(t.Context())
+	end()
+	a.run(ended)
+}
+
+func TestNoCallerPushesRecordsOut(t *testing.T) {
+	file, now := filepath.Join(t.TempDir(), "audit.log"), time.Unix(1e9, 0)
+	has := func(pattern, what string) bool {
+		files, _ := filepath.Glob(file + pattern)
+		return slices.ContainsFunc(files, func(f string) bool {
+			return slices.ContainsFunc(recordsIn(t, f), func(r auditRecord) bool { return r.What == what })
+		})
+	}
+	inLog := func(what string) bool { return has("", what) || has(".[0-9]", what) }
+	flood := func(at time.Time) {
+		for _, who := range []account{{"bob", false}, {"bob", true}, {"", true}} {
+			writeAudit(t, file, 200, auditRecord{Time: at, Who: who.who, Refused: who.refused, What: "flood"})
+		}
+	}
+	writeAudit(t, file, 1, auditRecord{Time: now, Who: "bob", What: "first"})
+	for _, day := range []time.Duration{0, 1, 45, auditKeepDays} {
+		flood(now.Add(day * 24 * time.Hour))
+	}
+	now = now.Add(auditKeepDays * 24 * time.Hour)
+	writeAudit(t, file, 1, auditRecord{Time: now, Who: "ann", What: "hers"})
+	writeAudit(t, file, 1, auditRecord{Time: now, Who: "ann", What: "her attempt", Refused: true})
+	writeAudit(t, file, 1, auditRecord{Time: now, Who: "bob", What: "his last"})
+	if !inLog("first") || !inLog("hers") || !inLog("her attempt") || !has(".overflow", "his last") {
+		t.Errorf("his first: %v, hers: %v, her attempt: %v, his last: %v", inLog("first"), inLog("hers"), inLog("her attempt"), has(".overflow", "his last"))
+	}
+
+	for range auditFiles + 1 { // old records make room
+		now = now.Add((auditKeepDays + 1) * 24 * time.Hour)
+		flood(now)
+	}
+	files, _ := filepath.Glob(file + "*")
+	if len(files) != auditFiles+overflowFiles || inLog("first") {
+		t.Errorf("the files are %v", files)
+	}
+	for _, f := range files {
+		if info, err := os.Stat(f); err != nil || info.Size() > smallAuditFile || info.Mode().Perm() != 0o600 {
+			t.Errorf("%s: %v, %v", f, info, err)
+		}
+	}
+}
+
+func TestNoCallerFillsTheAuditQueue(t *testing.T) {
+	a, err := openAuditLog(filepath.Join(t.TempDir(), "audit.log"), auditBytes, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.main.close()
+	for i := range 2 * auditQueue { // nothing is written, as if the disk hung
+		a.add(auditRecord{Who: "bob"})
+		a.add(auditRecord{Who: fmt.Sprint(i), Refused: true})
+	}
+	if a.add(auditRecord{Who: "ann"}); a.queued[account{who: "ann"}] != 1 {
+		t.Error("her record is not in the queue")
+	}
 }

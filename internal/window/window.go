@@ -22,7 +22,8 @@ type Window struct {
 	mu        sync.Mutex
 	low, next uint64
 	done      []bool
-	endErr    error // set by End
+	endErr    error         // set by End
+	moved     chan struct{} // closed by the next Leave; nil while nobody is in Await
 }
 
 // New makes a window for at most "size" commands in flight.
@@ -87,7 +88,36 @@ func (w *Window) Leave(seq uint64) {
 	for w.low < w.next && w.done[w.low%size] {
 		w.low++
 	}
+	if w.moved != nil {
+		close(w.moved)
+		w.moved = nil
+	}
 	w.notify()
+}
+
+// Await waits until all commands up to seq are finished, or End is called. It returns false if ctx ends
+// first, or the caller closes the given channel.
+func (w *Window) Await(ctx context.Context, closed <-chan struct{}, seq uint64) bool {
+	for {
+		w.mu.Lock()
+		if w.low > seq || w.endErr != nil {
+			w.mu.Unlock()
+			return true
+		}
+		if w.moved == nil {
+			w.moved = make(chan struct{})
+		}
+		moved := w.moved
+		w.mu.Unlock()
+		select {
+		case <-moved:
+		case <-w.ended:
+		case <-ctx.Done():
+			return false
+		case <-closed:
+			return false
+		}
+	}
 }
 
 // AckedBelow returns the number below which all commands are finished now. A retry sends it,
