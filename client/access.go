@@ -42,14 +42,14 @@ func (c *Client) AddAccess(ctx context.Context, a *pb.Access, token string) erro
 // ChangeAccess replaces the rules of an existing token or certificate. Its rate limit stays. If the
 // answer is lost, retry.
 func (c *Client) ChangeAccess(ctx context.Context, name string, rules []*pb.AccessRule) error {
-	_, err := unary(ctx, c, true, &pb.SetAccessRequest{Access: &pb.Access{Name: name, Rules: rules}}, pb.DiarchyClient.SetAccess)
-	return err
+	return c.UpdateAccess(ctx, &pb.Access{Name: name, Rules: rules})
 }
 
-// SetRateLimit sets how many requests a second each node takes from an existing token or certificate.
-// Zero removes the limit. If the answer is lost, retry.
-func (c *Client) SetRateLimit(ctx context.Context, name string, perSecond uint32) error {
-	_, err := unary(ctx, c, true, &pb.SetAccessRequest{Access: &pb.Access{Name: name, RateLimit: &perSecond}}, pb.DiarchyClient.SetAccess)
+// UpdateAccess changes an existing token or certificate: its rules if a has any, and its rate limit if
+// a has one. A limit of zero removes it. If the answer is lost, retry.
+func (c *Client) UpdateAccess(ctx context.Context, a *pb.Access) error {
+	change := &pb.Access{Name: a.Name, Rules: a.Rules, RateLimit: a.RateLimit}
+	_, err := unary(ctx, c, true, &pb.SetAccessRequest{Access: change}, pb.DiarchyClient.SetAccess)
 	return err
 }
 

@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/display"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -53,10 +55,10 @@ const (
 	refusedEvery = 30 * time.Minute
 
 	// These limit a record's request, and its other texts. JSON may take six bytes for one of a text.
-	requestBytesMax        = 16 << 10
-	refusedRequestBytesMax = 1 << 10
-	textBytesMax           = 500
-	recordBytesMax         = 32 << 10
+	requestBytesMax       = 16 << 10
+	failedRequestBytesMax = 1 << 10
+	textBytesMax          = 500
+	recordBytesMax        = 32 << 10
 )
 
 // auditLog keeps a file with a record of each request that administers the cluster, or tries to. Requests
@@ -184,21 +186,33 @@ func (s *Server) audit(who sender, from, what string, request any, err error) {
 	}
 	now := time.Now()
 	r := auditRecord{Time: now.UTC(), Who: who.who(), From: from, What: clip(what, textBytesMax), Result: "done"}
-	most := requestBytesMax
 	switch reasonOf(err) {
 	case pb.CodeUnauthenticated, pb.CodeDenied, pb.CodeCrossOrigin, pb.CodeRateLimited, reasonConnections:
 		if r.Omitted, r.Refused = s.auditLog.attempts.allow(r.Who, now); !r.Refused {
 			return
 		}
-		most = refusedRequestBytesMax
 	}
+	most := requestBytesMax
 	if err != nil {
-		r.Result = clip(err.Error(), textBytesMax)
+		r.Result, most = clip(err.Error(), textBytesMax), failedRequestBytesMax
 	}
 	if m, ok := request.(proto.Message); ok {
 		r.Request = requestJSON(m, most)
 	}
+	if err != nil {
+		r.hideSecrets()
+	}
 	s.auditLog.add(r)
+}
+
+// hideSecrets is for a request that has failed, perhaps because it has a token in place of a name.
+func (r *auditRecord) hideSecrets() {
+	var secrets display.Secrets
+	secrets.Add(strings.ReplaceAll(r.What, "/", " ") + " " + string(r.Request))
+	r.What, r.Result = clip(secrets.Hide(r.What), textBytesMax), clip(secrets.Hide(r.Result), textBytesMax)
+	if r.Request = []byte(secrets.Hide(string(r.Request))); len(r.Request) > requestBytesMax || !json.Valid(r.Request) {
+		r.Request = nil
+	}
 }
 
 // requestJSON returns a message as JSON of up to "most" bytes, without its fields of the type bytes,

@@ -105,6 +105,7 @@ func TestAuditHasRefusedAttempts(t *testing.T) {
 		ask(s, "POST", "RestoreSnapshot", "ann", "application/grpc", grpcMessage(&pb.RestoreSnapshotRequest{Group: "orders"}))
 		ask(s, "PUT", "/v1/groups/orders"+padding+"/snapshot", "ann", "", "")
 		ask(s, "GET", "/v1/debug", "ann", "", "")
+		ask(s, "POST", "RemoveAccess", "ann", json, `{"name":"Zq3vK8xW1nB7tY5cR2mL9pH4sD6fG0jA-uE_oI8kXbQ"}`)
 		time.Sleep(refusedEvery) // the bubble's time
 		ask(s, "POST", "Leave", "wrong", json, "{}")
 		synctest.Wait()
@@ -117,7 +118,8 @@ func TestAuditHasRefusedAttempts(t *testing.T) {
 		}
 		if want := []string{
 			"|Leave||true|0", `ann|DestroyGroup|{"group":"orders|true|0`, `ann|DestroyGroup|{"group":"stock"|false|0`,
-			`ann|RestoreSnapshot|{"group":"orders|true|0`, "ann|PUT /v1/groups/orders||true|0", "ann|GET /v1/debug||true|0", "|Leave||true|30",
+			`ann|RestoreSnapshot|{"group":"orders|true|0`, "ann|PUT /v1/groups/orders||true|0", "ann|GET /v1/debug||true|0",
+			`ann|RemoveAccess|{"name":"[hidden|true|0`, "|Leave||true|30",
 		}; !slices.Equal(got, want) {
 			t.Errorf("the records are\n%s", strings.Join(got, "\n"))
 		}

@@ -47,7 +47,13 @@ func (g gate) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		if err == nil {
 			res, err = next(ctx, r)
 		}
-		g.ended(callInfoFrom(ctx), r.Spec().Procedure, r.Any(), err)
+		call := callInfoFrom(ctx)
+		g.ended(call, r.Spec().Procedure, r.Any(), err)
+		if err == nil {
+			if m, ok := res.Any().(*pb.ProposeResponse); ok && m.Error != "" {
+				g.s.refusals.noteAnswer(call.sender, call.from, "Propose", m.Error)
+			}
+		}
 		return res, err
 	}
 }

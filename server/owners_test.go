@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -75,8 +76,12 @@ func (c *tenants) must(err error) {
 	}
 }
 
+// client returns a client that reaches only the first node.
 func (c *tenants) client(conf client.Config) *client.Client {
-	conf.Addresses, conf.Dial = c.addrs[:1], c.Dial
+	conf.Addresses = c.addrs[:1]
+	conf.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return c.Dial(ctx, network, c.addrs[0])
+	}
 	cl, err := client.New(conf)
 	c.must(err)
 	c.t.Cleanup(func() { _ = cl.Close() })
@@ -268,7 +273,7 @@ func TestRateLimit(t *testing.T) {
 			time.Sleep(time.Second)
 			ann.expect("a second later", ann.propose(id, 1), "duplicate")
 		}
-		c.must(c.admin.SetRateLimit(c.ctx, "ann", 0))
+		c.must(c.admin.UpdateAccess(c.ctx, &pb.Access{Name: "ann", RateLimit: proto.Uint32(0)}))
 		synctest.Wait()
 		if ann := (door{c, "HTTP", c.addrs[0], "ann"}); ann.open(service.SessionID{8}) != "done" || ann.open(service.SessionID{8}) != "done" {
 			t.Fatal("the limit was not removed")

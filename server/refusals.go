@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -86,7 +87,7 @@ func (r *refusals) note(who sender, from, what string, err error) {
 	if missed > 0 {
 		line = append(line, "omitted", missed)
 	}
-	if reason != pb.CodeDenied { // that text may quote a key
+	if reason != pb.CodeDenied && reason != pb.CodeOverQuota { // those texts may quote users' data
 		line = append(line, "err", clip(err.Error(), textBytesMax))
 	}
 	r.log.Warn("a client was refused", line...)
@@ -97,8 +98,15 @@ func (b *batches) noteRefusals(done []outcome) {
 	for i := range done {
 		if err := done[i].err; err != nil {
 			b.s.refusals.note(b.who, "", "Stream", err)
+		} else if text := done[i].refusal; text != "" {
+			b.s.refusals.noteAnswer(b.who, "", "Stream", text)
 		}
 	}
+}
+
+// noteAnswer notes a machine's refusal. Over gRPC that is a field of the answer, and not an error.
+func (r *refusals) noteAnswer(who sender, from, what, text string) {
+	r.note(who, from, what, refused(service.Receipt{Err: text}))
 }
 
 var errMessageTooLarge = engine.ErrTooLarge.Because("the message is longer than any command may be")

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"log/slog"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/server/servertest"
 	"google.golang.org/protobuf/proto"
 )
@@ -35,12 +37,25 @@ func grpcMessage(m proto.Message) string {
 	return string(append([]byte{0, byte(len(b) >> 24), byte(len(b) >> 16), byte(len(b) >> 8), byte(len(b))}, b...))
 }
 
+// fullGroup is a node whose group has met its quota.
+type fullGroup struct{ *fakeRules }
+
+var overQuota = service.Receipt{Err: fsm.ErrOverQuota.Error() + ": it is full"}
+
+func (fullGroup) Propose(context.Context, string, service.Command) (service.Receipt, error) {
+	return overQuota, nil
+}
+
+func (fullGroup) ProposeAsync(_ context.Context, _ string, _ []service.Command, done func(int, service.Receipt, error)) {
+	done(0, overQuota, nil)
+}
+
 func TestEachRefusalIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rules := &fakeRules{Node: servertest.New(1).Node(0)}
 		read := []service.AccessRule{{Right: service.MayRead, Groups: "stock"}}
 		rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: read}, service.Grant{Name: "bob", Token: hashOf("bob"), Rules: read, RateLimit: proto.Uint32(1)})
-		s := newServer(t, Config{Service: rules, AdminToken: "admin", CommandBytesMax: 10})
+		s := newServer(t, Config{Service: fullGroup{rules}, AdminToken: "admin", CommandBytesMax: 10})
 		const bytes, json, grpc = "application/octet-stream", "application/json", "application/grpc"
 		huge := grpcMessage(&pb.ProposeRequest{Group: "orders", Data: make([]byte, 2<<20)})
 		for _, c := range []struct{ reason, method, path, token, contentType, body string }{
@@ -54,6 +69,9 @@ func TestEachRefusalIsCountedOnce(t *testing.T) {
 			{pb.CodeDenied, "POST", "Query", "ann", json, `{"group":"orders"}`},
 			{pb.CodeDenied, "POST", "Tail", "ann", grpc, grpcMessage(&pb.TailRequest{Group: "orders"})},
 			{pb.CodeDenied, "POST", "Stream", "ann", grpc, grpcMessage(&pb.StreamRequest{Runs: []*pb.Run{{Group: "orders", Reads: []*pb.Read{{Id: 1}}}}})},
+			{pb.CodeOverQuota, "POST", "/v1/groups/orders/propose", "admin", bytes, "x"},
+			{pb.CodeOverQuota, "POST", "Propose", "admin", json, `{"group":"orders"}`},
+			{pb.CodeOverQuota, "POST", "Stream", "admin", grpc, grpcMessage(&pb.StreamRequest{Runs: []*pb.Run{{Group: "orders", Proposals: []*pb.Proposal{{Id: 1}}}}})},
 			{pb.CodeTooLarge, "POST", "/v1/groups/orders/propose", "admin", bytes, "more than ten"},
 			{pb.CodeTooLarge, "POST", "Propose", "admin", grpc, grpcMessage(&pb.ProposeRequest{Group: "orders", Data: make([]byte, 11)})},
 			{pb.CodeTooLarge, "POST", "Propose", "admin", grpc, huge},

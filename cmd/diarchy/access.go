@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/diarchy/diarchy/client"
@@ -57,25 +59,35 @@ func ruleFlags(cmd *cobra.Command) func() ([]*pb.AccessRule, error) {
 				rules = append(rules, &pb.AccessRule{Right: f.right, Groups: groups, Keys: keys})
 			}
 		}
-		if len(rules) == 0 {
-			return nil, usagef("'%s' needs at least one of --read, --write and --admin", cmd.CommandPath())
-		}
 		return rules, nil
 	}
 }
 
+// rateFlag adds the flag for a rate limit. The returned function returns nil if it was not given.
+func rateFlag(cmd *cobra.Command) func() *uint32 {
+	limit := cmd.Flags().Uint32("rate-limit", 0, "the requests a second that each node takes from it; 0 is no limit")
+	return func() *uint32 {
+		if !cmd.Flags().Changed("rate-limit") {
+			return nil
+		}
+		return limit
+	}
+}
+
 func accessAddCommand(stdio) *cobra.Command {
-	var certificate, file string
+	var certificate, file, replaces string
 	cmd := &cobra.Command{
 		Use: "add NAME", Short: "Make a new token, or allow a client certificate, with rules",
 		Long: "Make a new token with rules and print it. The cluster stores only the token's hash, so it\n" +
 			"cannot be shown again. With --certificate, the rules are for a client certificate.\n\n" + rulesHelp,
 		Example: "  diarchy access add billing --read orders --write 'orders:invoices/'\n" +
 			"  diarchy access add prometheus --read '*' --save prometheus.token\n" +
+			"  diarchy access add billing-2 --replaces billing --read orders --rate-limit 500\n" +
 			"  diarchy access add ann --admin '*' --certificate ann",
 		Args: exactly("NAME"),
 	}
-	rulesOf := ruleFlags(cmd)
+	rulesOf, rateOf := ruleFlags(cmd), rateFlag(cmd)
+	cmd.Flags().StringVar(&replaces, "replaces", "", "the name of an access whose sessions this one takes over; that one stays valid until it is removed")
 	cmd.Flags().StringVar(&certificate, "certificate", "", "the name in a certificate of role client, or ROLE/NAME, instead of a token")
 	cmd.Flags().StringVar(&file, "save", "", "write the token to this new file instead of printing it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -88,7 +100,10 @@ func accessAddCommand(stdio) *cobra.Command {
 				return usagef("--%s is empty", flag)
 			}
 		}
-		a := &pb.Access{Name: args[0], Rules: rules}
+		if len(rules) == 0 {
+			return usagef("'%s' needs at least one of --read, --write and --admin", cmd.CommandPath())
+		}
+		a := &pb.Access{Name: args[0], Rules: rules, Owner: replaces, RateLimit: rateOf()}
 		if certificate != "" {
 			if file != "" {
 				return usagef("--save is for tokens, and --certificate makes none")
@@ -139,22 +154,31 @@ func saveToken(file, token string) error {
 
 func accessChangeCommand(stdio) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "change NAME", Short: "Replace the rules of a token or certificate",
-		Long:    "Replace all rules of a token or certificate. The token stays the same.\n\n" + rulesHelp,
-		Example: "  diarchy access change billing --read orders --read stock",
+		Use: "change NAME", Short: "Replace the rules or the rate limit of a token or certificate",
+		Long:    "Replace all rules of a token or certificate, or its rate limit, or both. The token stays\nthe same, and so does what is not given.\n\n" + rulesHelp,
+		Example: "  diarchy access change billing --read orders --read stock\n  diarchy access change billing --rate-limit 500",
 		Args:    exactly("NAME"),
 	}
-	rulesOf := ruleFlags(cmd)
+	rulesOf, rateOf := ruleFlags(cmd), rateFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		rules, err := rulesOf()
 		if err != nil {
 			return err
 		}
+		a, what := &pb.Access{Name: args[0], Rules: rules, RateLimit: rateOf()}, "rules"
+		switch {
+		case len(rules) == 0 && a.RateLimit == nil:
+			return usagef("'%s' needs at least one of --read, --write, --admin and --rate-limit", cmd.CommandPath())
+		case len(rules) == 0:
+			what = "rate limit"
+		case a.RateLimit != nil:
+			what = "rules and rate limit"
+		}
 		return call(cmd, func(ctx context.Context, t *target) error {
-			if err := t.ChangeAccess(ctx, args[0], rules); err != nil {
+			if err := t.UpdateAccess(ctx, a); err != nil {
 				return err
 			}
-			return done(cmd, map[string]string{"name": args[0]}, "access %s has the new rules", args[0])
+			return done(cmd, map[string]string{"name": args[0]}, "access %s has the new %s", args[0], what)
 		})
 	}
 	return cmd
@@ -184,6 +208,8 @@ func printAccess(cmd *cobra.Command, list []*pb.Access) error {
 		Read        []string `json:"read"`
 		Write       []string `json:"write"`
 		Admin       []string `json:"admin"`
+		RateLimit   uint32   `json:"rate_limit,omitempty"`
+		Owner       string   `json:"owner,omitempty"`
 	}
 	value, rows := make([]row, 0, len(list)), [][]string{}
 	for _, a := range list {
@@ -195,16 +221,21 @@ func printAccess(cmd *cobra.Command, list []*pb.Access) error {
 			}
 			by[r.GetRight()] = append(by[r.GetRight()], rule)
 		}
-		value = append(value, row{a.GetName(), a.GetCertificate(), notNil(by["read"]), notNil(by["write"]), notNil(by["admin"])})
+		value = append(value, row{a.GetName(), a.GetCertificate(), notNil(by["read"]), notNil(by["write"]), notNil(by["admin"]), a.GetRateLimit(), a.GetOwner()})
+		rate := "-"
+		if a.GetRateLimit() != 0 {
+			rate = strconv.FormatUint(uint64(a.GetRateLimit()), 10) + "/s"
+		}
 		holder := "token"
 		if a.GetCertificate() != "" {
 			holder = "certificate " + a.GetCertificate()
 		}
 		rows = append(rows, slices.Concat([]string{a.GetName(), holder}, []string{
 			orDash(strings.Join(by["read"], " ")), orDash(strings.Join(by["write"], " ")), orDash(strings.Join(by["admin"], " ")),
+			rate, cmp.Or(a.GetOwner(), a.GetName()),
 		}))
 	}
-	return table(cmd, value, []string{"NAME", "HOLDER", "READ", "WRITE", "ADMIN"}, rows)
+	return table(cmd, value, []string{"NAME", "HOLDER", "READ", "WRITE", "ADMIN", "RATE LIMIT", "SESSIONS OF"}, rows)
 }
 
 func accessRemoveCommand(stdio) *cobra.Command {

@@ -128,3 +128,30 @@ func TestGroupsOfARule(t *testing.T) {
 		}
 	}
 }
+
+func TestRateLimitAndOwnerOfAGrant(t *testing.T) {
+	f := newFeed(t)
+	rules := []service.AccessRule{{Right: service.MayRead, Groups: "*"}}
+	add := func(name string) Command {
+		return Command{Op: OpGrant, Grant: &service.Grant{Name: name, Certificate: name, Rules: rules, Owner: "old", RateLimit: new(uint32(5))}}
+	}
+	limit := func(name string, n uint32) Command {
+		return Command{Op: OpLimit, Grant: &service.Grant{Name: name, RateLimit: &n}}
+	}
+	f.ok(Command{Op: OpRaise, Level: level.GrantSettings - 1, Nodes: allNodes(3)})
+	f.ok(add("ann"))
+	if g := f.c.state.Load().Access[0]; g.Owner != "" || g.RateLimit != nil || f.do(limit("ann", 1), nil) == nil {
+		t.Fatalf("replicas of an earlier release would not have %+v", g)
+	}
+	f.ok(Command{Op: OpRaise, Level: level.GrantSettings, Nodes: allNodes(3)})
+	f.ok(add("bob"))
+	f.ok(add("bob"))
+	if f.do(add("ann"), nil) == nil || f.do(limit("eve", 1), nil) == nil {
+		t.Error("a grant gets another owner, or nobody gets a limit")
+	}
+	before := f.c.state.Load()
+	f.ok(limit("bob", 0))
+	if g := f.c.state.Load().Access[1]; g.Owner != "old" || g.RateLimit != nil || len(g.Rules) != 1 || *before.Access[1].RateLimit != 5 {
+		t.Errorf("the grant is %+v, and was %+v", g, before.Access[1])
+	}
+}

@@ -56,6 +56,8 @@ type Simulated struct {
 	// Adjust gives the node the computer's disk, the rest of its network, and its clock. It
 	// may also change the constants that have no setting.
 	Adjust func(*member.Config)
+	// AdminToken stands for the content of client.token_file.
+	AdminToken string
 }
 
 // Faults lets the caller break a node's network, disk and clock. Each field may be nil.
