@@ -27,7 +27,9 @@ func (s *peerService) read(ctx context.Context, qs []*peerpb.QueryRequest, done 
 		if err == nil && q.Consistency > uint32(service.Stale) {
 			err = engine.ErrInvalid.Because("unknown consistency %d", q.Consistency)
 		}
-		queries[i] = service.ReadQuery{Data: q.Data, Consistency: service.Consistency(q.Consistency), After: service.Token{Number: q.AfterNumber}}
+		queries[i] = service.ReadQuery{
+			Data: q.Data, Consistency: service.Consistency(q.Consistency), After: service.Token{Number: q.AfterNumber}, AnswerBytes: int(q.AnswerBytes),
+		}
 		copy(queries[i].After.History[:], q.AfterHistory)
 	}
 	if err != nil {

@@ -105,6 +105,7 @@ func (g *guard) hostIsOurs(r *http.Request) bool {
 type callInfo struct {
 	sender
 	from  string
+	in    *meteredBody
 	out   *stallWriter
 	noted bool // gate.ended has seen the call
 }

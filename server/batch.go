@@ -11,10 +11,11 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/budget"
 )
 
-// pipe is the server's end of one Stream, over the connect library, grpc-go (direct.go) or
-// frames (frames.go).
+// pipe is the server's end of one Stream, over the connect library or frames (frames.go). Before it
+// reads a message, it has the stream's tab admit it.
 type pipe interface {
 	Receive() (*pb.StreamRequest, error)
 	Send(*pb.StreamResponse) error
@@ -25,25 +26,32 @@ type pipe interface {
 	interrupt() bool
 }
 
-// batches serves one Stream. One goroutine reads requests, another writes answers, and the
-// framework completes the calls.
+// batches serves one Stream. One goroutine reads requests and starts their calls as the budget allows
+// (batch_run.go), another writes answers, and the framework completes the calls.
 //
 // Invariants, under mu:
-//   - for every accepted call, either the framework still executes it, or its answer is in "done"
-//     and waits to be sent. inFlight is the number of all these calls. bytes is the total size of
-//     their requests and of the answers in "done";
-//   - each call is answered at most once (run.answered).
+//   - for every accepted call, either the framework still executes it, or it waits for room, or its
+//     answer is in "done" and waits to be sent. inFlight is the number of all these calls.
+//     bytes is the total size of their requests and of the answers in "done";
+//   - each call is answered at most once (call.answered);
+//   - once "ended" is set, "done" stays empty.
 type batches struct {
 	s   *Server
 	who sender
 	out pipe
 	ctx context.Context
+	tab *tab
+	// probes counts the commands that started before any result of their kind was known. It belongs
+	// to the goroutine that receives.
+	probes [callKinds]int
 
 	mu       sync.Mutex
 	done     *outcomes // answers that are not sent yet; nil if there are none
 	pings    int
 	inFlight int
 	bytes    int
+	again    []repeat // reads that wait to be made again; a goroutine runs while there are any
+	ended    bool
 	wake     chan struct{} // capacity 1: done or pings has changed
 	room     chan struct{} // capacity 1: inFlight or bytes decreased
 	cutOff   sync.Once
@@ -61,7 +69,12 @@ type outcome struct {
 	time      time.Time
 	age       time.Duration
 	size      int // size of the request; subtracted from batches.bytes after the answer
+	// The answer is within the room of its part, or else has a lease of its own, or has no bytes.
+	part    *part
+	surplus *budget.Lease
 }
+
+func (o *outcome) bytes() int { return len(o.value) + len(o.refusal) }
 
 // outcomes is a list of answers. All streams share the memory of these lists, so that idle streams
 // keep none.
@@ -75,23 +88,19 @@ func (o *outcomes) free() {
 	freeOutcomes.Put(o)
 }
 
-const (
-	// responseBytes is the maximum size of a response message, unless a single answer is
-	// longer.
-	responseBytes = 1 << 20
-	// expiryGrace is how long after a call's deadline the framework may still report
-	// its outcome. After that the answer is "outcome unknown".
-	expiryGrace = 500 * time.Millisecond
-)
+// responseBytes is the maximum size of a response message, unless a single answer is longer.
+const responseBytes = 1 << 20
 
 // serveBatches runs one Stream until the client ends it, the connection breaks, or the
-// server stops. If the client can still read, all accepted calls are answered first.
+// server stops. If the client can still read, all accepted calls are answered first. The context
+// must have a tab.
 func (s *Server) serveBatches(ctx context.Context, who sender, out pipe) error {
 	ctx, cancel := context.WithCancel(ctx)
 	b := &batches{
-		s: s, who: who, out: out, ctx: ctx,
+		s: s, who: who, out: out, ctx: ctx, tab: tabOf(ctx),
 		wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
 	}
+	b.tab.ping = b.ping
 	b.stall = time.AfterFunc(s.cfg.StallTimeout, b.cut)
 	b.stall.Stop()
 	defer b.stall.Stop()
@@ -99,9 +108,9 @@ func (s *Server) serveBatches(ctx context.Context, who sender, out pipe) error {
 	switch p := out.(type) {
 	case *framesPipe:
 		// While a long request arrives, only these pings show the client that the node is alive.
-		p.onProgress(b.ping, sent)
+		p.attach(ctx, b.tab, sent)
 	case connectPipe:
-		p.out.sent = sent
+		p.out.sent, p.in.ctx = sent, ctx
 	}
 	s.metrics.streams.Inc()
 	defer s.metrics.streams.Dec()
@@ -113,10 +122,41 @@ func (s *Server) serveBatches(ctx context.Context, who sender, out pipe) error {
 	}()
 	err := b.send(failed)
 	cancel()
+	b.end()
 	if out.interrupt() {
 		<-received
 	}
 	return err
+}
+
+// end drops the answers that were not sent, and those that are still to come.
+func (b *batches) end() {
+	b.mu.Lock()
+	b.ended = true
+	b.mu.Unlock()
+	if done, _, _ := b.swap(); done != nil {
+		b.forget(done.list)
+		done.free()
+	}
+}
+
+// forget gives back the room of answers that were sent or dropped.
+func (b *batches) forget(answers []outcome) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i := range answers {
+		answers[i].forget()
+	}
+}
+
+// forget is called under batches.mu.
+func (o *outcome) forget() {
+	if p := o.part; p != nil {
+		p.unsent--
+		p.releaseIfOver()
+	}
+	o.surplus.Release()
+	*o = outcome{}
 }
 
 // cut ends a stream whose client does not read its answers.
@@ -125,34 +165,36 @@ func (b *batches) cut() { b.cutOff.Do(b.out.cut) }
 // receive reads requests until the client sends no more. Calls in flight are still
 // answered after that.
 func (b *batches) receive() error {
+	defer func() { b.tab.request.Release() }()
 	for {
+		if !b.await(b.ctx, b.hasRoom) {
+			return b.ctx.Err()
+		}
 		in, err := b.out.Receive()
 		if err != nil {
-			return err
-		}
-		if err := b.waitForRoom(); err != nil {
 			return err
 		}
 		b.take(in)
 	}
 }
 
-// waitForRoom applies back-pressure. While too much is in flight the server does not
+// hasRoom applies back-pressure. While too much is in flight the server does not
 // read, and the transport's flow control stops the client.
-func (b *batches) waitForRoom() error {
-	for {
-		b.mu.Lock()
-		ok := b.inFlight < b.s.cfg.StreamCallsMax && b.bytes < b.s.cfg.StreamBytesMax
-		b.mu.Unlock()
-		if ok {
-			return nil
-		}
-		select {
-		case <-b.room:
-		case <-b.ctx.Done():
-			return b.ctx.Err()
+func (b *batches) hasRoom() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.inFlight < b.s.cfg.StreamCallsMax && b.bytes < b.s.cfg.StreamBytesMax && len(b.again) == 0
+}
+
+// await lets the goroutine that receives wait for a condition that answers bring about. It returns
+// false if ctx ends first.
+func (b *batches) await(ctx context.Context, holds func() bool) bool {
+	for !holds() {
+		if !waitFor(ctx, b.room, b.ping, nil) {
+			return false
 		}
 	}
+	return true
 }
 
 // send writes the answers as the calls complete.
@@ -209,15 +251,17 @@ func (b *batches) sendAll(done *outcomes, ping bool) error {
 		b.noteRefusals(rest)
 	}
 	for len(rest) > 0 || ping {
-		var m *pb.StreamResponse
-		m, rest = encode(rest)
+		m, later := encode(rest)
 		ping = false
 		b.stall.Reset(b.s.cfg.StallTimeout)
 		err := b.out.Send(m)
 		b.stall.Stop()
 		if err != nil {
+			b.forget(rest)
 			return err
 		}
+		b.forget(rest[:len(rest)-len(later)])
+		rest = later
 	}
 	return nil
 }
@@ -231,7 +275,7 @@ func (b *batches) swap() (done *outcomes, pings, left int) {
 	if done != nil {
 		b.inFlight -= len(done.list)
 		for i := range done.list {
-			b.bytes -= done.list[i].size + len(done.list[i].value)
+			b.bytes -= done.list[i].size + done.list[i].bytes()
 		}
 	}
 	left = b.inFlight
@@ -244,8 +288,8 @@ func (b *batches) swap() (done *outcomes, pings, left int) {
 // answers.
 func encode(done []outcome) (*pb.StreamResponse, []outcome) {
 	size, n := 0, 0
-	for n < len(done) && (n == 0 || size+len(done[n].value) <= responseBytes) {
-		size += len(done[n].value) + 64
+	for n < len(done) && (n == 0 || size+done[n].bytes() <= responseBytes) {
+		size += done[n].bytes() + 64
 		n++
 	}
 	m := &pb.StreamResponse{}
@@ -274,165 +318,10 @@ func encode(done []outcome) (*pb.StreamResponse, []outcome) {
 	return m, done[n:]
 }
 
-// take starts the calls of one message. An empty message is a ping.
-func (b *batches) take(in *pb.StreamRequest) {
-	if len(in.Runs) == 0 {
-		b.ping()
-		return
-	}
-	timeout := b.s.timeoutFor(time.Duration(in.TimeoutMs) * time.Millisecond)
-	for _, r := range in.Runs {
-		b.takeRun(r, timeout)
-	}
-}
-
 // ping sends the client a message, even if there are no answers.
 func (b *batches) ping() {
 	b.mu.Lock()
 	b.pings++
 	b.mu.Unlock()
 	notify(b.wake)
-}
-
-// run holds the calls of one message for one group. These calls share a deadline.
-type run struct {
-	b            *batches
-	group        string
-	ids          []uint64
-	sizes        []int
-	answered     []bool // under b.mu
-	left         int    // under b.mu
-	ctx          context.Context
-	cancel       context.CancelFunc
-	cancelExpiry func() bool
-}
-
-func (b *batches) takeRun(m *pb.Run, timeout time.Duration) {
-	n := len(m.Proposals) + len(m.Reads)
-	if n == 0 {
-		return
-	}
-	r := &run{b: b, group: m.Group, ids: make([]uint64, n), sizes: make([]int, n), answered: make([]bool, n), left: n}
-	size := 0
-	for i, p := range m.Proposals {
-		r.ids[i], r.sizes[i] = p.Id, len(p.Data)
-		size += len(p.Data)
-	}
-	for i, q := range m.Reads {
-		j := len(m.Proposals) + i
-		r.ids[j], r.sizes[j] = q.Id, len(q.Data)
-		size += len(q.Data)
-	}
-	b.mu.Lock()
-	b.inFlight += n
-	b.bytes += size
-	b.mu.Unlock()
-	r.ctx, r.cancel = context.WithTimeout(b.ctx, leaveTimeToAnswer(timeout))
-	r.cancelExpiry = context.AfterFunc(r.ctx, func() { time.AfterFunc(expiryGrace, r.expire) })
-	if len(m.Proposals) > 0 {
-		r.propose(m)
-	}
-	if len(m.Reads) > 0 {
-		r.read(m)
-	}
-}
-
-// check checks the sender's rights to the run's group. If the result "limited" is true, each
-// command or query must also pass checkKeys.
-func (r *run) check(p permission) (limited bool, err error) {
-	if limited, err = r.b.who.check(need{p, keyData}, r.group); err != nil {
-		return false, err
-	}
-	select {
-	case <-r.b.who.ended():
-		return false, errAccessChanged
-	case <-r.b.s.stop:
-		return false, errStopping
-	default:
-		return limited, nil
-	}
-}
-
-func (r *run) propose(m *pb.Run) {
-	b := r.b
-	b.s.metrics.calls.WithLabelValues("propose").Add(float64(len(m.Proposals)))
-	limited, refusal := r.check(writer)
-	commands := make([]service.Command, 0, len(m.Proposals))
-	index := make([]int, 0, len(m.Proposals))
-	for i, p := range m.Proposals {
-		err := refusal
-		var session service.Session
-		if err == nil {
-			session, err = sessionFromPB(b.who, m.Session, p.Seq, m.AckedBelow)
-		}
-		if err == nil {
-			err = b.s.checkSize(p.Data)
-		}
-		if err == nil && limited {
-			err = b.s.checkKeys(r.ctx, b.who, r.group, p.Data)
-		}
-		if err == nil {
-			err = b.who.rate.take()
-		}
-		if err != nil {
-			r.finish(i, outcome{err: err})
-			continue
-		}
-		commands = append(commands, service.Command{Data: p.Data, Session: session, NoForward: m.NoForward})
-		index = append(index, i)
-	}
-	if len(commands) == 0 {
-		return
-	}
-	b.s.svc.ProposeAsync(r.ctx, r.group, commands, func(i int, rec service.Receipt, err error) {
-		r.finish(index[i], outcome{err: err, value: rec.Value, token: rec.Token, refusal: rec.Err, duplicate: rec.Duplicate})
-	})
-}
-
-// finish answers the i-th call of the run, unless it has been answered already.
-func (r *run) finish(i int, o outcome) {
-	b := r.b
-	b.mu.Lock()
-	first := b.done == nil
-	last := r.finishLocked(i, o)
-	over := b.bytes > 2*b.s.cfg.StreamBytesMax
-	b.mu.Unlock()
-	if first {
-		notify(b.wake)
-	}
-	if over {
-		b.cut() // the client does not read its answers, so they pile up
-	}
-	if last {
-		r.cancelExpiry()
-		r.cancel()
-	}
-}
-
-func (r *run) finishLocked(i int, o outcome) (last bool) {
-	if r.answered[i] {
-		return false
-	}
-	r.answered[i] = true
-	r.left--
-	o.id, o.size = r.ids[i], r.sizes[i]
-	r.b.bytes += len(o.value)
-	if r.b.done == nil {
-		r.b.done = freeOutcomes.Get().(*outcomes)
-	}
-	r.b.done.list = append(r.b.done.list, o)
-	return r.left == 0
-}
-
-// expire is called expiryGrace after the run's deadline. It answers the calls that the
-// framework has not completed.
-func (r *run) expire() {
-	b := r.b
-	b.mu.Lock()
-	for i := range r.ids {
-		r.finishLocked(i, outcome{err: engine.ErrMaybe.Because("no result within the timeout: the command may have been executed, or may still be")})
-	}
-	b.mu.Unlock()
-	notify(b.wake)
-	r.cancel()
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// read passes the queries of a pb.Run to the framework in one call. A query that fails a check is
+// read passes the queries of a pb.Run to the framework. A query that fails a check is
 // not passed on: its outcome is the error.
 func (r *run) read(m *pb.Run) {
 	b := r.b
@@ -36,12 +36,68 @@ func (r *run) read(m *pb.Run) {
 		}
 		queries, index = append(queries, query), append(index, i)
 	}
-	if len(queries) == 0 {
-		return
+	r.ask(queries, index, false)
+}
+
+// ask starts the reads with the given indexes, as there is room for their answers. With the argument
+// "sure", each gets room for any answer.
+func (r *run) ask(queries []service.ReadQuery, index []int, sure bool) {
+	for len(index) > 0 {
+		n, each := r.startPart(readCall, index, len(index), sure)
+		if n == 0 {
+			return
+		}
+		asked, started := queries[:n:n], index[:n]
+		for i := range asked {
+			asked[i].AnswerBytes = each
+		}
+		r.b.s.reads.QueryAsync(r.ctx, r.group, asked, func(i int, a service.Answer, err error) {
+			if !sure && r.b.s.needsMoreRoom(r.group, each, err) {
+				r.b.askAgain(repeat{r, started[i], asked[i]})
+			} else {
+				r.finish(started[i], outcome{err: err, value: a.Value, token: a.Token, time: a.Time, age: a.Age})
+			}
+		})
+		queries, index = queries[n:], index[n:]
 	}
-	b.s.reads.QueryAsync(r.ctx, r.group, queries, func(i int, a service.Answer, err error) {
-		r.finish(index[i], outcome{err: err, value: a.Value, token: a.Token, time: a.Time, age: a.Age})
-	})
+}
+
+// repeat is a read whose answer was longer than its room.
+type repeat struct {
+	run   *run
+	index int
+	query service.ReadQuery
+}
+
+// askAgain has a read made again. It does not block.
+func (b *batches) askAgain(r repeat) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.leavePart(&r.run.calls[r.index])
+	if b.again = append(b.again, r); len(b.again) == 1 {
+		go b.repeatReads()
+	}
+}
+
+// repeatReads runs until b.again is empty. A read stays in that list until it has started.
+func (b *batches) repeatReads() {
+	defer notify(b.room)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for len(b.again) > 0 {
+		r := b.again[0].run
+		var queries []service.ReadQuery
+		var index []int
+		for i := 0; i < len(b.again) && b.again[i].run == r; i++ {
+			queries, index = append(queries, b.again[i].query), append(index, b.again[i].index)
+		}
+		b.mu.Unlock()
+		r.ask(queries, index, true)
+		b.mu.Lock()
+		clear(b.again[:len(index)])
+		b.again = b.again[len(index):]
+	}
+	b.again = nil
 }
 
 // asyncReader returns the service itself if it can run many queries at once. Otherwise it returns

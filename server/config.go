@@ -90,6 +90,9 @@ type Config struct {
 	// ConnsMax limits the open connections that have sent a request with a token; default 4096.
 	// Other connections get what is left, and a sixteenth more. The oldest of them make room for new ones.
 	ConnsMax int
+	// BudgetBytes is the memory for all requests and answers. If it is used up, requests wait, and after
+	// their timeout they are refused. The default is a quarter of the process's memory limit, at most 1 GiB.
+	BudgetBytes int
 	// StreamCallsMax and StreamBytesMax limit the calls that one Stream may have in flight;
 	// defaults 16,384 and 64 MiB. Over the limit the server stops reading from the stream.
 	StreamCallsMax, StreamBytesMax int
@@ -120,6 +123,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	setDefault(&c.CommandBytesMax, service.CommandBytesMax)
 	setDefault(&c.ConnsMax, 4096)
+	setDefault(&c.BudgetBytes, defaultBudget())
 	setDefault(&c.StreamCallsMax, 16<<10)
 	setDefault(&c.StreamBytesMax, 64<<20)
 	setDefault(&c.HeaderTimeout, 10*time.Second)

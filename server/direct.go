@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -13,64 +12,32 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/frames"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/status"
 )
 
 // The Go client sends commands and queries over a separate connection, because that takes less
 // than half of the CPU time of net/http (docs/adr/0003-client-stream.md). It needs no port of its
 // own: it starts on the client port as an HTTP/1.1 request with "Upgrade: diarchy-grpc", which
 // goes through the same checks as any other request. Then the connection carries frames
-// (frames.go). If the client is older and does not know them, grpc-go takes the connection over,
-// for the method Stream.
+// (frames.go). If the client is older and does not know them, the connection goes back to the HTTP
+// server, for the gRPC method Stream.
 const (
 	directPath     = "/v1/stream"
 	directProtocol = "diarchy-grpc"
 )
 
-// directServer is the grpc-go server with its listener, and the server for frames.
+// directServer is the server for frames, and the listener for the upgraded connections that carry gRPC.
 type directServer struct {
-	grpc   *grpc.Server
 	frames *framesServer
 	conns  chan net.Conn
 	done   chan struct{}
 	once   sync.Once
-	run    sync.WaitGroup
 }
 
-func newDirectServer(s *Server) *directServer {
-	d := &directServer{frames: newFramesServer(), conns: make(chan net.Conn), done: make(chan struct{})}
-	d.grpc = grpc.NewServer(
-		grpc.Creds(upgradedCreds{}),
-		grpc.MaxRecvMsgSize(s.messageBytesMax()),
-		grpc.MaxSendMsgSize(1<<30),
-		grpc.MaxConcurrentStreams(16),
-		grpc.MaxHeaderListSize(32<<10),
-		grpc.ConnectionTimeout(s.cfg.HeaderTimeout),
-		grpc.InitialWindowSize(1<<20),
-		grpc.InitialConnWindowSize(4<<20),
-		grpc.KeepaliveParams(keepalive.ServerParameters{
-			MaxConnectionIdle: s.cfg.IdleTimeout, Time: s.cfg.IdleTimeout, Timeout: s.cfg.HeaderTimeout,
-		}),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-	)
-	d.grpc.RegisterService(&grpc.ServiceDesc{
-		ServiceName: pb.DiarchyName,
-		HandlerType: (*any)(nil),
-		Streams: []grpc.StreamDesc{{
-			StreamName: "Stream", ServerStreams: true, ClientStreams: true,
-			Handler: func(_ any, gs grpc.ServerStream) error { return s.serveDirect(gs) },
-		}},
-	}, nil)
-	d.run.Go(func() { _ = d.grpc.Serve(d) })
-	return d
+func newDirectServer() *directServer {
+	return &directServer{frames: newFramesServer(), conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
-// Accept, Close and Addr implement net.Listener, so that the grpc server accepts
+// Accept, Close and Addr implement net.Listener, so that the HTTP server accepts
 // connections from getDirect.
 func (d *directServer) Accept() (net.Conn, error) {
 	select {
@@ -88,26 +55,15 @@ func (d *directServer) Close() error {
 
 func (d *directServer) Addr() net.Addr { return &net.TCPAddr{} }
 
-// close waits for open streams until ctx ends, then closes them.
+// close waits for the streams that use frames until ctx ends, then closes them.
 func (d *directServer) close(ctx context.Context) {
-	graceful := make(chan struct{})
-	go func() {
-		d.grpc.GracefulStop()
-		d.frames.wait()
-		close(graceful)
-	}()
-	select {
-	case <-graceful:
-	case <-ctx.Done():
-		d.frames.end()
-		d.grpc.Stop()
-		<-graceful
-	}
-	d.frames.end()
-	d.run.Wait()
+	_ = d.Close()
+	defer d.frames.end()
+	defer context.AfterFunc(ctx, d.frames.end)()
+	d.frames.wait()
 }
 
-// getDirect hands the request's connection to the server for frames or to the grpc server.
+// getDirect hands the request's connection to the server for frames or to the HTTP server.
 func (s *Server) getDirect(w http.ResponseWriter, r *request) error {
 	if !strings.EqualFold(r.Header.Get("Upgrade"), directProtocol) || r.ProtoMajor != 1 {
 		return engine.ErrInvalid.Because("this path is for the Go client (HTTP/1.1 with 'Upgrade: %s'); other clients call the gRPC method Stream", directProtocol)
@@ -122,7 +78,7 @@ func (s *Server) getDirect(w http.ResponseWriter, r *request) error {
 		return nil //nolint:nilerr // the connection was hijacked, so there is no response to write
 	}
 	if useFrames {
-		if !s.direct.frames.start(s, conn, r.who) {
+		if !s.direct.frames.start(s, conn, r.who, tabOf(r.Context()).owner) {
 			conn.Close()
 		}
 		return nil
@@ -159,82 +115,12 @@ type directConn struct {
 	who sender
 }
 
-// upgradedCreds are transport credentials that check nothing, because the upgrade request
-// has already been checked. They pass the sender of that request on to the handler.
-type upgradedCreds struct{}
-
-type directInfo struct {
-	credentials.CommonAuthInfo
-	conn *directConn
-}
-
-func (directInfo) AuthType() string { return directProtocol }
-
-func (upgradedCreds) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	dc, ok := c.(*directConn)
-	if !ok {
-		return nil, nil, errors.New("not an upgraded connection")
+// serveUpgraded serves a request on an upgraded connection. The upgrade request has been checked.
+func (s *Server) serveUpgraded(w *statusWriter, r *http.Request, who sender) {
+	if r.URL.Path != pb.DiarchyStreamProcedure {
+		_ = s.rpcErr.Write(w, r, toConnect(engine.ErrUnsupported.Because("an upgraded connection is only for the method Stream")))
+		return
 	}
-	return c, directInfo{conn: dc}, nil
+	prefix, _ := s.rpcPrefix(r.URL.Path)
+	s.callRPC(w, r, prefix, who, nil)
 }
-
-func (upgradedCreds) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("for servers only")
-}
-
-func (upgradedCreds) Info() credentials.ProtocolInfo {
-	return credentials.ProtocolInfo{SecurityProtocol: directProtocol}
-}
-func (h upgradedCreds) Clone() credentials.TransportCredentials { return h }
-func (upgradedCreds) OverrideServerName(string) error           { return nil }
-
-// serveDirect implements the method Stream for the grpc-go server.
-func (s *Server) serveDirect(gs grpc.ServerStream) error {
-	p, _ := peer.FromContext(gs.Context())
-	info, ok := p.AuthInfo.(directInfo)
-	if !ok {
-		return status.Error(codes.Internal, "not an upgraded connection")
-	}
-	err := s.serveBatches(gs.Context(), info.conn.who, directPipe{gs, info.conn, s.metrics.cut.Inc})
-	s.refusals.note(info.conn.who, info.conn.RemoteAddr().String(), "Stream", err)
-	return toStatus(err)
-}
-
-// toStatus converts an error to its gRPC form for grpc-go, as toConnect does for the
-// connect library.
-func toStatus(err error) error {
-	if _, own := status.FromError(err); own { // own is also true if err is nil
-		return err
-	}
-	e := engine.AsError(err)
-	st := status.New(codes.Code(pb.RowOf(string(e.Code)).GRPC), e.Error())
-	if d, err := st.WithDetails(errorPB(e)); err == nil {
-		st = d
-	}
-	return st.Err()
-}
-
-type directPipe struct {
-	grpc.ServerStream
-	conn  net.Conn
-	count func()
-}
-
-func (p directPipe) Receive() (*pb.StreamRequest, error) {
-	m := new(pb.StreamRequest)
-	return m, p.RecvMsg(m)
-}
-
-func (p directPipe) Send(m *pb.StreamResponse) error { return p.SendMsg(m) }
-
-// cut closes the connection, because grpc-go offers no other way to end a blocked SendMsg.
-// That affects no other call, because the Go client uses the connection for this stream
-// only.
-func (p directPipe) cut() {
-	p.count()
-	p.conn.Close()
-}
-
-// interrupt returns false, because a blocked RecvMsg ends only after the handler has
-// returned.
-func (directPipe) interrupt() bool { return false }

@@ -23,7 +23,7 @@ const (
 	// client could lose answers that it has not read yet.
 	lingerFor = time.Second
 	// A long message counts as progress before it is complete: each time receivedPart bytes have
-	// arrived, or sentPart bytes were sent (see onProgress). With HTTP/2, flow control has the same
+	// arrived, or sentPart bytes were sent (see attach). With HTTP/2, flow control has the same
 	// effect.
 	receivedPart = 64 << 10
 	sentPart     = 256 << 10
@@ -46,7 +46,7 @@ func newFramesServer() *framesServer {
 }
 
 // start serves a connection in a new goroutine. It returns false if the server is stopping.
-func (f *framesServer) start(s *Server, conn net.Conn, who sender) bool {
+func (f *framesServer) start(s *Server, conn net.Conn, who sender, owner string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.stopped {
@@ -56,7 +56,7 @@ func (f *framesServer) start(s *Server, conn net.Conn, who sender) bool {
 		defer conn.Close()
 		defer context.AfterFunc(f.life, func() { conn.Close() })()
 		p := newFramesPipe(s, conn)
-		why := s.serveBatches(f.life, who, p)
+		why := s.serveBatches(s.newTab(nil, owner).in(f.life), who, p)
 		s.refusals.note(who, conn.RemoteAddr().String(), "Stream", why)
 		p.close(why, s.cfg.HeaderTimeout)
 	})
@@ -74,8 +74,9 @@ func (f *framesServer) wait() {
 // framesPipe is the server's end of a stream that uses frames.
 type framesPipe struct {
 	*frames.Pipe
-	conn  *watchedConn
-	count func()
+	conn    *watchedConn
+	count   func()
+	arrival arrival
 }
 
 func newFramesPipe(s *Server, conn net.Conn) *framesPipe {
@@ -86,6 +87,7 @@ func newFramesPipe(s *Server, conn net.Conn) *framesPipe {
 func (p *framesPipe) Receive() (*pb.StreamRequest, error) {
 	m := new(pb.StreamRequest)
 	err := p.Pipe.Receive(m, m)
+	p.arrival.stop()
 	switch {
 	case errors.Is(err, frames.ErrTooLong):
 		return nil, engine.ErrTooLarge.Because("%s", err)
@@ -99,8 +101,21 @@ func (p *framesPipe) Receive() (*pb.StreamRequest, error) {
 
 func (p *framesPipe) Send(m *pb.StreamResponse) error { return p.Pipe.Send(m) }
 
-// onProgress sets the functions that are called when a part of a message was received or sent.
-func (p *framesPipe) onProgress(received, sent func()) { p.conn.received, p.conn.sent = received, sent }
+// attach has a tab admit the messages. When a part of a long message was received, the pipe calls the
+// tab's ping; when one was sent, the given function.
+func (p *framesPipe) attach(ctx context.Context, t *tab, sent func()) {
+	p.Check, p.conn.sent = checkCalls, sent
+	p.conn.received = func() {
+		p.arrival.progress()
+		t.ping()
+	}
+	p.Admit = func(length int) error {
+		room := decodedBytes(length)
+		err := t.admit(ctx, "", room)
+		p.arrival.start(room, t.s.cfg.StallTimeout, p.cut)
+		return err
+	}
+}
 
 func (p *framesPipe) cut() {
 	p.count()
@@ -130,7 +145,7 @@ type watchedConn struct {
 	since       time.Time // when the deadline was last set
 	interrupted atomic.Bool
 
-	received, sent func() // see onProgress
+	received, sent func() // see framesPipe.attach
 	unreported     int    // bytes received since the last call of the function "received"
 }
 

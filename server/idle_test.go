@@ -39,7 +39,9 @@ func TestIdleStreamsKeepLittleMemory(t *testing.T) {
 	ended := make(chan error, streams)
 	open := func() (*frames.Pipe, net.Conn) {
 		here, there := net.Pipe()
-		go func() { ended <- s.serveBatches(t.Context(), sender{everybody, admin}, newFramesPipe(s, here)) }()
+		go func() {
+			ended <- s.serveBatches(s.newTab(nil, "").in(t.Context()), sender{everybody, admin}, newFramesPipe(s, here))
+		}()
 		return frames.New(there, 1<<30), there
 	}
 	first, conn := open()

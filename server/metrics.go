@@ -1,6 +1,7 @@
 package server
 
 import (
+	"github.com/diarchy/diarchy/internal/budget"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -13,9 +14,10 @@ type metrics struct {
 	streams  prometheus.Gauge
 	cut      prometheus.Counter
 	panics   prometheus.Counter
+	waits    prometheus.Counter
 }
 
-func newMetrics(r prometheus.Registerer) (*metrics, error) {
+func newMetrics(r prometheus.Registerer, p pools) (*metrics, error) {
 	m := &metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "diarchy_client_requests_total", Help: "Requests at the client port by route and HTTP status.",
@@ -35,6 +37,9 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 		cut: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "diarchy_client_slow_total", Help: "Clients disconnected because they did not read their answers.",
 		}),
+		waits: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "diarchy_client_budget_waits_total", Help: "Times that a request had to wait for room in the budget of memory.",
+		}),
 		panics: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "diarchy_client_panics_total", Help: "Requests that failed with a panic in the server.",
 		}),
@@ -42,7 +47,13 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	if r == nil {
 		return m, nil
 	}
-	for _, c := range []prometheus.Collector{m.requests, m.refused, m.refusals, m.calls, m.streams, m.cut, m.panics} {
+	all := []prometheus.Collector{m.requests, m.refused, m.refusals, m.calls, m.streams, m.cut, m.panics, m.waits}
+	for name, pool := range map[string]*budget.Pool{"open": p.open, "requests": p.requests, "answers": p.answers, "spare": p.spare} {
+		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "diarchy_client_budget_used_ratio", Help: "How much of each part of the budget of memory is in use.", ConstLabels: prometheus.Labels{"part": name},
+		}, pool.Used))
+	}
+	for _, c := range all {
 		if err := r.Register(c); err != nil {
 			return nil, err
 		}

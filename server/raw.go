@@ -104,7 +104,7 @@ func (s *Server) proposeHTTP(ctx context.Context, r *request, command []byte) (s
 	if err := s.checkData(ctx, r.who, writer, r.group, command); err != nil {
 		return service.Receipt{}, err
 	}
-	return s.svc.Propose(ctx, r.group, service.Command{Data: command, Session: session, NoForward: noForward})
+	return s.propose(ctx, r.group, service.Command{Data: command, Session: session, NoForward: noForward})
 }
 
 func (s *Server) queryHTTP(ctx context.Context, r *request, q []byte) (service.Answer, error) {
@@ -123,7 +123,7 @@ func (s *Server) queryHTTP(ctx context.Context, r *request, q []byte) (service.A
 	if err := s.checkData(ctx, r.who, reader, r.group, q); err != nil {
 		return service.Answer{}, err
 	}
-	return s.svc.Query(ctx, r.group, service.ReadQuery{Data: q, Consistency: level, After: after, NoForward: noForward})
+	return s.query(ctx, r.group, service.ReadQuery{Data: q, Consistency: level, After: after, NoForward: noForward})
 }
 
 // context returns a context with the request's ?timeout, or else the server's
@@ -138,15 +138,21 @@ func (s *Server) context(r *request) (context.Context, context.CancelFunc, error
 }
 
 // readBody reads a command or query. It allocates memory for a large body only as the bytes
-// arrive, because the Content-Length header may be wrong.
+// arrive, because the Content-Length header may be wrong, and only after the budget has admitted it.
 func (s *Server) readBody(w http.ResponseWriter, r *request) ([]byte, error) {
 	most := s.bodyBytesMax(r.group)
 	if r.ContentLength > int64(most) {
 		return nil, s.tooLarge(fmt.Sprintf("%d bytes are", r.ContentLength), most)
 	}
-	body := http.MaxBytesReader(w, r.Body, int64(most))
+	ctx, cancel, err := s.context(r)
+	if err != nil {
+		return nil, err
+	}
+	defer cancel()
+	metered := &meteredBody{ReadCloser: r.Body, ctx: ctx, tab: tabOf(ctx), out: r.out, limit: most, group: r.group}
+	metered.meterWhole(r.Request, func(n int) int { return n })
+	body := http.MaxBytesReader(w, metered, int64(most))
 	var b []byte
-	var err error
 	if n := r.ContentLength; n >= 0 && n <= 64<<10 {
 		b = make([]byte, n)
 		_, err = io.ReadFull(body, b)
@@ -156,7 +162,10 @@ func (s *Server) readBody(w http.ResponseWriter, r *request) ([]byte, error) {
 	var tooLong *http.MaxBytesError
 	switch {
 	case err == nil:
+		metered.tab.request.Keep(len(b), r.group)
 		return b, nil
+	case metered.refusal != nil:
+		return nil, metered.refusal
 	case errors.As(err, &tooLong):
 		return nil, s.tooLarge("the body is", most)
 	case errors.Is(err, os.ErrDeadlineExceeded):

@@ -100,6 +100,7 @@ type request struct {
 	vars
 	query url.Values
 	who   sender
+	out   *stallWriter
 }
 
 // vars are the values of {group}, {session} and {key} in a route's path.
@@ -182,10 +183,12 @@ func (s *Server) serveAs(w *statusWriter, r *http.Request, rt *route, v vars, wh
 	}
 	ctx, done := whileAllowed(r.Context(), who)
 	defer done()
-	if who.ended() != nil {
-		r = r.WithContext(ctx)
+	t := s.newTab(connectionOf(ctx), s.ownerOf(r, who))
+	defer t.close()
+	if err := t.begin(ctx, weightOf(rt.path, rt.need)); err != nil {
+		return err
 	}
-	return rt.serve(w, &request{Request: r, vars: v, query: q, who: who})
+	return rt.serve(w, &request{Request: r.WithContext(t.in(ctx)), vars: v, query: q, who: who, out: w.stallWriter})
 }
 
 func (rt *route) parse(raw string) (url.Values, error) {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"math"
 	"net/http"
 	"time"
 
@@ -70,8 +69,7 @@ const (
 
 // rpcHandlers returns the gRPC services by path prefix.
 func (s *Server) rpcHandlers() map[string]http.Handler {
-	// Responses are not compressed: users who want small values compress them themselves.
-	limit := connect.WithHandlerOptions(connect.WithReadMaxBytes(s.messageBytesMax()), connect.WithCompressMinBytes(math.MaxInt), connect.WithInterceptors(gate{s}))
+	limit := connect.WithHandlerOptions(s.decoding(), connect.WithInterceptors(gate{s}))
 	reflector := grpcreflect.NewStaticReflector(pb.DiarchyName, "grpc.health.v1.Health")
 	out := map[string]http.Handler{healthPrefix: s.healthHandler(limit)}
 	add := func(prefix string, h http.Handler) { out[prefix] = h }
@@ -120,7 +118,8 @@ func (p *rpc) Propose(ctx context.Context, m *pb.ProposeRequest) (*pb.ProposeRes
 	}
 	ctx, cancel := p.shortContext(ctx)
 	defer cancel()
-	rec, err := p.svc.Propose(ctx, m.Group, service.Command{Data: m.Data, Session: session, NoForward: m.NoForward})
+	tabOf(ctx).decoded(m.Group, len(m.Data))
+	rec, err := p.s.propose(ctx, m.Group, service.Command{Data: m.Data, Session: session, NoForward: m.NoForward})
 	if err != nil {
 		return nil, toConnect(err)
 	}
@@ -137,7 +136,8 @@ func (p *rpc) Query(ctx context.Context, m *pb.QueryRequest) (*pb.QueryResponse,
 	}
 	ctx, cancel := p.shortContext(ctx)
 	defer cancel()
-	a, err := p.svc.Query(ctx, m.Group, q)
+	tabOf(ctx).decoded(m.Group, len(m.Data))
+	a, err := p.s.query(ctx, m.Group, q)
 	if err != nil {
 		return nil, toConnect(err)
 	}
@@ -213,15 +213,16 @@ func positionFromPB(history []byte, number uint64) (service.Token, error) {
 	return tokenFromPB(&pb.Token{History: history, Number: number})
 }
 
-// Stream serves the method Stream to all clients except the Go client. direct.go serves the
-// Go client, over a separate connection.
+// Stream serves the method Stream to all clients except the Go client, which uses frames
+// (direct.go).
 func (p *rpc) Stream(ctx context.Context, bidi *connect.BidiStream[pb.StreamRequest, pb.StreamResponse]) error {
 	d := callInfoFrom(ctx)
-	return toConnect(p.s.serveBatches(ctx, d.sender, connectPipe{bidi, d.out}))
+	return toConnect(p.s.serveBatches(ctx, d.sender, connectPipe{bidi, d.in, d.out}))
 }
 
 type connectPipe struct {
 	*connect.BidiStream[pb.StreamRequest, pb.StreamResponse]
+	in  *meteredBody
 	out *stallWriter
 }
 

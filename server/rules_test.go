@@ -185,7 +185,7 @@ func TestRulesOnAStream(t *testing.T) {
 	who := s.callers.sender(&http.Request{Header: http.Header{"Authorization": {"Bearer ann"}}})
 	p := &blockedPipe{in: make(chan *pb.StreamRequest, 1), out: make(chan *pb.StreamResponse, 10), closed: make(chan struct{})}
 	ended := make(chan error, 1)
-	go func() { ended <- s.serveBatches(t.Context(), who, p) }()
+	go func() { ended <- s.serveBatches(s.newTab(nil, "").in(t.Context()), who, p) }()
 	calls := func(group string, id uint64) *pb.Run {
 		return &pb.Run{Group: group,
 			Proposals: []*pb.Proposal{{Id: id, Data: kv.Put("a/1", nil, 0)}, {Id: id + 1, Data: kv.Put("b/1", nil, 0)}},

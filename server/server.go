@@ -33,6 +33,7 @@ type Server struct {
 	metrics      *metrics
 	callers      callers
 	places       *places
+	pools        pools
 	refusals     *refusals
 	guard        *guard
 	rpc          map[string]http.Handler // handlers by path prefix, such as "/pkg.Service/"
@@ -58,12 +59,13 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := newMetrics(c.Metrics)
+	pools := newPools(c.BudgetBytes)
+	m, err := newMetrics(c.Metrics, pools)
 	if err != nil {
 		return nil, fmt.Errorf("server metrics: %w", err)
 	}
 	s := &Server{
-		cfg: c, svc: c.Service, reads: asyncReader(c.Service), follow: follower(c.Service), metrics: m,
+		cfg: c, svc: c.Service, reads: asyncReader(c.Service), follow: follower(c.Service), metrics: m, pools: pools,
 		guard:  newGuard(&c),
 		rpcErr: connect.NewErrorWriter(), stop: make(chan struct{}),
 	}
@@ -86,8 +88,9 @@ func New(c Config) (*Server, error) {
 	s.page = s.newPage()
 	s.rpc = s.rpcHandlers()
 	s.routes = s.routeTable()
-	s.direct = newDirectServer(s)
+	s.direct = newDirectServer()
 	s.http = s.httpServer()
+	s.loops.Go(func() { _ = s.http.Serve(s.direct) }) // it ends only when it is closed
 	if s.auditLog != nil {
 		s.loops.Go(func() { s.auditLog.run(s.ctx) })
 	}
@@ -110,11 +113,14 @@ func (s *Server) httpServer() *http.Server {
 		MaxHeaderBytes:    32 << 10,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: 1024,
-			SendPingTimeout:      s.cfg.IdleTimeout,
-			PingTimeout:          s.cfg.HeaderTimeout,
+			// One body that waits for room must leave some of the connection's window to the others.
+			MaxReceiveBufferPerConnection: 1 << 20,
+			MaxReceiveBufferPerStream:     7 << 17,
+			SendPingTimeout:               s.cfg.IdleTimeout,
+			PingTimeout:                   s.cfg.HeaderTimeout,
 		},
 		BaseContext: func(net.Listener) context.Context { return s.ctx },
-		ConnContext: withConn,
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return withConnection(withConn(ctx, c), c) },
 		ErrorLog:    slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
 }
@@ -193,12 +199,15 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			defer func() { ended(cmp.Or(status.status, http.StatusOK)) }()
 		}
 	}
-	if isRPC {
+	switch c := connectionOf(r.Context()); {
+	case c != nil && c.upgradedBy != nil:
+		s.serveUpgraded(status, r, *c.upgradedBy)
+	case isRPC:
 		s.serveRPC(status, r, prefix)
 		s.count(rpcRoute(r.URL.Path), status)
-		return
+	default:
+		s.count(s.serveRoute(status, r), status)
 	}
-	s.count(s.serveRoute(status, r), status)
 }
 
 // tracedRoute returns the route of a request for a group's data, and whether the request is a
@@ -307,7 +316,17 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string) {
 	if err == nil {
 		err = s.letIn(r, who)
 	}
+	s.callRPC(w, r, prefix, who, err)
+}
+
+// callRPC passes a request on to the connect library, unless the given error refuses it.
+func (s *Server) callRPC(w *statusWriter, r *http.Request, prefix string, who sender, err error) {
 	call := &callInfo{sender: who, from: r.RemoteAddr, out: w.stallWriter}
+	t := s.newTab(connectionOf(r.Context()), s.ownerOf(r, who))
+	defer t.close()
+	if err == nil {
+		err = t.begin(r.Context(), weightOf(r.URL.Path, procedures[r.URL.Path]))
+	}
 	if err != nil {
 		gate{s}.ended(call, r.URL.Path, nil, err)
 		_ = s.rpcErr.Write(w, r, toConnect(err))
@@ -319,9 +338,12 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string) {
 		ctx, done = whileAllowed(ctx, who)
 		defer done()
 	}
-	s.rpc[prefix].ServeHTTP(w, r.WithContext(withCallInfo(ctx, call)))
-	if !call.noted && refusedAsTooLarge(w) {
-		gate{s}.ended(call, r.URL.Path, nil, errMessageTooLarge)
+	r = r.WithContext(t.in(withCallInfo(ctx, call)))
+	call.in = t.meterRPC(w.stallWriter, r)
+	r.Body = call.in
+	s.rpc[prefix].ServeHTTP(w, r)
+	if !call.noted && (call.in.refusal != nil || refusedAsTooLarge(w)) {
+		gate{s}.ended(call, r.URL.Path, nil, cmp.Or(call.in.refusal, error(errMessageTooLarge)))
 	}
 }
 

@@ -134,7 +134,9 @@ func TestLongAnswerOverASlowNetwork(t *testing.T) {
 	}
 	here, there := net.Pipe()
 	served := make(chan error, 1)
-	go func() { served <- s.serveBatches(t.Context(), sender{everybody, admin}, newFramesPipe(s, here)) }()
+	go func() {
+		served <- s.serveBatches(s.newTab(nil, "").in(t.Context()), sender{everybody, admin}, newFramesPipe(s, here))
+	}()
 	client := frames.New(slowly{there, 50 * time.Millisecond}, 1<<30)
 	for _, r := range []*pb.Run{
 		{Proposals: []*pb.Proposal{{Data: kv.Put("k", make([]byte, 1_000_000), 0)}}},

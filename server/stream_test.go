@@ -286,28 +286,6 @@ func TestStreamsThatAreNotRead(t *testing.T) {
 	})
 }
 
-// A client is disconnected when its unread answers exceed StreamBytesMax, even before the stall
-// timeout.
-func TestStreamsThatPileUp(t *testing.T) {
-	overEach(t, func(t *testing.T, over string) {
-		reg := prometheus.NewRegistry()
-		p := serve(t, func(c *server.Config) { c.StreamBytesMax, c.Metrics = 8<<20, reg })
-		p.want(p.do("PUT", "/v1/groups/orders/kv/big", strings.Repeat("v", 1000<<10)), 200, "")
-		ctx, cancel := context.WithCancel(context.Background())
-		defer cancel()
-		s := p.open(ctx, over)
-		m := &pb.StreamRequest{Runs: []*pb.Run{{Group: "orders"}}}
-		for id := range uint64(200) {
-			m.Runs[0].Reads = append(m.Runs[0].Reads, &pb.Read{Id: id, Data: kv.GetQuery("big")})
-		}
-		if err := s.Send(m); err != nil {
-			t.Fatal(err)
-		}
-		eventually.True(t, "the slow client is counted", func() bool { return counter(t, reg, "diarchy_client_slow_total") == 1 })
-		eventually.True(t, "no stream is left", func() bool { return gauge(t, reg, "diarchy_client_streams") == 0 })
-	})
-}
-
 func gauge(t *testing.T, g prometheus.Gatherer, name string) float64 {
 	t.Helper()
 	families, err := g.Gather()

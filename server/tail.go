@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/budget"
 )
 
 // tailBytesMax limits the entries buffered for one subscriber. While the buffer is full,
@@ -22,8 +24,11 @@ const tailBytesMax = 1 << 20
 // message to the client can contain many commands.
 type tailBuffer struct {
 	mu      sync.Mutex
+	tab     *tab
 	entries []service.TailEntry
 	bytes   int
+	leases  []*budget.Lease // the room for the entries
+	leased  int             // the sum of the leases
 	err     error
 	done    bool
 	wake    chan struct{} // capacity 1: there is something to send
@@ -44,12 +49,13 @@ const (
 // ends, or the server stops.
 func (s *Server) tail(ctx context.Context, group string, from service.Token, send func([]service.TailEntry) error) error {
 	ctx, cancel := context.WithCancel(ctx)
-	p := &tailBuffer{wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
+	p := &tailBuffer{tab: tabOf(ctx), wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		err := s.follow.TailFrom(ctx, group, from, func(e service.TailEntry) error { return p.put(ctx, e) })
 		p.end(err)
 	})
+	defer func() { _, leases, _, _ := p.take(); release(leases) }()
 	defer wg.Wait()
 	defer cancel()
 	silent := time.NewTimer(tailFirst)
@@ -65,9 +71,10 @@ func (s *Server) tail(ctx context.Context, group string, from service.Token, sen
 		case <-ctx.Done():
 			return accessEnded(ctx)
 		}
-		entries, done, err := p.take()
+		entries, leases, done, err := p.take()
 		if len(entries) > 0 || idle {
-			if err := send(entries); err != nil {
+			err := send(entries)
+			if release(leases); err != nil {
 				return err
 			}
 			silent.Reset(tailIdle)
@@ -79,23 +86,50 @@ func (s *Server) tail(ctx context.Context, group string, from service.Token, sen
 }
 
 func (p *tailBuffer) put(ctx context.Context, e service.TailEntry) error {
+	size := len(e.Data) + callBytes // so that the limit works for empty commands too
+	var room *budget.Lease
 	for {
 		p.mu.Lock()
-		if p.bytes == 0 || p.bytes+len(e.Data) <= tailBytesMax {
-			// Each command also counts about 32 bytes for its header, so that the limit works for
-			// empty commands too.
-			p.bytes += len(e.Data) + 32
+		full := p.bytes > 0 && p.bytes+size > tailBytesMax
+		if room != nil { // only take has run since the last look, so the buffer is not full
+			p.leases, p.leased = append(p.leases, room), p.leased+room.Amount()
+		}
+		if !full && p.bytes+size <= p.leased {
+			p.bytes += size
 			p.entries = append(p.entries, e)
 			p.mu.Unlock()
 			notify(p.wake)
 			return nil
 		}
 		p.mu.Unlock()
-		select {
-		case <-p.room:
-		case <-ctx.Done():
-			return ctx.Err()
+		if full {
+			if !waitFor(ctx, p.room, nil, nil) {
+				return ctx.Err()
+			}
+		} else if room = p.reserve(ctx, size); room == nil {
+			busy := *errNoRoom
+			busy.Index = e.Number
+			return cmp.Or(ctx.Err(), error(&busy))
 		}
+	}
+}
+
+// reserve returns room for an entry, and often for more, or nil. It does not wait long, because
+// meanwhile the entry stays in memory although the group has dropped it.
+func (p *tailBuffer) reserve(ctx context.Context, size int) *budget.Lease {
+	s := p.tab.s
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
+	defer cancel()
+	size = max(size, partBytesMin)
+	if room := s.pools.answers.Ask(p.tab.holder(""), size, size); p.tab.await(ctx, room) == nil {
+		return room
+	}
+	return nil
+}
+
+func release(leases []*budget.Lease) {
+	for _, l := range leases {
+		l.Release()
 	}
 }
 
@@ -106,13 +140,14 @@ func (p *tailBuffer) end(err error) {
 	notify(p.wake)
 }
 
-func (p *tailBuffer) take() (entries []service.TailEntry, done bool, err error) {
+func (p *tailBuffer) take() (entries []service.TailEntry, leases []*budget.Lease, done bool, err error) {
 	p.mu.Lock()
 	entries, p.entries, p.bytes = p.entries, nil, 0
+	leases, p.leases, p.leased = p.leases, nil, 0
 	done, err = p.done, p.err
 	p.mu.Unlock()
 	notify(p.room)
-	return entries, done, err
+	return entries, leases, done, err
 }
 
 func notify(c chan struct{}) {
@@ -171,6 +206,9 @@ type lines struct {
 	out    []byte
 }
 
+// linesKeptBytes is how much memory a response keeps while it has nothing to send.
+const linesKeptBytes = 4 << 10
+
 func newLines(w http.ResponseWriter, r *request) *lines {
 	return &lines{w: w, rc: http.NewResponseController(w), events: strings.Contains(r.Header.Get("Accept"), "text/event-stream")}
 }
@@ -205,7 +243,10 @@ func (l *lines) flush() error {
 		l.begun = true
 	}
 	_, err := l.w.Write(l.out)
-	if l.out = l.out[:0]; err != nil {
+	if l.out = l.out[:0]; cap(l.out) > linesKeptBytes {
+		l.out = nil
+	}
+	if err != nil {
 		return err
 	}
 	return l.rc.Flush()

@@ -114,10 +114,10 @@ func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [1
 	if fresh {
 		query.Consistency = service.Linearizable
 	}
-	a, err := w.s.svc.Query(ctx, w.group, query)
+	a, err := w.s.query(ctx, w.group, query)
 	if err != nil && !fresh && engine.AsError(err).Code != pb.CodeOtherHistory { // another replica may be able to answer
 		query.Consistency = service.Linearizable
-		a, err = w.s.svc.Query(ctx, w.group, query)
+		a, err = w.s.query(ctx, w.group, query)
 	}
 	if errors.Is(err, engine.ErrOtherHistory) {
 		err = kv.ErrOtherHistory
@@ -130,6 +130,7 @@ func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [1
 
 // Wait implements kvwatch.Source.
 func (w *watchSource) Wait(ctx context.Context) error {
+	tabOf(ctx).forgetAnswer()
 	until, _ := ctx.Deadline()
 	ctx, cancel := w.s.waitContext(ctx, time.Until(until))
 	defer cancel()

@@ -116,7 +116,7 @@ func (s *readStream) lost(why error) error {
 func (p *Peer) QueryGroup(ctx context.Context, group engine.UUID, q service.ReadQuery) (service.Answer, error) {
 	m := &peerpb.QueryRequest{
 		Group: group[:], Data: q.Data, Consistency: uint32(q.Consistency),
-		AfterHistory: q.After.History[:], AfterNumber: q.After.Number,
+		AfterHistory: q.After.History[:], AfterNumber: q.After.Number, AnswerBytes: uint32(min(max(q.AnswerBytes, 0), service.CommandBytesMax)),
 	}
 	reply, err := p.reads.ask(ctx, m)
 	if errors.Is(err, errOwnCall) {

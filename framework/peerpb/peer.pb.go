@@ -504,7 +504,9 @@ type QueryRequest struct {
 	Ref uint64 `protobuf:"varint,6,opt,name=ref,proto3" json:"ref,omitempty"`
 	// Only in Queries: nobody waits for the read with this ref any more. No other
 	// field is set.
-	Cancel        bool `protobuf:"varint,7,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Cancel bool `protobuf:"varint,7,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	// The longest answer that the sender has room for; 0 for any. Earlier releases ignore it.
+	AnswerBytes   uint32 `protobuf:"varint,8,opt,name=answer_bytes,json=answerBytes,proto3" json:"answer_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,6 +588,13 @@ func (x *QueryRequest) GetCancel() bool {
 		return x.Cancel
 	}
 	return false
+}
+
+func (x *QueryRequest) GetAnswerBytes() uint32 {
+	if x != nil {
+		return x.AnswerBytes
+	}
+	return 0
 }
 
 type QueryBatch struct {
@@ -2047,7 +2056,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05value\x18\x05 \x01(\fR\x05value\x12\x1b\n" +
 	"\tapp_error\x18\x06 \x01(\tR\bappError\x12\x1c\n" +
 	"\tduplicate\x18\a \x01(\bR\tduplicate\x12\x1b\n" +
-	"\tstages_ns\x18\b \x03(\x03R\bstagesNs\"\xcc\x01\n" +
+	"\tstages_ns\x18\b \x03(\x03R\bstagesNs\"\xef\x01\n" +
 	"\fQueryRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12 \n" +
@@ -2055,7 +2064,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\rafter_history\x18\x04 \x01(\fR\fafterHistory\x12!\n" +
 	"\fafter_number\x18\x05 \x01(\x04R\vafterNumber\x12\x10\n" +
 	"\x03ref\x18\x06 \x01(\x04R\x03ref\x12\x16\n" +
-	"\x06cancel\x18\a \x01(\bR\x06cancel\"E\n" +
+	"\x06cancel\x18\a \x01(\bR\x06cancel\x12!\n" +
+	"\fanswer_bytes\x18\b \x01(\rR\vanswerBytes\"E\n" +
 	"\n" +
 	"QueryBatch\x127\n" +
 	"\aqueries\x18\x01 \x03(\v2\x1d.diarchy.peer.v1.QueryRequestR\aqueries\"E\n" +

@@ -26,11 +26,13 @@ func (g *Group) acquire() (m *heldMachine, number uint64, now int64, history eng
 }
 
 // checkAnswer returns the error for the caller of a query, or nil if the machine's answer can be
-// returned.
-func (g *Group) checkAnswer(ctx context.Context, value []byte, err error) error {
+// returned. The argument "room" is ReadQuery.AnswerBytes.
+func (g *Group) checkAnswer(ctx context.Context, value []byte, err error, room int) error {
 	switch {
 	case err == nil && len(value) > g.cfg.Limits.ResultBytes:
 		return engine.ErrTooLarge.Because("the answer has %d bytes; this group gives up to %d (limits.result_bytes)", len(value), g.cfg.Limits.ResultBytes)
+	case err == nil && room > 0 && len(value) > room:
+		return engine.ErrTooLarge.Because("the answer has %d bytes, and its caller has room for %d", len(value), room)
 	case err == nil:
 		return nil
 	case errors.Is(err, fsm.ErrUnsupported):

@@ -302,6 +302,9 @@ func (q *question) close() {
 
 // answer handles the machine's answer to the k-th query.
 func (q *question) answer(k int, value []byte, err error) {
+	if err = q.b.g.checkAnswer(q.b.ctx, value, err, q.b.reads[q.read(k)].AnswerBytes); err != nil {
+		value = nil
+	}
 	if !q.released.Load() && q.hold(heldAnswer{k, value, err}) {
 		q.close()
 		return
@@ -326,7 +329,7 @@ func (q *question) hold(a heldAnswer) bool {
 // pass returns an answer to the caller.
 func (q *question) pass(k int, value []byte, err error) {
 	b, i := q.b, q.read(k)
-	if err = b.g.checkAnswer(b.ctx, value, err); err != nil {
+	if err != nil {
 		b.done(i, service.Answer{}, err)
 		return
 	}

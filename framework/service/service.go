@@ -197,6 +197,9 @@ type ReadQuery struct {
 	// clients can read their own writes.
 	After     Token
 	NoForward bool
+	// AnswerBytes, if set, is the longest answer that the caller has room for. The replica drops a longer
+	// one at once, and the error is ErrTooLarge. Replicas of earlier releases ignore it.
+	AnswerBytes int
 }
 
 // Answer is the result of a read.

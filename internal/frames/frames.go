@@ -43,6 +43,11 @@ var longBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Pipe sends and receives messages. Send and Receive may run in two different goroutines.
 type Pipe struct {
+	// Admit, if set, is called with the length of each message before it is read, and Check with its
+	// bytes before they are decoded. Receive returns their errors.
+	Admit func(length int) error
+	Check func(message []byte) error
+
 	conn     io.ReadWriter
 	in       *bufio.Reader
 	bytesMax int
@@ -129,9 +134,17 @@ func (p *Pipe) Receive(m, failure proto.Message) error {
 		return fmt.Errorf("%w: %d bytes, and the limit is %d", ErrTooLong, n, p.bytesMax)
 	}
 	_, _ = p.in.Discard(lengthBytes) // cannot fail after Peek
+	if p.Admit != nil {
+		if err := p.Admit(n); err != nil {
+			return err
+		}
+	}
 	memory, free := memory(&p.received, n)
 	defer free()
 	b, err := p.read(memory, n)
+	if err == nil && p.Check != nil {
+		err = p.Check(b)
+	}
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,347 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/budget"
+)
+
+// A stream's message has runs, one for each group and session. A run's calls start in parts, as many
+// together as there is room for the answers of.
+
+const (
+	// expiryGrace is how long after a call's deadline the framework may still report
+	// its outcome. After that the answer is "outcome unknown".
+	expiryGrace = 500 * time.Millisecond
+	// A stream starts probeCalls commands of a kind, and then waits up to probeWait for the size of their
+	// results. Otherwise its first burst of long results would have to fit into the spare pool.
+	probeCalls = 8
+	probeWait  = 100 * time.Millisecond
+)
+
+// message holds the room of a message's bytes until all its calls are answered.
+type message struct {
+	room *budget.Lease
+	open int // under batches.mu: runs with calls that are not answered, plus 1 until all have begun
+}
+
+// end is called under batches.mu.
+func (m *message) end() {
+	if m.open--; m.open == 0 {
+		m.room.Release()
+	}
+}
+
+// run holds the calls of one message for one group. These calls share a deadline.
+type run struct {
+	b            *batches
+	message      *message
+	group        string
+	calls        []call // under b.mu
+	left         int    // under b.mu
+	ctx          context.Context
+	cancel       context.CancelFunc
+	cancelExpiry func() bool
+}
+
+type call struct {
+	id       uint64
+	size     int
+	part     *part // nil unless the framework executes the call
+	answered bool
+}
+
+// part holds the room for the answers of some calls until they are sent. It is under batches.mu.
+type part struct {
+	room    *budget.Lease
+	kind    callKind
+	amount  int // of the lease, as it was granted
+	used    int // by the answers
+	running int // calls that the framework executes
+	unsent  int // answers within the room
+	// results and resultBytes count the answers that are no errors, wherever they have found room.
+	results, resultBytes int
+}
+
+func (p *part) releaseIfOver() {
+	if p.running == 0 && p.unsent == 0 {
+		p.room.Release()
+	}
+}
+
+// take starts the calls of one message. An empty message is a ping.
+func (b *batches) take(in *pb.StreamRequest) {
+	group, bytes := measure(in)
+	b.tab.decoded(group, bytes)
+	m := &message{room: b.tab.request, open: 1}
+	b.tab.request = nil
+	if len(in.Runs) == 0 {
+		b.ping()
+	}
+	timeout := b.s.timeoutFor(time.Duration(in.TimeoutMs) * time.Millisecond)
+	deadline := time.Now().Add(leaveTimeToAnswer(timeout))
+	for _, r := range in.Runs {
+		b.takeRun(m, r, deadline)
+	}
+	b.mu.Lock()
+	m.end()
+	b.mu.Unlock()
+}
+
+// measure returns the group with the longest run of a message, and what the message counts.
+func measure(in *pb.StreamRequest) (group string, bytes int) {
+	longest := 0
+	for _, r := range in.Runs {
+		n := len(r.Group) + len(r.Session) + (1+len(r.Proposals)+len(r.Reads))*callBytes
+		for _, p := range r.Proposals {
+			n += len(p.Data)
+		}
+		for _, q := range r.Reads {
+			n += len(q.Data) + len(q.After.GetHistory())
+		}
+		if bytes += n; n > longest {
+			group, longest = r.Group, n
+		}
+	}
+	return group, bytes
+}
+
+func (b *batches) takeRun(from *message, m *pb.Run, deadline time.Time) {
+	n := len(m.Proposals) + len(m.Reads)
+	if n == 0 {
+		return
+	}
+	r := &run{b: b, message: from, group: m.Group, calls: make([]call, 0, n), left: n}
+	size := 0
+	for _, p := range m.Proposals {
+		r.calls = append(r.calls, call{id: p.Id, size: len(p.Data)})
+		size += len(p.Data)
+	}
+	for _, q := range m.Reads {
+		r.calls = append(r.calls, call{id: q.Id, size: len(q.Data)})
+		size += len(q.Data)
+	}
+	b.mu.Lock()
+	b.inFlight += n
+	b.bytes += size
+	from.open++
+	b.mu.Unlock()
+	r.ctx, r.cancel = context.WithDeadline(b.ctx, deadline)
+	r.cancelExpiry = context.AfterFunc(r.ctx, func() { time.AfterFunc(expiryGrace, r.expire) })
+	if len(m.Proposals) > 0 {
+		r.propose(m)
+	}
+	if len(m.Reads) > 0 {
+		r.read(m)
+	}
+}
+
+// check checks the sender's rights to the run's group. If the result "limited" is true, each
+// command or query must also pass checkKeys.
+func (r *run) check(p permission) (limited bool, err error) {
+	if limited, err = r.b.who.check(need{p, keyData}, r.group); err != nil {
+		return false, err
+	}
+	return limited, r.b.checkOpen()
+}
+
+// checkOpen returns an error if the stream must start no more calls.
+func (b *batches) checkOpen() error {
+	select {
+	case <-b.who.ended():
+		return errAccessChanged
+	case <-b.s.stop:
+		return errStopping
+	default:
+		return nil
+	}
+}
+
+func (r *run) propose(m *pb.Run) {
+	b := r.b
+	b.s.metrics.calls.WithLabelValues("propose").Add(float64(len(m.Proposals)))
+	limited, refusal := r.check(writer)
+	commands := make([]service.Command, 0, len(m.Proposals))
+	index := make([]int, 0, len(m.Proposals))
+	kind := commandCall
+	for i, p := range m.Proposals {
+		err := refusal
+		var session service.Session
+		if err == nil {
+			session, err = sessionFromPB(b.who, m.Session, p.Seq, m.AckedBelow)
+		}
+		if err == nil {
+			err = b.s.checkSize(p.Data)
+		}
+		if err == nil && limited {
+			err = b.s.checkKeys(r.ctx, b.who, r.group, p.Data)
+		}
+		if err == nil {
+			err = b.who.rate.take()
+		}
+		if err != nil {
+			r.finish(i, outcome{err: err})
+			continue
+		}
+		commands = append(commands, service.Command{Data: p.Data, Session: session, NoForward: m.NoForward})
+		index, kind = append(index, i), max(kind, kindOf(p.Data))
+	}
+	for len(index) > 0 {
+		n, _ := r.startPart(kind, index, r.probe(kind, len(index)), false)
+		if n == 0 {
+			return
+		}
+		started := index[:n]
+		b.s.svc.ProposeAsync(r.ctx, r.group, commands[:n:n], func(i int, rec service.Receipt, err error) {
+			r.finish(started[i], outcome{err: err, value: rec.Value, token: rec.Token, refusal: rec.Err, duplicate: rec.Duplicate})
+		})
+		commands, index = commands[n:], index[n:]
+	}
+}
+
+// probe returns how many of n commands may start before the size of their results is known.
+func (r *run) probe(kind callKind, n int) int {
+	b, expected := r.b, &r.b.tab.conn.expected[kind]
+	switch {
+	case expected.Load() != 0:
+	case b.probes[kind] < probeCalls:
+		n = min(n, probeCalls-b.probes[kind])
+		b.probes[kind] += n
+	default:
+		ctx, cancel := context.WithTimeout(r.ctx, probeWait)
+		defer cancel()
+		b.await(ctx, func() bool { return expected.Load() != 0 })
+		expected.CompareAndSwap(0, answerBytesMin)
+	}
+	return n
+}
+
+// startPart waits for room for the answers to the first n of the given calls, but not to more than
+// "most" of them. It returns n and the room for each. If n is 0, it has refused all the calls.
+func (r *run) startPart(kind callKind, index []int, most int, sure bool) (n, each int) {
+	b := r.b
+	room, n := b.tab.askForAnswers(r.group, kind, most, sure)
+	err := b.tab.await(r.ctx, room)
+	if err == nil && room.Ready() != nil {
+		err = b.checkOpen()
+	}
+	if err != nil {
+		room.Release()
+		for _, i := range index {
+			r.finish(i, outcome{err: err})
+		}
+		return 0, 0
+	}
+	p := &part{room: room, kind: kind, amount: room.Amount()}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, i := range index[:n] {
+		if c := &r.calls[i]; !c.answered {
+			c.part = p
+			p.running++
+		}
+	}
+	p.releaseIfOver()
+	return n, p.amount / n
+}
+
+// finish answers the i-th call of the run, unless it has been answered already.
+func (r *run) finish(i int, o outcome) {
+	b := r.b
+	b.mu.Lock()
+	first := b.done == nil
+	last := r.finishLocked(i, o)
+	b.mu.Unlock()
+	if first {
+		notify(b.wake)
+	}
+	if last {
+		r.cancelExpiry()
+		r.cancel()
+	}
+}
+
+func (r *run) finishLocked(i int, o outcome) (last bool) {
+	b, c := r.b, &r.calls[i]
+	if c.answered {
+		return false
+	}
+	c.answered = true
+	if c.part != nil && o.err == nil {
+		b.findRoom(c.part, &o)
+	}
+	b.leavePart(c)
+	o.id, o.size = c.id, c.size
+	if b.ended {
+		o.forget()
+	} else {
+		b.bytes += o.bytes()
+		if b.done == nil {
+			b.done = freeOutcomes.Get().(*outcomes)
+		}
+		b.done.list = append(b.done.list, o)
+	}
+	if r.left--; r.left > 0 {
+		return false
+	}
+	r.message.end()
+	return true
+}
+
+// findRoom puts an answer into the room of its part, or into the spare pool. If neither has room, it
+// replaces the answer by an error. The caller holds b.mu.
+func (b *batches) findRoom(p *part, o *outcome) {
+	n := o.bytes()
+	p.results++
+	p.resultBytes += n
+	if p.used+n <= p.amount {
+		p.used += n
+		p.unsent++
+		o.part = p
+		return
+	}
+	b.tab.conn.learn(p.kind, n, 1) // at once, so that fewer such calls start
+	switch o.surplus = b.s.pools.spare.Try(b.tab.holder(""), n); {
+	case o.surplus != nil:
+	case p.kind == readCall: // from a node or a service that does not know ReadQuery.AnswerBytes
+		*o = outcome{err: errNoRoom}
+	default:
+		*o = outcome{err: resultDropped(o.token)}
+	}
+}
+
+// leavePart is called when the framework has completed a call. After its last call, a part gives back
+// the room that the answers have not needed. The caller holds b.mu.
+func (b *batches) leavePart(c *call) {
+	p := c.part
+	if c.part = nil; p == nil {
+		return
+	}
+	if p.running--; p.running > 0 {
+		return
+	}
+	if p.results > 0 {
+		b.tab.conn.learn(p.kind, p.resultBytes, p.results)
+	}
+	p.room.Keep(p.used+p.unsent*callBytes, "")
+	p.releaseIfOver()
+}
+
+// expire is called expiryGrace after the run's deadline. It answers the calls that the
+// framework has not completed.
+func (r *run) expire() {
+	b := r.b
+	b.mu.Lock()
+	for i := range r.calls {
+		r.finishLocked(i, outcome{err: errNoResult})
+	}
+	b.mu.Unlock()
+	notify(b.wake)
+	r.cancel()
+}
+
+var errNoResult = engine.ErrMaybe.Because("no result within the timeout: the command may have been executed, or may still be")

@@ -1,0 +1,208 @@
+package server
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/budget"
+	"github.com/diarchy/diarchy/internal/memlimit"
+)
+
+// pools divide Config.BudgetBytes, the memory for all requests and answers (docs/limits.md). A
+// request takes from them in the order of the fields. It waits for bytes only while it holds none of
+// that pool that depend on the wait, so requests cannot wait for each other in a circle.
+//
+// The pools count each byte once, but it is in memory several times: as it travels, decoded, in the
+// log, and as garbage. So together they are much smaller than the budget.
+type pools struct {
+	open     *budget.Pool // counts the HTTP requests that are being served
+	requests *budget.Pool // bytes of requests, from before they are read until they are executed
+	answers  *budget.Pool // bytes of answers, from before they are made until they are sent
+	spare    *budget.Pool // bytes by which the results of commands were longer than expected
+}
+
+const (
+	budgetBytesMax = 1 << 30
+	// allowanceBytes and allowanceOpen are what each connection may hold even of a full pool.
+	allowanceBytes = 64 << 10
+	allowanceOpen  = 4
+	// openBytes is the budget for one open request: its goroutines, headers and buffers.
+	openBytes = 64 << 10
+)
+
+// defaultBudget is a quarter of the memory that the process may use.
+func defaultBudget() int {
+	if limit := memlimit.Bytes(); limit > 0 {
+		return int(min(limit/4, budgetBytesMax))
+	}
+	return budgetBytesMax
+}
+
+func newPools(bytes int) pools {
+	return pools{
+		open:     budget.New(bytes/openBytes, allowanceOpen),
+		requests: budget.New(bytes/8, allowanceBytes),
+		answers:  budget.New(bytes/8, allowanceBytes),
+		spare:    budget.New(bytes/4, allowanceBytes),
+	}
+}
+
+const aboutBudget = "its budget for requests and answers is a quarter of its memory limit (GOMEMLIMIT), at most 1 GiB"
+
+var (
+	errNoRoom  = engine.ErrBusy.Because("this node has no room for the request now, and did nothing: send fewer at once; " + aboutBudget)
+	errTooMany = engine.ErrBusy.Because("this node has too many open requests of this client: end some, or use another node; " + aboutBudget)
+)
+
+// connection is what the budget knows of one connection.
+type connection struct {
+	id uint64
+	// upgradedBy is the sender of the request that began a connection of direct.go; otherwise nil.
+	upgradedBy *sender
+	// group is the group of its newest message. The next one counts for the same group until it is decoded.
+	group atomic.Pointer[string]
+	// expected is the room that an answer of each kind gets, from the newest answers; 0 before the first.
+	expected [callKinds]atomic.Int64
+	// bodyWaits is true while the body of one of its requests waits for room.
+	bodyWaits atomic.Bool
+}
+
+var connections atomic.Uint64
+
+func newConnection() *connection { return &connection{id: connections.Add(1)} }
+
+type connectionKey struct{}
+
+func withConnection(ctx context.Context, from net.Conn) context.Context {
+	c := newConnection()
+	if upgraded, ok := from.(*directConn); ok {
+		c.upgradedBy = &upgraded.who
+	}
+	return context.WithValue(ctx, connectionKey{}, c)
+}
+
+func connectionOf(ctx context.Context) *connection {
+	c, _ := ctx.Value(connectionKey{}).(*connection)
+	return c
+}
+
+// ownerOf returns who shares the limits of the budget with a request's sender: those with the same
+// token, or without tokens, those on the same host.
+func (s *Server) ownerOf(r *http.Request, who sender) string {
+	if who.caller != nil && !s.callers.open {
+		return who.name
+	}
+	host, _, _ := net.SplitHostPort(r.RemoteAddr)
+	return "at " + host
+}
+
+// A tab has the leases of one HTTP request or one stream.
+type tab struct {
+	s     *Server
+	conn  *connection
+	owner string
+	// ping, if set, is called now and then during a wait, to show the client that the node is alive.
+	ping func()
+
+	// These belong to the request's goroutine; for a stream, "request" to the one that receives.
+	open, weight    *budget.Lease
+	request         *budget.Lease
+	answer, surplus *budget.Lease
+}
+
+type tabKey struct{}
+
+func (s *Server) newTab(conn *connection, owner string) *tab {
+	if conn == nil { // the tab has the connection to itself, or the server is used as an http.Handler
+		conn = newConnection()
+	}
+	return &tab{s: s, conn: conn, owner: owner}
+}
+
+func (t *tab) in(ctx context.Context) context.Context { return context.WithValue(ctx, tabKey{}, t) }
+
+// tabOf returns the tab of a request or a stream.
+func tabOf(ctx context.Context) *tab { return ctx.Value(tabKey{}).(*tab) }
+
+// weightOf returns for how many further open requests a route or a gRPC method counts. Reports on
+// the cluster are made whole before they are sent, and backups in large pieces.
+func weightOf(path string, n need) int {
+	switch {
+	case path == "/events": // the page has a limit of its own
+		return 0
+	case n == need{reader, clusterData}, path == "/v1/debug":
+		return 256
+	case n == need{reader, groupData}: // backups, checksums and tails
+		return 8
+	}
+	return 0
+}
+
+// begin admits an HTTP request.
+func (t *tab) begin(ctx context.Context, weight int) error {
+	if t.open = t.s.pools.open.Try(t.holder(""), 1); t.open == nil { // a request that waited would be open too
+		return errTooMany
+	}
+	if weight == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
+	defer cancel()
+	t.weight = t.s.pools.open.Ask(t.holder(""), weight, weight)
+	return t.await(ctx, t.weight)
+}
+
+func (t *tab) close() {
+	t.forgetAnswer()
+	t.request.Release()
+	t.weight.Release()
+	t.open.Release()
+}
+
+func (t *tab) holder(group string) budget.Holder {
+	return budget.Holder{Conn: t.conn.id, Owner: t.owner, Group: group}
+}
+
+// pingEvery is well below the silence after which the Go client gives a node up.
+const pingEvery = 100 * time.Millisecond
+
+// await waits until a lease is granted. After an error it is released.
+func (t *tab) await(ctx context.Context, l *budget.Lease) error {
+	if l.Ready() == nil {
+		return nil
+	}
+	t.s.metrics.waits.Inc()
+	if !waitFor(ctx, l.Ready(), t.ping, t.s.stop) {
+		l.Release()
+		if t.s.isStopping() {
+			return errStopping
+		}
+		return errNoRoom
+	}
+	return nil
+}
+
+// waitFor waits for an event, and meanwhile calls ping if that is set. It returns false if ctx
+// ends first, or the channel "stop" is closed.
+func waitFor(ctx context.Context, event <-chan struct{}, ping func(), stop <-chan struct{}) bool {
+	var tick <-chan time.Time
+	if ping != nil {
+		tick = time.Tick(pingEvery)
+	}
+	for {
+		select {
+		case <-event:
+			return true
+		case <-tick:
+			ping()
+		case <-ctx.Done():
+			return false
+		case <-stop:
+			return false
+		}
+	}
+}
