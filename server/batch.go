@@ -41,16 +41,14 @@ type batches struct {
 	out pipe
 	ctx context.Context
 	tab *tab
-	// probes counts the commands that started before any result of their kind was known. It belongs
-	// to the goroutine that receives.
-	probes [callKinds]int
 
 	mu       sync.Mutex
 	done     *outcomes // answers that are not sent yet; nil if there are none
 	pings    int
 	inFlight int
 	bytes    int
-	again    []repeat // reads that wait to be made again; a goroutine runs while there are any
+	again    []repeat       // reads that wait to be made again; a goroutine runs while there are any
+	running  [callKinds]int // calls that the framework executes
 	ended    bool
 	wake     chan struct{} // capacity 1: done or pings has changed
 	room     chan struct{} // capacity 1: inFlight or bytes decreased

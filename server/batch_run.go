@@ -17,8 +17,8 @@ const (
 	// expiryGrace is how long after a call's deadline the framework may still report
 	// its outcome. After that the answer is "outcome unknown".
 	expiryGrace = 500 * time.Millisecond
-	// A stream starts probeCalls commands of a kind, and then waits up to probeWait for the size of their
-	// results. Otherwise its first burst of long results would have to fit into the spare pool.
+	// A stream runs at most probeCalls commands of a kind until it knows the size of their results, or for
+	// probeWait. Otherwise its first burst of long results would have to fit into the spare pool.
 	probeCalls = 8
 	probeWait  = 100 * time.Millisecond
 )
@@ -206,18 +206,24 @@ func (r *run) propose(m *pb.Run) {
 // probe returns how many of n commands may start before the size of their results is known.
 func (r *run) probe(kind callKind, n int) int {
 	b, expected := r.b, &r.b.tab.conn.expected[kind]
-	switch {
-	case expected.Load() != 0:
-	case b.probes[kind] < probeCalls:
-		n = min(n, probeCalls-b.probes[kind])
-		b.probes[kind] += n
-	default:
-		ctx, cancel := context.WithTimeout(r.ctx, probeWait)
-		defer cancel()
-		b.await(ctx, func() bool { return expected.Load() != 0 })
+	if expected.Load() != 0 {
+		return n
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, probeWait)
+	defer cancel()
+	free := 0
+	if !b.await(ctx, func() bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		free = probeCalls - b.running[kind]
+		return free > 0 || expected.Load() != 0
+	}) {
 		expected.CompareAndSwap(0, answerBytesMin)
 	}
-	return n
+	if expected.Load() != 0 {
+		return n
+	}
+	return min(n, free)
 }
 
 // startPart waits for room for the answers to the first n of the given calls, but not to more than
@@ -245,6 +251,7 @@ func (r *run) startPart(kind callKind, index []int, most int, sure bool) (n, eac
 			p.running++
 		}
 	}
+	b.running[kind] += p.running
 	p.releaseIfOver()
 	return n, p.amount / n
 }
@@ -321,6 +328,7 @@ func (b *batches) leavePart(c *call) {
 	if c.part = nil; p == nil {
 		return
 	}
+	b.running[p.kind]--
 	if p.running--; p.running > 0 {
 		return
 	}

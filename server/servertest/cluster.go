@@ -45,8 +45,9 @@ type Cluster struct {
 }
 
 type session struct {
-	seen map[uint64]service.Receipt
-	gone bool // the session's results have been dropped
+	ackedBelow uint64
+	seen       map[uint64]service.Receipt
+	gone       bool // the session's results have been dropped
 }
 
 // New makes a cluster of n nodes. The first is the leader.
@@ -226,8 +227,12 @@ func (c *Cluster) execute(cmd service.Command) (service.Receipt, error) {
 			rec.Duplicate = true
 			return rec, nil
 		}
+		if cmd.Session.Seq < s.ackedBelow { // a late copy, from a connection that its client has given up
+			return service.Receipt{}, engine.ErrResultGone
+		}
+		s.ackedBelow = max(s.ackedBelow, cmd.Session.AckedBelow)
 		for seq := range s.seen {
-			if seq < cmd.Session.AckedBelow {
+			if seq < s.ackedBelow {
 				delete(s.seen, seq)
 			}
 		}
