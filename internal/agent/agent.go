@@ -58,6 +58,8 @@ type Simulated struct {
 	Adjust func(*member.Config)
 	// AdminToken stands for the content of client.token_file.
 	AdminToken string
+	// BudgetBytes is server.Config.BudgetBytes.
+	BudgetBytes int
 }
 
 // Faults lets the caller break a node's network, disk and clock. Each field may be nil.

@@ -132,6 +132,8 @@ func (a *Agent) openServer(ctx context.Context) error {
 	}
 	if a.simulated == nil {
 		s.AuditFile = filepath.Join(a.c.DataDir, "audit.log")
+	} else {
+		s.BudgetBytes = a.simulated.BudgetBytes
 	}
 	if a.tracer != nil {
 		s.Trace = a.tracer.Request

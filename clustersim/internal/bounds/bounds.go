@@ -163,7 +163,7 @@ func queues(n *node, _ *look) string {
 		}
 	}
 	metrics := n.Metrics()
-	for _, gauge := range []string{"proposals_waiting", "apply_backlog_entries", "vsr_journal_queued_bytes", "client_streams", "peer_handshakes"} {
+	for _, gauge := range []string{"proposals_waiting", "apply_backlog_entries", "vsr_journal_queued_bytes", "client_streams", "client_budget_used_ratio", "peer_handshakes"} {
 		if v := metrics["diarchy_"+gauge]; v != 0 {
 			return fmt.Sprintf("diarchy_%s = %v", gauge, v)
 		}

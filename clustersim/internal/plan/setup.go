@@ -95,3 +95,12 @@ func DrawGroup(r *rand.Rand, name string, nodes int, engines []Engine) Group {
 	}
 	return g
 }
+
+// BudgetBytes returns the budget of each client port. It is small where the queues are, so that calls wait
+// for room and reads are made again.
+func (s *Setup) BudgetBytes() int {
+	if s.Queues.TailBytes != 0 {
+		return 1 << 20
+	}
+	return 1 << 30
+}
