@@ -34,3 +34,16 @@ func TestChecksOfDisksAndDisasters(t *testing.T) {
 		})
 	}
 }
+
+func TestChecksOfShortages(t *testing.T) {
+	for check, fault := range map[string]string{operator.ShortageRefuses: "everything frees room", operator.ShortageDeletes: "nothing frees room"} {
+		t.Run(fault, func(t *testing.T) {
+			p := smallPlan("vsr", plan.Step{Kind: fault, At: plan.BeforeStart}, atSecond(3, "shortage of memory"))
+			p.Length = 10 * time.Second
+			expect(t, check, p, planted.Disks()...)
+		})
+	}
+	t.Run("unannounced shortage", func(t *testing.T) {
+		expect(t, "an error is true", smallPlan("vsr", plan.Step{Kind: "unannounced shortage", At: plan.BeforeStart}), planted.Disks()...)
+	})
+}

@@ -40,7 +40,7 @@ const (
 
 // counted are the errors that clients should meet in some runs.
 var counted = []string{
-	pb.CodeBusy, pb.CodeCompacted, pb.CodeDeadline, pb.CodeNoQuorum, pb.CodeNoSuchGroup, pb.CodeOtherHistory,
+	pb.CodeBusy, pb.CodeCompacted, pb.CodeDeadline, pb.CodeNoQuorum, pb.CodeNoRoom, pb.CodeNoSuchGroup, pb.CodeOtherHistory,
 	pb.CodeOutcomeUnknown, pb.CodeOverQuota, pb.CodeSessionExpired, pb.CodeUnavailable,
 }
 
@@ -258,7 +258,7 @@ func (j *judge) failed(c *call, sent client.Token, err error) {
 		j.w.Count(countError + code)
 	}
 	switch {
-	case slices.Contains(impossible, code):
+	case slices.Contains(impossible, code), code == pb.CodeNoRoom && !j.w.WasShort():
 		j.fail(c, checkError, "got %s without a reason: %v", code, err)
 	case errors.Is(err, client.ErrNoSuchGroup) && j.surelyExists(c):
 		j.fail(c, checkError, "got %s, but nobody has destroyed the group: %v", code, err)

@@ -60,6 +60,7 @@ func fillDisk(ctx context.Context, w *world.World, r *rand.Rand, c *world.Comput
 	free := plan.OneOf(r, 0, plan.Spread[int64](r, 100, 1<<20))
 	w.Say("fault", "the disk of %s has only %d free bytes", c.Name, free)
 	w.Count(diskFull)
+	c.WasShort.Store(true)
 	defer c.Disk.Fill(free)()
 	<-ctx.Done()
 }

@@ -30,6 +30,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("restart a node", 3, 3, 1*s, 15*s, o.restartNode),
 		task("restart all nodes", 8, 1, 10*s, 30*s, o.restartAll),
 		task("rehearse a loss", 6, 2, 1*s, 10*s, o.rehearseLoss),
+		task("shortage of memory", 6, 2, 1*s, 15*s, o.runShort),
 		task("make a mistake", 6, 3, 5*s, 10*s, o.makeMistake),
 		task("backup of a group", 5, 3, 1*s, 20*s, o.saveAndRestoreGroup),
 		task("backup of the cluster", 10, 2, 1*s, 20*s, o.saveAndRestoreCluster),
@@ -54,7 +55,7 @@ func Counters() []string {
 		"group add-learner", "group promote", "group demote", "group remove", "a replica is replaced",
 		"a node is added", "a node is drained", "a drain is refused", "a drained node is started again", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
-		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused",
+		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused", shortageTried,
 		groupSaved, groupRestored, restoreUncertain, clusterRestored,
 		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, memoryCreated, memoryLost,
 	}

@@ -34,6 +34,13 @@ func Disks() []world.Kind {
 		kind("unreadable snapshots", func(w *world.World) {
 			wrapKV(w, func(m *ledger.Machine, _ string) fsm.Machine { return unreadableSnapshots{m} })
 		}),
+		kind("unannounced shortage", func(w *world.World) { w.Computers[0].UseUpMemory() }),
+		kind("everything frees room", func(w *world.World) {
+			wrapKV(w, func(m *ledger.Machine, _ string) fsm.Machine { return fixedMark{m, true} })
+		}),
+		kind("nothing frees room", func(w *world.World) {
+			wrapKV(w, func(m *ledger.Machine, _ string) fsm.Machine { return fixedMark{m, false} })
+		}),
 		kind("forgotten restore", forgetRestore),
 		kind("recovery that fails", func(w *world.World) {
 			d := w.Drivers["raft"]
@@ -80,6 +87,13 @@ func (m oddDigest) Digest(ctx context.Context) ([]byte, error) {
 	}
 	return m.Machine.Digest(ctx)
 }
+
+type fixedMark struct {
+	*ledger.Machine
+	frees bool
+}
+
+func (m fixedMark) FreesRoom(context.Context, []byte) bool { return m.frees }
 
 type emptySnapshots struct {
 	*ledger.Machine

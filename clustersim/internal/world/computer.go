@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
@@ -26,9 +27,12 @@ type Computer struct {
 	Host  string // its address, which is also its name in the network
 	Disk  *Disk
 	Clock *Clock
+	// WasShort is set before a step takes the room of its memory or its disk.
+	WasShort atomic.Bool
 
 	w    *World
 	zone string
+	hogs atomic.Int32 // how many steps use up its memory
 
 	mu      sync.Mutex
 	enabled bool
