@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/agent"
 	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/memlimit"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/spf13/cobra"
 )
@@ -159,6 +160,7 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	if err := problems.Err(); err != nil {
 		return fmt.Errorf("the configuration is invalid:\n%w", err)
 	}
+	memlimit.TellRuntime()
 	a, err := agent.Start(cmd.Context(), agent.Options{
 		Config: c, Warnings: problems, Program: thisProgram(), Log: io.err, ForceNew: f.forceNew, Faults: faults,
 	})
