@@ -17,6 +17,9 @@ import (
 // busy neighbours. Its leader proposes for turnLength, waits until all is committed, and then pauses as
 // long as that took. Meanwhile its commands wait, in their order.
 //
+// Heavy groups do not pause for each other. But they keep equally little in flight, so that neither the
+// number of writers nor the engine decides their shares.
+//
 // Every replica sees what its group commits, so a leader knows its neighbours wherever they are led.
 // It does not know groups that have no replica on its node.
 const (
@@ -53,6 +56,8 @@ func NewNeighbours() *Neighbours {
 }
 
 func (n *Neighbours) now() time.Duration { return time.Since(n.since) }
+
+func (n *Neighbours) busyWithin() time.Duration { return busyWithin + 2*time.Duration(n.delay.Load()) }
 
 // load is how much a group has committed of late.
 type load struct {
@@ -106,6 +111,8 @@ type turns struct {
 	mu        sync.Mutex
 	load      load
 	noticed   time.Duration // a Neighbours.busyAt up to this time is this group's own, or has had its pause
+	heavyAt   time.Duration // what this group has last stored in Neighbours.heavyAt
+	rivalAt   time.Duration // the newest commit of another heavy group that this one has seen
 	inFlight  int           // proposals that the engine has, without an outcome
 	timedAt   time.Duration // when the proposal was made that measures Neighbours.delay
 	timedIn   int           // outcomes until that proposal's; 0 or less if none is measured
@@ -128,9 +135,12 @@ func (t *turns) committed(entries []engine.Entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.node.now()
-	busy := now-t.load.at < busyWithin+2*time.Duration(t.node.delay.Load())
+	busy := now-t.load.at < t.node.busyWithin()
 	if t.load = t.load.add(now, bytes); t.load.isHeavy(now) {
-		t.node.heavyAt.Store(int64(now))
+		if last := time.Duration(t.node.heavyAt.Swap(int64(now))); last != t.heavyAt {
+			t.rivalAt = last
+		}
+		t.heavyAt = now
 	} else if busy {
 		t.noticed = now
 		t.node.busyAt.Store(int64(now))
@@ -162,20 +172,36 @@ func (t *turns) resolved(n int) {
 	}
 }
 
-// owesPause reports whether the group is heavy and a neighbour is busy. The caller holds mu.
-func (t *turns) owesPause() bool {
-	busyAt := time.Duration(t.node.busyAt.Load())
-	if t.load.backlog <= heavyBytes || busyAt <= t.noticed {
-		return false
+// duty is what a group owes to its neighbours.
+type duty uint8
+
+const (
+	owesNothing duty = iota // the group is not heavy, or is alone
+	owesSteps               // a neighbour is heavy too
+	owesPauses              // a neighbour is busy and not heavy
+)
+
+// duty returns what the group owes now. The caller holds mu.
+func (t *turns) duty() duty {
+	if t.load.backlog <= heavyBytes {
+		return owesNothing // without a look at the clock
 	}
-	now := t.node.now()
-	return t.load.isHeavy(now) && now-busyAt < busyWithin
+	switch now, busyAt := t.node.now(), time.Duration(t.node.busyAt.Load()); {
+	case !t.load.isHeavy(now):
+		return owesNothing
+	case busyAt > t.noticed && now-busyAt < busyWithin:
+		return owesPauses
+	case now-t.rivalAt < t.node.busyWithin():
+		return owesSteps
+	}
+	return owesNothing
 }
 
 // propose does not block.
 func (t *turns) propose(batch []engine.Proposal) {
 	t.mu.Lock()
-	if !t.holding && !t.owesPause() {
+	owed := t.duty()
+	if !t.holding && owed == owesNothing {
 		t.proposed(len(batch))
 		t.mu.Unlock()
 		t.engine(batch)
@@ -191,7 +217,7 @@ func (t *turns) propose(batch []engine.Proposal) {
 	}
 	if !t.holding {
 		t.holding = true
-		go t.take(t.inFlight > 0)
+		go t.take(owed == owesPauses && t.inFlight > 0)
 	}
 }
 
@@ -202,8 +228,8 @@ func proposalBytes(batch []engine.Proposal) (n int) {
 	return n
 }
 
-// take takes turns until no proposal is held. If the engine has proposals already, they count as the
-// first turn.
+// take takes turns until no proposal is held. If "begun" is true, the proposals that the engine has
+// already count as the first turn.
 func (t *turns) take(begun bool) {
 	if begun {
 		t.endTurn(t.node.now())
@@ -216,38 +242,40 @@ func (t *turns) take(begun bool) {
 			t.mu.Unlock()
 			return
 		}
-		owed := t.owesPause()
+		owed := t.duty()
 		t.mu.Unlock()
-		if !owed {
+		if owed == owesNothing {
 			t.pass(math.MaxInt)
 			continue
 		}
 		for t.node.now()-began < turnLength {
-			n := t.pass(stepBytes)
+			n, bytes := t.pass(stepBytes)
 			if n == 0 {
 				break
 			}
-			t.awaitOutcomes((stepsInFlight-1)*n, began)
+			t.awaitOutcomes((stepsInFlight-1)*max(n, n*stepBytes/bytes), began) // by their number, if the others are like these
 		}
-		t.endTurn(began)
+		if owed == owesPauses {
+			t.endTurn(began)
+		}
 	}
 }
 
-// pass gives held proposals to the engine until they reach the given bytes, and returns their number.
-func (t *turns) pass(bytes int) (n int) {
+// pass gives held proposals to the engine until they have the wanted bytes. It returns their number and size.
+func (t *turns) pass(wanted int) (n, bytes int) {
 	t.mu.Lock()
-	for ; n < len(t.held) && bytes > 0; n++ {
-		bytes -= len(t.held[n].Data)
+	for ; n < len(t.held) && bytes < wanted; n++ {
+		bytes += len(t.held[n].Data)
 	}
 	batch := slices.Clone(t.held[:n])
 	t.held = slices.Delete(t.held, 0, n)
-	t.heldBytes -= proposalBytes(batch)
+	t.heldBytes -= bytes
 	t.proposed(n)
 	t.mu.Unlock()
 	if n > 0 {
 		t.engine(batch)
 	}
-	return n
+	return n, bytes
 }
 
 // awaitOutcomes waits until the engine has at most n proposals, or the turn has lasted turnMax.

@@ -134,7 +134,7 @@ func TestShares(t *testing.T) {
 		"one heavy writer":    {[]simulatedWriters{quiet, {1, 1 << 20, 0}}, []int64{40, 45}},
 		"a write a second":    {[]simulatedWriters{{1, 100, time.Second}, heavy}, []int64{80, 99}},
 		"a long queue":        {[]simulatedWriters{quiet, {120, 1 << 20, 0}}, []int64{33, 45}},
-		"two heavy":           {[]simulatedWriters{heavy, heavy}, []int64{45, 45}},
+		"two heavy":           {[]simulatedWriters{heavy, {8, 1 << 20, 0}}, []int64{45, 45}},
 		"quiet and two heavy": {[]simulatedWriters{quiet, heavy, heavy}, []int64{28, 28, 28}},
 	} {
 		for i, got := range commitsOf(t, c.groups...) {
@@ -169,7 +169,7 @@ func heavyBesideFollower(t *testing.T) *rig {
 	heavy.g.ProposeAsync(context.Background(), sizedCommands(1, 0), func(int, service.Receipt, error) {})
 	for range 2 {
 		time.Sleep(time.Millisecond)
-		follower.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: appendEntry(nil, 0, 0, 0, &service.Command{Data: num(0)})})
+		follower.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: appendEntry(nil, 0, 0, 0, &service.Command{Data: num(0)}, false)})
 	}
 	return heavy
 }
