@@ -79,6 +79,9 @@ func (s *auditSpace) expire(now time.Time) {
 // load charges the records of a file, so that a restart gives nobody a new share. What cannot be read
 // is charged to nobody.
 func (s *auditSpace) load(file string) {
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { // reading a pipe would never end
+		return
+	}
 	f, err := os.Open(file)
 	if err != nil {
 		return
