@@ -10,7 +10,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/storage/journal"
 )
 
 // room is the part of a node that knows which nodes are short of memory or disk. It measures this
@@ -129,9 +128,7 @@ type diskGauge struct {
 
 func (g *diskGauge) measure() {
 	began := time.Now()
-	if g.read(); g.now.Left() < 0 && journal.RemoveOldFiles(g.dir.fs) {
-		g.read()
-	}
+	g.read()
 	g.took = min(time.Since(began), time.Second)
 }
 

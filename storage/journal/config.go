@@ -44,6 +44,7 @@ type Config struct {
 	IdleAfter    time.Duration // time from the last write until a mark is written at the end of the log; 0: 50 ms
 	CloseWait    time.Duration // how long Close waits for storage that hangs; 0: 10 s
 	Logger       *slog.Logger
+	Short        func() bool // true while the disk is short: no old files are kept for reuse then; may be nil
 
 	Durable      func(vsr.Ticket)           // this write and all before it are durable
 	SealFailed   func(vsr.Ticket)           // the received snapshot is incomplete or damaged; called before Durable

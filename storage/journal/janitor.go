@@ -46,6 +46,9 @@ func (j *Journal) janitor() {
 		if !j.prepare() {
 			retry.Reset(retryRoom)
 		}
+		if j.c.Short != nil && j.c.Short() {
+			j.limitOldFiles(0)
+		}
 		fill.start(j)
 		j.mu.Lock()
 		if len(j.oldFiles) > 0 {

@@ -85,14 +85,11 @@ func (j *Journal) register(open bool) {
 // this process that use the same Config.FS as j. It returns whether there were any such files. Call
 // it if the disk has no room for a file that does not belong to a journal: the next attempt may then
 // succeed. For their own files, journals call MakeRoom themselves.
-func (j *Journal) MakeRoom() bool { return RemoveOldFiles(j.c.FS) }
-
-// RemoveOldFiles is [Journal.MakeRoom] for a caller that has no journal.
-func RemoveOldFiles(fsys FS) bool {
+func (j *Journal) MakeRoom() bool {
 	var same []*Journal
 	opened.Lock()
 	for other := range opened.journals {
-		if other.c.FS == fsys {
+		if other.c.FS == j.c.FS {
 			same = append(same, other)
 		}
 	}
