@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -71,6 +72,16 @@ func (s sender) replicaFor(group string, r service.ReplicaStatus) service.Replic
 		}
 	}
 	return r
+}
+
+// errorFor returns an error about a group as the sender may see it.
+func (s sender) errorFor(group string, err error) error {
+	if err == nil || engine.AsError(err).Code != engine.CodeMachineDown || s.mayReadAll(group) {
+		return err
+	}
+	e := *engine.AsError(err)
+	e.Message = engine.ErrMachineDown.Message
+	return &e
 }
 
 // withoutTexts returns a machine's status without the texts that the machine has written.

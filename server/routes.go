@@ -188,7 +188,7 @@ func (s *Server) serveAs(w *statusWriter, r *http.Request, rt *route, v vars, wh
 	if err := t.begin(ctx, weightOf(rt.path, rt.need)); err != nil {
 		return err
 	}
-	return rt.serve(w, &request{Request: r.WithContext(t.in(ctx)), vars: v, query: q, who: who, out: w.stallWriter})
+	return who.errorFor(v.group, rt.serve(w, &request{Request: r.WithContext(t.in(ctx)), vars: v, query: q, who: who, out: w.stallWriter}))
 }
 
 func (rt *route) parse(raw string) (url.Values, error) {

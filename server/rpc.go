@@ -200,7 +200,7 @@ func (p *rpc) WaitIndex(ctx context.Context, m *pb.WaitIndexRequest) (*pb.WaitIn
 	defer cancel()
 	now, err := p.s.follow.WaitAfter(ctx, m.Group, after)
 	if err != nil {
-		return nil, toConnect(err)
+		return nil, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 	}
 	return &pb.WaitIndexResponse{Number: now.Number, History: now.History[:]}, nil
 }
