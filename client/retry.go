@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // try is the state of one call and its retries.
@@ -340,6 +341,11 @@ func onFirstNode[Req, Res any](ctx context.Context, c *Client, readOnly bool, re
 
 func unaryWith[Req, Res any](ctx context.Context, c *Client, t *try, req *Req,
 	call func(pb.DiarchyClient, context.Context, *Req) (*Res, error)) (*Res, error) {
+	if m, ok := any(req).(proto.Message); ok {
+		if _, err := proto.Marshal(m); err != nil { // later, this would look like a lost answer
+			return nil, &Error{Code: pb.CodeInvalid, Message: "a name or another text in the request is not UTF-8", cause: err}
+		}
+	}
 	for {
 		n, _, e := t.pick(c)
 		if e != nil {

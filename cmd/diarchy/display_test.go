@@ -58,11 +58,15 @@ func TestKeysAndValuesStayTheirBytes(t *testing.T) {
 		"list --limit 1":                          `--after $'bin\xfe'`,
 		"list Ymlu --limit 1 --key-base64":        "--after Ymlu/g==",
 		"list --key-base64 --after Ymlu/g== Ymlu": "REVISION\n\"bin\\xff\"",
-		"get --key-base64 bin!":                   "is not base64",
+		"get bin\xff --token-file " + write(t, t.TempDir()+"/none", "# later"): "none has no token",
+		"get --key-base64 bin!": "is not base64",
 	} {
 		if out, _ := kv("", strings.Fields(line)...); !strings.Contains(out, want) {
 			t.Errorf("%q: %q, expected %q", line, out, want)
 		}
+	}
+	if out, _ := diarchy(t, "group", "status", "M\xfcller", "-o", "json"); !strings.Contains(out, "is not UTF-8") || !strings.Contains(out, `"happened": "no"`) {
+		t.Errorf("a name that is not UTF-8: %s", out)
 	}
 	if fields := withValue([]byte("\"\xfe\""), map[string]any{}); fields["json"] != nil {
 		t.Errorf("an answer that is not UTF-8 counts as JSON: %q", fields)

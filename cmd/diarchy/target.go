@@ -120,6 +120,9 @@ func tokenOf(cmd *cobra.Command) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read the token: %w", err)
 	}
+	if token == "" { // no error, because the node may need none
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no token: it is empty, or has only comments\n", file)
+	}
 	return token, nil
 }
 

@@ -168,3 +168,15 @@ func TestNameDefaultsToTheMachines(t *testing.T) {
 		}
 	}
 }
+
+func TestBrokenJSONNamesOnlyTheCause(t *testing.T) {
+	if _, ps := Parse("n.json", []byte("{\n\"name\": \"n1\",\n}")); len(ps) != 1 || !strings.Contains(ps[0].Message, "Trailing comma") {
+		t.Error(ps)
+	}
+}
+
+func TestListsInVariablesMayHaveSpaces(t *testing.T) {
+	if c, _ := Load(Sources{Environ: []string{"DIARCHY_GOSSIP_JOIN=a:1, b:2"}}); strings.Join(c.Gossip.Join, "|") != "a:1|b:2" {
+		t.Errorf("%q", c.Gossip.Join)
+	}
+}

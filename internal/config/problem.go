@@ -94,6 +94,9 @@ func (ps *Problems) warn(at Place, format string, args ...any) {
 // argument, a list of the valid names.
 func (ps *Problems) addDiags(diags hcl.Diagnostics, expected string) {
 	for _, d := range diags {
+		if len(diags) > 1 && d.Summary == "Root value must be object" {
+			continue // the parser of JSON adds this to the real cause
+		}
 		p := Problem{Warning: d.Severity == hcl.DiagWarning, Message: d.Summary}
 		if d.Subject != nil {
 			p.At = placeOf(*d.Subject)

@@ -73,6 +73,7 @@ func TestWhatIsHidden(t *testing.T) {
 
 		"-----BEGIN PRIVATE KEY-----\naaaaaaaaaaaaaaaa\nbbb=\n-----END": "-----BEGIN PRIVATE KEY-----\n*\n*\n-----END",
 
+		"/tmp/tmp.YVAXucVKJV/o5/1-gossip.key":                 "",
 		"plugin:orders@1.3.0":                                 "",
 		"https://n1:7960,https://n2:7960":                     "",
 		"/tmp/TestValidateFindsWhatStopsAnAgent1234567890/n1": "",

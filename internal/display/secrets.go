@@ -91,6 +91,10 @@ func mixedCase(w string, n int) bool {
 // looksRandom recognises most random words in base64, such as the secret keys of S3. They change
 // between capitals, small letters and other characters at three places of five, names at far fewer.
 func looksRandom(w string) bool {
+	isBase64 := !strings.ContainsAny(strings.TrimLeft(w, "-"), "-_") && (len(w)%4 == 0 || strings.HasSuffix(w, "="))
+	if strings.Contains(w, "/") && (w[0] == '/' || !isBase64) {
+		return false // a path, which may well have a random part
+	}
 	changes := 0
 	for i := 1; i < len(w); i++ {
 		a, b := rune(w[i-1]), rune(w[i])
