@@ -49,7 +49,7 @@ func parseQuota(text string) (int64, error) {
 	}
 	bytes, err := config.ParseSize(text)
 	if err != nil || bytes <= 0 {
-		return 0, usagef("%q is no quota: expected a size above 0, such as 512MiB or 2GiB, or none", text)
+		return 0, usagef("%q is no quota: expected a whole number above 0 with a unit, such as 512MiB or 2GiB, or none", text)
 	}
 	return bytes, nil
 }

@@ -29,8 +29,8 @@ type Operator struct {
 	cameBack   time.Time  // when Mend has last found all well
 	restarting sync.Mutex // the manual restarts one node at a time
 
-	quotas         sync.Mutex // one quota is changed at a time
-	quotaUncertain bool       // a change of a quota has failed, and may yet happen; the mutex "quotas" guards it
+	quotas       sync.Mutex // one quota is changed at a time
+	quotaChanged []string   // the groups for which that was tried; the mutex "quotas" guards it
 
 	mu         sync.Mutex
 	unfinished []command

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -46,8 +47,9 @@ func (o *Operator) changeQuota(ctx context.Context, r *rand.Rand) {
 	}
 	defer o.quotas.Unlock()
 	group := plan.OneOf(r, l.Groups()...)
-	if err := o.run(ctx, r, setQuota(group, quota)); err != nil {
-		o.quotaUncertain = o.quotaUncertain || client.HappenedOf(err) != client.No
+	isFirst := !slices.Contains(o.quotaChanged, group)
+	o.quotaChanged = append(o.quotaChanged, group)
+	if o.run(ctx, r, setQuota(group, quota)) != nil {
 		return
 	}
 	o.w.Count(quotaSet)
@@ -55,8 +57,9 @@ func (o *Operator) changeQuota(ctx context.Context, r *rand.Rand) {
 	defer cl.Close()
 	probe := kv.Delete(fmt.Sprint("operator ", r.Uint64()))
 	_, _ = cl.Group(group).ProposeWithoutSession(ctx, probe)
-	// A new group of this name has its own quota, and a restore may bring the backup's.
-	if o.quotaUncertain || l.Expected(group, ledger.Destroy) || l.Expected(group, ledger.Restore) {
+	// A try of an earlier change may arrive late, a new group of this name has its own quota, and a
+	// restore may bring the backup's.
+	if !isFirst || l.Expected(group, ledger.Destroy) || l.Expected(group, ledger.Restore) {
 		return
 	}
 	for _, e := range l.Executions(probe) {
