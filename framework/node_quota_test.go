@@ -1,6 +1,8 @@
 package framework_test
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -46,5 +48,41 @@ func TestQuotaNeedsItsLevel(t *testing.T) {
 		if set := n.SetQuota(r.ctx(15*time.Second), "notes", 0); !errors.Is(created, ErrUnsupported) || !errors.Is(set, ErrUnsupported) {
 			t.Errorf("create: %v; set: %v", created, set)
 		}
+	})
+}
+
+// laterQuotas is an engine that gives each removal of a quota the QuotaAt 127, which the catalogue has not
+// reached.
+type laterQuotas struct{ Engine }
+
+func (e laterQuotas) Propose(batch []Proposal) {
+	const header, controlQuota = 25, 16
+	batch = slices.Clone(batch)
+	for i, p := range batch {
+		if len(p.Data) == header+3 && bytes.HasPrefix(p.Data[header:], []byte{controlQuota, 0}) {
+			batch[i].Data = append(bytes.Clone(p.Data[:header+2]), 127)
+		}
+	}
+	e.Engine.Propose(batch)
+}
+
+// TestCatalogueLearnsOfALaterQuota: a recovery of the system group can lose a change that a group has.
+func TestCatalogueLearnsOfALaterQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		driver := newSharedWorld().driver()
+		open := driver.New
+		driver.New = func(ctx context.Context, c EngineConfig) (Engine, error) {
+			e, err := open(ctx, c)
+			return laterQuotas{e}, err
+		}
+		r := newRig(t, driver)
+		n := r.form(3)[0]
+		r.atLevel(level.Max, n)
+		r.create(n, "notes", 3)
+		r.must(n.SetQuota(r.ctx(15*time.Second), "notes", 0))
+		r.eventually("the catalogue has the group's change", func() bool {
+			s, err := n.GroupStatus(r.ctx(5*time.Second), "notes")
+			return err == nil && s.QuotaAt == 127
+		})
 	})
 }
