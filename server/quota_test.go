@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/raftengine"
@@ -29,24 +30,24 @@ func TestQuota(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		spec := service.GroupSpec{Name: "orders", Quota: 10_000}
+		spec := service.GroupSpec{Name: "orders", Nodes: []engine.NodeID{"n1", "n2"}, Quota: 10_000}
 		must(nodes[0].Node.Ensure(ctx, spec))
 		cl, err := client.New(client.Config{Addresses: []string{nodes[1].Info.ClientAddr}, Dial: c.Dial})
 		must(nil, err)
 		defer cl.Close()
 		g, value := cl.Group("orders"), make([]byte, 4399) // an item of 4,500 bytes
-		expectFull := func(key string) {
+		expectFull := func() {
 			t.Helper()
-			if _, err := g.KV().Put(ctx, key, value, 0); !errors.Is(err, client.ErrOverQuota) || !errors.Is(err, client.ErrRefused) || client.ExitCode(err) != 1 {
-				t.Fatalf("put %s: %v", key, err)
+			if _, err := g.KV().Put(ctx, "refused", value, 0); !errors.Is(err, client.ErrOverQuota) || !errors.Is(err, client.ErrRefused) || client.ExitCode(err) != 1 {
+				t.Fatalf("put: %v", err)
 			}
 		}
 		must(g.KV().Put(ctx, "a", value, 0))
 		must(g.KV().Put(ctx, "b", value, 0))
-		expectFull("c")
+		expectFull()
 
 		p := &port{t: t, http: c.HTTP, base: "http://" + nodes[2].Info.ClientAddr}
-		r := p.do("PUT", "/v1/groups/orders/kv/c", string(value))
+		r := p.do("PUT", "/v1/groups/orders/kv/refused", string(value))
 		if p.want(r, http.StatusInsufficientStorage, pb.CodeOverQuota); !strings.Contains(r.body, "nothing was changed") {
 			t.Errorf("the error is %s", r.body)
 		}
@@ -60,14 +61,16 @@ func TestQuota(t *testing.T) {
 
 		must(g.KV().Delete(ctx, "a"))
 		must(g.KV().Put(ctx, "c", value, 0))
-		expectFull("d")
+		expectFull()
 		must(nil, g.SetQuota(ctx, 14_000))
 		must(g.KV().Put(ctx, "d", value, 0))
-		expectFull("e")
+		expectFull()
 		must(nodes[2].Node.Ensure(ctx, spec)) // the configuration still has the first quota
-		expectFull("e")
+		expectFull()
 		must(nil, g.SetQuota(ctx, 0))
 		must(g.KV().Put(ctx, "e", value, 0))
+		// A new replica replays the log, and must refuse the same commands.
+		must(nil, g.ChangeMembership(ctx, pb.ChangeOp_CHANGE_OP_ADD_LEARNER, "n3", 0, false))
 		eventually.True(t, "all replicas have the same usage", func() bool {
 			s, err := nodes[0].Node.GroupStatus(ctx, "orders")
 			return err == nil && len(s.Replicas) == 3 && !slices.ContainsFunc(s.Replicas, func(r service.ReplicaStatus) bool {
