@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// This file keeps new replicas from nodes that lack the file descriptors for them.
+// This file keeps new replicas from nodes that lack the file descriptors or the memory for them.
 // docs/installing.md has the measurements.
 
 // filesOf is how many descriptors an idle replica needs at most: the files of its log, a connection
@@ -33,6 +33,11 @@ func filesReserve(limit int) int { return max(64, limit/4) }
 
 // hasRoom returns nil if a node can take one more replica of a group, or reports no limit.
 func hasRoom(info service.NodeInfo, g service.GroupSpec) error {
+	for _, r := range info.Short {
+		if r.Resource == service.Memory { // a replica there would stop the group's writes
+			return engine.ErrNoRoom.Because("group %q gets no new replica where %s", g.Name, health.DescribeShortage(info.Name, r))
+		}
+	}
 	f := info.Files
 	if f.Limit == 0 || f.Used+filesOf(g)+filesReserve(f.Limit) <= f.Limit {
 		return nil

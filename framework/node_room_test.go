@@ -110,6 +110,9 @@ func TestShortageOfMemory(t *testing.T) {
 			if err := errors.Join(read, create, n.OpenSession(ctx, "kv", service.SessionID{1}, service.SessionOptions{}), c.propose(kv.Delete("probe"))); err != nil {
 				t.Errorf("in a shortage: %v", err)
 			}
+			if _, err := n.CreateGroup(ctx, service.GroupSpec{Name: "everywhere", Machine: "builtin:kv", Replicas: 3}); !errors.Is(err, engine.ErrNoRoom) {
+				t.Errorf("a new replica on the node that is short: %v", err)
+			}
 			c.short[i].Store(false)
 			c.awaitPut(nil)
 		}

@@ -1,0 +1,35 @@
+package replica
+
+import (
+	"testing"
+
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+)
+
+func TestScreeningIsBounded(t *testing.T) {
+	batch := []service.Command{{Data: make([]byte, 10)}}
+	for _, limits := range []QueueLimits{{Proposals: 1, ProposalBytes: 100}, {Proposals: 100, ProposalBytes: 19}} {
+		var s screening
+		_, leave := s.enter(batch, limits)
+		if _, second := s.enter(batch, limits); second != nil {
+			t.Errorf("%+v: a second batch waits", limits)
+		}
+		leave()
+		if _, next := s.enter(batch, limits); next == nil {
+			t.Errorf("%+v: the queue stays full", limits)
+		}
+	}
+}
+
+func TestTailShrinksInAShortageOfMemory(t *testing.T) {
+	g := &Group{a: &shared{tail: newTail(1 << 20)}}
+	g.cfg.Queues.TailBytes = 1 << 20
+	g.cfg.Shortages = func() []service.Shortage { return []service.Shortage{{Room: service.Room{Resource: service.Memory}}} }
+	for i := range uint64(8) {
+		g.a.tail.add([]fsm.Entry{{Index: i + 1, Data: make([]byte, 100<<10)}})
+	}
+	if g.GiveUpRoom(t.Context()); g.a.tail.bytes == 0 || g.a.tail.bytes > 128<<10 {
+		t.Errorf("the tail has %d bytes", g.a.tail.bytes)
+	}
+}
