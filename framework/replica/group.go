@@ -218,6 +218,7 @@ func (g *Group) relayChanges(ctx context.Context) {
 		c := g.consensus.changed()
 		s := g.consensus.status()
 		g.leaders.observe(&s, time.Now())
+		g.consensus.turns.setLeads(s.Role == engine.RoleLeader)
 		g.changes.Raise()
 		select {
 		case <-c:

@@ -106,7 +106,7 @@ type turns struct {
 	node    *Neighbours
 	pending *pending
 	engine  func([]engine.Proposal)
-	settled chan struct{} // capacity 1; gets a value when inFlight falls while "holding" is true
+	settled chan struct{} // capacity 1; wakes the method "take" when inFlight or "follows" changes
 
 	mu        sync.Mutex
 	load      load
@@ -116,6 +116,7 @@ type turns struct {
 	inFlight  int           // proposals that the engine has, without an outcome
 	timedAt   time.Duration // when the proposal was made that measures Neighbours.delay
 	timedIn   int           // outcomes until that proposal's; 0 or less if none is measured
+	follows   bool          // the replica does not lead
 	holding   bool
 	held      []engine.Proposal
 	heldBytes int
@@ -164,7 +165,22 @@ func (t *turns) resolved(n int) {
 			t.node.delay.Store(int64(t.node.now() - t.timedAt))
 		}
 	}
-	if t.inFlight -= n; t.holding {
+	t.inFlight -= n
+	t.wake()
+}
+
+// setLeads records whether the replica leads. If it does not, the engine refuses the held proposals at
+// once. Otherwise the later commands of their streams would reach the next leader long before them.
+func (t *turns) setLeads(leads bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.follows = !leads
+	t.wake()
+}
+
+// wake must be called with mu held.
+func (t *turns) wake() {
+	if t.holding {
 		select {
 		case t.settled <- struct{}{}:
 		default:
@@ -176,14 +192,14 @@ func (t *turns) resolved(n int) {
 type duty uint8
 
 const (
-	owesNothing duty = iota // the group is not heavy, or is alone
+	owesNothing duty = iota // the group is not heavy, is alone, or is led elsewhere
 	owesSteps               // a neighbour is heavy too
 	owesPauses              // a neighbour is busy and not heavy
 )
 
 // duty returns what the group owes now. The caller holds mu.
 func (t *turns) duty() duty {
-	if t.load.backlog <= heavyBytes {
+	if t.follows || t.load.backlog <= heavyBytes {
 		return owesNothing // without a look at the clock
 	}
 	switch now, busyAt := t.node.now(), time.Duration(t.node.busyAt.Load()); {
@@ -278,13 +294,14 @@ func (t *turns) pass(wanted int) (n, bytes int) {
 	return n, bytes
 }
 
-// awaitOutcomes waits until the engine has at most n proposals, or the turn has lasted turnMax.
+// awaitOutcomes waits until the engine has at most n proposals, the turn has lasted turnMax, or the replica
+// does not lead.
 func (t *turns) awaitOutcomes(n int, began time.Duration) {
 	timeout := time.NewTimer(began + turnMax - t.node.now())
 	defer timeout.Stop()
 	for {
 		t.mu.Lock()
-		few := t.inFlight <= n
+		few := t.inFlight <= n || t.follows
 		t.mu.Unlock()
 		if few {
 			return
@@ -307,12 +324,19 @@ func (t *turns) endTurn(began time.Duration) {
 	t.noticed = ended
 	t.mu.Unlock()
 	p := pause{turn: min(ended-began, pauseMax), began: ended, at: ended}
-	for over := false; !over; {
+	for over := false; !over && !t.isFollowing(); {
 		select {
 		case <-time.After(p.turn / pauseSteps):
+		case <-t.settled:
 		case <-t.ctx.Done():
 			return
 		}
 		p, over = p.advance(t.node.now(), time.Duration(t.node.busyAt.Load()), time.Duration(t.node.heavyAt.Load()))
 	}
+}
+
+func (t *turns) isFollowing() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.follows
 }

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -195,6 +196,24 @@ func TestHeavyLeaderHoldsCommandsBack(t *testing.T) {
 		r.engine.Release()
 		if err := <-answered; err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestFormerLeaderHoldsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := heavyBesideFollower(t)
+		defer r.engine.Release()
+		var refused []int
+		r.g.ProposeAsync(context.Background(), sizedCommands(3, 0), func(i int, _ service.Receipt, err error) {
+			if errors.Is(err, engine.ErrNotLeader) {
+				refused = append(refused, i)
+			}
+		})
+		synctest.Wait()
+		r.engine.Lead(false)
+		if synctest.Wait(); !slices.Equal(refused, []int{0, 1, 2}) {
+			t.Errorf("refused: %v", refused)
 		}
 	})
 }
