@@ -67,12 +67,18 @@ type outcome struct {
 	time      time.Time
 	age       time.Duration
 	size      int // size of the request; subtracted from batches.bytes after the answer
-	// The answer is within the room of its part, or else has a lease of its own, or has no bytes.
+	// The answer is within the room of its part, or else has a lease of its own, or keeps that of its message.
+	message *message
 	part    *part
 	surplus *budget.Lease
 }
 
-func (o *outcome) bytes() int { return len(o.value) + len(o.refusal) }
+func (o *outcome) bytes() int {
+	if o.err != nil {
+		return len(engine.AsError(o.err).Message)
+	}
+	return len(o.value) + len(o.refusal)
+}
 
 // outcomes is a list of answers. All streams share the memory of these lists, so that idle streams
 // keep none.
@@ -153,6 +159,9 @@ func (o *outcome) forget() {
 		p.unsent--
 		p.releaseIfOver()
 	}
+	if o.message != nil {
+		o.message.end()
+	}
 	o.surplus.Release()
 	*o = outcome{}
 }
@@ -188,7 +197,11 @@ func (b *batches) hasRoom() bool {
 // false if ctx ends first.
 func (b *batches) await(ctx context.Context, holds func() bool) bool {
 	for !holds() {
-		if !waitFor(ctx, b.room, b.ping, nil) {
+		select {
+		case <-b.room:
+		case <-time.After(pingEvery):
+			b.ping()
+		case <-ctx.Done():
 			return false
 		}
 	}
@@ -203,10 +216,10 @@ func (b *batches) send(failed <-chan error) error {
 		select {
 		case <-b.wake:
 		case err := <-failed:
-			if !errors.Is(err, io.EOF) {
+			if _, refused := errors.AsType[*engine.Error](err); !refused && !errors.Is(err, io.EOF) {
 				return err // the connection is broken: nobody reads answers
 			}
-			end, failed = io.EOF, nil
+			end, failed = err, nil
 		case <-stop:
 			end, stop = errStopping, nil
 		case <-changed:

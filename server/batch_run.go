@@ -21,12 +21,16 @@ const (
 	// probeWait. Otherwise its first burst of long results would have to fit into the spare pool.
 	probeCalls = 8
 	probeWait  = 100 * time.Millisecond
+	// stalledAfter is how long a group that answers nothing may keep a stream's other groups waiting.
+	stalledAfter = time.Second
 )
+
+var errStalled = engine.ErrBusy.Because("the group has not answered the earlier calls, and they use up its part of this node's budget; nothing was done")
 
 // message holds the room of a message's bytes until all its calls are answered.
 type message struct {
 	room *budget.Lease
-	open int // under batches.mu: runs with calls that are not answered, plus 1 until all have begun
+	open int // under batches.mu: runs with calls that are not answered, unsent answers that have no other room, and 1 until all have begun
 }
 
 // end is called under batches.mu.
@@ -143,6 +147,9 @@ func (b *batches) takeRun(from *message, m *pb.Run, deadline time.Time) {
 // check checks the sender's rights to the run's group. If the result "limited" is true, each
 // command or query must also pass checkKeys.
 func (r *run) check(p permission) (limited bool, err error) {
+	if err := checkGroupName(r.group); err != nil {
+		return false, err
+	}
 	if limited, err = r.b.who.check(need{p, keyData}, r.group); err != nil {
 		return false, err
 	}
@@ -231,7 +238,12 @@ func (r *run) probe(kind callKind, n int) int {
 func (r *run) startPart(kind callKind, index []int, most int, sure bool) (n, each int) {
 	b := r.b
 	room, n := b.tab.askForAnswers(r.group, kind, most, sure)
-	err := b.tab.await(r.ctx, room)
+	err := b.tab.await(r.ctx, room, func() error {
+		if room.Stalled(stalledAfter) {
+			return errStalled
+		}
+		return b.checkOpen()
+	})
 	if err == nil && room.Ready() != nil {
 		err = b.checkOpen()
 	}
@@ -278,8 +290,12 @@ func (r *run) finishLocked(i int, o outcome) (last bool) {
 		return false
 	}
 	c.answered = true
-	if c.part != nil && o.err == nil {
-		b.findRoom(c.part, &o)
+	if p := c.part; p != nil && (o.err == nil || p.kind == readCall) { // the error of a read may have a machine's text
+		b.findRoom(p, &o)
+	}
+	if o.part == nil && o.surplus == nil {
+		o.message = r.message
+		o.message.open++
 	}
 	b.leavePart(c)
 	o.id, o.size = c.id, c.size
@@ -303,8 +319,10 @@ func (r *run) finishLocked(i int, o outcome) (last bool) {
 // replaces the answer by an error. The caller holds b.mu.
 func (b *batches) findRoom(p *part, o *outcome) {
 	n := o.bytes()
-	p.results++
-	p.resultBytes += n
+	if o.err == nil {
+		p.results++
+		p.resultBytes += n
+	}
 	if p.used+n <= p.amount {
 		p.used += n
 		p.unsent++

@@ -69,6 +69,8 @@ type connection struct {
 	expected [callKinds]atomic.Int64
 	// bodyWaits is true while the body of one of its requests waits for room.
 	bodyWaits atomic.Bool
+	// refusals counts the requests that tab.begin is refusing.
+	refusals atomic.Int32
 }
 
 var connections atomic.Uint64
@@ -91,13 +93,16 @@ func connectionOf(ctx context.Context) *connection {
 }
 
 // ownerOf returns who shares the limits of the budget with a request's sender: those with the same
-// token, or without tokens, those on the same host.
+// token, or with none. If the node has no tokens, it is those on the same host.
 func (s *Server) ownerOf(r *http.Request, who sender) string {
-	if who.caller != nil && !s.callers.open {
-		return who.name
+	switch {
+	case s.callers.open:
+		host, _, _ := net.SplitHostPort(r.RemoteAddr)
+		return host
+	case who.caller == nil:
+		return ""
 	}
-	host, _, _ := net.SplitHostPort(r.RemoteAddr)
-	return "at " + host
+	return who.name
 }
 
 // A tab has the leases of one HTTP request or one stream.
@@ -142,18 +147,43 @@ func weightOf(path string, n need) int {
 	return 0
 }
 
-// begin admits an HTTP request.
-func (t *tab) begin(ctx context.Context, weight int) error {
-	if t.open = t.s.pools.open.Try(t.holder(""), 1); t.open == nil { // a request that waited would be open too
-		return errTooMany
+// forwardedTailWeight is for the bytes that are on their way from the node with the replica.
+const forwardedTailWeight = 64
+
+// refusalsMax limits the refusals that wait to be sent on one connection.
+const refusalsMax = 16
+
+// begin admits an HTTP request, or answers it with a refusal. It cannot wait, because a request that waited
+// would be open too.
+func (t *tab) begin(w *statusWriter, r *http.Request, who sender, isRPC bool) bool {
+	if t.open = t.s.pools.open.Try(t.holder(""), 1); t.open != nil {
+		return true
 	}
+	t.s.refusals.note(who, r.RemoteAddr, "request", errTooMany)
+	defer t.conn.refusals.Add(-1)
+	if t.conn.refusals.Add(1) > refusalsMax {
+		panic(http.ErrAbortHandler) // resets the HTTP/2 stream, which does not wait for the client
+	}
+	if isRPC && t.s.rpcErr.IsSupported(r) {
+		_ = t.s.rpcErr.Write(w, r, toConnect(errTooMany))
+	} else {
+		writeError(w, errTooMany)
+	}
+	w.Flush()
+	return false
+}
+
+// weigh makes a request count for further open requests, in place of an earlier weight.
+func (t *tab) weigh(ctx context.Context, weight int) error {
 	if weight == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
 	defer cancel()
+	t.weight.Release()
+	weight = min(weight, t.s.pools.open.Size()/2)
 	t.weight = t.s.pools.open.Ask(t.holder(""), weight, weight)
-	return t.await(ctx, t.weight)
+	return t.await(ctx, t.weight, nil)
 }
 
 func (t *tab) close() {
@@ -170,39 +200,34 @@ func (t *tab) holder(group string) budget.Holder {
 // pingEvery is well below the silence after which the Go client gives a node up.
 const pingEvery = 100 * time.Millisecond
 
-// await waits until a lease is granted. After an error it is released.
-func (t *tab) await(ctx context.Context, l *budget.Lease) error {
+// await waits until a lease is granted. It asks the function "giveUp", if that is set, at once and then
+// now and then. After an error the lease is released.
+func (t *tab) await(ctx context.Context, l *budget.Lease, giveUp func() error) (err error) {
 	if l.Ready() == nil {
 		return nil
 	}
 	t.s.metrics.waits.Inc()
-	if !waitFor(ctx, l.Ready(), t.ping, t.s.stop) {
-		l.Release()
-		if t.s.isStopping() {
-			return errStopping
-		}
-		return errNoRoom
-	}
-	return nil
-}
-
-// waitFor waits for an event, and meanwhile calls ping if that is set. It returns false if ctx
-// ends first, or the channel "stop" is closed.
-func waitFor(ctx context.Context, event <-chan struct{}, ping func(), stop <-chan struct{}) bool {
 	var tick <-chan time.Time
-	if ping != nil {
+	if t.ping != nil {
 		tick = time.Tick(pingEvery)
 	}
 	for {
+		if giveUp != nil {
+			err = giveUp()
+		}
+		if err != nil {
+			l.Release()
+			return err
+		}
 		select {
-		case <-event:
-			return true
+		case <-l.Ready():
+			return nil
 		case <-tick:
-			ping()
+			t.ping()
 		case <-ctx.Done():
-			return false
-		case <-stop:
-			return false
+			err, giveUp = errNoRoom, nil
+		case <-t.s.stop:
+			err, giveUp = errStopping, nil
 		}
 	}
 }

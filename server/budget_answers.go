@@ -74,7 +74,7 @@ func resultDropped(command service.Token) error {
 func (t *tab) reserve(ctx context.Context, group string, kind callKind, sure bool) (int, error) {
 	t.forgetAnswer()
 	t.answer, _ = t.askForAnswers(group, kind, 1, sure)
-	err := t.await(ctx, t.answer)
+	err := t.await(ctx, t.answer, nil)
 	return t.answer.Amount(), err
 }
 

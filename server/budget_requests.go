@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -20,30 +22,34 @@ const (
 	inflationMax = 1032
 )
 
-// decodedBytes is the most that a message of n bytes counts once it is decoded.
+// decodedBytes is the most that a stream's message of n bytes counts once it is decoded.
 func decodedBytes(n int) int { return n + min(n/2, messageCallsMax)*callBytes }
 
-// admit waits for room for a request's next message or its body, in place of the previous one.
+// admit waits for room for a request's next message or its body, in place of the previous one. A message
+// counts for at most half of the pool, so that one alone cannot block all others.
 //
-// Of the requests that share an HTTP/2 connection, only one waits, besides streams. The unread bodies of
-// several would fill the connection's window, and so block those that have room.
+// Of the requests that share an HTTP/2 connection, only one waits. The unread bodies of several would
+// fill the connection's window, and so block those that have room.
 func (t *tab) admit(ctx context.Context, group string, bytes int) error {
 	t.request.Release()
 	if last := t.conn.group.Load(); group == "" && last != nil {
 		group = *last
 	}
-	t.request = t.s.pools.requests.Ask(t.holder(group), bytes, bytes)
-	if t.ping != nil || t.request.Ready() == nil {
-		return t.await(ctx, t.request)
+	bytes = min(bytes, t.s.pools.requests.Size()/2)
+	if t.request = t.s.pools.requests.Ask(t.holder(group), bytes, bytes); t.request.Ready() == nil {
+		return nil
 	}
 	if t.conn.bodyWaits.Swap(true) {
 		t.request.Release()
 		return errNoRoom
 	}
 	defer t.conn.bodyWaits.Store(false)
-	ctx, cancel := context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
-	defer cancel()
-	return t.await(ctx, t.request)
+	if t.ping == nil { // a stream has no timeout
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
+		defer cancel()
+	}
+	return t.await(ctx, t.request, nil)
 }
 
 // decoded gives back the room that the admitted message has not needed, now that its group is known.
@@ -106,9 +112,9 @@ type meteredBody struct {
 func (t *tab) meterRPC(out *stallWriter, r *http.Request) *meteredBody {
 	b := &meteredBody{ReadCloser: r.Body, ctx: r.Context(), tab: t, out: out, limit: t.s.messageBytesOf(r.URL.Path)}
 	if kind := strings.ToLower(r.Header.Get("Content-Type")); strings.HasPrefix(kind, "application/grpc") || strings.HasPrefix(kind, "application/connect") {
-		b.meterMessages()
+		b.meterMessages(r.URL.Path)
 	} else {
-		b.meterWhole(r, func(n int) int { return b.roomFor(n, r.Header.Get("Content-Encoding") != "") })
+		b.meterWhole(r, func(n int) int { return n + b.inflated(n, r.Header.Get("Content-Encoding") != "") })
 	}
 	return b
 }
@@ -135,28 +141,36 @@ func (b *meteredBody) meterWhole(r *http.Request, room func(n int) int) {
 }
 
 // meterMessages admits the messages of gRPC, gRPC-Web or a stream of the connect protocol one by one.
-func (b *meteredBody) meterMessages() {
+func (b *meteredBody) meterMessages(procedure string) {
 	var prefix [5]byte // flags and length
+	several, first := mayPause(procedure) || procedure == pb.DiarchyRestoreSnapshotProcedure, true
 	b.next = func() (int, int, error) {
 		if _, err := io.ReadFull(b.ReadCloser, prefix[:]); err != nil {
 			return 0, 0, err
 		}
-		b.head = prefix[:]
+		if !first && !several { // the reader would hold the first message while it reads this one
+			return 0, 0, toConnect(engine.ErrInvalid.Because("this method takes one message, and got several"))
+		}
+		b.head, first = prefix[:], false
 		n := int64(binary.BigEndian.Uint32(prefix[1:]))
 		if n > int64(b.limit) { // the reader discards it and ends the call
 			b.next = nil
 			return len(prefix), 0, nil
 		}
-		return len(prefix) + int(n), b.roomFor(int(n), prefix[0]&1 != 0), nil
+		room := int(n) + b.inflated(int(n), prefix[0]&1 != 0)
+		if procedure == pb.DiarchyStreamProcedure {
+			room = decodedBytes(room)
+		}
+		return len(prefix) + int(n), room, nil
 	}
 }
 
-// roomFor returns the room for a protobuf message.
-func (b *meteredBody) roomFor(n int, compressed bool) int {
-	if compressed {
-		return n + decodedBytes(int(min(int64(n)*inflationMax, int64(b.limit))))
+// inflated returns the most bytes that decompression makes of a message.
+func (b *meteredBody) inflated(n int, compressed bool) int {
+	if !compressed {
+		return 0
 	}
-	return decodedBytes(n)
+	return int(min(int64(n)*inflationMax, int64(b.limit)))
 }
 
 func (b *meteredBody) Read(p []byte) (n int, err error) {

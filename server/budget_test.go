@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"net/http"
@@ -53,7 +54,15 @@ func (w *wordy) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) erro
 	return nil
 }
 
-func (w *wordy) Query(_ context.Context, q fsm.Query) ([]byte, error) { return w.answer(q.Data), nil }
+// hangs is a query that is never answered.
+const hangs = "hangs"
+
+func (w *wordy) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
+	if string(q.Data) == hangs {
+		<-ctx.Done()
+	}
+	return w.answer(q.Data), ctx.Err()
+}
 
 func (w *wordy) answer(request []byte) []byte {
 	n, _ := strconv.Atoi(string(request[:min(len(request), 10)]))
@@ -275,27 +284,84 @@ func TestBodiesThatDoNotArriveLeaveRoom(t *testing.T) {
 				}()
 			}
 			time.Sleep(2 * time.Second)
-			if used := p.used()["requests"]; used < 0.25 || used > 0.75 {
+			if used := p.used()["requests"]; used < 0.2 || used > 0.8 {
 				t.Errorf("%s: %v of the room for requests is in use", path, used)
 			}
 			large := strings.Repeat(" ", 1<<20)
 			p.want(p.do("POST", "/v1/groups/g/query?timeout=1s", "1", asReader, octets), 200, "")
 			p.want(p.do("POST", "/v1/groups/g/query?timeout=1s", large, asAdmin, octets), 200, "")
-			if used := p.used()["requests"]; used < 0.25 {
+			if used := p.used()["requests"]; used < 0.2 {
 				t.Errorf("%s: the slow clients have gone already", path)
 			}
 		}) // and they are cut off although they still send
 	}
 }
 
+// announce sends the length of a message, and no more.
+func (p budgeted) announce(token string, length uint32) {
+	_, conn := p.stream(token)
+	if _, err := conn.Write(binary.LittleEndian.AppendUint32(nil, length)); err != nil {
+		p.t.Fatal(err)
+	}
+	synctest.Wait()
+}
+
+func TestMessageLongerThanThePoolLeavesRoom(t *testing.T) {
+	withBudget(t, false, func(t *testing.T, p budgeted) {
+		p.announce(asReader, 32<<20)
+		p.want(p.do("POST", "/v1/groups/g/propose?timeout=1s", strings.Repeat(" ", 1<<20), asAdmin, octets), 200, "")
+	})
+}
+
+func TestRefusalsThatAreNotReadKeepTheirRoom(t *testing.T) {
+	withBudget(t, false, func(t *testing.T, p budgeted) {
+		s, _ := p.stream(asReader)
+		m := calls(true, 10_000, 1)
+		m.Runs[0].Group = strings.Repeat("g", 100<<10)
+		send(t, s, m)
+		synctest.Wait()
+		if p.used()["requests"] == 0 {
+			t.Error("they count for nothing")
+		}
+		if f := collect(t, s, 10_000)[0].Failure; f.Code != pb.CodeNoSuchGroup || len(f.Message) > 200 {
+			t.Errorf("%.300v", f)
+		}
+	})
+}
+
+func TestGroupThatAnswersNothingDoesNotBlockItsStream(t *testing.T) {
+	withBudget(t, false, func(t *testing.T, p budgeted) {
+		s, _ := p.stream(asAdmin)
+		send(t, s, calls(false, 1, long))
+		collect(t, s, 1)
+		m := calls(false, 100, long)
+		for _, q := range m.Runs[0].Reads {
+			q.Data = []byte(hangs)
+		}
+		m.Runs = append(m.Runs, &pb.Run{Group: "other", Reads: []*pb.Read{{Id: 100}}})
+		send(t, s, m)
+		for answered := false; !answered; {
+			for id, o := range collect(t, s, 1) {
+				answered = answered || id == 100
+				if code := o.Failure.GetCode(); code != map[bool]string{false: pb.CodeBusy, true: pb.CodeNoSuchGroup}[id == 100] {
+					t.Fatalf("before the other group's answer: %v", o)
+				}
+			}
+		}
+	})
+}
+
+func TestMethodWithOneMessageRefusesASecond(t *testing.T) {
+	r := serve(t, nil).do("POST", pb.DiarchyVersionProcedure, "\x00\x00\x00\x00\x00\x00\x00\x00\x10\x00", "Content-Type: application/grpc-web")
+	if text := r.body + r.header.Get("Grpc-Message"); !strings.Contains(text, "takes one message") {
+		t.Error(text)
+	}
+}
+
 // The client would otherwise take the node for dead.
 func TestStreamThatWaitsForRoomIsNotSilent(t *testing.T) {
 	withBudget(t, false, func(t *testing.T, p budgeted) {
-		_, holder := p.stream(asReader)
-		if _, err := holder.Write([]byte{0, 0, 0x30, 0}); err != nil { // the length of a message of 3 MiB
-			t.Fatal(err)
-		}
-		synctest.Wait()
+		p.announce(asReader, 32<<20)
 		s, _ := p.stream(asReader)
 		m := calls(false, 1, 1)
 		m.Runs[0].Reads[0].Data = make([]byte, 1<<20)
@@ -322,7 +388,7 @@ func TestTailsThatAreNotReadShareTheBudget(t *testing.T) {
 			p.want(p.do("POST", "/v1/groups/g/propose", strings.Repeat(" ", 900<<10), asAdmin, octets), 200, "")
 		}
 		synctest.Wait()
-		if used := p.used()["answers"]; used < 0.5 || used > 0.75 {
+		if used := p.used()["answers"]; used < 0.5 || used > 0.85 {
 			t.Errorf("%v of the room for answers is in use", used)
 		}
 	})

@@ -65,7 +65,7 @@ func (c codec) Unmarshal(b []byte, m any) error {
 		}
 		fallthrough
 	case c.name == "proto":
-		return proto.Unmarshal(b, m.(proto.Message))
+		return proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, m.(proto.Message))
 	case stream && bytes.Count(b, []byte("{")) > 2*messageCallsMax: // a read may have a token, which is an object too
 		return errTooManyCalls
 	}

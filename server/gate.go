@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // gate is the interceptor that checks whether the sender of a gRPC call has the rights to the
@@ -20,6 +21,14 @@ type gate struct{ s *Server }
 func (g gate) check(ctx context.Context, procedure string, message any) error {
 	who, n := callInfoFrom(ctx).sender, procedures[procedure]
 	group := groupOf(message)
+	if err := checkGroupName(group); err != nil && procedure != pb.DiarchyCreateGroupProcedure {
+		return toConnect(err)
+	}
+	if m, ok := message.(proto.Message); ok && n.about == keyData {
+		tabOf(ctx).decoded(group, proto.Size(m))
+	} else if ok {
+		tabOf(ctx).request.Keep(proto.Size(m), "")
+	}
 	limited, err := who.check(n, group)
 	if limited {
 		m, _ := message.(interface{ GetData() []byte })

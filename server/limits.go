@@ -49,3 +49,11 @@ func (s *Server) tooLarge(what string, most int) error {
 	}
 	return engine.ErrTooLarge.Because("%s over this group's limit of %d (limits.command_bytes)", what, most)
 }
+
+// checkGroupName refuses a name that no group can have, before other errors repeat it.
+func checkGroupName(name string) error {
+	if len(name) > service.NameBytesMax {
+		return engine.ErrNoSuchGroup.Because("no such group: %s has %d bytes, and a name at most %d", quote(name), len(name), service.NameBytesMax)
+	}
+	return nil
+}

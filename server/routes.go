@@ -118,14 +118,14 @@ func (v *vars) set(name, value string) {
 }
 
 // serveRoute serves a plain HTTP request and returns its route, for the metrics.
-func (s *Server) serveRoute(w *statusWriter, r *http.Request) string {
+func (s *Server) serveRoute(w *statusWriter, r *http.Request, who sender) string {
 	rt, v, err := s.find(r)
 	name := "none"
 	if rt != nil {
 		name = rt.path
 	}
 	if err == nil {
-		err = s.serveFound(w, r, rt, v)
+		err = s.serveFound(w, r, rt, v, who)
 	}
 	if err == nil {
 		return name
@@ -149,10 +149,9 @@ func (s *Server) serveRoute(w *statusWriter, r *http.Request) string {
 }
 
 // serveFound serves a request for a route, and notes how it ends.
-func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars) error {
-	var who sender
-	if rt.need != public {
-		who = s.callers.sender(r)
+func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars, who sender) error {
+	if rt.need == public {
+		who = sender{}
 	}
 	err := s.serveAs(w, r, rt, v, who)
 	if err != nil {
@@ -183,12 +182,13 @@ func (s *Server) serveAs(w *statusWriter, r *http.Request, rt *route, v vars, wh
 	}
 	ctx, done := whileAllowed(r.Context(), who)
 	defer done()
-	t := s.newTab(connectionOf(ctx), s.ownerOf(r, who))
-	defer t.close()
-	if err := t.begin(ctx, weightOf(rt.path, rt.need)); err != nil {
+	if who.ended() != nil {
+		r = r.WithContext(ctx)
+	}
+	if err := tabOf(ctx).weigh(ctx, weightOf(rt.path, rt.need)); err != nil {
 		return err
 	}
-	return who.errorFor(v.group, rt.serve(w, &request{Request: r.WithContext(t.in(ctx)), vars: v, query: q, who: who, out: w.stallWriter}))
+	return who.errorFor(v.group, rt.serve(w, &request{Request: r, vars: v, query: q, who: who, out: w.stallWriter}))
 }
 
 func (rt *route) parse(raw string) (url.Values, error) {

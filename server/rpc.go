@@ -118,7 +118,6 @@ func (p *rpc) Propose(ctx context.Context, m *pb.ProposeRequest) (*pb.ProposeRes
 	}
 	ctx, cancel := p.shortContext(ctx)
 	defer cancel()
-	tabOf(ctx).decoded(m.Group, len(m.Data))
 	rec, err := p.s.propose(ctx, m.Group, service.Command{Data: m.Data, Session: session, NoForward: m.NoForward})
 	if err != nil {
 		return nil, toConnect(err)
@@ -136,7 +135,6 @@ func (p *rpc) Query(ctx context.Context, m *pb.QueryRequest) (*pb.QueryResponse,
 	}
 	ctx, cancel := p.shortContext(ctx)
 	defer cancel()
-	tabOf(ctx).decoded(m.Group, len(m.Data))
 	a, err := p.s.query(ctx, m.Group, q)
 	if err != nil {
 		return nil, toConnect(err)
@@ -224,6 +222,14 @@ type connectPipe struct {
 	*connect.BidiStream[pb.StreamRequest, pb.StreamResponse]
 	in  *meteredBody
 	out *stallWriter
+}
+
+func (c connectPipe) Receive() (*pb.StreamRequest, error) {
+	m, err := c.BidiStream.Receive()
+	if err != nil && c.in.refusal != nil {
+		err = c.in.refusal
+	}
+	return m, err
 }
 
 func (c connectPipe) cut() { c.out.cut() }

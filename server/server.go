@@ -116,6 +116,7 @@ func (s *Server) httpServer() *http.Server {
 			// One body that waits for room must leave some of the connection's window to the others.
 			MaxReceiveBufferPerConnection: 1 << 20,
 			MaxReceiveBufferPerStream:     7 << 17,
+			WriteByteTimeout:              s.cfg.StallTimeout,
 			SendPingTimeout:               s.cfg.IdleTimeout,
 			PingTimeout:                   s.cfg.HeaderTimeout,
 		},
@@ -199,14 +200,27 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			defer func() { ended(cmp.Or(status.status, http.StatusOK)) }()
 		}
 	}
-	switch c := connectionOf(r.Context()); {
-	case c != nil && c.upgradedBy != nil:
-		s.serveUpgraded(status, r, *c.upgradedBy)
+	conn := connectionOf(r.Context())
+	upgraded := conn != nil && conn.upgradedBy != nil
+	who := s.callers.sender(r)
+	if upgraded {
+		who = *conn.upgradedBy
+	}
+	t := s.newTab(conn, s.ownerOf(r, who))
+	defer t.close()
+	switch r = r.WithContext(t.in(r.Context())); {
+	case !t.begin(status, r, who, isRPC):
+		s.count("none", status)
+	case upgraded:
+		s.serveUpgraded(status, r, who)
 	case isRPC:
-		s.serveRPC(status, r, prefix)
+		s.serveRPC(status, r, prefix, who)
 		s.count(rpcRoute(r.URL.Path), status)
 	default:
-		s.count(s.serveRoute(status, r), status)
+		s.count(s.serveRoute(status, r, who), status)
+	}
+	if sw.buffered && r.ProtoMajor == 2 { // or else net/http waits for the client, without a timeout and outside the budget
+		sw.Flush()
 	}
 }
 
@@ -293,9 +307,8 @@ func rpcRoute(path string) string {
 // serveRPC serves gRPC, gRPC-Web and the connect protocol. It makes the checks that do not depend
 // on the group (see the method "known"). Later, gate.go checks the sender's rights to the
 // request's group.
-func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string) {
+func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string, who sender) {
 	need, known := procedures[r.URL.Path]
-	who := s.callers.sender(r)
 	var err error
 	switch {
 	case r.Method != http.MethodPost:
@@ -322,10 +335,9 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string) {
 // callRPC passes a request on to the connect library, unless the given error refuses it.
 func (s *Server) callRPC(w *statusWriter, r *http.Request, prefix string, who sender, err error) {
 	call := &callInfo{sender: who, from: r.RemoteAddr, out: w.stallWriter}
-	t := s.newTab(connectionOf(r.Context()), s.ownerOf(r, who))
-	defer t.close()
+	t := tabOf(r.Context())
 	if err == nil {
-		err = t.begin(r.Context(), weightOf(r.URL.Path, procedures[r.URL.Path]))
+		err = t.weigh(r.Context(), weightOf(r.URL.Path, procedures[r.URL.Path]))
 	}
 	if err != nil {
 		gate{s}.ended(call, r.URL.Path, nil, err)
@@ -338,7 +350,7 @@ func (s *Server) callRPC(w *statusWriter, r *http.Request, prefix string, who se
 		ctx, done = whileAllowed(ctx, who)
 		defer done()
 	}
-	r = r.WithContext(t.in(withCallInfo(ctx, call)))
+	r = r.WithContext(withCallInfo(ctx, call))
 	call.in = t.meterRPC(w.stallWriter, r)
 	r.Body = call.in
 	s.rpc[prefix].ServeHTTP(w, r)

@@ -37,6 +37,8 @@ type stallWriter struct {
 	// wrote is true when the status line has been sent. Later errors cannot change the
 	// status.
 	wrote bool
+	// buffered is true if bytes were written since the last flush.
+	buffered bool
 
 	mu sync.Mutex
 	// finished is true when the handler is returning. From then on the objects of net/http
@@ -82,7 +84,7 @@ func (w *stallWriter) WriteHeader(status int) {
 // Write writes p in parts, and each part has its own timeout. So a long answer over a slow network
 // is not cut off, but an answer to a client that stalls is.
 func (w *stallWriter) Write(p []byte) (n int, err error) {
-	w.wrote = true
+	w.wrote, w.buffered = true, true
 	defer w.timer.Stop()
 	for {
 		w.timer.Reset(w.limit)
@@ -100,7 +102,7 @@ func (w *stallWriter) Write(p []byte) (n int, err error) {
 func (w *stallWriter) Flush() { _ = w.FlushError() }
 
 func (w *stallWriter) FlushError() error {
-	w.wrote = true
+	w.wrote, w.buffered = true, false
 	w.timer.Reset(w.limit)
 	defer w.timer.Stop()
 	return w.control.Flush()

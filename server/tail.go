@@ -48,6 +48,11 @@ const (
 // it sometimes calls send with an empty batch. It ends when send fails, the subscription
 // ends, or the server stops.
 func (s *Server) tail(ctx context.Context, group string, from service.Token, send func([]service.TailEntry) error) error {
+	if _, err := s.svc.LocalStatus(group); err != nil {
+		if err := tabOf(ctx).weigh(ctx, forwardedTailWeight); err != nil {
+			return err
+		}
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	p := &tailBuffer{tab: tabOf(ctx), wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 	var wg sync.WaitGroup
@@ -103,7 +108,9 @@ func (p *tailBuffer) put(ctx context.Context, e service.TailEntry) error {
 		}
 		p.mu.Unlock()
 		if full {
-			if !waitFor(ctx, p.room, nil, nil) {
+			select {
+			case <-p.room:
+			case <-ctx.Done():
 				return ctx.Err()
 			}
 		} else if room = p.reserve(ctx, size); room == nil {
@@ -121,7 +128,7 @@ func (p *tailBuffer) reserve(ctx context.Context, size int) *budget.Lease {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
 	size = max(size, partBytesMin)
-	if room := s.pools.answers.Ask(p.tab.holder(""), size, size); p.tab.await(ctx, room) == nil {
+	if room := s.pools.answers.Ask(p.tab.holder(""), size, size); p.tab.await(ctx, room, nil) == nil {
 		return room
 	}
 	return nil

@@ -9,6 +9,7 @@ package budget
 import (
 	"slices"
 	"sync"
+	"time"
 )
 
 // A Holder says on whose account a lease is.
@@ -22,12 +23,12 @@ type Holder struct {
 	Group string
 }
 
-// An account may hold this many times what is free. Alone in a pool, a connection or a group
-// gets half of it, and an owner three quarters.
+// An account may hold this many halves of what is free. Alone in a pool, a group gets a third of it,
+// a connection half, and an owner three quarters.
 const (
-	connFactor  = 1
-	groupFactor = 1
-	ownerFactor = 3
+	groupHalves = 1
+	connHalves  = 2
+	ownerHalves = 6
 )
 
 // A Pool is an amount that leases are taken from. It is safe for concurrent use.
@@ -42,6 +43,7 @@ type Pool struct {
 
 	mu       sync.Mutex
 	used     int
+	allowed  int                 // the sum of the leases within allowances
 	accounts map[Holder]*account // each key has only the fields that name its account
 	queue    []*Lease            // oldest first
 	round    uint64              // counts the calls of grant
@@ -50,16 +52,17 @@ type Pool struct {
 type account struct {
 	key     Holder
 	leases  int
-	waiting int    // leases in the queue
-	held    int    // its part of Pool.used
-	own     int    // for a connection: how much of its allowance is in use
-	blocked uint64 // the round in which an older lease was waiting for this account
+	waiting int       // leases in the queue
+	held    int       // its part of Pool.used
+	own     int       // for a connection: how much of its allowance is in use
+	moved   time.Time // for a group: when "held" last fell, or rose from 0
+	blocked uint64    // the round in which an older lease was waiting for this account
 }
 
 // fits reports whether an account may hold n more. An account that holds nothing may overdraw the
 // pool, or else a lease near the pool's size would never be granted.
-func (a *account) fits(n, free, factor int) bool {
-	return a == nil || a.held == 0 && free > 0 || a.held+n <= factor*(free-n)
+func (a *account) fits(n, free, halves int) bool {
+	return a == nil || a.held == 0 && free > 0 || a.held+n <= (free-n)/2*halves
 }
 
 // New returns a pool of the given size. Each connection may also hold its allowance, however full
@@ -71,11 +74,11 @@ func New(size, allowance int) *Pool {
 // Size returns the size that New was given.
 func (p *Pool) Size() int { return p.size }
 
-// Used returns the fraction of the pool that is leased, without the allowances.
+// Used returns the fraction of the pool that is leased. With the allowances it can be above 1.
 func (p *Pool) Used() float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return float64(p.used) / float64(p.size)
+	return float64(p.used+p.allowed) / float64(p.size)
 }
 
 // A Lease is an amount that was asked for. It must be released, even if it was never granted.
@@ -161,9 +164,9 @@ func (p *Pool) grant() {
 	p.queue = slices.DeleteFunc(p.queue, func(l *Lease) bool {
 		switch free := p.size - p.used; {
 		case l.useAllowance():
-		case l.owner.blocked == p.round, l.group != nil && l.group.blocked == p.round, !l.conn.fits(l.n, free, connFactor):
+		case l.owner.blocked == p.round, l.group != nil && l.group.blocked == p.round, !l.conn.fits(l.n, free, connHalves):
 			return false
-		case !l.group.fits(l.n, free, groupFactor):
+		case !l.group.fits(l.n, free, groupHalves):
 			l.group.blocked = p.round
 			return false
 		case !l.usePool():
@@ -187,7 +190,7 @@ func (l *Lease) useAllowance() bool {
 
 func (l *Lease) usePool() bool {
 	free := l.pool.size - l.pool.used
-	if !l.conn.fits(l.n, free, connFactor) || !l.group.fits(l.n, free, groupFactor) || !l.owner.fits(l.n, free, ownerFactor) {
+	if !l.conn.fits(l.n, free, connHalves) || !l.group.fits(l.n, free, groupHalves) || !l.owner.fits(l.n, free, ownerHalves) {
 		return false
 	}
 	l.state = inPool
@@ -199,13 +202,17 @@ func (l *Lease) usePool() bool {
 func (l *Lease) count(n int) {
 	if l.state == inAllowance {
 		l.conn.own += n
+		l.pool.allowed += n
 		return
 	}
 	l.pool.used += n
 	l.conn.held += n
 	l.owner.held += n
-	if l.group != nil {
-		l.group.held += n
+	if g := l.group; g != nil {
+		if n < 0 || g.held == 0 {
+			g.moved = time.Now()
+		}
+		g.held += n
 	}
 }
 
@@ -230,6 +237,14 @@ func (l *Lease) leaveAccounts() {
 // Ready returns a channel that is closed when the lease is granted. It returns nil if Ask has granted
 // the lease at once.
 func (l *Lease) Ready() <-chan struct{} { return l.ready }
+
+// Stalled reports whether the lease waits for a group that has given nothing back for the given time.
+func (l *Lease) Stalled(limit time.Duration) bool {
+	p := l.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return l.state == queued && !l.group.fits(l.n, p.size-p.used, groupHalves) && l.group.held > 0 && time.Since(l.group.moved) >= limit
+}
 
 // Amount returns the size of the lease.
 func (l *Lease) Amount() int {

@@ -35,7 +35,7 @@ func TestShares(t *testing.T) {
 		"[400 400]":         {{1, "ann", ""}, {2, "ann", ""}},
 		"[225 225 225 225]": {{1, "ann", ""}, {2, "ann", ""}, {3, "ann", ""}, {4, "ann", ""}},
 		"[240 240 240 240]": {{1, "ann", ""}, {2, "bob", ""}, {3, "cat", ""}, {4, "dan", ""}},
-		"[200 200 200]":     {{1, "ann", "slow"}, {2, "ann", "slow"}, {3, "ann", "slow"}},
+		"[200 200]":         {{1, "ann", "slow"}, {2, "ann", "slow"}},
 	} {
 		if got := fill(New(1200, 0), holders...); got != want {
 			t.Errorf("%v get %s, want %s", holders, got, want)

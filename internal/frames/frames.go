@@ -152,7 +152,7 @@ func (p *Pipe) Receive(m, failure proto.Message) error {
 	if last {
 		m = failure
 	}
-	if err := proto.Unmarshal(b, m); err != nil { // copies what it needs of b
+	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, m); err != nil { // copies what it needs of b
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	if last {
