@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/budget"
 	"github.com/diarchy/diarchy/internal/memlimit"
@@ -32,6 +33,8 @@ const (
 	allowanceOpen  = 4
 	// openBytes is the budget for one open request: its goroutines, headers and buffers.
 	openBytes = 64 << 10
+	// openMin keeps room for a report beside the watches of a few clients, however small the budget is.
+	openMin = 1024
 )
 
 // defaultBudget is a quarter of the memory that the process may use.
@@ -44,7 +47,7 @@ func defaultBudget() int {
 
 func newPools(bytes int) pools {
 	return pools{
-		open:     budget.New(bytes/openBytes, allowanceOpen),
+		open:     budget.New(max(bytes/openBytes, openMin), allowanceOpen),
 		requests: budget.New(bytes/8, allowanceBytes),
 		answers:  budget.New(bytes/8, allowanceBytes),
 		spare:    budget.New(bytes/4, allowanceBytes),
@@ -137,18 +140,18 @@ func tabOf(ctx context.Context) *tab { return ctx.Value(tabKey{}).(*tab) }
 // the cluster are made whole before they are sent, and backups in large pieces.
 func weightOf(path string, n need) int {
 	switch {
-	case path == "/events": // the page has a limit of its own
+	case path == "/events", path == tailPath, path == pb.DiarchyTailProcedure: // they last, and have limits of their own
 		return 0
 	case n == need{reader, clusterData}, path == "/v1/debug":
 		return 256
-	case n == need{reader, groupData}: // backups, checksums and tails
+	case n == need{reader, groupData}: // backups and checksums
 		return 8
 	}
 	return 0
 }
 
 // forwardedTailWeight is for the bytes that are on their way from the node with the replica.
-const forwardedTailWeight = 64
+const forwardedTailWeight = 16
 
 // refusalsMax limits the refusals that wait to be sent on one connection.
 const refusalsMax = 16
@@ -181,7 +184,6 @@ func (t *tab) weigh(ctx context.Context, weight int) error {
 	ctx, cancel := context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
 	defer cancel()
 	t.weight.Release()
-	weight = min(weight, t.s.pools.open.Size()/2)
 	t.weight = t.s.pools.open.Ask(t.holder(""), weight, weight)
 	return t.await(ctx, t.weight, nil)
 }

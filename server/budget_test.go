@@ -395,7 +395,7 @@ func TestTailsThatAreNotReadShareTheBudget(t *testing.T) {
 }
 
 func TestOpenRequestsAreLimited(t *testing.T) {
-	p := serve(t, func(c *server.Config) { c.BudgetBytes = 1 << 20 }) // 8 for one connection, and its allowance of 4
+	p := serve(t, func(c *server.Config) { c.BudgetBytes = 1 << 20 }) // 512 for one connection, and its allowance of 4
 	rpc, done := p.rpcClient(connect.WithGRPC())
 	defer done()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -403,7 +403,7 @@ func TestOpenRequestsAreLimited(t *testing.T) {
 	if _, err := rpc.Version(ctx, &pb.VersionRequest{}); err != nil { // the others share its connection
 		t.Fatal(err)
 	}
-	ended := make(chan error, 20)
+	ended := make(chan error, 530)
 	for range cap(ended) {
 		go func() {
 			_, err := rpc.WaitIndex(ctx, &pb.WaitIndexRequest{Group: "orders", After: 1000, TimeoutMs: 600_000})

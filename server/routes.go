@@ -58,7 +58,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/groups", need{reader, clusterData}, "", s.getGroups},
 		{"GET", "/v1/groups/{group}", need{reader, groupStatus}, "local", s.getGroup},
 		{"GET", "/v1/groups/{group}/checksum", need{reader, groupData}, "", s.getChecksum},
-		{"GET", "/v1/groups/{group}/tail", need{reader, groupData}, "from", s.getTail},
+		{"GET", tailPath, need{reader, groupData}, "from", s.getTail},
 		{"GET", "/v1/groups/{group}/snapshot", need{reader, groupData}, "consistency", s.getSnapshot},
 		{"PUT", "/v1/groups/{group}/snapshot", need{admin, groupData}, "any_version", s.putSnapshot},
 		{"PUT", "/v1/groups/{group}/sessions/{session}", need{writer, groupStatus}, "ordered timeout", s.putSession},

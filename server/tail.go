@@ -172,6 +172,8 @@ type tailLine struct {
 	History engine.UUID `json:"history,omitzero"`
 }
 
+const tailPath = "/v1/groups/{group}/tail"
+
 // getTail streams one JSON object per line.
 func (s *Server) getTail(w http.ResponseWriter, r *request) error {
 	from, _, err := r.number("from")
