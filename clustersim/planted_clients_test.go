@@ -38,3 +38,16 @@ func TestWrongAnswersAreFound(t *testing.T) {
 		})
 	}
 }
+
+func TestConfusedOwnersAreFound(t *testing.T) {
+	for fault, check := range map[string]string{
+		"bob's commands are ann's": "a session serves only its owner",
+		"bob's sessions are ann's": "another owner ends no session",
+	} {
+		t.Run(fault, func(t *testing.T) {
+			p := smallPlan("vsr", plan.Step{Kind: fault, At: plan.BeforeStart}, plan.Step{Kind: "rivals for a session", At: 3 * time.Second, For: 20 * time.Second})
+			p.Length, p.Setup.Tokens, p.Setup.Nodes, p.Setup.Groups[0].Replicas = 25*time.Second, true, 1, 1
+			expect(t, check, p, planted.Owners()...)
+		})
+	}
+}

@@ -134,6 +134,7 @@ func (a *Agent) openServer(ctx context.Context) error {
 		s.AuditFile = filepath.Join(a.c.DataDir, "audit.log")
 	} else {
 		s.BudgetBytes = a.simulated.BudgetBytes
+		s.AdminToken = a.simulated.AdminToken
 	}
 	if a.tracer != nil {
 		s.Trace = a.tracer.Request

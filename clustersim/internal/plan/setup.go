@@ -24,6 +24,8 @@ type Setup struct {
 	Level int
 	// Rehearse makes the operator try the cluster's advice once more after it has come back.
 	Rehearse bool
+	// Tokens gives the nodes an administrator token, so that sessions have owners.
+	Tokens bool
 
 	// Delay is the time from one computer to another, and Sync that of a disk's sync, while
 	// there is no fault.
@@ -80,6 +82,7 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 		s.Hasty = r.IntN(50) == 0
 	}
 	s.Rehearse = r.IntN(4) == 0
+	s.Tokens = r.IntN(2) == 0
 	return s
 }
 

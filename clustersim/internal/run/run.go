@@ -34,7 +34,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 }
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
-	return slices.Concat(faults.Kinds(), o.Kinds(), planted)
+	return slices.Concat(faults.Kinds(), o.Kinds(), clients.Kinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.

@@ -69,7 +69,7 @@ func (p *Process) run(ctx context.Context) {
 	p.label()
 	a, err := agent.Start(ctx, agent.Options{
 		Config: c.config(), Program: agent.Program{Engines: c.w.Drivers}, Log: (*processLog)(p),
-		Simulated: &agent.Simulated{Listen: p.net.Listen, Adjust: p.adjust, BudgetBytes: c.w.Plan.Setup.BudgetBytes()},
+		Simulated: &agent.Simulated{Listen: p.net.Listen, Adjust: p.adjust, BudgetBytes: c.w.Plan.Setup.BudgetBytes(), AdminToken: c.w.AdminToken()},
 	})
 	if err != nil {
 		p.end(err, exited)

@@ -87,13 +87,21 @@ func (w *World) Computer(name string) *Computer {
 	return nil
 }
 
+// AdminToken is empty if the nodes have no tokens.
+func (w *World) AdminToken() string {
+	if w.Plan.Setup.Tokens {
+		return "administrator"
+	}
+	return ""
+}
+
 // NewClient returns a Go client on a host of its own, with the addresses of some computers. The
 // caller closes it.
 func (w *World) NewClient(host string, c client.Config, of ...*Computer) *client.Client {
 	for _, computer := range of {
 		c.Addresses = append(c.Addresses, computer.ClientAddr())
 	}
-	c.Dial = w.Dialer(host)
+	c.Dial, c.Token = w.Dialer(host), w.AdminToken()
 	made, err := client.New(c)
 	if err != nil {
 		panic(err) // the configuration is the simulator's own
