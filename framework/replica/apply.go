@@ -250,6 +250,9 @@ func (a *applier) keep(s *step, resultsKnown bool) {
 	case s.verdict == execute && resultsKnown:
 		res := &a.batch.results[s.result]
 		s.session.keep(s.seq, res.Value, res.Err, a.limits.SessionResultBytes)
+		if a.st.sessions.noteKept(len(res.Value) + len(res.Err)) {
+			a.st.sessions.dropResults(a.cfg.shortOf(service.Memory)())
+		}
 	}
 }
 
@@ -287,7 +290,7 @@ func (a *applier) answerDuplicate(s *step) (service.Receipt, error) {
 	rec := &s.session.records[at]
 	if !rec.kept {
 		return service.Receipt{}, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: rec.number,
-			Message: fmt.Sprintf("the command happened, as number %d; its result is no longer kept", rec.number)}
+			Message: fmt.Sprintf("the command happened, as number %d; its result is no longer kept: it was over limits.session_result_bytes, or over the limit for all sessions", rec.number)}
 	}
 	return service.Receipt{Token: service.Token{History: a.history, Number: rec.number}, Value: bytes.Clone(rec.value), Err: rec.err, Duplicate: true}, nil
 }

@@ -24,6 +24,7 @@ type sessionTable struct {
 	limit, window, resultMax int
 	byID                     map[service.SessionID]*session
 	owners                   holdings
+	unchecked                int // bytes of results since the last call of dropResults
 }
 
 type session struct {
@@ -96,12 +97,15 @@ const (
 	skipped                  // the group decided to skip the command; never returned by sessionTable
 )
 
+var errNoSession = engine.ErrSessionExpired.Because("the session has expired: it was closed, or never opened, or made room for others (limits.sessions); " +
+	"whether the command happened earlier is not known")
+
 // admit decides whether a committed command is executed. If so, it records the command
 // with the given number.
 func (t *sessionTable) admit(c service.Session, number uint64) (*session, verdict, error) {
 	s := t.byID[c.ID]
 	if s == nil {
-		return nil, refused, engine.ErrSessionExpired
+		return nil, refused, errNoSession
 	}
 	if !s.holding.allows(c.Owner) {
 		if c.Owner == ownerUnknown {
@@ -122,7 +126,7 @@ func (t *sessionTable) admit(c service.Session, number uint64) (*session, verdic
 		return s, duplicate, nil
 	}
 	if c.Seq >= s.acked+uint64(t.window) {
-		return s, refused, engine.ErrWindow.Because("command %d is beyond the session's window of %d above %d", c.Seq, t.window, s.acked)
+		return s, refused, engine.ErrWindow.Because("command %d is beyond the session's window of %d (limits.session_window) above %d: acknowledge the earlier ones", c.Seq, t.window, s.acked)
 	}
 	if s.ordered && c.Seq != s.next {
 		return s, refused, engine.ErrOutOfOrder.Because("command %d of an ordered session came before command %d", c.Seq, s.next)
@@ -174,11 +178,7 @@ func (s *session) keep(seq uint64, value []byte, err string, resultMax int) {
 	r := &s.records[at]
 	r.kept, r.value, r.err = true, slices.Clone(value), err
 	s.resultBytes += r.bytes()
-	for i := 0; s.resultBytes > resultMax; i++ {
-		old := &s.records[i]
-		s.resultBytes -= old.bytes()
-		old.kept, old.value, old.err = false, nil, ""
-	}
+	s.dropOldest(resultMax)
 }
 
 func (t *sessionTable) add(s *session, owner service.Owner) {
