@@ -63,10 +63,10 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 }
 
 // toConnect converts an error to its gRPC form. Errors of the connect library, such as
-// a message that is too long, stay as they are.
+// a message that is too long, stay as they are, unless they only wrap an error of our codec.
 func toConnect(err error) error {
 	var own *connect.Error
-	if err == nil || errors.As(err, &own) {
+	if _, inside := errors.AsType[*engine.Error](err); err == nil || errors.As(err, &own) && (!inside || len(own.Details()) > 0) {
 		return err
 	}
 	e := engine.AsError(err)
