@@ -175,10 +175,10 @@ func (s *Server) letIn(r *http.Request, who sender) error {
 	if s.isStopping() {
 		return errStopping
 	}
-	if who.caller == nil {
+	if who.caller == nil || r.URL.Path == healthCheck {
 		return nil
 	}
-	if err := s.places.claim(r.Context(), who.caller); err != nil || r.URL.Path == directPath || r.URL.Path == pb.DiarchyStreamProcedure {
+	if err := s.places.claim(r.Context(), who.caller, s.ownerOf(r, who)); err != nil || r.URL.Path == directPath || r.URL.Path == pb.DiarchyStreamProcedure {
 		return err
 	}
 	return who.rate.take()

@@ -31,7 +31,7 @@ type auditRecord struct {
 	Request json.RawMessage `json:"request,omitempty"`
 	// Result is "done" or the error's text.
 	Result string `json:"result"`
-	// Refused: the server did not let the request in, because of the sender's rights or rate limit.
+	// Refused: the server did not let the request in, because of the sender's rights, its rate limit, or its form.
 	Refused bool `json:"refused,omitempty"`
 	// Omitted is how many refused attempts of this sender have no record, just before this one.
 	Omitted int `json:"omitted,omitempty"`
@@ -65,7 +65,7 @@ const (
 // never wait for the file: a disk that hangs must not keep an operator from moving a leader away.
 //
 // A caller's records cannot push others out (auditSpace). Beyond its share they go to the overflow, where
-// the newest replace the oldest. So a caller who has filled its share still leaves a trace.
+// the newest replace the oldest.
 type auditLog struct {
 	log        *slog.Logger
 	queue      chan auditRecord
@@ -179,15 +179,15 @@ func (a *auditLog) noteMissing(r *auditRecord, err error) {
 	}
 }
 
-// audit records a request that administers the cluster, or that was refused.
-func (s *Server) audit(who sender, from, what string, request any, err error) {
+// audit records a request that administers the cluster. One that has not passed the check of rights is
+// a refused attempt, whatever its error is.
+func (s *Server) audit(who sender, allowed bool, from, what string, request any, err error) {
 	if s.auditLog == nil {
 		return
 	}
 	now := time.Now()
 	r := auditRecord{Time: now.UTC(), Who: who.who(), From: from, What: clip(what, textBytesMax), Result: "done"}
-	switch reasonOf(err) {
-	case pb.CodeUnauthenticated, pb.CodeDenied, pb.CodeCrossOrigin, pb.CodeRateLimited, reasonConnections:
+	if !allowed || reasonOf(err) == pb.CodeDenied {
 		if r.Omitted, r.Refused = s.auditLog.attempts.allow(r.Who, now); !r.Refused {
 			return
 		}

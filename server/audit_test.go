@@ -198,3 +198,19 @@ func TestNoCallerFillsTheAuditQueue(t *testing.T) {
 		t.Error("her record is not in the queue")
 	}
 }
+
+// A request that fails before its rights are checked must not count as something that its sender has done.
+func TestMalformedAttemptsAreRefusedOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "audit.log")
+		rules := &fakeRules{Node: servertest.New(1).Node(0)}
+		rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{{Right: service.MayAdmin, Groups: "stock"}}})
+		s := newServer(t, Config{Service: rules, AdminToken: "admin", AuditFile: file})
+		ask(s, "POST", "DestroyGroup", "", "application/x-www-form-urlencoded", "x")
+		ask(s, "POST", "DestroyGroup", "ann", "application/json", `{"group":"`+strings.Repeat("x", 100)+`"}`)
+		synctest.Wait()
+		if records := recordsIn(t, file); len(records) != 2 || !records[0].Refused || !records[1].Refused {
+			t.Errorf("%+v", records)
+		}
+	})
+}

@@ -104,10 +104,11 @@ func (g *guard) hostIsOurs(r *http.Request) bool {
 // address and response writer.
 type callInfo struct {
 	sender
-	from  string
-	in    *meteredBody
-	out   *stallWriter
-	noted bool // gate.ended has seen the call
+	from    string
+	in      *meteredBody
+	out     *stallWriter
+	allowed bool // the call has passed gate.check
+	noted   bool // gate.ended has seen the call
 }
 
 type callInfoKey struct{}

@@ -271,6 +271,7 @@ func (r *run) startPart(kind callKind, index []int, most int, sure bool) (n, eac
 // finish answers the i-th call of the run, unless it has been answered already.
 func (r *run) finish(i int, o outcome) {
 	b := r.b
+	o.err = b.who.errorFor(r.group, o.err)
 	b.mu.Lock()
 	first := b.done == nil
 	last := r.finishLocked(i, o)

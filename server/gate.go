@@ -19,7 +19,8 @@ type gate struct{ s *Server }
 // check returns an error if the sender may not make this call. The argument "message" is the
 // call's first message, which may name a group and keys.
 func (g gate) check(ctx context.Context, procedure string, message any) error {
-	who, n := callInfoFrom(ctx).sender, procedures[procedure]
+	call, n := callInfoFrom(ctx), procedures[procedure]
+	who := call.sender
 	group := groupOf(message)
 	if err := checkGroupName(group); err != nil && procedure != pb.DiarchyCreateGroupProcedure {
 		return toConnect(err)
@@ -34,6 +35,7 @@ func (g gate) check(ctx context.Context, procedure string, message any) error {
 		m, _ := message.(interface{ GetData() []byte })
 		err = g.s.checkKeys(ctx, who, group, m.GetData())
 	}
+	call.allowed = err == nil
 	return toConnect(err)
 }
 
@@ -73,7 +75,7 @@ func (g gate) ended(call *callInfo, procedure string, message any, err error) {
 	method := path.Base(rpcRoute(procedure))
 	g.s.refusals.note(call.sender, call.from, method, err)
 	if procedures[procedure].permission == admin {
-		g.s.audit(call.sender, call.from, method, message, err)
+		g.s.audit(call.sender, call.allowed, call.from, method, message, err)
 	}
 }
 

@@ -29,7 +29,7 @@ type places struct {
 	mu        sync.Mutex
 	accepted  uint64
 	strangers crowd // by the client's address
-	callers   crowd // by the caller's name
+	callers   crowd // by Server.ownerOf
 }
 
 func newPlaces(most int, closed func(*placedConn)) *places {
@@ -51,11 +51,16 @@ func (p *places) enter(c *placedConn) {
 	p.evict(victim)
 }
 
-// claim gives a place to the connection of a request, unless it has one. If all are taken, the caller
-// with the most connections loses its oldest, but only to a caller who then has no more than it.
-func (p *places) claim(ctx context.Context, who *caller) error {
+// claim gives a place to the connection of a request, unless it has one. If all are taken, a token that
+// was removed loses one. Or else the holder with the most connections loses its oldest, but only to
+// one who then has no more than it.
+func (p *places) claim(ctx context.Context, who *caller, holder string) error {
 	c, _ := ctx.Value(connKey{}).(*placedConn)
-	if c == nil || c.caller.Load() != nil {
+	if c == nil {
+		return nil
+	}
+	if before := c.caller.Load(); before != nil {
+		c.caller.CompareAndSwap(before, who) // its rights may have changed
 		return nil
 	}
 	var victim *placedConn
@@ -66,15 +71,17 @@ func (p *places) claim(ctx context.Context, who *caller) error {
 		return nil
 	}
 	if p.callers.n >= p.most {
-		most := p.callers.largest()
-		if most.Len() <= p.callers.count(who.name)+1 {
-			return errNoPlace
+		if victim = p.callers.removed(); victim == nil {
+			most := p.callers.largest()
+			if most.Len() <= p.callers.count(holder)+1 {
+				return errNoPlace
+			}
+			victim = oldest(most)
 		}
-		victim = oldest(most)
 		victim.leave()
 	}
 	c.leave()
-	p.callers.add(c, who.name)
+	p.callers.add(c, holder)
 	c.caller.Store(who)
 	return nil
 }
@@ -130,6 +137,16 @@ func (w *crowd) largest() (most *list.List) {
 		}
 	}
 	return most
+}
+
+// removed returns a connection whose caller has lost its rights, or nil. It looks only at each holder's oldest.
+func (w *crowd) removed() *placedConn {
+	for _, l := range w.byHolder {
+		if who := oldest(l).caller.Load(); who.life != nil && who.life.Err() != nil {
+			return oldest(l)
+		}
+	}
+	return nil
 }
 
 func oldest(l *list.List) *placedConn { return l.Front().Value.(*placedConn) }

@@ -24,9 +24,11 @@ type lobby struct {
 	net *memnet.Network
 }
 
-func newLobby(t *testing.T) *lobby {
+func newLobby(t *testing.T) *lobby { return lobbyWith(t, "admin", "reader") }
+
+func lobbyWith(t *testing.T, admin, reader string) *lobby {
 	l := &lobby{t: t, net: memnet.New(1)}
-	l.Server = newServer(t, Config{Service: servertest.New(1).Node(0), AdminToken: "admin", ReadToken: "reader", ConnsMax: 8})
+	l.Server = newServer(t, Config{Service: servertest.New(1).Node(0), AdminToken: admin, ReadToken: reader, ConnsMax: 8})
 	port, err := l.net.Listen("10.0.0.1:1")
 	if err != nil {
 		t.Fatal(err)
@@ -125,6 +127,29 @@ func TestOneTokenDoesNotHoldAllPlaces(t *testing.T) {
 		synctest.Wait()
 		if _, got := l.hold(8, "reader"); strings.Count(got, "200") != 8 {
 			t.Errorf("after all were closed: %s", got)
+		}
+	})
+}
+
+func TestRemovedTokenLosesItsPlaces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLobby(t)
+		l.hold(8, "reader")
+		if err := l.SetTokens("admin", ""); err != nil {
+			t.Fatal(err)
+		}
+		if _, got := l.hold(8, "admin"); strings.Count(got, "200") != 8 {
+			t.Errorf("the other token gets %s", got)
+		}
+	})
+}
+
+func TestWithoutTokensOneHostDoesNotHoldAllPlaces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := lobbyWith(t, "", "")
+		l.hold(8, "")
+		if status := get(l.dial("10.0.0.99"), "/v1/groups", ""); status != 200 {
+			t.Errorf("another host gets %d", status)
 		}
 	})
 }

@@ -275,7 +275,7 @@ func TestRateLimit(t *testing.T) {
 		}
 		c.must(c.admin.UpdateAccess(c.ctx, &pb.Access{Name: "ann", RateLimit: proto.Uint32(0)}))
 		synctest.Wait()
-		if ann := (door{c, "HTTP", c.addrs[0], "ann"}); ann.open(service.SessionID{8}) != "done" || ann.open(service.SessionID{8}) != "done" {
+		if ann := (door{c, "HTTP", c.addrs[0], "ann"}); ann.open(service.SessionID{8}) != "done" || ann.open(service.SessionID{8, 1}) != "done" {
 			t.Fatal("the limit was not removed")
 		}
 	})

@@ -76,12 +76,16 @@ func (s sender) replicaFor(group string, r service.ReplicaStatus) service.Replic
 
 // errorFor returns an error about a group as the sender may see it.
 func (s sender) errorFor(group string, err error) error {
-	if err == nil || engine.AsError(err).Code != engine.CodeMachineDown || s.mayReadAll(group) {
-		return err
+	if err == nil {
+		return nil
 	}
-	e := *engine.AsError(err)
-	e.Message = engine.ErrMachineDown.Message
-	return &e
+	for _, plain := range []*engine.Error{engine.ErrMachineDown, engine.ErrGroupDown} {
+		if e := *engine.AsError(err); e.Code == plain.Code && !s.mayReadAll(group) {
+			e.Message = plain.Message
+			return &e
+		}
+	}
+	return err
 }
 
 // withoutTexts returns a machine's status without the texts that the machine has written.

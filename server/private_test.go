@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/base64"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/server/servertest"
 )
 
@@ -39,6 +41,10 @@ func (n telling) Unready(context.Context, service.Question) []string {
 
 func (telling) ClusterHealth(context.Context) (h service.ClusterHealth, _ error) { return h, nil }
 
+func (telling) Query(context.Context, string, service.ReadQuery) (service.Answer, error) {
+	return service.Answer{}, engine.ErrGroupDown.Because(card)
+}
+
 func (telling) WaitAfter(context.Context, string, service.Token) (service.Token, error) {
 	return service.Token{}, engine.ErrMachineDown.Because(card)
 }
@@ -58,6 +64,7 @@ func TestAMachinesTextNeedsTheRightToItsGroup(t *testing.T) {
 	for _, line := range []string{
 		"GET /readyz", "GET /readyz/clients", "GET /readyz/restart", "GET /v1/groups/orders", "GET /v1/groups/orders?local",
 		"GET /v1/groups/orders/kv/a/1?index=1", `POST /diarchy.v1.Diarchy/WaitIndex {"group":"orders"}`,
+		`POST /diarchy.v1.Diarchy/Query {"group":"orders","data":"` + base64.StdEncoding.EncodeToString(kv.GetQuery("a/1")) + `"}`,
 		`POST /diarchy.v1.Diarchy/GroupStatus {"group":"orders"}`, `POST /diarchy.v1.Diarchy/GroupStatus {"group":"orders","local":true}`,
 	} {
 		ask := func(s *Server, token string) string {

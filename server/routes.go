@@ -153,29 +153,36 @@ func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars,
 	if rt.need == public {
 		who = sender{}
 	}
-	err := s.serveAs(w, r, rt, v, who)
+	err := s.checkRoute(r, rt, v, who)
+	allowed := err == nil
+	if allowed {
+		err = s.serveAs(w, r, rt, v, who)
+	}
 	if err != nil {
 		s.refusals.note(who, r.RemoteAddr, rt.method+" "+rt.path, err)
 	}
 	if rt.need.permission == admin && (rt.method != http.MethodGet || reasonOf(err) != "") {
-		s.audit(who, r.RemoteAddr, r.Method+" "+r.URL.Path, nil, err)
+		s.audit(who, allowed, r.RemoteAddr, r.Method+" "+r.URL.Path, nil, err)
 	}
 	return err
 }
 
-// serveAs checks the sender's rights to a route, then serves the request.
-func (s *Server) serveAs(w *statusWriter, r *http.Request, rt *route, v vars, who sender) error {
-	if rt.need != public {
-		if err := s.guard.check(r); err != nil {
-			return err
-		}
-		if _, err := who.check(rt.need, v.group); err != nil {
-			return err
-		}
-		if err := s.letIn(r, who); err != nil {
-			return err
-		}
+// checkRoute checks the sender's rights to a route.
+func (s *Server) checkRoute(r *http.Request, rt *route, v vars, who sender) error {
+	if rt.need == public {
+		return nil
 	}
+	if err := s.guard.check(r); err != nil {
+		return err
+	}
+	if _, err := who.check(rt.need, v.group); err != nil {
+		return err
+	}
+	return s.letIn(r, who)
+}
+
+// serveAs serves a request that has passed checkRoute.
+func (s *Server) serveAs(w *statusWriter, r *http.Request, rt *route, v vars, who sender) error {
 	q, err := rt.parse(r.URL.RawQuery)
 	if err != nil {
 		return err

@@ -120,7 +120,7 @@ func (p *rpc) Propose(ctx context.Context, m *pb.ProposeRequest) (*pb.ProposeRes
 	defer cancel()
 	rec, err := p.s.propose(ctx, m.Group, service.Command{Data: m.Data, Session: session, NoForward: m.NoForward})
 	if err != nil {
-		return nil, toConnect(err)
+		return nil, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 	}
 	return &pb.ProposeResponse{Token: tokenPB(rec.Token), Value: rec.Value, Error: service.ValidText(rec.Err), Duplicate: rec.Duplicate}, nil
 }
@@ -137,7 +137,7 @@ func (p *rpc) Query(ctx context.Context, m *pb.QueryRequest) (*pb.QueryResponse,
 	defer cancel()
 	a, err := p.s.query(ctx, m.Group, q)
 	if err != nil {
-		return nil, toConnect(err)
+		return nil, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 	}
 	return &pb.QueryResponse{Value: a.Value, Token: tokenPB(a.Token), Time: unixNano(a.Time), Age: int64(a.Age)}, nil
 }

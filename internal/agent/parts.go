@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -134,7 +135,7 @@ func (a *Agent) openServer(ctx context.Context) error {
 		s.AuditFile = filepath.Join(a.c.DataDir, "audit.log")
 	} else {
 		s.BudgetBytes = a.simulated.BudgetBytes
-		s.AdminToken = a.simulated.AdminToken
+		s.AdminToken = cmp.Or(a.simulated.AdminToken, admin)
 	}
 	if a.tracer != nil {
 		s.Trace = a.tracer.Request
