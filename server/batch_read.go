@@ -19,10 +19,10 @@ func (r *run) read(m *pb.Run) {
 		i += len(m.Proposals)
 		query, err := readFromPB(q.Data, q.Consistency, q.After, m.NoForward)
 		if err == nil {
-			err = b.s.checkSize(q.Data)
+			err = refusal
 		}
 		if err == nil {
-			err = refusal
+			err = b.s.checkQuerySize(r.group, q.Data)
 		}
 		if err == nil && limited {
 			err = b.s.checkKeys(r.ctx, b.who, r.group, q.Data)

@@ -28,11 +28,26 @@ func (s *Server) bodyBytesMax(group string) int {
 	return s.cfg.CommandBytesMax
 }
 
-// checkSize applies the node's limit to the size of a command or query. The group later
+// checkSize applies the node's limit to the size of a command. The group later
 // applies its own limit.
 func (s *Server) checkSize(data []byte) error {
 	if len(data) > s.cfg.CommandBytesMax {
 		return s.tooLarge(fmt.Sprintf("%d bytes are", len(data)), s.cfg.CommandBytesMax)
+	}
+	return nil
+}
+
+// queryBytesMin is how long a query of a call may be in any group. Clients make the queries of lists and
+// watches themselves, and these must work in a group with very short commands too.
+const queryBytesMin = 1 << 20
+
+// checkQuerySize applies the node's and the group's limit to a query, because the group does not.
+func (s *Server) checkQuerySize(group string, data []byte) error {
+	if len(data) <= queryBytesMin {
+		return s.checkSize(data)
+	}
+	if most := s.bodyBytesMax(group); len(data) > most {
+		return s.tooLarge(fmt.Sprintf("%d bytes are", len(data)), most)
 	}
 	return nil
 }

@@ -128,7 +128,7 @@ func (p *rpc) Propose(ctx context.Context, m *pb.ProposeRequest) (*pb.ProposeRes
 func (p *rpc) Query(ctx context.Context, m *pb.QueryRequest) (*pb.QueryResponse, error) {
 	q, err := readFromPB(m.Data, m.Consistency, m.After, m.NoForward)
 	if err == nil {
-		err = p.s.checkSize(m.Data)
+		err = p.s.checkQuerySize(m.Group, m.Data)
 	}
 	if err != nil {
 		return nil, toConnect(err)

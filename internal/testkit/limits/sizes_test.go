@@ -23,12 +23,10 @@ var sizeCases = map[string]limitCase{
 		tryData(r, overHTTP(a, "propose"), 30*r.n)
 		tryData(r, overGRPC(a, pb.DiarchyProposeProcedure, single, commands), 30*r.n)
 	}},
-	"a query in the body of `POST …/query`": {agent: func(r *row, a *agent) {
-		tryData(r, overHTTP(a, "query"), 60*r.n)
-	}},
-	"a query over gRPC or from the Go client": {agent: func(r *row, a *agent) { // far past it is the limit of a message
+	"a query": {agent: func(r *row, a *agent) {
 		single := func(b []byte) encoded { return encode(&pb.QueryRequest{Group: "kv", Data: b}) }
-		tryData(r, overGRPC(a, pb.DiarchyQueryProcedure, single, reads), 0)
+		tryData(r, overHTTP(a, "query"), 10*r.n)
+		tryData(r, overGRPC(a, pb.DiarchyQueryProcedure, single, reads), 10*r.n)
 	}},
 	"the result of a command": {
 		why: whyTalker, unnamed: textIsResult,
@@ -111,8 +109,7 @@ func overGRPC(a *agent, procedure string, single func([]byte) encoded, batch fun
 	}
 }
 
-// tryData sends zeros, which the machine does not understand. Unless "far" is 0, it also sends many of
-// that size at once.
+// tryData sends zeros, which the machine does not understand. Of the size "far", it sends many at once.
 func tryData(r *row, all ways, far int) {
 	for how, prepare := range all {
 		r.edge(how, func(n int) error {
@@ -122,9 +119,7 @@ func tryData(r *row, all ways, far int) {
 			}
 			return err
 		})
-		if far > 0 {
-			r.flood(how, 10, prepare(zeros[:far]))
-		}
+		r.flood(how, 10, prepare(zeros[:far]))
 	}
 }
 
