@@ -30,7 +30,7 @@ var sessionCases = map[string]limitCase{
 	}},
 	"commands of a session that are not acknowledged": {agent: func(r *row, a *agent) {
 		r.works("open", a.openSession(1))
-		r.edge("the number", func(n int) error { return a.inSession(1, n, kv.Put("k", nil, 0)) }, 1000, 1<<50)
+		r.edge("the number", func(n int) error { return a.inSession(1, n, kv.Put("k", nil, 0)) }, 1000, 1<<20)
 	}},
 	"results that a session keeps for retries": {agent: func(r *row, a *agent) {
 		get, session := kv.GetQuery("k"), 0
