@@ -160,7 +160,7 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	if err := problems.Err(); err != nil {
 		return fmt.Errorf("the configuration is invalid:\n%w", err)
 	}
-	memlimit.TellRuntime()
+	memlimit.OwnProcess()
 	a, err := agent.Start(cmd.Context(), agent.Options{
 		Config: c, Warnings: problems, Program: thisProgram(), Log: io.err, ForceNew: f.forceNew, Faults: faults,
 	})

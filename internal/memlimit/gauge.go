@@ -51,13 +51,15 @@ func Measure() Room {
 	collector.Lock()
 	defer collector.Unlock()
 	u, began := usageNow(), time.Now()
-	r := tightest(All(), u.held)
+	limits := binding()
+	steer(limits)
+	r := tightest(limits, u.held)
 	if !mustCollect(r, u.allocated, began.After(collector.restsUntil)) {
 		return r
 	}
 	debug.FreeOSMemory() // other processes under the same limit need the pages back
 	collector.restsUntil = time.Now().Add(max(time.Second, 10*time.Since(began)))
-	return tightest(All(), usageNow().held)
+	return tightest(binding(), usageNow().held)
 }
 
 // usage is the memory of the Go runtime.

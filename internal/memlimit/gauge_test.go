@@ -38,9 +38,21 @@ func TestMustCollect(t *testing.T) {
 	}
 }
 
+// own calls OwnProcess for one test, under the given GOMEMLIMIT.
+func own(t *testing.T, env string) {
+	t.Setenv("GOMEMLIMIT", env)
+	t.Cleanup(func() { owned.Store(false); steers.Store(false) })
+	OwnProcess()
+}
+
 func TestMeasureFollowsTheHeap(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(32 * mib))
 	data := make([]byte, 30*mib)
+	if r := Measure(); r.Name == "GOMEMLIMIT" {
+		t.Errorf("the soft limit of a program with a node inside counts: %+v", r)
+	}
+	own(t, "32MiB")
+	collector.restsUntil = time.Time{}
 	if r := Measure(); r.left() >= 0 {
 		t.Errorf("with the data: %+v", r)
 	}
@@ -51,14 +63,20 @@ func TestMeasureFollowsTheHeap(t *testing.T) {
 	}
 }
 
-func TestTellRuntime(t *testing.T) {
+func TestRuntimeFollowsTheLimit(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 62))
-	defer told.Store(0)
-	t.Setenv("GOMEMLIMIT", "")
-	limit := Bytes()
-	TellRuntime()
+	limit := lowest(ofSystem())
+	if limit == 0 {
+		t.Skip("this system tells no limits")
+	}
+	own(t, "")
 	if got := debug.SetMemoryLimit(-1); got >= limit {
 		t.Errorf("the runtime's limit is %d, under a limit of %d", got, limit)
+	}
+	steer([]Limit{{Bytes: 40 * mib}}) // as if the limit had been so low until now
+	Measure()
+	if got := debug.SetMemoryLimit(-1); got <= 40*mib {
+		t.Errorf("the runtime's limit stays at %d, under a limit of %d", got, limit)
 	}
 	for _, l := range All() {
 		if l.Name == "GOMEMLIMIT" {

@@ -23,30 +23,51 @@ type Limit struct {
 // All returns the limits that hold now. On Linux it reads a few small files.
 func All() []Limit {
 	limits := ofSystem()
-	if n := debug.SetMemoryLimit(-1); n != math.MaxInt64 && n != told.Load() {
+	if n := debug.SetMemoryLimit(-1); n != math.MaxInt64 && !steers.Load() {
 		limits = append(limits, Limit{Name: "GOMEMLIMIT", Bytes: n})
 	}
 	return limits
 }
 
 // Bytes returns the lowest limit, or 0 if none is known.
-func Bytes() (lowest int64) {
-	for _, l := range All() {
-		if lowest == 0 || l.Bytes < lowest {
-			lowest = l.Bytes
+func Bytes() int64 { return lowest(All()) }
+
+func lowest(limits []Limit) (bytes int64) {
+	for _, l := range limits {
+		if bytes == 0 || l.Bytes < bytes {
+			bytes = l.Bytes
 		}
 	}
-	return lowest
+	return bytes
 }
 
-// told is what TellRuntime has set. It is no limit of its own.
-var told atomic.Int64
+var (
+	owned  atomic.Bool // OwnProcess was called
+	steers atomic.Bool // this package sets the runtime's limit, which is then no limit of its own
+)
 
-// TellRuntime makes Go collect garbage before the process reaches its lowest limit, unless GOMEMLIMIT
-// is set. Otherwise the heap grows to twice the data in it. Only a program may call it, no library.
-func TellRuntime() {
-	if n := Bytes() / 100 * 85; n > 0 && os.Getenv("GOMEMLIMIT") == "" {
-		told.Store(n)
+// OwnProcess says that the process is there for its node alone. Only a program may call it, no library.
+//
+// If GOMEMLIMIT is set, it then counts for [Measure]. If not, Go is made to collect garbage before the
+// process reaches its lowest limit: otherwise the heap grows to twice the data in it.
+func OwnProcess() {
+	owned.Store(true)
+	steers.Store(os.Getenv("GOMEMLIMIT") == "")
+	steer(ofSystem())
+}
+
+// steer makes the runtime's limit follow the given ones, which an operator can change at any time.
+func steer(limits []Limit) {
+	if n := lowest(limits) / 100 * 85 &^ (1<<20 - 1); steers.Load() && n > 0 && n != debug.SetMemoryLimit(-1) {
 		debug.SetMemoryLimit(n)
 	}
+}
+
+// binding returns the limits that can cause a shortage. GOMEMLIMIT is soft: a program with a node
+// inside may exceed it on purpose.
+func binding() []Limit {
+	if owned.Load() {
+		return All()
+	}
+	return ofSystem()
 }
