@@ -146,6 +146,8 @@ func (g *group) drop(s *session) {
 const (
 	pauseMin = 5 * time.Millisecond
 	pauseMax = 500 * time.Millisecond
+	// shortageWithin is how long a call waits for a shortage to pass, unless it is in doubt.
+	shortageWithin = 2 * time.Second
 	// goodbyeWithin bounds closeSessions: when a whole cluster stops, the last nodes have
 	// no quorum and cannot close their sessions. That does no harm: a session that stays
 	// open is evicted when the group needs its place.
@@ -156,6 +158,7 @@ const (
 // ends. For a call that executes a command, inDoubt tells whether a try before the last one
 // may have executed it.
 func (n *Node) persist(ctx context.Context, executes bool, call func() error) (inDoubt bool, err error) {
+	var short time.Duration // the pauses after ErrNoRoom
 	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
 		err := call()
 		if err == nil {
@@ -165,7 +168,10 @@ func (n *Node) persist(ctx context.Context, executes bool, call func() error) (i
 		if !executes {
 			e.Happened = engine.No
 		}
-		if isFinal(e.Code) || !n.sleep(ctx, pause) {
+		if e.Code == engine.CodeNoRoom && !inDoubt {
+			short += pause
+		}
+		if isFinal(e.Code) || short > shortageWithin || !n.sleep(ctx, pause) {
 			return inDoubt, verdict(ctx, &e, inDoubt)
 		}
 		inDoubt = inDoubt || e.Happened == engine.Maybe

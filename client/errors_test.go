@@ -25,7 +25,7 @@ func TestEachRowOfTheTable(t *testing.T) {
 			Code: engine.Code(row.Code), Happened: engine.Happened(row.Happened), Message: "planted", Index: 42, LeaderAddr: c.addrs()[0],
 		}
 		again := func(inSession bool) bool {
-			return row.Retry == pb.Elsewhere || row.Retry == pb.Later || row.Retry == pb.InSession && inSession
+			return row.Retry == pb.Elsewhere || row.Retry == pb.Later || row.Retry == pb.Briefly || row.Retry == pb.InSession && inSession
 		}
 		check := func(how string, err error, retried bool) {
 			t.Helper()

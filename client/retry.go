@@ -38,7 +38,11 @@ type try struct {
 	// leaderless is when a node first said that it has no leader, in the present series of failures.
 	// failed is the time of the last failure.
 	leaderless, failed time.Time
+	briefUntil         time.Time // the end of the retries by the rule pb.Briefly; zero before the first
 }
+
+// brieflyFor is the time of the rule pb.Briefly.
+const brieflyFor = 2 * time.Second
 
 // leaderlessMax: see try.follows. A node has itself waited some seconds before it says that it has
 // no leader.
@@ -114,7 +118,7 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 	switch {
 	case ctx.Err() != nil || e.Code == pb.CodeClosed:
 		return t.giveUp(ctx)
-	case rule == pb.Return, ambiguous && !t.retrySafe:
+	case rule == pb.Return, ambiguous && !t.retrySafe, rule == pb.Briefly && !t.waitsOn(time.Now()):
 		return t.finalError(e)
 	case t.follows && t.noteLeaderless(e, time.Now()) > leaderlessMax:
 		return t.finalError(&Error{Code: pb.CodeNoQuorum, Message: "no node that answers reaches a leader: " + e.Error()})
@@ -139,6 +143,15 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 		return t.giveUp(ctx)
 	}
 	return nil
+}
+
+// waitsOn reports whether the rule pb.Briefly allows another attempt. To give up would end an ordered
+// session, or leave the caller in doubt about an earlier attempt.
+func (t *try) waitsOn(now time.Time) bool {
+	if t.briefUntil.IsZero() {
+		t.briefUntil = now.Add(brieflyFor)
+	}
+	return now.Before(t.briefUntil) || t.maybe || t.session != nil && t.session.ordered
 }
 
 // noteLeaderless records a failure. If the node has no leader, or got no answer from it, the result

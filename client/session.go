@@ -177,7 +177,7 @@ func (s *Session) afterAttempt(seq uint64, e *Error) *Error {
 	if e.Code == pb.CodeRateLimited {
 		s.limited = max(s.limited, seq)
 	}
-	if s.abandoned != 0 && s.abandoned < seq && (e.Code == pb.CodeRateLimited || e.Code == pb.CodeSessionOrder || e.Code == pb.CodeSessionWindow) {
+	if s.abandoned != 0 && s.abandoned < seq && (e.Code == pb.CodeRateLimited || e.Code == pb.CodeNoRoom || e.Code == pb.CodeSessionOrder || e.Code == pb.CodeSessionWindow) {
 		return afterGap(s.abandoned)
 	}
 	return e

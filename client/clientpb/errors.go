@@ -21,6 +21,9 @@ const (
 	// InSession: retry reads, and commands in a session, because a retry cannot execute them
 	// twice. Return the error for all other commands.
 	InSession
+	// Briefly: like Later, but return the error after two seconds. A command of an ordered session,
+	// and one that may have been executed, are retried until the context ends.
+	Briefly
 )
 
 func (r Retry) String() string {
@@ -29,6 +32,7 @@ func (r Retry) String() string {
 		"retries at the leader or another node",
 		"retries after a pause",
 		"retries reads and commands in a session, else returns the error",
+		"retries for 2 seconds; without that limit in an ordered session, or if an earlier attempt may have happened",
 	}[r]
 }
 
@@ -160,7 +164,7 @@ var Table = []Row{
 		"The request contradicts what exists; the message names both. From `kv`: the key's revision is not the given one."},
 	{CodeDenied, no, connect.CodePermissionDenied, http.StatusForbidden, 1, Return,
 		"The token allows only reads, or the operation is not allowed here."},
-	{CodeNoRoom, no, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Return,
+	{CodeNoRoom, no, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Briefly,
 		"A node of the group is short of memory or disk; the message names it and its limit. Reads and commands that free room still work, and the others do again when there is room."},
 	{CodeInternal, maybe, connect.CodeInternal, http.StatusInternalServerError, 1, InSession,
 		"An internal error of the server; see its log."},

@@ -68,7 +68,7 @@ func TestErrorTableIsConsistent(t *testing.T) {
 		if r.GRPC == connect.CodeUnavailable && r.Happened != no {
 			t.Errorf("%s: generic clients retry UNAVAILABLE, and it may have happened", r.Code)
 		}
-		if (r.Retry == Elsewhere || r.Retry == Later) && r.Happened != no {
+		if (r.Retry == Elsewhere || r.Retry == Later || r.Retry == Briefly) && r.Happened != no {
 			t.Errorf("%s: asked again without a session, and it may have happened", r.Code)
 		}
 		if r.Retry == InSession && r.Happened != maybe {
