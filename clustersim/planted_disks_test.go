@@ -44,6 +44,8 @@ func TestChecksOfShortages(t *testing.T) {
 		})
 	}
 	t.Run("unannounced shortage", func(t *testing.T) {
-		expect(t, "an error is true", smallPlan("vsr", plan.Step{Kind: "unannounced shortage", At: plan.BeforeStart}), planted.Disks()...)
+		p := smallPlan("vsr", atSecond(1, "unannounced shortage")) // a node that is short from its start gets no replica
+		p.Length = 10 * time.Second
+		expect(t, "an error is true", p, planted.Disks()...)
 	})
 }

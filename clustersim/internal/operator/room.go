@@ -34,11 +34,11 @@ func (o *Operator) runShort(ctx context.Context, r *rand.Rand) {
 	}
 	c, cl := plan.OneOf(r, nodes...), o.client(r)
 	defer cl.Close()
+	all, _ := statuses(ctx, cl) // before the shortage, which is a problem itself
 	o.w.Say("fault", "%s is short of memory", c.Name)
 	defer o.w.Say("fault", "%s has memory again", c.Name)
 	c.WasShort.Store(true)
 	defer c.UseUpMemory()()
-	all, _ := statuses(ctx, cl)
 	all = slices.DeleteFunc(all, func(s *pb.GroupStatusResponse) bool {
 		return s.GetInfo().GetSystem() || len(problems(s)) > 0 || replicaOn(s, c.Name).GetSuffrage() != "voter"
 	})
@@ -50,10 +50,14 @@ func (o *Operator) runShort(ctx context.Context, r *rand.Rand) {
 
 func (o *Operator) checkShortage(ctx context.Context, cl *client.Client, g *pb.GroupInfo, node string, began time.Time) {
 	name := g.GetSpec().GetName()
+	propose := func(ctx context.Context, command []byte) error {
+		ctx, cancel := context.WithTimeout(ctx, 2*pause) // longer than the client waits for room
+		defer cancel()
+		_, err := cl.Group(name).ProposeWithoutSession(ctx, command)
+		return err
+	}
 	for asked := time.Now(); ; {
-		brief, cancel := context.WithTimeout(ctx, pause)
-		_, err := cl.Group(name).ProposeWithoutSession(brief, kv.Put("operator", nil, 0))
-		cancel()
+		err := propose(ctx, kv.Put("operator", nil, 0))
 		if errors.Is(err, client.ErrNoRoom) && strings.Contains(err.Error(), "node "+node+" is short of memory") {
 			break
 		}
@@ -66,7 +70,7 @@ func (o *Operator) checkShortage(ctx context.Context, cl *client.Client, g *pb.G
 		}
 	}
 	o.w.Count(shortageTried)
-	if err := write(context.Background(), cl, g, pause); errors.Is(err, client.ErrNoRoom) {
+	if err := propose(context.Background(), kv.Delete("operator")); errors.Is(err, client.ErrNoRoom) {
 		o.w.Fail(ShortageDeletes, "%s refuses a delete: %v", name, err)
 	}
 }
