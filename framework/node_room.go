@@ -153,6 +153,15 @@ func (g *diskGauge) read() {
 	g.counted = g.now
 }
 
+// freeDisk measures anew, because the snapshot of the replica before may have changed it.
+func (r *room) freeDisk() int64 {
+	if r.dir.volatile {
+		return 0
+	}
+	free, _, _ := r.dir.space(r.cfg.DiskFaults)
+	return int64(min(free, 1<<62))
+}
+
 // giveUp makes the replicas get rid of what they can, while this node is short. They take their
 // snapshots one after the other, and in a fifth of the time at most.
 func (r *room) giveUp(ctx context.Context, replicas *replicaSet) {
@@ -166,7 +175,7 @@ func (r *room) giveUp(ctx context.Context, replicas *replicaSet) {
 			began := time.Now()
 			for _, h := range replicas.all().byID {
 				if g := h.live.Load(); g != nil {
-					awaitDisk(ctx, func() { g.GiveUpRoom(ctx) })
+					awaitDisk(ctx, func() { g.GiveUpRoom(ctx, r.freeDisk()) })
 				}
 				if ctx.Err() != nil {
 					return

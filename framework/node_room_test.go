@@ -149,7 +149,10 @@ func TestCommandsKeepTheirOrderWhenAShortageEnds(t *testing.T) {
 			t.Errorf("without the machine's answer: %v", err)
 		}
 		deleted := make(chan error, 1)
-		c.nodes[0].ProposeAsync(t.Context(), "kv", []service.Command{{Data: kv.Delete("slow")}}, func(_ int, _ service.Receipt, err error) { deleted <- err })
+		batch := []service.Command{{Data: kv.Delete("slow")}}
+		c.nodes[0].ProposeAsync(t.Context(), "kv", batch, func(_ int, _ service.Receipt, err error) { deleted <- err })
+		clear(batch[0].Data) // the caller may reuse both
+		clear(batch)
 		c.short[0].Store(false)
 		time.Sleep(500 * time.Millisecond) // the node has measured again, and the machine still ponders
 		if err := errors.Join(c.propose(kv.Put("slow", nil, 0)), <-deleted); err != nil {
@@ -187,6 +190,31 @@ func TestShortageOfDisk(t *testing.T) {
 			}
 		}
 		c.awaitPut(nil)
+	})
+}
+
+func TestSnapshotThatDoesNotFitIsNotWritten(t *testing.T) {
+	onEngines(t, func(t *testing.T, name string) {
+		c := newTightCluster(t, name, 1, newKV)
+		random, value := rand.NewChaCha8([32]byte{}), make([]byte, 100<<10)
+		for i := range 20 {
+			_, _ = random.Read(value)
+			if err := c.propose(kv.Put(fmt.Sprint(i), value, 0)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var writes atomic.Int64
+		c.disks[0].Hook(func(op memfs.Op) error {
+			if op.Kind == memfs.Write && op.Len > 32<<10 && strings.Contains(op.Name, "/snap") {
+				writes.Add(1)
+			}
+			return nil
+		})
+		c.disks[0].Space(500 << 10)
+		_ = c.awaitPut(engine.ErrNoRoom)
+		if time.Sleep(10 * time.Second); writes.Load() > 0 {
+			t.Errorf("%d writes of a snapshot", writes.Load())
+		}
 	})
 }
 

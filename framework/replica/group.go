@@ -128,7 +128,7 @@ type Group struct {
 	leaders   leaderships
 	catchUps  catchUps
 	screening screening
-	gaveUpAt  engine.Position // of the last snapshot that GiveUpRoom has tried
+	gaveUp    lastTry
 	// earlyPause counts down batches of reads. While it is above 0, the machine is not queried before
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64

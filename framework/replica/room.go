@@ -1,7 +1,10 @@
 package replica
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -97,6 +100,10 @@ func (g *Group) screen(ctx context.Context, why string, cs []service.Command, do
 		}
 		return
 	}
+	cs = slices.Clone(cs) // the caller may reuse them when ProposeAsync has returned
+	for i := range cs {
+		cs[i].Data = slices.Clone(cs[i].Data)
+	}
 	go func() {
 		defer leave()
 		refused := map[int]error{}
@@ -163,20 +170,72 @@ func (g *Group) nudge(ctx context.Context, s *engine.Status, n *nudges) bool {
 	return true
 }
 
-// GiveUpRoom gets rid of what this replica can do without, while its own node is short. It may take
-// a snapshot, so that the engine can shorten the log. Only one goroutine may call it.
-func (g *Group) GiveUpRoom(ctx context.Context) {
-	memory := g.cfg.shortOf(service.Memory)()
+// lastTry is the last time that GiveUpRoom has tried a snapshot.
+type lastTry struct {
+	at          engine.Position
+	state, free int64 // the size that the machine counts, and the disk's free bytes
+	pause       time.Duration
+	next        time.Time
+}
+
+// due reports whether to try again, and notes that. While the state does not shrink and the disk gets
+// no more room, snapshots evidently do not help, so the pauses between them grow.
+func (l *lastTry) due(at engine.Position, state, free int64, now time.Time) bool {
+	pause := min(max(2*l.pause, time.Second), nudgePauseMax)
+	switch {
+	case at <= l.at:
+		return false
+	case state < l.state-l.state/16, free-l.free > l.free/8:
+		pause = 0
+	case now.Before(l.next):
+		return false
+	}
+	*l = lastTry{at, state, free, pause, now.Add(pause)}
+	return true
+}
+
+// GiveUpRoom gets rid of what this replica can do without, while its own node is short and its disk has
+// so many free bytes. It may take a snapshot, so that the engine can shorten the log. Only one goroutine
+// may call it.
+func (g *Group) GiveUpRoom(ctx context.Context, free int64) {
+	memory, volatile := g.cfg.shortOf(service.Memory)(), g.cfg.Durability == "memory"
 	if memory {
 		g.a.tail.trim(g.cfg.Queues.TailBytes / 8)
 	}
-	if !g.cfg.shortOf(service.Disk)() && (!memory || g.cfg.Durability != "memory") {
+	if volatile && !memory || !volatile && !g.cfg.shortOf(service.Disk)() {
 		return
 	}
-	if at := g.a.progress.position(); at > max(g.gaveUpAt, g.consensus.status().Snapshot) {
-		g.gaveUpAt = at // a snapshot that does not fit is not tried again before something has changed
-		if _, err := g.Snapshot(ctx); err != nil {
-			g.cfg.Logger.Debug("no snapshot to free room", "err", err)
-		}
+	at := g.a.progress.position()
+	if at <= g.consensus.status().Snapshot || !g.gaveUp.due(at, g.Usage().Size, free, time.Now()) {
+		return
 	}
+	var err error
+	if !volatile {
+		err = g.checkSnapshotFits(ctx, free-min(free/8, 16<<20)) // the logs need a little meanwhile
+	}
+	if err == nil {
+		_, err = g.Snapshot(ctx)
+	}
+	if err != nil {
+		g.cfg.Logger.Debug("no snapshot to free room", "err", err)
+	}
+}
+
+var errDoesNotFit = errors.New("it does not fit on the disk")
+
+// checkSnapshotFits makes a snapshot without storing it. Nothing else tells its size: it is compressed,
+// and the state may have shrunk since the last one.
+func (g *Group) checkSnapshotFits(ctx context.Context, room int64) error {
+	return g.a.captureNow(ctx, func(ctx context.Context, w *payloadWriter, _ engine.Position) error {
+		defer w.machine.Release()
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		w.ctx, w.progress = ctx, func(written int64) {
+			if written > room {
+				cancel(errDoesNotFit)
+			}
+		}
+		_, err := w.WriteTo(io.Discard)
+		return cmp.Or(context.Cause(ctx), err)
+	})
 }

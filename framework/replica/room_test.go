@@ -2,7 +2,9 @@ package replica
 
 import (
 	"testing"
+	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -29,7 +31,29 @@ func TestTailShrinksInAShortageOfMemory(t *testing.T) {
 	for i := range uint64(8) {
 		g.a.tail.add([]fsm.Entry{{Index: i + 1, Data: make([]byte, 100<<10)}})
 	}
-	if g.GiveUpRoom(t.Context()); g.a.tail.bytes == 0 || g.a.tail.bytes > 128<<10 {
+	if g.GiveUpRoom(t.Context(), 0); g.a.tail.bytes == 0 || g.a.tail.bytes > 128<<10 {
 		t.Errorf("the tail has %d bytes", g.a.tail.bytes)
+	}
+}
+
+func TestSnapshotsThatFreeNothingBecomeRare(t *testing.T) {
+	var last lastTry
+	at, now, tries := engine.Position(0), time.Unix(1, 0), 0
+	due := func(state, free int64) bool {
+		at, now = at+1, now.Add(time.Second)
+		return last.due(at, state, free, now)
+	}
+	for range 3600 {
+		if due(1000, 1000) {
+			tries++
+		}
+	}
+	if tries < 6 || tries > 20 {
+		t.Errorf("%d snapshots in an hour", tries)
+	}
+	if before := last; !due(900, 1000) {
+		t.Error("none after deletes")
+	} else if last = before; !due(1000, 2000) {
+		t.Error("none after the disk has got room")
 	}
 }
