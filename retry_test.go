@@ -1,12 +1,9 @@
 package diarchy
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -31,19 +28,22 @@ func TestRetriesAreThoseOfTheClient(t *testing.T) {
 }
 
 func TestHowLongAShortageIsWaitedFor(t *testing.T) {
-	for _, first := range []error{engine.ErrNoRoom, engine.ErrMaybe} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
+	t.Parallel()
+	for first, want := range map[*engine.Error]error{engine.ErrNoRoom: engine.ErrNoRoom, engine.ErrMaybe: nil} {
+		t.Run(string(first.Code), func(t *testing.T) {
+			t.Parallel()
 			tries := 0
-			inDoubt, err := (&Node{retrying: t.Context()}).persist(ctx, true, func() error {
-				if tries++; tries == 1 {
+			_, err := (&Node{retrying: t.Context()}).persist(t.Context(), true, func() error {
+				switch tries++; tries {
+				case 1:
 					return first
+				case 11: // the pauses before it are longer than shortageWithin
+					return nil
 				}
 				return engine.ErrNoRoom
 			})
-			if !errors.Is(err, engine.ErrNoRoom) || tries < 3 || (ctx.Err() != nil) != inDoubt {
-				t.Errorf("after %v and %d tries: %v", first, tries, err)
+			if !errors.Is(err, want) || tries < 3 {
+				t.Errorf("after %d tries: %v", tries, err)
 			}
 		})
 	}

@@ -1,36 +1,30 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
 func TestHowLongAShortageIsWaitedFor(t *testing.T) {
+	cl := &Client{ctx: t.Context(), cfg: Config{PauseMin: time.Millisecond, PauseMax: time.Millisecond}}
+	short := &Error{Code: pb.CodeNoRoom, Happened: No}
 	for name, c := range map[string]struct {
-		try      try
-		deadline bool
-		happened Happened
+		try     try
+		givesUp bool
 	}{
-		"a command":             {try{session: &Session{}}, false, No},
-		"in an ordered session": {try{session: &Session{ordered: true}}, true, No},
-		"after a lost answer":   {try{session: &Session{}, maybe: true}, true, Maybe},
+		"a command":             {try{session: &Session{}}, true},
+		"in an ordered session": {try{session: &Session{ordered: true}}, false},
+		"after a lost answer":   {try{session: &Session{}, maybe: true}, false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			cl := &Client{ctx: t.Context(), cfg: Config{PauseMin: time.Millisecond, PauseMax: time.Second}}
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			var e *Error
-			for e == nil {
-				e = c.try.afterFailure(ctx, cl, nil, &Error{Code: pb.CodeNoRoom, Happened: No, Message: "short"})
-			}
-			if !errors.Is(e, ErrNoRoom) || c.try.tries < 2 || (ctx.Err() != nil) != c.deadline || e.Happened != c.happened {
-				t.Errorf("%s: after %d tries: %+v", name, c.try.tries, e)
-			}
-		})
+		if e := c.try.afterFailure(t.Context(), cl, nil, short); e != nil {
+			t.Errorf("%s, at first: %v", name, e)
+		}
+		c.try.briefUntil = c.try.briefUntil.Add(-brieflyFor)
+		if e := c.try.afterFailure(t.Context(), cl, nil, short); (e != nil) != c.givesUp || e != nil && !errors.Is(e, ErrNoRoom) {
+			t.Errorf("%s, later: %v", name, e)
+		}
 	}
 }
