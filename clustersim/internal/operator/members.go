@@ -93,7 +93,7 @@ func (o *Operator) change(group string, op pb.ChangeOp, node string) command {
 	if op == pb.ChangeOp_CHANGE_OP_DEMOTE || op == pb.ChangeOp_CHANGE_OP_REMOVE {
 		return o.move(c, group, node)
 	}
-	return o.move(c, group)
+	return o.unlessLost(node, o.move(c, group))
 }
 
 func (o *Operator) replace(group, old, fresh string) command {
@@ -103,7 +103,19 @@ func (o *Operator) replace(group, old, fresh string) command {
 	if old == fresh { // the old replica goes first
 		return o.move(c, group, old)
 	}
-	return o.move(c, group)
+	return o.unlessLost(fresh, o.move(c, group))
+}
+
+// unlessLost is for a command that needs a node. If it fails and that node is not meant to run, the
+// operator takes that for a refusal, and does not repeat it.
+func (o *Operator) unlessLost(node string, c command) command {
+	return command{c.line, func(ctx context.Context, cl *client.Client) error {
+		err := c.do(ctx, cl)
+		if computer := o.w.Computer(node); err != nil && computer != nil && !computer.Enabled() {
+			return &client.Error{Code: pb.CodeNoSuchNode, Happened: client.HappenedOf(err), Message: "the node is switched off: " + err.Error()}
+		}
+		return err
+	}}
 }
 
 // changeMembers takes a node one or two steps into a group or out of it.
