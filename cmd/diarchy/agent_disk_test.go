@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -142,8 +143,8 @@ func TestVSRRecoversFromAFullDisk(t *testing.T) {
 	if kept == 100 {
 		t.Fatal("the disk did not become full, so the test proves nothing")
 	}
-	// The node may have refused the puts before the log has met the full disk. It lets this command through.
-	large := kv.Txn{If: []kv.Guard{kv.ValueIs("first", make([]byte, 512<<10))}}.Command()
+	// The node may have refused the puts before the log has met the full disk. It lets deletes through.
+	large := kv.Txn{Then: slices.Repeat([][]byte{kv.Delete(strings.Repeat("x", kv.MaxKeyBytes))}, 128)}.Command()
 	eventually.True(t, "the status reports the full disk", func() bool {
 		if r, err := http.Post("http://"+addr+"/v1/groups/g/propose?timeout=300ms", "application/octet-stream", bytes.NewReader(large)); err == nil {
 			_ = r.Body.Close()
