@@ -38,7 +38,10 @@ func (r *Replica) adoptLog(headers []Header, head Op) {
 		r.log.at(op).linked = false
 	}
 	r.log.extend(head)
-	r.changeOp = min(r.changeOp, r.applied)
+	if r.changeOp > r.applied { // it is found again below, unless the new log lacks it
+		r.changeOp = 0
+		r.trackChange(&r.appliedHeader)
+	}
 	r.firm = min(r.firm, r.applied)
 	for op := min(r.executed.Op, head); op > r.applied; op-- {
 		if s := r.log.at(op); s.committed && !s.linked {
