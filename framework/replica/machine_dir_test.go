@@ -240,3 +240,24 @@ func TestCleanupIsLimitedToTheReplicasDirectory(t *testing.T) {
 		t.Errorf("a directory that a crash left is still there: %v", err)
 	}
 }
+
+// A replica whose machine was down during an upgrade still has the old version, and gets a state of the new one.
+func TestTakeStateFromAfterAnUpgrade(t *testing.T) {
+	leader, _ := onDiskVersions(t)
+	behind, _ := onDiskVersions(t)
+	leader.mustAdd(1, service.Session{})
+	if err := leader.upgradeTo("sum@3"); err != nil {
+		t.Fatal(err)
+	}
+	for range 20 { // so that its log reaches the state's position
+		behind.mustAdd(0, service.Session{})
+	}
+	ctx, cancel := waitContext()
+	defer cancel()
+	if err := behind.g.TakeState(ctx, func(ctx context.Context, w io.Writer) error { _, err := leader.g.GiveState(ctx, w); return err }); err != nil {
+		t.Fatal(err)
+	}
+	if got := value(behind.mustAdd(1, service.Session{})); got != 4 {
+		t.Errorf("the sum is %d", got)
+	}
+}

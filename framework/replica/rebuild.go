@@ -108,7 +108,7 @@ func (g *Group) fetchState(ctx context.Context, fetch func(context.Context, io.W
 		out.CloseWithError(err)
 		fetched <- err
 	}()
-	hash, rep, err := g.StageRestore(ctx, in)
+	hash, rep, err := g.stage(ctx, in, onItsOwnMachine)
 	if err == nil {
 		_, err = io.Copy(io.Discard, in) // read the archive's padding too
 	}

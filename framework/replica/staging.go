@@ -169,27 +169,38 @@ func (s *staging) prune(snapshot, first engine.Position) {
 // describes it. The group does not change. It returns ErrUnsupported if the group's machine might
 // misread the version that wrote the archive (see service.RestoreOptions).
 func (g *Group) StageRestore(ctx context.Context, r io.Reader) (hash [32]byte, rep service.SnapshotReport, err error) {
-	return g.stage(ctx, r, false)
+	return g.stage(ctx, r, onGroupsMachine)
 }
 
 // StageAnyVersion works like StageRestore, but takes an archive of any version of the machine.
 func (g *Group) StageAnyVersion(ctx context.Context, r io.Reader) (hash [32]byte, rep service.SnapshotReport, err error) {
-	return g.stage(ctx, r, true)
+	return g.stage(ctx, r, whateverItsVersion)
 }
 
-func (g *Group) stage(ctx context.Context, r io.Reader, anyVersion bool) (hash [32]byte, rep service.SnapshotReport, err error) {
+// trial says on which machine a payload is tried.
+type trial uint8
+
+const (
+	onGroupsMachine    trial = iota // which must be able to read the payload's version
+	whateverItsVersion              // on the group's machine too
+	// onItsOwnMachine is for another replica's state, which names its machine as a snapshot does. This replica
+	// may have missed an upgrade.
+	onItsOwnMachine
+)
+
+func (g *Group) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byte, rep service.SnapshotReport, err error) {
 	var meta backupMeta
 	hash, err = g.staged.put(func(w io.Writer) (h [32]byte, err error) {
 		meta, h, err = readArchive(r, ctxWriter{ctx, w})
 		return h, err
-	}, func(r io.Reader) error { return g.a.tryPayload(ctx, r, anyVersion) })
+	}, func(r io.Reader) error { return g.a.tryPayload(ctx, r, how) })
 	return hash, meta.SnapshotReport, stagingError(err)
 }
 
 // StagePayload stores a payload fetched from another node, after checking it against
 // hash. The leader has already accepted the payload's version.
 func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) error {
-	_, err := g.staged.put(checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, true) })
+	_, err := g.staged.put(checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, whateverItsVersion) })
 	return stagingError(err)
 }
 
@@ -221,7 +232,7 @@ const trialWait = 10 * time.Second
 
 // tryPayload restores a payload into a temporary machine. So a backup that cannot be
 // restored is refused before the group agrees on it.
-func (s *shared) tryPayload(ctx context.Context, r io.Reader, anyVersion bool) error {
+func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) error {
 	wait, cancel := context.WithTimeout(ctx, trialWait)
 	defer cancel()
 	select { // the machine's name is known only after its start
@@ -240,8 +251,11 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, anyVersion bool) e
 	if opened.Name != p.info.machineName {
 		return engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q", p.info.machineName, opened.Name)
 	}
-	if err := checkVersion(opened.Version, &p.info); err != nil && !anyVersion {
+	if err := checkVersion(opened.Version, &p.info); err != nil && how == onGroupsMachine {
 		return err
+	}
+	if how == onItsOwnMachine {
+		machine = p.info.active.name
 	}
 	dir, err := s.machineDirs.create(trialDirPrefix)
 	if err != nil {
