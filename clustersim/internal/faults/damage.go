@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // These faults destroy data. They stay within the fault model: see world.Margin.
@@ -53,7 +54,7 @@ func rot(ctx context.Context, w *world.World, r *rand.Rand) {
 
 func wipe(ctx context.Context, w *world.World, r *rand.Rand) {
 	c := badDisk(w)
-	if c == nil {
+	if c == nil || w.Counted(diskWiped) && !isReplaced(ctx, c) {
 		return
 	}
 	defer drawCrash(r).hit(w, c, "")()
@@ -61,4 +62,17 @@ func wipe(ctx context.Context, w *world.World, r *rand.Rand) {
 	w.Count(diskWiped)
 	c.Disk.Wipe()
 	<-ctx.Done()
+}
+
+// isReplaced reports whether no group has a replica any more that was on the computer's earlier disk. Until
+// then a group can have a voter on each of the two disks, and would lose both.
+func isReplaced(ctx context.Context, c *world.Computer) bool {
+	_, node := c.Running()
+	if node == nil {
+		return false
+	}
+	h, err := node.ClusterHealth(ctx)
+	return err == nil && len(h.Groups) > 0 && !slices.ContainsFunc(h.Problems, func(p service.Problem) bool {
+		return p.Name == "gone" || p.Name == "moving" || p.Severity == service.Critical
+	})
 }
