@@ -104,7 +104,9 @@ func (e *replica) onHello(from engine.NodeID, h *wire.Hello) {
 	case h.Boot > k.boot:
 		k.duplicate = false
 	case h.Boot < k.boot:
-		e.refusePeer(k, fmt.Sprintf("it reports start %d, but start %d was seen before: its disk is an old copy", h.Boot, k.boot))
+		// A late hello from before a restart looks like that of an old copy. Only the peer can tell: if its
+		// disk is old, the reply stops it.
+		k.accepted = false
 		e.sayHello(from, true)
 		return
 	case h.Incarnation != k.incarnation || k.duplicate:

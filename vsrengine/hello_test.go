@@ -117,3 +117,25 @@ func TestGroupsShareConnections(t *testing.T) {
 		c.Leader().Write("a")
 	})
 }
+
+// TestLateHelloBlamesNoDisk: a hello from before a restart arrives after the hello of the new start.
+func TestLateHelloBlamesNoDisk(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		f, last := c.startedFollower()
+		f.Start()
+		f.Host.UntilThrough(last)
+		l := c.Leader(c.Others(f)...)
+		late := f.E.newHello(l.E.id)
+		f.Stop()
+		f.Start()
+		f.Host.UntilThrough(l.Write("after the restart"))
+		_ = l.E.runInLoop(func() error {
+			if l.E.onHello(f.ID, late); l.E.peers[late.From].logged {
+				t.Error("the leader has logged an error")
+			}
+			return nil
+		})
+		c.Others(l, f)[0].Stop()
+		l.Write("with the vote of the restarted replica")
+	})
+}
