@@ -94,7 +94,6 @@ func (s *straggler) await(ctx context.Context) {
 		}
 	}
 	const round = 10
-	allowed := 4*s.stored() + 30*s.bandwidth
 	began := s.w.Net.Carried(s.c.Host)
 	for {
 		before := s.w.Net.Carried(s.c.Host)
@@ -107,7 +106,7 @@ func (s *straggler) await(ctx context.Context) {
 		switch now := s.w.Net.Carried(s.c.Host); {
 		case now-before < round*s.bandwidth/2 || s.committed == 0 || !runs || s.isStock():
 			return // the operator's check that the cluster comes back follows
-		case now-began > allowed:
+		case now-began > 4*s.stored()+30*s.bandwidth: // the state may have grown only after the faults
 			s.w.Fail(CatchesUp, "%s of %s has applied %d of %d, though it was sent %d kB since the other faults have ended; the snapshots of a node have at most %d kB",
 				s.c.Name, s.group, status.Applied, s.committed, (now-began)/1000, s.stored()/1000)
 			return
