@@ -14,6 +14,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/engine"
 )
 
 // The cluster makes two claims that a node can be spared. The name of a check is a claim, and
@@ -149,7 +150,7 @@ func (o *Operator) judge(cl *client.Client, claim string, asked time.Time, node 
 				return
 			}
 			after, _ := status(ctx, cl, nameOf(s))
-			if what, who := overlooked(s, after, node); what != "" {
+			if what, who := overlooked(s, after, node, o.behindSince); what != "" {
 				o.w.Fail(claim+what, "%s takes no write without %s, because of %s", nameOf(s), node, who)
 			} else if o.undisturbed(asked) {
 				longer := outage
@@ -164,9 +165,19 @@ func (o *Operator) judge(cl *client.Client, claim string, asked time.Time, node 
 	}
 }
 
+// behindSince returns the time of the oldest command that a replica has not applied. The replica's own time
+// can be much older, if the group was idle.
+func (o *Operator) behindSince(r *pb.ReplicaStatus) int64 {
+	history, _ := engine.ParseUUID(r.GetHistory())
+	if path := o.w.Ledger.From(history, r.GetNumber()); len(path) > 1 {
+		return path[1].Time
+	}
+	return r.GetTime()
+}
+
 // overlooked looks for voters that were visibly unfit before a node stopped, and still are. If
 // the others are no quorum, the claim was wrong when it was made, whatever has happened since.
-func overlooked(before, after *pb.GroupStatusResponse, stopped string) (what, who string) {
+func overlooked(before, after *pb.GroupStatusResponse, stopped string, behindSince func(*pb.ReplicaStatus) int64) (what, who string) {
 	leader, fit := leaderOf(before), 0
 	hangs := func(r *pb.ReplicaStatus) bool { return strings.Contains(r.GetWarning(), "has not returned") }
 	for _, was := range voters(before) {
@@ -175,7 +186,7 @@ func overlooked(before, after *pb.GroupStatusResponse, stopped string) (what, wh
 		case was.GetName() == stopped || !was.GetReachable():
 		case hangs(was) && hangs(is):
 			what, who = knowsHung, was.GetName()
-		case leader.GetTime()-was.GetTime() > int64(time.Second) && is.GetReachable() && is.GetLast() < leader.GetCommit():
+		case leader.GetTime()-behindSince(was) > int64(time.Second) && is.GetReachable() && is.GetLast() < leader.GetCommit():
 			if what == "" {
 				what, who = knowsBehind, was.GetName()
 			}

@@ -30,7 +30,7 @@ func TestOverlooked(t *testing.T) {
 		{well, hung, "n2", ""}, // nobody could know
 		{hung, hung, "n3", ""},
 	} {
-		if got, _ := overlooked(c.before, c.after, c.stopped); got != c.want {
+		if got, _ := overlooked(c.before, c.after, c.stopped, (*pb.ReplicaStatus).GetTime); got != c.want {
 			t.Errorf("case %d: %q, expected %q", i, got, c.want)
 		}
 	}
