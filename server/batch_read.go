@@ -43,7 +43,11 @@ func (r *run) read(m *pb.Run) {
 // "sure", each gets room for any answer.
 func (r *run) ask(queries []service.ReadQuery, index []int, sure bool) {
 	for len(index) > 0 {
-		n, each := r.startPart(readCall, index, len(index), sure)
+		most := len(index)
+		if !sure {
+			most = r.probe(readCall, most)
+		}
+		n, each := r.startPart(readCall, index, most, sure)
 		if n == 0 {
 			return
 		}

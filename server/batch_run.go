@@ -17,8 +17,9 @@ const (
 	// expiryGrace is how long after a call's deadline the framework may still report
 	// its outcome. After that the answer is "outcome unknown".
 	expiryGrace = 500 * time.Millisecond
-	// A stream runs at most probeCalls commands of a kind until it knows the size of their results, or for
-	// probeWait. Otherwise its first burst of long results would have to fit into the spare pool.
+	// A stream runs at most probeCalls calls of a kind until it knows the size of their answers, or for
+	// probeWait. Otherwise its first burst of long results would have to fit into the spare pool, and
+	// its first long reads would all be made twice.
 	probeCalls = 8
 	probeWait  = 100 * time.Millisecond
 	// stalledAfter is how long a group that answers nothing may keep a stream's other groups waiting.
@@ -210,7 +211,7 @@ func (r *run) propose(m *pb.Run) {
 	}
 }
 
-// probe returns how many of n commands may start before the size of their results is known.
+// probe returns how many of n calls may start before the size of their answers is known.
 func (r *run) probe(kind callKind, n int) int {
 	b, expected := r.b, &r.b.tab.conn.expected[kind]
 	if expected.Load() != 0 {

@@ -367,9 +367,17 @@ type localQueries struct {
 	queries []fsm.Query
 	done    func(i int, answer []byte, err error)
 
-	next  atomic.Int64
-	ready atomic.Bool // another goroutine was started, but has not taken a query yet
+	next    atomic.Int64
+	ready   atomic.Bool  // another goroutine was started, but has not taken a query yet
+	helpers atomic.Int64 // how many were started
 }
+
+// After quickHelpers goroutines, each further one starts only after helperPause. A query is also slow while it
+// waits for the garbage collector, and then a goroutine for each would make all their answers at once.
+const (
+	quickHelpers = 16
+	helperPause  = 5 * time.Millisecond
+)
 
 func (w *localQueries) run() {
 	for first := true; ; first = false {
@@ -381,7 +389,11 @@ func (w *localQueries) run() {
 			return
 		}
 		if i+1 < len(w.queries) && !w.ready.Swap(true) {
-			go w.run()
+			if w.helpers.Add(1) <= quickHelpers {
+				go w.run()
+			} else {
+				time.AfterFunc(helperPause, w.run)
+			}
 		}
 		answer, err := w.query(i)
 		w.done(i, answer, err)
