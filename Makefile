@@ -103,11 +103,19 @@ bench-all: bench ## and the scenarios: faults, restarts, snapshots, sizes, numbe
 	$(BENCH) '^BenchmarkScenario' ./vsrengine
 	$(BENCH) '^BenchmarkScenario' ./raftengine
 
-# A module of its own, because of etcd. SERVICE='-engines vsr -clients 512' measures a part.
-bench-service: ## Diarchy and etcd as services: three processes each, clients over the network
-	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
-	cd tools/bench-service && $(GO) build -trimpath -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3 && \
-	  $(GO) run . -diarchy $(CURDIR)/bin/diarchy -etcd $(CURDIR)/bin/etcd $(SERVICE)
+# A module of its own, because of etcd. $(call beside-etcd,DIR) builds both programs and runs the benchmark in DIR.
+beside-etcd = $(GO) build -trimpath -o bin/diarchy ./cmd/diarchy && cd tools/bench-service && \
+  $(GO) build -trimpath -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3 && \
+  $(GO) run $(1) -diarchy $(CURDIR)/bin/diarchy -etcd $(CURDIR)/bin/etcd
+
+bench-service: ## Diarchy and etcd as services on loopback; SERVICE='-engines vsr -clients 512' measures a part
+	$(call beside-etcd,.) $(SERVICE)
+
+bench-watch: ## watches and locks beside etcd's
+	$(call beside-etcd,.) -builtin -engines vsr -loads idle,fanout,lock -clients 1,100 -rounds 1 -length 15s $(SERVICE)
+
+bench-far: ## the same with TLS and distant nodes, on Linux: 20 minutes; FAR='-parts writes -rtt 20ms' measures a part
+	$(call beside-etcd,./far) $(FAR)
 
 fuzz: ## every fuzz target for a minute
 	@for p in $$(grep -lr --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \

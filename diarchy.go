@@ -20,6 +20,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/certs"
 	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/lifeline"
 	"github.com/diarchy/diarchy/internal/loopback"
 	"github.com/diarchy/diarchy/internal/member"
 	"github.com/diarchy/diarchy/raftengine"
@@ -91,6 +92,7 @@ type Node struct {
 	// progress must stop their retries.
 	closing, retrying context.Context
 	end, endRetries   context.CancelFunc
+	lines             lifeline.Set
 
 	mu     sync.Mutex
 	calls  sync.WaitGroup // Add is called only under mu, and not after Close has begun
@@ -229,9 +231,9 @@ func (n *Node) Addr() string {
 // clients in other processes.
 func (n *Node) Framework() *framework.Node { return n.member.Node() }
 
-// Close stops the node in order: calls in progress get their answers, leadership is
-// handed over, and the other nodes are told. Close takes at most 30 seconds. The node can
-// be opened again with the same Config.
+// Close stops the node in order: calls in progress get their answers, unless those come later.
+// Sessions are closed, leadership is handed over, and the other nodes are told. Close takes at
+// most 30 seconds. The node can be opened again with the same Config.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) shut() error {
@@ -240,6 +242,7 @@ func (n *Node) shut() error {
 	n.mu.Lock()
 	n.end()
 	n.mu.Unlock()
+	sessions := n.lines.End(failureOf(n.closed()))
 	drained := make(chan struct{})
 	go func() { n.calls.Wait(); close(drained) }()
 	late := time.NewTimer(drainWithin)
@@ -249,9 +252,10 @@ func (n *Node) shut() error {
 	case <-late.C:
 	}
 	n.endRetries()
-	n.closeSessions(ctx)
+	n.closeSessions(ctx, sessions)
 	err := n.member.Close(ctx)
 	<-drained
+	n.lines.Wait()
 	return err
 }
 
@@ -265,6 +269,13 @@ func (n *Node) enter() error {
 	}
 	n.calls.Add(1)
 	return nil
+}
+
+// untilClosing returns a context that also ends when Close begins.
+func (n *Node) untilClosing(ctx context.Context) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	unhook := context.AfterFunc(n.closing, func() { cancel(n.closed()) })
+	return ctx, func() { unhook(); cancel(nil) }
 }
 
 func (n *Node) closed() error {

@@ -14,6 +14,9 @@
 // Each node has its own name, directory and address, and stays open while the others need it.
 // The example below is a complete program with one node, including the state machine.
 //
+// A machine can also talk back. [Group.Events] follows its events, [Group.Propose] waits for an answer that
+// comes later, and [Group.OpenSession] opens a session whose end the machine is told of.
+//
 // # Which package for what
 //
 // To write a state machine:

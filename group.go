@@ -59,17 +59,26 @@ func OpenGroup[C, R any](ctx context.Context, n *Node, spec GroupSpec) (*Group[C
 //
 // After an error, [engine.HappenedOf] tells whether the command was executed. For example, it
 // returns Yes for [ErrRefused], and Maybe if ctx ended before the answer arrived.
+//
+// If the machine answers later, Propose waits. When ctx ends meanwhile, Propose takes up to a second to
+// give the call up. It then returns [ErrGivenUp], or the answer if that came first, or
+// engine.ErrResultGone if it cannot tell.
 func (g *Group[C, R]) Propose(ctx context.Context, command C) (answer R, err error) {
+	return propose[R](ctx, g.g.name, command, g.g.propose)
+}
+
+// propose encodes a command, executes it, and decodes its answer.
+func propose[R, C any](ctx context.Context, group string, command C, execute func(context.Context, []byte) ([]byte, error)) (answer R, err error) {
 	data, err := encode(command)
 	if err != nil {
-		return answer, engine.ErrInvalid.Because("group %q: the command cannot be written as JSON: %s", g.g.name, err)
+		return answer, engine.ErrInvalid.Because("group %q: the command cannot be written as JSON: %s", group, err)
 	}
-	value, err := g.g.propose(ctx, data)
+	value, err := execute(ctx, data)
 	if err != nil {
 		return answer, err
 	}
 	if err := decode(value, &answer); err != nil {
-		return answer, engine.ErrResultGone.Because("group %q: the command was executed, and its answer is no %T: %s", g.g.name, answer, err)
+		return answer, engine.ErrResultGone.Because("group %q: the command was executed, and its answer is no %T: %s", group, answer, err)
 	}
 	return answer, nil
 }
@@ -114,9 +123,8 @@ func decode(data []byte, into any) error {
 
 // openGroup waits until the cluster has formed and the group exists.
 func (n *Node) openGroup(ctx context.Context, spec GroupSpec) (*group, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(n.closing, func() { cancel(n.closed()) })()
+	ctx, release := n.untilClosing(ctx)
+	defer release()
 	select {
 	case <-n.member.Formed():
 	case <-ctx.Done():
@@ -157,8 +165,11 @@ func (n *Node) complete(ctx context.Context, spec GroupSpec) GroupSpec {
 	spec.Machine = cmp.Or(spec.Machine, have.Machine)
 	spec.Engine = cmp.Or(spec.Engine, have.Engine)
 	spec.Replicas = cmp.Or(spec.Replicas, have.Replicas)
-	spec.Durability = cmp.Or(spec.Durability, have.Durability)
 	spec.Limits = cmp.Or(spec.Limits, have.Limits)
+	if spec.Engine != have.Engine { // after a switch, the group's settings may mean nothing to the spec's engine
+		return spec
+	}
+	spec.Durability = cmp.Or(spec.Durability, have.Durability)
 	if spec.Options == nil {
 		spec.Options = have.Options
 	}

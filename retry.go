@@ -5,6 +5,7 @@ import "github.com/diarchy/diarchy/framework/engine"
 const (
 	codeRefused   engine.Code = "refused"
 	codeOverQuota engine.Code = "over_quota"
+	codeGivenUp   engine.Code = "given_up"
 )
 
 // isFinal reports whether an error goes to the caller without a retry. A test keeps it equal to
@@ -12,7 +13,7 @@ const (
 // library into every program that embeds a node.
 func isFinal(code engine.Code) bool {
 	switch code {
-	case codeRefused, codeOverQuota, engine.CodeDeadline, engine.CodeTooLarge, engine.CodeInvalid, engine.CodeUnsupported, engine.CodeDenied, engine.CodeConflict,
+	case codeRefused, codeOverQuota, codeGivenUp, engine.CodeDeadline, engine.CodeTooLarge, engine.CodeInvalid, engine.CodeUnsupported, engine.CodeDenied, engine.CodeConflict,
 		engine.CodeNoSuchGroup, engine.CodeGroupExists, engine.CodeNoSuchNode, engine.CodeGroupDown, engine.CodeHalted,
 		engine.CodeSessionExpired, engine.CodeResultGone, engine.CodeCompacted, engine.CodeOtherHistory,
 		engine.CodeMembershipChanged, engine.CodeChangeInProgress, engine.CodeWouldLoseQuorum, engine.CodeNotCaughtUp, engine.CodeNotUpgraded:

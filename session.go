@@ -5,11 +5,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/lifeline"
 	"github.com/diarchy/diarchy/internal/window"
 )
 
@@ -26,8 +28,11 @@ type group struct {
 }
 
 type session struct {
-	id     service.SessionID
-	window *window.Window
+	g       *group
+	id      service.SessionID
+	timeout time.Duration
+	window  *window.Window
+	line    *lifeline.Line
 }
 
 func newGroup(n *Node, info service.GroupInfo) *group {
@@ -53,24 +58,25 @@ func (g *group) propose(ctx context.Context, command []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		r, sentBefore, err := g.send(ctx, s, command)
+		r, sentBefore, err := s.send(ctx, command)
 		if errors.Is(err, engine.ErrSessionExpired) {
 			g.drop(s)
 			if !sentBefore {
 				continue // no try can have executed the command, so send it again in a new session
 			}
 		}
-		if err == nil && r.Err != "" {
-			err = refused(r.Err)
+		if err != nil {
+			return nil, err
 		}
-		return r.Value, err
+		return s.answer(ctx, r)
 	}
 	return nil, engine.ErrBusy.Because("group %q: it has too many clients, and evicts sessions as soon as they are opened: raise Limits.Sessions", g.name)
 }
 
 // send executes one command in a session. sentBefore is true if a try before the last one may
 // have executed the command.
-func (g *group) send(ctx context.Context, s *session, command []byte) (r service.Receipt, sentBefore bool, err error) {
+func (s *session) send(ctx context.Context, command []byte) (r service.Receipt, sentBefore bool, err error) {
+	g := s.g
 	seq, _, err := s.window.Enter(ctx, g.n.retrying.Done())
 	if errors.Is(err, window.ErrClosed) {
 		return r, false, g.n.closed()
@@ -78,8 +84,22 @@ func (g *group) send(ctx context.Context, s *session, command []byte) (r service
 	if err != nil {
 		return r, false, fmt.Errorf("group %q: %w: %w", g.name, err, engine.ErrDeadline.Because("%d commands are in flight, and this one was not sent", g.window))
 	}
-	defer s.window.Leave(seq)
 	c := service.Command{Data: command, Session: service.Session{ID: s.id, Seq: seq, Owner: programOwner}}
+	r, sentBefore, err = s.execute(ctx, c)
+	if errors.Is(err, engine.ErrSessionExpired) {
+		s.line.End(failureOf(err))
+	}
+	if err != nil && s.timeout != 0 && engine.HappenedOf(err) != engine.No {
+		s.recall(c)
+	} else {
+		s.window.Leave(seq)
+	}
+	return r, sentBefore, err
+}
+
+// execute sends a command that is in the window, with retries.
+func (s *session) execute(ctx context.Context, c service.Command) (r service.Receipt, sentBefore bool, err error) {
+	g := s.g
 	sentBefore, err = g.n.persist(ctx, true, func() (err error) {
 		c.Session.AckedBelow = s.window.AckedBelow() // a full window has room once it hears of the earlier commands
 		r, err = g.n.Framework().Propose(ctx, g.name, c)
@@ -121,11 +141,7 @@ func (g *group) open(ctx context.Context) (*session, error) {
 	if s := g.current(); s != nil {
 		return s, nil
 	}
-	s := &session{window: window.New(g.window)}
-	_, _ = rand.Read(s.id[:]) // never fails
-	_, err := g.n.persist(ctx, false, func() error {
-		return g.n.Framework().OpenSession(ctx, g.name, s.id, service.SessionOptions{Owner: programOwner})
-	})
+	s, err := g.newSession(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -133,6 +149,21 @@ func (g *group) open(ctx context.Context) (*session, error) {
 	defer g.mu.Unlock()
 	g.session = s
 	return s, nil
+}
+
+// newSession registers a session with the group, and keeps it alive if it has a timeout.
+func (g *group) newSession(ctx context.Context, timeout time.Duration) (*session, error) {
+	s := &session{g: g, timeout: timeout, window: window.New(g.window)}
+	s.line = g.n.lines.New(s)
+	_, _ = rand.Read(s.id[:]) // never fails
+	sent := time.Now()
+	_, err := g.n.persist(ctx, false, func() error {
+		return g.n.Framework().OpenSession(ctx, g.name, s.id, service.SessionOptions{Owner: programOwner, Timeout: timeout})
+	})
+	if err == nil && timeout != 0 {
+		err = errorOf(s.line.Keep(ctx, timeout, sent), engine.No)
+	}
+	return s, err
 }
 
 func (g *group) drop(s *session) {
@@ -203,17 +234,20 @@ func verdict(ctx context.Context, e *engine.Error, inDoubt bool) error {
 	return e
 }
 
-// closeSessions closes this node's sessions, so that the groups can free them.
-func (n *Node) closeSessions(ctx context.Context) {
+// closeSessions closes the given sessions and those of Group.Propose, so that the groups can free them.
+func (n *Node) closeSessions(ctx context.Context, sessions []lifeline.Remote) {
 	ctx, cancel := context.WithTimeout(ctx, goodbyeWithin)
 	defer cancel()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	var told sync.WaitGroup
 	for _, g := range n.groups {
-		if s := g.current(); s != nil {
-			told.Go(func() { _ = n.Framework().CloseSession(ctx, g.name, s.id) })
+		if s := g.current(); s != nil && !slices.Contains(sessions, lifeline.Remote(s)) {
+			sessions = append(sessions, s)
 		}
+	}
+	var told sync.WaitGroup
+	for _, s := range sessions {
+		told.Go(func() { _ = s.Remove(ctx) })
 	}
 	told.Wait()
 }

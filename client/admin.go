@@ -156,6 +156,34 @@ func (g *Group) SetQuota(ctx context.Context, bytes int64) error {
 	return err
 }
 
+// SwitchOptions say what a group is to run on. What they leave out stays as it is.
+type SwitchOptions struct {
+	Engine, Durability string
+	// Options are changes of the engine's present options, in which an empty value removes one. Another
+	// engine begins without options.
+	Options map[string]string
+	// Wait returns only when the switch is finished, or has been called off (ErrConflict).
+	Wait bool
+	// DryRun changes nothing, and lists what stands in the way in the response's Obstacles.
+	DryRun bool
+	// Cancel calls off the switch that is under way. Once that is decided, the error is ErrConflict.
+	Cancel bool
+}
+
+// SwitchEngine moves the running group to another engine, or to other settings of its engine, while
+// clients write. The cluster carries the switch out by itself, and Status shows how far it is. If something
+// stands in the way, the error is ErrConflict and nothing was changed. A retry is safe.
+func (g *Group) SwitchEngine(ctx context.Context, o SwitchOptions) (*pb.SwitchEngineResponse, error) {
+	req := &pb.SwitchEngineRequest{
+		Group: g.name, To: &pb.EngineSettings{Engine: o.Engine, Durability: o.Durability, Options: o.Options},
+		Wait: o.Wait, DryRun: o.DryRun, Cancel: o.Cancel,
+	}
+	if o.DryRun {
+		return read(ctx, g.c, req, pb.DiarchyClient.SwitchEngine)
+	}
+	return unary(ctx, g.c, true, req, pb.DiarchyClient.SwitchEngine)
+}
+
 // Transfer hands leadership to a node; the group chooses one if toNode is empty.
 func (g *Group) Transfer(ctx context.Context, toNode string) error {
 	_, err := unary(ctx, g.c, toNode != "", &pb.TransferRequest{Group: g.name, ToNode: toNode}, pb.DiarchyClient.Transfer)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/lifeline"
 )
 
 // Config configures a client. Zero fields take the defaults named below.
@@ -27,6 +28,10 @@ type Config struct {
 	Token string
 	// TLS, when set, secures the connections to nodes.
 	TLS *tls.Config
+	// Zone is the zone that this program runs in, as the nodes name it in their setting "zone".
+	// Linearizable and stale reads then go to a replica in this zone, if the group has one there
+	// and it answers within DeadAfter. Commands always go to the leader.
+	Zone string
 
 	// SessionWindow is how many commands of one session may be in flight; default 256.
 	// SessionsMax limits how many sessions Group.Propose opens by itself; default 8.
@@ -123,6 +128,8 @@ type Client struct {
 	ctx      context.Context // ends with Close
 	cancel   context.CancelFunc
 	nextNode atomic.Uint32 // index of the node to try first while no leader is known
+	zone     zone
+	lines    lifeline.Set
 
 	mu           sync.Mutex
 	nodes        map[string]*node // by address; nil once closed
@@ -142,14 +149,15 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, nodes: map[string]*node{}, groups: map[string]*Group{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.nextNode.Store(rand.Uint32N(1 << 16))
+	c.zone.spread = rand.Uint32()
 	return c, nil
 }
 
 // closeTimeout limits how long Close waits for the groups to close the client's sessions.
 const closeTimeout = 2 * time.Second
 
-// Close closes the sessions that Group.Propose has opened, if a node can be reached, and then
-// all connections. Calls in flight fail.
+// Close closes the sessions that Group.Propose has opened, and those that have a timeout or have waited
+// for an answer, if a node can be reached. Then it closes all connections. Calls in flight fail.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	if c.closed {
@@ -164,12 +172,16 @@ func (c *Client) Close() error {
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(c.ctx, closeTimeout)
 	var wg sync.WaitGroup
+	for _, s := range c.lines.End(failureOf(errClosed)) {
+		wg.Go(func() { _ = s.Remove(ctx) })
+	}
 	for _, g := range groups {
 		wg.Go(func() { g.closeSessions(ctx) })
 	}
 	wg.Wait()
 	cancel()
 	c.cancel()
+	c.lines.Wait()
 	c.mu.Lock()
 	nodes := c.nodes
 	c.nodes = nil
@@ -198,7 +210,23 @@ func (c *Client) Connect(ctx context.Context) error {
 func (c *Client) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
 	defer cancel()
-	return c.cfg.Dial(ctx, network, addr)
+	conn, err := c.cfg.Dial(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return ownedConn{conn, context.AfterFunc(c.ctx, func() { _ = conn.Close() })}, nil
+}
+
+// ownedConn ends with its client. An http.Transport closes only idle connections, and one whose streams
+// have just been cancelled is not idle yet.
+type ownedConn struct {
+	net.Conn
+	disown func() bool
+}
+
+func (c ownedConn) Close() error {
+	c.disown()
+	return c.Conn.Close()
 }
 
 // Group returns the handle of the named group; the same name gives the same handle.

@@ -36,7 +36,7 @@ type Error struct {
 	Message  string
 	// Leader and LeaderAddr name the group's leader, if it is known.
 	Leader, LeaderAddr string
-	// Index depends on the code: the command's number (result_gone, refused), the
+	// Index depends on the code: the command's number (result_gone, refused, given_up), the
 	// oldest command kept (compacted), or the key's current revision (conflict).
 	Index uint64
 
@@ -132,6 +132,7 @@ var (
 	ErrConflict       = &Error{Code: pb.CodeConflict}
 	ErrRefused        = &Error{Code: pb.CodeRefused, Happened: Yes}
 	ErrOverQuota      = &Error{Code: pb.CodeOverQuota, Happened: Yes}
+	ErrGivenUp        = &Error{Code: pb.CodeGivenUp, Happened: Yes}
 	ErrDenied         = &Error{Code: pb.CodeDenied}
 	ErrNoRoom         = &Error{Code: pb.CodeNoRoom}
 	ErrRateLimited    = &Error{Code: pb.CodeRateLimited}

@@ -27,7 +27,8 @@ func (t Token) pb() *pb.Token {
 
 // Result is the answer to a command that was executed.
 type Result struct {
-	// Token names the state after the command; Token.Number is the command's number.
+	// Token names the state after the command; Token.Number is the command's number. If the
+	// answer came later, it is the state in which the machine answered.
 	Token Token
 	Value []byte
 	// Duplicate is true when an earlier attempt had already executed the command.
@@ -86,6 +87,9 @@ type Group struct {
 	// forwardUntil (Unix ns): until then the client lets other nodes forward commands
 	// to the leader, because it could not reach the leader itself.
 	forwardUntil atomic.Int64
+	// near is how the reads in the client's zone have fared. A node that is cut off from its peers
+	// answers only stale reads, so each consistency has its own.
+	near [len(levelPB)]nearReads
 
 	mu       sync.Mutex
 	sessions []*Session // opened by Propose
@@ -131,6 +135,10 @@ func (g *Group) setForwarding()   { g.forwardUntil.Store(time.Now().Add(forwardF
 // but the state machine rejected it: the error has the machine's message, and Result is filled
 // in. For every other error [HappenedOf] tells whether the command took effect. HappenedOf
 // returns Maybe if ctx ended too early, or if the session expired between two attempts.
+//
+// If the machine answers later, Propose waits, also across changes of the leader. When ctx ends
+// meanwhile, Propose takes up to a second to give the call up. It then returns ErrGivenUp, or the
+// answer if that came first, or ErrResultGone if it cannot tell.
 func (g *Group) Propose(ctx context.Context, command []byte) (Result, error) {
 	for range 3 {
 		s, err := g.ownSession(ctx)
@@ -182,7 +190,7 @@ func (g *Group) Query(ctx context.Context, query []byte, o ReadOptions) (Answer,
 	}
 	t := g.c.newTry(g, o.Consistency != Stale, true)
 	t.readOnly, t.follows = true, o.follows
-	ans, e := g.callStream(ctx, t, request{read: true, data: query, level: o.Consistency, after: o.After})
+	ans, e := g.read(ctx, t, request{read: true, data: query, level: o.Consistency, after: o.After})
 	if e != nil {
 		return Answer{}, e
 	}
@@ -234,7 +242,9 @@ func (g *Group) closeSessions(ctx context.Context) {
 	g.mu.Unlock()
 	var wg sync.WaitGroup
 	for _, s := range sessions {
-		wg.Go(func() { _ = s.Close(ctx) })
+		if s.line.Ended() == nil { // or else it has expired, or Client.Close removes it
+			wg.Go(func() { _ = s.Close(ctx) })
+		}
 	}
 	wg.Wait()
 }

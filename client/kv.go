@@ -152,28 +152,79 @@ type Event struct {
 	Token Token
 }
 
-// Watch yields one key's state now and after each change, until ctx ends. Quick successive
+// Watch yields one key's state now and after each change, also an expiry, until ctx ends. Quick successive
 // changes may be combined into one event. The last state is always yielded. After a restore, the
 // restored state is an event. Watch ends with an error like [Group.WaitIndex].
 func (k KV) Watch(ctx context.Context, key string) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		var seen *Event
-		for {
-			item, found, t, err := k.Get(ctx, key, ReadOptions{follows: true})
-			if err != nil {
-				yield(Event{}, err)
-				return
+		w := &keyWatcher{k: k, key: key, yield: yield}
+		err := w.read(ctx)
+		for err == nil {
+			if err = w.followEvents(ctx); errors.Is(err, ErrUnsupported) {
+				err = w.followCommands(ctx)
 			}
-			if seen == nil || item.Revision != seen.Item.Revision || t.History != seen.Token.History {
-				seen = &Event{Item: item, Found: found, Token: t}
-				if !yield(*seen, nil) {
-					return
-				}
-			}
-			if _, err := k.g.WaitAfter(ctx, t); err != nil && !errors.Is(err, ErrOtherHistory) {
-				yield(Event{}, err)
-				return
-			}
+		}
+		if !errors.Is(err, errWatchStopped) {
+			yield(Event{}, err)
+		}
+	}
+}
+
+// A keyWatcher reads a key whenever it may have changed.
+type keyWatcher struct {
+	k     KV
+	key   string
+	yield func(Event, error) bool
+	seen  *Event // the last one that was yielded
+	last  Answer // of the last read, without its value
+}
+
+func (w *keyWatcher) read(ctx context.Context) error {
+	a, err := w.k.query(ctx, kv.GetQuery(w.key), ReadOptions{follows: true})
+	if err != nil {
+		return err
+	}
+	item, found, err := kv.DecodeItem(a.Value)
+	if err != nil {
+		return notKV(err)
+	}
+	w.last = Answer{Token: a.Token, Time: a.Time}
+	if w.seen == nil || item.Revision != w.seen.Item.Revision || a.Token.History != w.seen.Token.History {
+		if w.seen = (&Event{Item: item, Found: found, Token: a.Token}); !w.yield(*w.seen, nil) {
+			return errWatchStopped
+		}
+	}
+	return nil
+}
+
+// followEvents reads the key when its events have begun, and after each of them. It returns nil if they
+// must begin anew.
+func (w *keyWatcher) followEvents(ctx context.Context) (err error) {
+	begun := false
+	for e, failure := range w.k.g.Events(ctx, w.key, EventOptions{Progress: true}) {
+		switch {
+		case errors.Is(failure, ErrCompacted), errors.Is(failure, ErrOtherHistory):
+			return nil
+		case failure != nil:
+			return failure
+		case begun && (e.Progress || e.Time.Before(w.last.Time)): // the last read includes that event
+			continue
+		}
+		if begun, err = true, w.read(ctx); err != nil {
+			break
+		}
+	}
+	return err
+}
+
+// followCommands reads the key after each command, for machines and nodes of earlier releases.
+func (w *keyWatcher) followCommands(ctx context.Context) error {
+	for {
+		if _, err := w.k.g.WaitAfter(ctx, w.last.Token); err != nil && !errors.Is(err, ErrOtherHistory) {
+			return err
+		}
+		if err := w.read(ctx); err != nil {
+			return err
 		}
 	}
 }

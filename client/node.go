@@ -24,6 +24,7 @@ type node struct {
 	addr      string
 	rpc       pb.DiarchyClient
 	transport *http.Transport
+	watches   watchCalls
 
 	mu         sync.Mutex
 	cur        *stream

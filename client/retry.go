@@ -27,6 +27,8 @@ type try struct {
 	// follows: the call is part of a tail, watch or wait. These seldom have a deadline, so the
 	// call ends by itself when no node with a leader is found for leaderlessMax.
 	follows bool
+	// prefer is the address for the first attempt, unless that node is silent; may be empty.
+	prefer string
 
 	nodeIndex uint32
 	tries     int
@@ -66,6 +68,11 @@ func (t *try) pick(c *Client) (n *node, noForward bool, e *Error) {
 	if t.firstNodeOnly {
 		n, err = c.firstNode()
 		return n, false, asError(err)
+	}
+	if t.prefer != "" && t.tries == 0 {
+		if n, err = c.node(t.prefer); err != nil || n.silence() == 0 {
+			return n, false, asError(err)
+		}
 	}
 	if t.toLeader && !t.forward {
 		if addr := t.g.leaderAddr(); addr != "" {
@@ -352,11 +359,19 @@ func onFirstNode[Req, Res any](ctx context.Context, c *Client, readOnly bool, re
 	return unaryWith(ctx, c, t, req, call)
 }
 
+// checkText refuses a request that cannot be encoded. Later, that would look like a lost answer.
+func checkText(m proto.Message) *Error {
+	if _, err := proto.Marshal(m); err != nil {
+		return &Error{Code: pb.CodeInvalid, Message: "a name or another text in the request is not UTF-8", cause: err}
+	}
+	return nil
+}
+
 func unaryWith[Req, Res any](ctx context.Context, c *Client, t *try, req *Req,
 	call func(pb.DiarchyClient, context.Context, *Req) (*Res, error)) (*Res, error) {
 	if m, ok := any(req).(proto.Message); ok {
-		if _, err := proto.Marshal(m); err != nil { // later, this would look like a lost answer
-			return nil, &Error{Code: pb.CodeInvalid, Message: "a name or another text in the request is not UTF-8", cause: err}
+		if e := checkText(m); e != nil {
+			return nil, e
 		}
 	}
 	for {

@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/lifeline"
 	"github.com/diarchy/diarchy/internal/window"
 )
 
@@ -19,30 +22,41 @@ type SessionID [16]byte
 type SessionOptions struct {
 	// Ordered sessions execute commands in the order of the Propose calls.
 	Ordered bool
+	// Timeout, from 1 s to 24 h, makes the group end the session, and tell its machine, when it has
+	// not heard from this client for so long. The client keeps the session alive until it is closed:
+	// see [Session.Done]. It needs feature level 4.
+	Timeout time.Duration
 }
 
 // Session executes each command exactly once. Many commands can be in flight. The first
-// command registers the session in the group. Session is safe for concurrent use.
+// command, or Register, registers the session in the group. Session is safe for concurrent use.
 type Session struct {
 	g       *Group
 	id      SessionID
 	ordered bool
+	timeout time.Duration
 	window  *window.Window
+	line    *lifeline.Line
 
 	turn       chan struct{} // a lock with a timeout: held while the session is being registered
 	registered atomic.Bool
+	opened     time.Time // when the first request to register it was sent; under "turn"
 
 	mu        sync.Mutex
 	abandoned uint64 // the first command of an ordered session that its caller has given up; 0 for none
 	limited   uint64 // the last command that a rate limit has refused; 0 for none
 }
 
-// OpenSession makes a session. You need one only to execute commands in order, because
-// Group.Propose manages sessions by itself.
+// OpenSession makes a session. You need one only for its options, because Group.Propose manages
+// sessions by itself.
 func (g *Group) OpenSession(o SessionOptions) (*Session, error) { return newSession(g, o) }
 
 func newSession(g *Group, o SessionOptions) (*Session, error) {
-	s := &Session{g: g, ordered: o.Ordered, window: window.New(g.c.cfg.SessionWindow), turn: make(chan struct{}, 1)}
+	if f := lifeline.CheckTimeout(o.Timeout); f != nil {
+		return nil, errorOf(f, No)
+	}
+	s := &Session{g: g, ordered: o.Ordered, timeout: o.Timeout, window: window.New(g.c.cfg.SessionWindow), turn: make(chan struct{}, 1)}
+	s.line = g.c.lines.New(remote{s})
 	if _, err := rand.Read(s.id[:]); err != nil {
 		return nil, fmt.Errorf("client: no random session id: %w", err)
 	}
@@ -51,6 +65,33 @@ func newSession(g *Group, o SessionOptions) (*Session, error) {
 
 // ID is the session's id, the value of the HTTP header Diarchy-Session.
 func (s *Session) ID() SessionID { return s.id }
+
+// Register registers the session in the group now, and not with its first command. Its timeout runs
+// from then on.
+func (s *Session) Register(ctx context.Context) error {
+	if f := s.line.Ended(); f != nil {
+		return errorOf(f, No)
+	}
+	if e := s.register(ctx); e != nil {
+		return e
+	}
+	return nil
+}
+
+// Done is closed when the session has ended, or may have: it or the client was closed, the group has
+// ended it, or nine tenths of its timeout have passed since the sending of the last keep-alive that the
+// group confirmed. Stop all work that depends on what the session holds, such as a lock.
+func (s *Session) Done() <-chan struct{} { return s.line.Done() }
+
+// Err returns nil until Done is closed, and then the reason: usually ErrSessionExpired or ErrClosed.
+func (s *Session) Err() error {
+	select {
+	case <-s.Done():
+		return errorOf(s.line.Ended(), No)
+	default:
+		return nil
+	}
+}
 
 // Propose makes the group execute a command exactly once; see Group.Propose for errors. When
 // the session has expired, Propose returns ErrSessionExpired: only the caller knows which
@@ -70,12 +111,35 @@ type proposeError struct {
 }
 
 func (s *Session) propose(ctx context.Context, command []byte) (Result, *proposeError) {
+	var ans answer
+	var failed *proposeError
+	if s.timeout == 0 {
+		ans, failed = s.send(ctx, command)
+	} else {
+		ans, failed = s.sendTimed(ctx, command)
+	}
+	if failed != nil {
+		return Result{}, failed
+	}
+	var e *Error
+	if ans.refusal == fsm.Later {
+		ans, e = s.await(ctx, ans)
+	}
+	res, err := resultOf(ans, e)
+	if err != nil {
+		return res, &proposeError{err: fromConnect(err), maybe: true}
+	}
+	return res, nil
+}
+
+// send returns a command's receipt.
+func (s *Session) send(ctx context.Context, command []byte) (answer, *proposeError) {
 	if err := s.register(ctx); err != nil {
-		return Result{}, &proposeError{err: err}
+		return answer{}, &proposeError{err: err}
 	}
 	seq, acked, err := s.enter(ctx)
 	if err != nil {
-		return Result{}, &proposeError{err: err}
+		return answer{}, &proposeError{err: err}
 	}
 	if !s.awaitTurn(ctx, seq) {
 		e := errClosed
@@ -84,18 +148,29 @@ func (s *Session) propose(ctx context.Context, command []byte) (Result, *propose
 				Message: "earlier commands of this ordered session wait for the token's rate limit, and the caller stopped waiting: " + ctx.Err().Error()}
 		}
 		s.leave(seq, e)
-		return Result{}, &proposeError{err: e}
+		return answer{}, &proposeError{err: e}
 	}
 	t := s.g.c.newTry(s.g, true, true)
 	t.session = s
-	ans, e := s.g.callStream(ctx, t, request{data: command, session: s.id, seq: seq, acked: acked})
-	s.leave(seq, e)
-	res, rerr := resultOf(ans, e)
-	if rerr == nil {
-		return res, nil
+	r := request{data: command, session: s.id, seq: seq, acked: acked}
+	ans, e := s.g.callStream(ctx, t, r)
+	if e == nil {
+		s.window.Leave(seq)
+		return ans, nil
 	}
-	return res, &proposeError{err: fromConnect(rerr), maybe: t.maybe}
+	if isExpiry(e) {
+		s.line.End(&lifeline.Failure{Code: e.Code, Message: e.Error()})
+	}
+	if s.timeout != 0 && (e.Happened == Maybe || e.Code == pb.CodeResultGone) {
+		s.recall(r)
+	} else {
+		s.leave(seq, e)
+	}
+	return answer{}, &proposeError{err: e, maybe: t.maybe}
 }
+
+var errNoTimeouts = &lifeline.Failure{Code: pb.CodeUnsupported,
+	Message: "the node runs a release without sessions that time out: upgrade all nodes, then open another session"}
 
 // register opens the session in the group, once. If it fails, no command was sent.
 func (s *Session) register(ctx context.Context) *Error {
@@ -112,11 +187,24 @@ func (s *Session) register(ctx context.Context) *Error {
 	if s.registered.Load() {
 		return nil
 	}
-	_, err := unary(ctx, s.g.c, true, &pb.OpenSessionRequest{Group: s.g.name, Session: s.id[:], Ordered: s.ordered}, pb.DiarchyClient.OpenSession)
+	if s.opened.IsZero() {
+		s.opened = time.Now()
+	}
+	req := &pb.OpenSessionRequest{Group: s.g.name, Session: s.id[:], Ordered: s.ordered, TimeoutMs: milliseconds(s.timeout)}
+	res, err := unary(ctx, s.g.c, true, req, pb.DiarchyClient.OpenSession)
 	if err != nil {
 		e := *fromConnect(err)
 		e.Happened = No
 		return &e
+	}
+	if res.TimeoutMs != req.TimeoutMs { // the session exists without its timeout, so it must never be used
+		s.line.End(errNoTimeouts)
+		return errorOf(errNoTimeouts, No)
+	}
+	if s.timeout != 0 {
+		if f := s.line.Keep(ctx, s.timeout, s.opened); f != nil {
+			return errorOf(f, No)
+		}
 	}
 	s.registered.Store(true)
 	return nil
@@ -154,6 +242,9 @@ func (s *Session) leave(seq uint64, e *Error) {
 	}
 	s.mu.Unlock()
 	s.window.End(afterGap(seq))
+	if s.timeout != 0 {
+		s.line.End(failureOf(afterGap(seq)))
+	}
 }
 
 // awaitTurn holds a command of an ordered session back while earlier ones wait for a rate limit. The
@@ -188,8 +279,10 @@ func afterGap(abandoned uint64) *Error {
 		Message: fmt.Sprintf("command %d of this ordered session was abandoned, so no later command can be executed; open another session", abandoned)}
 }
 
-// Close removes the session from the group. Later commands in the session fail.
+// Close removes the session from the group. Later commands in the session fail, and so do those that
+// wait for their answers.
 func (s *Session) Close(ctx context.Context) error {
+	s.line.End(lifeline.ErrClosed)
 	s.window.End(&Error{Code: pb.CodeSessionExpired, Message: "the session has been closed; the command was not executed"})
 	if !s.registered.Load() {
 		return nil

@@ -239,6 +239,8 @@ func TestReconnectsWithPauses(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.ports[0].stop()
+	// A command that is sent on the old stream has an unknown outcome.
+	eventually.True(t, "the client notices that its stream has ended", func() bool { return !client.HasStream(g) })
 	before := c.ports[0].relay.dialled()
 	short, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -25,8 +26,8 @@ type WatchOptions struct {
 // misses nor repeats a change. When ctx ends, or when a retry cannot help, the watch yields an
 // error and ends. After ErrCompacted or ErrOtherHistory, watch again without From.
 //
-// A change of kind kv.Progress comes after the existing items and then every 15 s. It is about
-// no item and has only a new position. If you store the positions of changes, also store the
+// A change of kind kv.Progress comes after the existing items and then at least every 15 s. It is
+// about no item and has only a new position. If you store the positions of changes, also store the
 // position of this change.
 func (k KV) WatchPrefix(ctx context.Context, prefix string, o WatchOptions) iter.Seq2[kv.Change, error] {
 	return func(yield func(kv.Change, error) bool) {
@@ -44,14 +45,11 @@ func (k KV) WatchPrefix(ctx context.Context, prefix string, o WatchOptions) iter
 			yield(kv.Change{}, &Error{Code: pb.CodeInvalid, Message: err.Error()})
 			return
 		}
-		err := kvwatch.Run(ctx, watch, &watchSource{g: k.g, last: Token{Number: kvwatch.StartsAfter(after)}}, func(changes []kv.Change) error {
-			for _, c := range changes {
-				if !yield(c, nil) {
-					return errWatchStopped
-				}
-			}
-			return nil
-		})
+		w := &watcher{g: k.g, watch: watch, last: Token{Number: kvwatch.StartsAfter(after)}, yield: yield}
+		err := w.receive(ctx)
+		if errors.Is(err, ErrUnsupported) {
+			err = kvwatch.Run(ctx, watch, w, func(step kvwatch.Step) error { return w.pass(step.Changes) })
+		}
 		if !errors.Is(err, errWatchStopped) {
 			yield(kv.Change{}, watchError(err))
 		}
@@ -75,14 +73,83 @@ func watchError(err error) error {
 	return &Error{Code: code, Message: err.Error(), cause: err}
 }
 
-// watchSource lets a watch read from any replica.
-type watchSource struct {
-	g    *Group
-	last Token // the newest state that this watch has heard of
+// A watcher lets a node run a watch, and receives the answers. For nodes of earlier releases it runs the
+// watch itself, and is the kvwatch.Source.
+type watcher struct {
+	g     *Group
+	watch *kv.Watch
+	last  Token // the newest state that this watch has heard of
+	yield func(kv.Change, error) bool
+}
+
+func (w *watcher) pass(changes []kv.Change) error {
+	for _, c := range changes {
+		if !w.yield(c, nil) {
+			return errWatchStopped
+		}
+	}
+	return nil
+}
+
+// receive reads from one node after another, until a retry cannot help.
+func (w *watcher) receive(ctx context.Context) error {
+	if e := checkText(&pb.WatchKeysRequest{Group: w.g.name}); e != nil { // it would end the other watches too
+		return e
+	}
+	for t := w.g.followTry(); ; {
+		failure, end := w.receiveOnce(ctx, t)
+		switch {
+		case end != nil:
+			return end
+		case w.g.c.ctx.Err() != nil:
+			return new(*errClosed)
+		case failure.Code == pb.CodeCompacted:
+			return kv.ErrCompacted
+		case failure.Code == pb.CodeOtherHistory:
+			return kv.ErrOtherHistory
+		}
+		if e := t.afterFailure(ctx, w.g.c, nil, failure); e != nil {
+			return e
+		}
+	}
+}
+
+// receiveOnce reads from one node. It returns that node's failure, or why the watch has ended.
+func (w *watcher) receiveOnce(ctx context.Context, t *try) (failure *Error, end error) {
+	n, _, e := t.pick(w.g.c)
+	if e == nil {
+		_, e = n.reach(ctx, !w.g.c.hasOthers())
+	}
+	if e != nil {
+		return e, nil
+	}
+	in := n.watches.join(n)
+	defer in.leave()
+	in.send(ctx, &pb.WatchKeysRequest{
+		Group: w.g.name, Data: w.watch.Query(), Position: w.watch.Position().String(), History: w.last.History[:], Credit: watchCredit,
+	})
+	for {
+		m, e := in.next(ctx)
+		if e != nil {
+			return e, nil
+		}
+		copy(w.last.History[:], m.History)
+		changes, err := w.watch.Answer(m.Answer, w.last.History)
+		if err != nil {
+			return nil, err
+		}
+		if m.Progress {
+			changes = append(changes, kv.Change{Kind: kv.Progress, Position: w.watch.Position()})
+		}
+		if err := w.pass(changes); err != nil {
+			return nil, err
+		}
+		t.tries, t.leaderless, t.last = 0, time.Time{}, nil
+	}
 }
 
 // Ask implements kvwatch.Source.
-func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [16]byte, error) {
+func (w *watcher) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [16]byte, error) {
 	o := ReadOptions{Consistency: Stale, After: w.last, follows: true}
 	if fresh {
 		o.Consistency = Linearizable
@@ -98,12 +165,14 @@ func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [1
 }
 
 // Wait implements kvwatch.Source.
-func (w *watchSource) Wait(ctx context.Context) error {
-	now, err := w.g.WaitAfter(ctx, w.last)
-	if errors.Is(err, ErrOtherHistory) {
-		return kv.ErrOtherHistory
-	}
-	// The next Ask may reach a replica that is behind, and must wait for it to catch up.
-	w.last.Number = max(w.last.Number, now.Number)
-	return err
+func (w *watcher) Wait(ctx context.Context, watch *kv.Watch) (confirm bool, err error) {
+	return false, kvwatch.Poll(ctx, watch, func(ctx context.Context) error {
+		now, err := w.g.WaitAfter(ctx, w.last)
+		if errors.Is(err, ErrOtherHistory) {
+			return kv.ErrOtherHistory
+		}
+		// The next Ask may reach a replica that is behind, and must wait for it to catch up.
+		w.last.Number = max(w.last.Number, now.Number)
+		return err
+	})
 }

@@ -1,5 +1,7 @@
 package clustersim
 
+//test:norace the runs have processes of their own, without the race detector
+
 import (
 	"testing"
 	"time"

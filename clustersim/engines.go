@@ -36,7 +36,10 @@ func raftOptions(r *rand.Rand) map[string]string {
 }
 
 func vsrOptions(r *rand.Rand) map[string]string {
-	options := map[string]string{"pipeline": plan.OneOf(r, "1", "2", "4", "8")}
+	options := map[string]string{}
+	if pipeline := plan.OneOf(r, "", "", "1", "2", "4", "8"); pipeline != "" {
+		options["pipeline"] = pipeline
+	}
 	if r.IntN(2) == 0 {
 		options["segment_bytes"], options["snapshot_rate"] = "1048576", "1048576" // the least that they may be
 	}

@@ -28,6 +28,7 @@ func TestWrongAnswersAreFound(t *testing.T) {
 		{"every operation ends", 1, []plan.Step{always("reads hang")}},
 		{"a tail misses nothing", 1, []plan.Step{always("the tail has other commands")}},
 		{"a watch misses nothing", 1, []plan.Step{always("watches get other values")}},
+		{"no event is missed", 1, []plan.Step{always("events get lost")}},
 		{"every follower reaches the end", 1, []plan.Step{always("watches fail")}},
 	} {
 		t.Run(c.steps[0].Kind, func(t *testing.T) {
@@ -35,6 +36,17 @@ func TestWrongAnswersAreFound(t *testing.T) {
 			p.Seed = 82 // its clients are busy, and follow in every way
 			p.Setup.Nodes, p.Setup.Groups[0].Replicas = c.nodes, c.nodes
 			expect(t, c.check, p, planted.Answers()...)
+		})
+	}
+}
+
+func TestWrongLocksAndLostJobsAreFound(t *testing.T) {
+	for fault, check := range map[string]string{"locks are never held": "a lock has one holder", "answers get lost": "no job is lost"} {
+		t.Run(fault, func(t *testing.T) {
+			p := smallPlan("vsr", plan.Step{Kind: fault, At: plan.BeforeStart})
+			p.Seed = 188 // its group has a lock, and one worker
+			p.Length, p.Setup.Nodes, p.Setup.Groups[0].Replicas = 20*time.Second, 1, 1
+			expect(t, check, p, planted.Answers()...)
 		})
 	}
 }

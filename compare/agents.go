@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
@@ -38,6 +40,7 @@ const startWithin = 60 * time.Second
 func (a Agents) Contestant() Contestant {
 	return Contestant{
 		Engine: Engine{Name: a.Name, Settings: settingsOf(a.Driver, a.Durability, a.Options, a.Timeouts)}, Start: a.start, Suffers: a.suffers,
+		Applies:  func(Work) string { return "" },
 		timeouts: timeoutsOf(a.Driver, a.Options, a.Timeouts),
 	}
 }
@@ -55,22 +58,37 @@ func settingsOf(driver, durability string, options, timeouts map[string]string) 
 
 // agentCluster is a cluster of node processes.
 type agentCluster struct {
-	nodes   *dev.Cluster
-	machine string
+	nodes *dev.Cluster
+	work  Work
+	tls   *tls.Config // for clients; nil without TLS
+	// own has the settings with which the group was created.
+	own client.SwitchOptions
 	// away is the node that a fault has stopped.
 	away *dev.Node
 }
 
 func (a Agents) start(ctx context.Context, dir string, w Work) (Cluster, error) {
+	certs, err := newCertificates(dir, w)
+	if err != nil {
+		return nil, err
+	}
 	nodes, err := dev.NewCluster(dev.ClusterConfig{
-		Binary: a.Program, Dir: dir, Nodes: w.Nodes, AnyPorts: true, LogLevel: "warn", Blocks: a.Plugins + a.group(w), Faults: w.injectable, OwnTimeouts: !w.equalTimeouts,
+		Binary: a.Program, Dir: dir, Nodes: w.Nodes, AnyPorts: true, LogLevel: "warn", Faults: w.injects(), OwnTimeouts: !w.equalTimeouts,
+		BlocksOf: func(i int) string { return a.Plugins + a.group(w) + certs.block(i) }, TLS: certs.client,
 	})
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
+	c := &agentCluster{nodes: nodes, work: w, tls: certs.client, own: client.SwitchOptions{Engine: a.Driver, Durability: a.Durability, Options: a.Options}}
 	err = nodes.Start(ctx)
+	if err == nil && w.Modelled() { // only now do the nodes have ids, by which links are named
+		err = c.setLinks(false)
+		for _, n := range nodes.Nodes {
+			err = errors.Join(err, c.setDisk(n, 0))
+		}
+	}
 	if err == nil {
 		_, err = nodes.AwaitGroup(ctx, groupName, dev.AllRunning(w.Nodes))
 	}
@@ -78,7 +96,19 @@ func (a Agents) start(ctx context.Context, dir string, w Work) (Cluster, error) 
 		nodes.Kill()
 		return nil, errors.Join(context.Cause(ctx), err)
 	}
-	return &agentCluster{nodes: nodes, machine: w.Machine}, nil
+	return c, nil
+}
+
+// setLinks gives all links the work's round trip and loss. If slow is true, it adds the fault
+// slow-network.
+func (c *agentCluster) setLinks(slow bool) error {
+	f := c.work.link(slow)
+	return c.nodes.SlowNetwork(f.Delay, f.Jitter, f.Loss)
+}
+
+// setDisk makes a node's syncs take the work's time and some more. It ends other faults of the disk.
+func (c *agentCluster) setDisk(n *dev.Node, more time.Duration) error {
+	return c.nodes.SlowDisk(n, micros(c.work.SyncUS)+more)
 }
 
 // group returns the configuration block of the group under test.
@@ -96,12 +126,13 @@ func (a Agents) group(w Work) string {
 }
 
 // Client implements Cluster.
-func (c *agentCluster) Client() (Client, error) {
-	var addrs []string
+func (c *agentCluster) Client() (Client, error) { return newGroupClient(groupName, c.addrs(), c.tls) }
+
+func (c *agentCluster) addrs() (addrs []string) {
 	for _, n := range c.nodes.Nodes {
 		addrs = append(addrs, n.ClientAddr())
 	}
-	return newGroupClient(groupName, addrs)
+	return addrs
 }
 
 // Trouble implements Cluster.

@@ -12,6 +12,9 @@ type Contestant struct {
 	// returns "", the clusters must implement [Breakable]. If Suffers is nil, the clusters
 	// support no fault.
 	Suffers func(fault string, w Work) string
+	// Applies returns the reason why Start cannot apply the round trip, loss, sync and TLS
+	// that w asks for, or "" if it can. If Applies is nil, Start applies none of them.
+	Applies func(w Work) string
 	// timeouts identifies the engine's own timeouts: it is equal for engines with equal
 	// timeouts. It is "" if the engine's timeouts cannot be changed.
 	timeouts string
@@ -66,6 +69,9 @@ type Op struct {
 	// or "stale".
 	Level string
 }
+
+// writes reports whether the operation changes the machine's state.
+func (op Op) writes() bool { return op.Kind != Get && op.Kind != Count && op.Kind != Scan }
 
 // Answer is the result of an operation.
 type Answer struct {

@@ -115,7 +115,14 @@ func (c *etcdCluster) Usage(ctx context.Context) ([]Usage, error) {
 	out := make([]Usage, 0, len(c.endpoints))
 	for _, addr := range c.endpoints {
 		u := Usage{Node: addr}
-		_ = eachMetric(ctx, addr, func(name, _ string, v float64) { u.takeEtcd(name, v) })
+		get := func(ctx context.Context, path string) (*http.Response, error) {
+			req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil)
+			if err != nil {
+				return nil, err
+			}
+			return http.DefaultClient.Do(req)
+		}
+		_ = eachMetric(ctx, get, func(name, _ string, v float64) { u.takeEtcd(name, v) })
 		out = append(out, u)
 	}
 	return out, nil

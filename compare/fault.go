@@ -25,6 +25,9 @@ type faultKind struct {
 	// elects is true if the fault makes the other replicas elect a new leader, after their
 	// timeouts.
 	elects bool
+	// late is true if writes pause some time after the fault's start. The longest time between two writes
+	// then stands for the time to the next write.
+	late bool
 }
 
 var faultKinds = []faultKind{
@@ -40,6 +43,7 @@ var faultKinds = []faultKind{
 	{name: "rolling-restart", clause: "while the nodes were restarted", sentence: "all nodes are stopped gracefully and restarted, one after the other, the leader last", made: "first node stopped", undone: "last node back"},
 	{name: "add-remove", clause: "while a replica was replaced", sentence: "a follower is removed from the group, and a new replica takes its place", made: "follower removed", undone: "new replica votes"},
 	{name: "transfer", clause: "when leadership was transferred", sentence: "the leader transfers its leadership to another replica", made: "transfer requested", undone: "transferred"},
+	{name: "switch-engine", clause: "while the engine was switched", sentence: "the group switches to the other engine (in one process: to a new instance of its own), and back", made: "switch requested", undone: "switch back requested", late: true},
 }
 
 // How slow the slow faults are. The descriptions above quote these values.
@@ -128,7 +132,7 @@ func (s *stage) fault(ctx context.Context, name string) (FaultRound, error) {
 	if !ok {
 		return FaultRound{}, errors.New("this cluster does not support faults")
 	}
-	seen := &observer{Client: s.client}
+	seen := &observer{Client: s.client, late: kind.late}
 	t := startTraffic(seen, s.keys, Offered{Rate: faultRate}, fmt.Sprintf("%d.%s", s.turn, name))
 	h, marks, err := kind.make(ctx, cluster, t, seen)
 	if err != nil || ctx.Err() != nil {
@@ -140,6 +144,9 @@ func (s *stage) fault(ctx context.Context, name string) (FaultRound, error) {
 		round.Marks = append(round.Marks, Mark{AtS: m.at.Sub(seen.faultAt).Seconds(), What: m.what})
 	}
 	round.FirstWriteS, round.SilenceS = seen.outage(t.began.Add(h.took))
+	if kind.late {
+		round.PauseFromS = seen.pauseFrom.Seconds() // the clients have stopped
+	}
 	round.Problem = s.cluster.Trouble()
 	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), readBackWithin+opWithin)
 	defer cancel()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
@@ -34,6 +35,7 @@ var agentFaults = map[string]func(*targets, context.Context) (undoFunc, error){
 	"rolling-restart": (*targets).restartAll,
 	"add-remove":      (*targets).replace,
 	"transfer":        (*targets).transfer,
+	"switch-engine":   (*targets).switchEngine,
 }
 
 // suffers is the value of Contestant.Suffers for Agents.
@@ -130,15 +132,15 @@ func (v *targets) blockIncoming(context.Context) (undoFunc, error) {
 
 func (v *targets) slowDisk(context.Context) (undoFunc, error) {
 	v.onFault()
-	err := v.nodes.SlowDisk(v.leader, slowSync)
-	return func(context.Context) error { return v.nodes.HealDisk(v.leader) }, err
+	err := v.setDisk(v.leader, slowSync)
+	return func(context.Context) error { return v.setDisk(v.leader, 0) }, err
 }
 
 func (v *targets) fullDisk(context.Context) (undoFunc, error) {
 	v.onFault()
 	err := v.nodes.FullDisk(v.leader)
 	return func(ctx context.Context) error {
-		if err := v.nodes.HealDisk(v.leader); err != nil {
+		if err := v.setDisk(v.leader, 0); err != nil {
 			return err
 		}
 		s, err := v.leader.RPC().GroupStatus(ctx, &pb.GroupStatusRequest{Group: groupName, Local: true})
@@ -158,12 +160,12 @@ func (v *targets) fullDisk(context.Context) (undoFunc, error) {
 
 func (v *targets) slowNetwork(context.Context) (undoFunc, error) {
 	v.onFault()
-	err := v.nodes.SlowNetwork(slowDelay, slowJitter, slowLoss)
-	return func(context.Context) error { return v.nodes.SlowNetwork(0, 0, 0) }, err
+	err := v.setLinks(true)
+	return func(context.Context) error { return v.setLinks(false) }, err
 }
 
 func (v *targets) killPlugin(ctx context.Context) (undoFunc, error) {
-	pid, err := v.leader.PluginPID(ctx, strings.TrimPrefix(v.machine, "plugin:"), groupName)
+	pid, err := v.leader.PluginPID(ctx, strings.TrimPrefix(v.work.Machine, "plugin:"), groupName)
 	if err != nil {
 		return nil, err
 	}
@@ -231,4 +233,12 @@ func (v *targets) transfer(ctx context.Context) (undoFunc, error) {
 	v.onFault()
 	_, err := v.leader.RPC().Transfer(ctx, &pb.TransferRequest{Group: groupName, ToNode: v.follower.Name})
 	return nil, err
+}
+
+func (v *targets) switchEngine(ctx context.Context) (undoFunc, error) {
+	other := client.SwitchOptions{Engine: "raft", Durability: "disk"}
+	if v.own.Engine == other.Engine {
+		other.Engine = "vsr"
+	}
+	return switcher{v.addrs(), v.tls, other, v.own}.leave(ctx, v.onFault)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 )
@@ -15,7 +16,7 @@ import (
 // killed or paused.
 func (p InProcess) suffers(fault string, _ Work) string {
 	switch fault {
-	case "cut-leader", "cut-one-way", "slow-network", "transfer":
+	case "cut-leader", "cut-one-way", "slow-network", "transfer", "switch-engine":
 		return ""
 	case "slow-disk":
 		if p.Driver.Features.DiskFaults {
@@ -23,11 +24,15 @@ func (p InProcess) suffers(fault string, _ Work) string {
 		}
 		return "it does not support framework.DiskFaults"
 	}
-	return "its nodes are in this process: compare node processes, or choose cut-leader, cut-one-way, slow-disk, slow-network or transfer"
+	return "its nodes are in this process: compare node processes, or choose cut-leader, cut-one-way, slow-disk, slow-network, transfer or switch-engine"
 }
 
 // Break implements Breakable.
 func (c *localCluster) Break(ctx context.Context, fault string, onFault func()) (func(context.Context) error, error) {
+	if fault == "switch-engine" {
+		there, back := client.SwitchOptions{Engine: twinName, Options: c.options}, client.SwitchOptions{Engine: driverName, Options: c.options}
+		return switcher{c.addrs(), c.tls, there, back}.leave(ctx, onFault)
+	}
 	s, err := c.nodes[0].Node.GroupStatus(ctx, groupName)
 	if err != nil {
 		return nil, err
@@ -44,27 +49,32 @@ func (c *localCluster) Break(ctx context.Context, fault string, onFault func()) 
 		return nil, errors.New("the group has no leader")
 	}
 	onFault()
+	link := c.work.link(fault == "slow-network")
 	switch fault {
 	case "cut-leader":
-		c.links(leader, streamnet.LinkFault{Cut: streamnet.BothWays})
+		link.Cut = streamnet.BothWays
+		c.links(leader, link)
 	case "cut-one-way":
-		c.links(leader, streamnet.LinkFault{Cut: streamnet.FromNode})
+		link.Cut = streamnet.FromNode
+		c.links(leader, link)
 	case "slow-network":
 		for _, n := range c.nodes {
-			c.links(n, streamnet.LinkFault{Delay: slowDelay, Jitter: slowJitter, Loss: slowLoss})
+			c.links(n, link)
 		}
 	case "slow-disk":
-		leader.disk.Set(engine.DiskFault{Slow: slowSync})
+		leader.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS) + slowSync})
 	case "transfer":
 		return nil, leader.Node.Transfer(ctx, groupName, string(follower.Info.ID))
 	}
-	return func(context.Context) error {
-		for _, n := range c.nodes {
-			n.Faults.Clear()
-			n.disk.Set(engine.DiskFault{})
-		}
-		return nil
-	}, nil
+	return func(context.Context) error { c.heal(); return nil }, nil
+}
+
+// heal gives all links and disks the work's conditions, without any fault.
+func (c *localCluster) heal() {
+	for _, n := range c.nodes {
+		c.links(n, c.work.link(false))
+		n.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS)})
+	}
 }
 
 // links sets a fault on all connections of a node.

@@ -18,6 +18,11 @@ type observer struct {
 	first   time.Time // time of the first acknowledgement of a write that began after "placed"
 	last    time.Time // latest answer
 	silence time.Duration
+
+	late      bool          // see faultKind.late
+	lastWrite time.Time     // latest acknowledgement of a write since the fault
+	pause     time.Duration // the longest time without one
+	pauseFrom time.Duration // its start, counted from the fault
 }
 
 // Do implements Client.
@@ -25,7 +30,7 @@ func (o *observer) Do(ctx context.Context, op Op) (Answer, error) {
 	began := time.Now()
 	a, err := o.Client.Do(ctx, op)
 	if isAnswer(err) {
-		o.answered(began, time.Now(), op.Kind != Get && op.Kind != Scan)
+		o.answered(began, time.Now(), op.writes())
 	}
 	return a, err
 }
@@ -35,6 +40,12 @@ func (o *observer) answered(began, now time.Time, write bool) {
 	defer o.mu.Unlock()
 	if !o.faultAt.IsZero() {
 		o.silence = max(o.silence, now.Sub(o.last))
+		if write && now.After(o.lastWrite) {
+			if d := now.Sub(o.lastWrite); d > o.pause {
+				o.pause, o.pauseFrom = d, o.lastWrite.Sub(o.faultAt)
+			}
+			o.lastWrite = now
+		}
 		if write && o.first.IsZero() && !o.placed.IsZero() && began.After(o.placed) {
 			o.first = now
 		}
@@ -57,6 +68,7 @@ func (o *observer) markFault() {
 	now := time.Now()
 	o.faultAt, o.placed, o.last = now, now, now
 	o.first, o.silence = time.Time{}, 0
+	o.lastWrite, o.pause = now, 0
 }
 
 // inPlace records that the fault takes effect only now. So writes that began earlier do not count
@@ -75,6 +87,9 @@ func (o *observer) outage(end time.Time) (firstWriteS, silenceS float64) {
 	firstWriteS = -1
 	if !o.first.IsZero() {
 		firstWriteS = o.first.Sub(o.faultAt).Seconds()
+		if o.late {
+			firstWriteS = o.pause.Seconds()
+		}
 	}
 	return firstWriteS, max(o.silence, end.Sub(o.last)).Seconds()
 }

@@ -73,3 +73,15 @@ func TestOutageBetweenAnswers(t *testing.T) {
 	near("the next write", first, 400)
 	near("silence", silence, 300)
 }
+
+func TestALatePauseIsNotMissed(t *testing.T) {
+	o := &observer{late: true}
+	o.markFault()
+	at := func(ms time.Duration) time.Time { return o.faultAt.Add(ms * time.Millisecond) }
+	o.answered(at(1), at(2), true)
+	o.answered(at(3), at(300), false)
+	o.answered(at(3), at(502), true)
+	if pause, _ := o.outage(at(502)); pause != 0.5 || o.pauseFrom != 2*time.Millisecond {
+		t.Errorf("the pause is %g s from %s", pause, o.pauseFrom)
+	}
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/race"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -42,7 +43,11 @@ func TestFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	plugin := fmt.Sprintf("plugin \"kv\" {\n  path = %q\n  sha256 = \"%x\"\n  args = [\"plugin-serve\", \"kv\"]\n}\n", diarchy, sha256.Sum256(text))
-	for _, e := range strings.Split(*engines, ",") {
+	names := strings.Split(*engines, ",")
+	if race.Enabled && !*inside {
+		names = names[len(names)-1:] // the race detector watches only this process, which does the same for every engine
+	}
+	for _, e := range names {
 		x := compare.Agents{Name: e, Program: diarchy, Driver: e, Plugins: plugin}.Contestant()
 		if *inside {
 			x = compare.InProcess{Name: e, Driver: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()}[e]}.Contestant()
@@ -78,4 +83,16 @@ func TestFaults(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestProcessesFarApart: the conditions apply to node processes, and still do after faults.
+func TestProcessesFarApart(t *testing.T) {
+	if race.Enabled {
+		t.Skip("the race detector does not watch the nodes, and TestRunFarApart runs the rest")
+	}
+	diarchy := filepath.Join(t.TempDir(), "diarchy")
+	if err := program.Diarchy(diarchy); err != nil {
+		t.Fatal(err)
+	}
+	farApart(t, compare.Agents{Name: "raft", Program: diarchy, Driver: "raft"}.Contestant())
 }

@@ -2,12 +2,14 @@ package compare
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"strconv"
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/lifeline"
 )
 
 // groupClient uses the Go client as any program would: all callers share one connection to
@@ -18,11 +20,12 @@ type groupClient struct {
 	retries atomic.Int64
 }
 
-// newGroupClient connects to a group through its nodes' client ports.
-func newGroupClient(group string, addrs []string) (Client, error) {
+// newGroupClient connects to a group through its nodes' client ports, with TLS unless
+// secure is nil.
+func newGroupClient(group string, addrs []string, secure *tls.Config) (Client, error) {
 	g := &groupClient{}
 	var err error
-	g.c, err = client.New(client.Config{Addresses: addrs, OnRetry: func(*client.Error) { g.retries.Add(1) }})
+	g.c, err = client.New(client.Config{Addresses: addrs, TLS: secure, OnRetry: func(*client.Error) { g.retries.Add(1) }})
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +65,7 @@ func (g *groupClient) Do(ctx context.Context, op Op) (a Answer, err error) {
 	case Scan:
 		_, err = g.g.Query(ctx, kv.ListQuery(kv.List{After: op.Key, Limit: ScanItems}), client.ReadOptions{Consistency: levels[op.Level]})
 	case Command:
-		a, err = g.propose(ctx, op.Value)
+		a, err = g.propose(lifeline.Impatient(ctx), op.Value)
 	default:
 		return a, fmt.Errorf("no operation %q", op.Kind)
 	}

@@ -57,12 +57,12 @@ func (j judge) throughputClause() string {
 }
 
 // outageClause says how long writes stopped on each engine after one kind of fault. It chooses the
-// first of faultKinds after which the writes of at least one engine stopped for outageMin or longer.
+// first of faultKinds after which the writes of at least one engine stopped for Work.OutageMinS or longer.
 // The repetitions with equal timeouts (see EqualTimeouts) do not count for this choice.
 func (j judge) outageClause() string {
 	for _, k := range faultKinds {
 		own, longest := j.outageTimes(k.name)
-		if longest < outageMin {
+		if longest < j.Work.OutageMinS() {
 			continue
 		}
 		text := fmt.Sprintf("%s, writes stopped for %s", k.clause, own)

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/diarchy/diarchy/storage"
 )
 
 // describeHost describes the computer and the disk that dir is on.
@@ -34,9 +36,17 @@ func describeHost(ctx context.Context, dir string) (Host, error) {
 	}
 	h.Filesystem = filesystemOf(dir)
 	h.Busy = busyNow(ctx)
-	var err error
-	h.FsyncP50us, h.FsyncP99us, err = measureFsync(ctx, dir)
-	return h, err
+	appends, err := measureSyncs(ctx, dir, fsyncBytes)
+	if err != nil {
+		return h, err
+	}
+	h.FsyncP50us, h.FsyncP99us = appends[len(appends)/2], appends[len(appends)*99/100]
+	inPlace, err := measureSyncs(ctx, dir, 0)
+	if err != nil {
+		return h, err
+	}
+	h.FastestSyncUS = min(inPlace[0], appends[0])
+	return h, nil
 }
 
 // fieldOf returns the first value of a name in a file of "name : value" lines.
@@ -119,27 +129,29 @@ const (
 	fsyncBytes = 4096
 )
 
-// measureFsync measures how long it takes to append a block and sync it.
-func measureFsync(ctx context.Context, dir string) (p50, p99 float64, err error) {
-	f, err := os.CreateTemp(dir, "fsync")
+// measureSyncs writes and syncs blocks, each "step" bytes after the one before. It returns the
+// times in microseconds, sorted.
+func measureSyncs(ctx context.Context, dir string, step int64) (took []float64, err error) {
+	name := filepath.Join(dir, "fsync")
+	f, err := storage.OS.OpenFile(name, os.O_RDWR|os.O_CREATE)
 	if err != nil {
-		return 0, 0, fmt.Errorf("measure the disk: %w", err)
+		return nil, fmt.Errorf("measure the disk: %w", err)
 	}
-	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
-	block, took := make([]byte, fsyncBytes), []float64{}
-	for i := 0; i < fsyncTries && ctx.Err() == nil; i++ {
+	defer func() { err = errors.Join(err, f.Close(), os.Remove(name)) }()
+	block := make([]byte, fsyncBytes)
+	for i := int64(0); i < fsyncTries && ctx.Err() == nil; i++ {
 		began := time.Now()
-		if _, err = f.Write(block); err == nil {
+		if _, err = f.WriteAt(block, i*step); err == nil {
 			err = f.Sync()
 		}
 		if err != nil {
-			return 0, 0, fmt.Errorf("measure the disk: %w", err)
+			return nil, fmt.Errorf("measure the disk: %w", err)
 		}
 		took = append(took, float64(time.Since(began).Nanoseconds())/1e3)
 	}
 	if len(took) == 0 {
-		return 0, 0, ctx.Err()
+		return nil, ctx.Err()
 	}
 	slices.Sort(took)
-	return took[len(took)/2], took[len(took)*99/100], nil
+	return took, nil
 }

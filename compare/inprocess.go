@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -43,12 +44,23 @@ type InProcess struct {
 func (p InProcess) Contestant() Contestant {
 	return Contestant{
 		Engine: Engine{Name: p.Name, Settings: settingsOf(p.Name, p.Durability, p.Options, p.Timeouts)}, Start: p.start, Suffers: p.suffers,
-		timeouts: timeoutsOf(p.Name, p.Options, p.Timeouts),
+		Applies: p.applies, timeouts: timeoutsOf(p.Name, p.Options, p.Timeouts),
 	}
+}
+
+func (p InProcess) applies(w Work) string {
+	if w.SyncUS > 0 && !p.Driver.Features.DiskFaults {
+		return "its syncs cannot be made slower, because it does not support engine.DiskFaults"
+	}
+	return ""
 }
 
 type localCluster struct {
 	nodes []*localNode
+	work  Work
+	tls   *tls.Config // for clients; nil without TLS
+	// options are those of the group's engine.
+	options map[string]string
 	// election is the engine's election timeout; 0 means the engine's default.
 	election time.Duration
 }
@@ -63,20 +75,31 @@ type localNode struct {
 	disk    *engine.DiskFaults // nil unless faults are possible
 }
 
-// driverName is the name under which the nodes register the engine.
-const driverName = "contestant"
+// driverName is the name under which the nodes register the engine. They also register it as
+// twinName, to which the group can switch.
+const driverName, twinName = "contestant", "twin"
 
 func (p InProcess) start(ctx context.Context, dir string, w Work) (Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
-	all := inprocess.New(inprocess.Config{Dir: dir})
-	c := &localCluster{}
+	certs, err := newCertificates(dir, w)
+	if err != nil {
+		return nil, err
+	}
+	peers, ports, err := certs.load()
+	if err != nil {
+		return nil, err
+	}
+	all := inprocess.New(inprocess.Config{Dir: dir, TLS: peers})
+	c := &localCluster{work: w, tls: certs.client, options: p.Options}
 	if w.equalTimeouts {
 		c.election = dev.SameTimeout
 	}
-	var err error
 	for i := 0; err == nil && i < w.Nodes; i++ {
-		err = c.add(ctx, all, p, w.injectable)
+		err = c.add(ctx, all, p, ports[nodeName(i)])
+	}
+	if err == nil && w.Modelled() {
+		c.heal()
 	}
 	if err == nil {
 		err = all.Form(ctx)
@@ -86,22 +109,39 @@ func (p InProcess) start(ctx context.Context, dir string, w Work) (Cluster, erro
 			Name: groupName, Engine: driverName, Machine: w.Machine, Replicas: w.Nodes, Durability: p.Durability, Options: p.Options,
 		})
 	}
+	if err == nil {
+		err = c.awaitLeader(ctx)
+	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close(context.WithoutCancel(ctx)))
 	}
 	return c, nil
 }
 
-// add starts one more node. After an error, Close closes the parts that were opened.
-func (c *localCluster) add(ctx context.Context, all *inprocess.Cluster, p InProcess, injectable bool) (err error) {
+// awaitLeader waits for the first election, which can outlast the warm-up if nodes are far apart.
+func (c *localCluster) awaitLeader(ctx context.Context) error {
+	for {
+		s, err := c.nodes[0].Node.GroupStatus(ctx, groupName)
+		if err == nil && s.Leader != "" {
+			return nil
+		}
+		if !wait(ctx, 20*time.Millisecond) {
+			return errors.Join(err, errors.New("the group has no leader"))
+		}
+	}
+}
+
+// add starts one more node, with TLS on its client port unless secure is nil. After an error,
+// Close closes the parts that were opened.
+func (c *localCluster) add(ctx context.Context, all *inprocess.Cluster, p InProcess, secure *tls.Config) (err error) {
 	n := &localNode{metrics: prometheus.NewRegistry(), served: make(chan error, 1)}
 	c.nodes = append(c.nodes, n)
-	name := fmt.Sprint("n", len(c.nodes))
+	name := nodeName(len(c.nodes) - 1)
 	if n.client, err = all.Listen(name); err != nil {
 		return err
 	}
 	var faults *streamnet.Faults
-	if injectable {
+	if c.work.injects() {
 		faults, n.disk = streamnet.NewFaults(), engine.NewDiskFaults()
 	}
 	n.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -111,14 +151,14 @@ func (c *localCluster) add(ctx context.Context, all *inprocess.Cluster, p InProc
 	}
 	n.Member, err = all.Start(ctx, framework.NodeConfig{
 		Name: name, ClientAddr: n.client.Addr().String(),
-		Metrics: n.metrics, Engines: map[string]engine.Driver{driverName: p.Driver}, SystemEngine: driverName,
+		Metrics: n.metrics, Engines: map[string]engine.Driver{driverName: p.Driver, twinName: p.Driver}, SystemEngine: driverName,
 		Machines:   func(string, string) (fsm.Factory, error) { return machine, nil },
 		DiskFaults: n.disk, Election: c.election,
 	}, faults)
 	if err != nil {
 		return err
 	}
-	if n.server, err = server.New(server.Config{Service: n.Node, Gatherer: n.metrics}); err != nil {
+	if n.server, err = server.New(server.Config{Service: n.Node, Gatherer: n.metrics, TLS: secure}); err != nil {
 		return err
 	}
 	go func() { n.served <- n.server.Serve(n.client) }()
@@ -126,12 +166,13 @@ func (c *localCluster) add(ctx context.Context, all *inprocess.Cluster, p InProc
 }
 
 // Client implements Cluster.
-func (c *localCluster) Client() (Client, error) {
-	var addrs []string
+func (c *localCluster) Client() (Client, error) { return newGroupClient(groupName, c.addrs(), c.tls) }
+
+func (c *localCluster) addrs() (addrs []string) {
 	for _, n := range c.nodes {
 		addrs = append(addrs, n.Info.ClientAddr)
 	}
-	return newGroupClient(groupName, addrs)
+	return addrs
 }
 
 // Usage implements Cluster. It reports no CPU time, allocations and memory: these can only be

@@ -18,6 +18,8 @@ const (
 	Rates Topic = "rates"
 	// SlowAnswers: the 99th percentile of latency.
 	SlowAnswers Topic = "latency"
+	// Least: latency against the least possible, if the work has a round trip or a sync.
+	Least Topic = "least"
 	// Outages has one finding for each fault.
 	Outages Topic = "fault"
 	// Costs: CPU time per operation.
@@ -29,7 +31,7 @@ const (
 // Finding is the conclusion of one section.
 type Finding struct {
 	Topic Topic
-	// Name is the fault's name, for Outages.
+	// Name is the fault's name, for Outages. For Least it names the load that Text is about.
 	Name string
 	// Text is one sentence for people, as plain text.
 	Text string
@@ -108,7 +110,7 @@ type judge struct {
 func Judge(r *Result) []Finding {
 	j := judge{r, Wrong(r)}
 	out := []Finding{j.promises()}
-	for _, f := range []func() (Finding, bool){j.throughput, j.rates, j.slowAnswers} {
+	for _, f := range []func() (Finding, bool){j.throughput, j.rates, j.slowAnswers, j.againstLeast} {
 		if found, ok := f(); ok {
 			out = append(out, found)
 		}
@@ -176,10 +178,18 @@ func (l Load) Believed(figure func(Round) float64) []float64 {
 	return out
 }
 
+// keptMin is the share of an offered rate that an engine must reach to keep up.
+const keptMin = 0.99
+
+// Reached returns the share of the offered rate that a round of an open loop has reached.
+func (l Load) Reached(r Round) float64 {
+	return cmp.Or(r.Reached, r.PerSecond/l.Rate) // older results have no Round.Reached
+}
+
 // KeptRate reports whether at least 99 % of the offered rate was reached in every round.
 func (l Load) KeptRate() bool {
-	got := l.Believed(func(r Round) float64 { return r.PerSecond })
-	return len(got) > 0 && slices.Min(got) >= 0.99*l.Rate
+	got := l.Believed(l.Reached)
+	return len(got) > 0 && slices.Min(got) >= keptMin
 }
 
 // place is an offered load, the same for all engines.

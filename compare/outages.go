@@ -9,8 +9,9 @@ import (
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
-// outageMin is the shortest time without writes, in seconds, that counts as an outage.
-const outageMin = 0.1
+// OutageMinS returns the shortest time until the next write, in seconds, that counts as an
+// outage. It is longer where every write takes long.
+func (w Work) OutageMinS() float64 { return 0.1 + w.leeway().Seconds() }
 
 // Outage returns the time from the fault to the next acknowledged write, for each round
 // with such a write. It also returns the number of rounds without such a write.
@@ -70,7 +71,7 @@ func (j judge) outage(name string) Finding {
 	case len(entries) == 0 && len(dead) == 0:
 		out.Text = "No engine without errors was tested here."
 	case len(entries) == 0:
-	case longest < outageMin:
+	case longest < j.Work.OutageMinS():
 		out.Text = fmt.Sprintf("No engine stops: the next write is acknowledged within %s. Lowest throughput, compared with before the fault: %s.", figure.Seconds(longest), figure.List(kept))
 	default:
 		out.Text = inOrder("acknowledges writes again ", entries, out.Standings)

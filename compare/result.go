@@ -42,6 +42,8 @@ type Host struct {
 	Filesystem  string  `json:"filesystem"`
 	FsyncP50us  float64 `json:"fsync_p50_us"`
 	FsyncP99us  float64 `json:"fsync_p99_us"`
+	// FastestSyncUS is the fastest of many syncs of a block that was overwritten in place.
+	FastestSyncUS float64 `json:"fastest_sync_us,omitempty"`
 	// Busy is the share of all cores, 0 to 1, that other programs used just before the
 	// comparison.
 	Busy float64 `json:"busy"`
@@ -67,6 +69,17 @@ type Work struct {
 	// puts and gets. SizeBytes is then their mean size, and Keys and the fields about reads are
 	// empty.
 	Commands int `json:"commands,omitempty"`
+	// RTTus is added to the round trip between any two nodes, and LossPercent of the packets
+	// between them are lost and sent again. SyncUS is added to each sync of a node's disk.
+	// All three are models: docs/comparing.md describes them.
+	RTTus       float64 `json:"rtt_us,omitempty"`
+	LossPercent float64 `json:"loss_percent,omitempty"`
+	SyncUS      float64 `json:"sync_us,omitempty"`
+	// TLS secures the connections between nodes, and those of clients.
+	TLS bool `json:"tls,omitempty"`
+	// Arrivals is [Random] if the operations of open loops start at random times. It is empty
+	// in a Result if they start at equal intervals.
+	Arrivals string `json:"arrivals,omitempty"`
 	// injectable starts the cluster with support for network and disk faults.
 	injectable bool
 	// equalTimeouts gives the engine the same timeouts as all other engines.
@@ -94,6 +107,11 @@ type Load struct {
 	Clients int     `json:"clients"`
 	Rate    float64 `json:"rate,omitempty"`
 	Rounds  []Round `json:"rounds"`
+	// LeastWriteUS and LeastReadUS are the least possible latencies: one round trip and one
+	// sync for a write, and one round trip for a linearizable read. They are absent unless
+	// Work has a round trip or a sync.
+	LeastWriteUS float64 `json:"least_write_us,omitempty"`
+	LeastReadUS  float64 `json:"least_read_us,omitempty"`
 }
 
 // Round is one run of a load.
@@ -111,9 +129,15 @@ type Round struct {
 	Errors map[string]int64 `json:"errors,omitempty"`
 	// PerSecond is Done divided by TookS.
 	PerSecond float64 `json:"per_second"`
-	Latency   Latency `json:"latency"`
-	Cost      Cost    `json:"cost"`
-	Verdict   Verdict `json:"verdict"`
+	// Reached is the share of an open loop's operations, 0 to 1, that the engine kept up with.
+	Reached float64 `json:"reached,omitempty"`
+	Latency Latency `json:"latency"`
+	// Writes and Reads are the latencies of the workload's writes and reads, without the
+	// operations of the correctness check, and without histograms.
+	Writes  *Latency `json:"writes,omitempty"`
+	Reads   *Latency `json:"reads,omitempty"`
+	Cost    Cost     `json:"cost"`
+	Verdict Verdict  `json:"verdict"`
 	// Problem is the reason not to trust this round's figures, if there is one.
 	Problem string `json:"problem,omitempty"`
 }
@@ -188,7 +212,10 @@ type FaultRound struct {
 	Marks []Mark `json:"marks"`
 	// FirstWriteS is the time at which the first write after the fault was acknowledged. It
 	// is negative if no write was acknowledged.
+	// For the fault switch-engine, it is the longest time between two acknowledged writes, which
+	// begins at PauseFromS.
 	FirstWriteS float64 `json:"first_write_s"`
+	PauseFromS  float64 `json:"pause_from_s,omitempty"`
 	// SilenceS is the longest time without any answer.
 	SilenceS float64 `json:"silence_s"`
 	// Dip is the greatest drop in throughput, as a share of the throughput before the fault.

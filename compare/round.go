@@ -26,7 +26,7 @@ func (r *run) loads(ctx context.Context, s *stage) error {
 			return err
 		}
 		load := r.loadOf(s.engine, Offered{Rate: rate})
-		if n := len(load.Rounds); n > 0 && load.Rounds[n-1].PerSecond < 0.99*rate && r.saturated[s.engine] == 0 {
+		if n := len(load.Rounds); n > 0 && load.Reached(load.Rounds[n-1]) < keptMin && r.saturated[s.engine] == 0 {
 			r.saturated[s.engine] = rate // the engine's later turns also end with this rate
 		}
 		if rate == r.saturated[s.engine] {
@@ -44,7 +44,9 @@ func (r *run) loadOf(engine string, o Offered) *Load {
 			return l
 		}
 	}
-	r.result.Loads = append(r.result.Loads, Load{Engine: engine, Clients: o.Clients, Rate: o.Rate})
+	l := Load{Engine: engine, Clients: o.Clients, Rate: o.Rate}
+	l.LeastWriteUS, l.LeastReadUS = least(r.Work, r.result.Host, r.result.Engines[position(r.result, engine)])
+	r.result.Loads = append(r.result.Loads, l)
 	return &r.result.Loads[len(r.result.Loads)-1]
 }
 

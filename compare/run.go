@@ -92,6 +92,9 @@ func (c *Config) fill() (err error) {
 		return err
 	}
 	c.Work = c.Work.withCommands(c.Commands)
+	if err := c.checkConditions(); err != nil {
+		return err
+	}
 	return c.checkFaults()
 }
 
@@ -102,12 +105,12 @@ const roomBytes = 1 << 30
 const busyMax = 0.1
 
 // hostProblems returns the known reasons why measurements on this computer would mislead.
-func hostProblems(h Host) []string {
+func hostProblems(h Host, w Work) []string {
 	var out []string
 	if h.Busy > busyMax {
 		out = append(out, fmt.Sprintf("this machine is too busy to measure on: other programs use %s of its processors, so throughput is lower and varies more than usual", figure.Percent(h.Busy)))
 	}
-	if h.Filesystem == "tmpfs" || h.Filesystem == "ramfs" {
+	if (h.Filesystem == "tmpfs" || h.Filesystem == "ramfs") && w.SyncUS == 0 {
 		out = append(out, "the nodes keep their data in memory ("+h.Filesystem+"), where a sync costs nothing: choose a disk")
 	}
 	return out
@@ -150,7 +153,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 			return nil, err
 		}
 	}
-	for _, text := range hostProblems(r.result.Host) {
+	for _, text := range hostProblems(r.result.Host, r.Work) {
 		r.problem("%s", text)
 		r.found("Before you wait: %s.", text)
 	}
@@ -226,7 +229,7 @@ func (r *run) hasResults() bool {
 // faults get a second cluster, because the support for them costs a little performance.
 func (r *run) turn(ctx context.Context, x Contestant, turn int) error {
 	forFaults := r.Work.withInjection(r.Faults)
-	separate := forFaults.injectable && (len(r.Loads) > 0 || r.Auto)
+	separate := forFaults.injectable && !r.Work.Modelled() && (len(r.Loads) > 0 || r.Auto)
 	first := r.Work
 	if !separate {
 		first = forFaults

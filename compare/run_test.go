@@ -1,6 +1,7 @@
 package compare_test
 
 import (
+	"context"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -34,5 +35,67 @@ func TestRun(t *testing.T) {
 				t.Errorf("%s with %d clients, rate %g: %+v", l.Engine, l.Clients, l.Rate, x)
 			}
 		}
+	}
+}
+
+// TestRunFarApart: the conditions apply to nodes in this process, and still do after faults.
+func TestRunFarApart(t *testing.T) {
+	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+	farApart(t, compare.InProcess{Name: "vsr", Driver: vsrengine.Driver()}.Contestant())
+}
+
+// farApart checks that no operation is faster than the conditions allow. A busy computer only
+// makes operations slower, so it cannot fail the test.
+func farApart(t *testing.T, x compare.Contestant) {
+	t.Helper()
+	start := x.Start
+	x.Start = func(ctx context.Context, dir string, w compare.Work) (compare.Cluster, error) {
+		c, err := start(ctx, dir, w)
+		for _, fault := range []string{"slow-network", "slow-disk"} {
+			if err != nil {
+				break
+			}
+			var undo func(context.Context) error
+			if undo, err = c.(compare.Breakable).Break(ctx, fault, func() {}); err == nil {
+				err = undo(ctx)
+			}
+		}
+		return c, err
+	}
+	r, err := compare.Run(t.Context(), compare.Config{
+		Contestants: []compare.Contestant{x}, Loads: []compare.Offered{{Rate: 100}}, Dir: t.TempDir(),
+		Work: compare.Work{
+			RoundS: 0.6, Repeats: 1, ReadPercent: 50, Keys: 100,
+			RTTus: 30_000, LossPercent: 0.1, SyncUS: 20_000, TLS: true, Arrivals: compare.Random,
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := compare.Excesses(r)
+	if round := r.Loads[0].Rounds[0]; len(all) != 2 || !round.Verdict.Good() || round.Cost.WireBytes == nil {
+		t.Fatalf("%+v; %+v", all, round)
+	}
+	for i, least := range []float64{50_000, 30_000} { // a write, a read
+		if e := all[i]; e.LeastUS < least || e.P50us < least {
+			t.Errorf("faster than %g µs: %+v", least, e)
+		}
+	}
+}
+
+func TestSwitchEngineInThisProcess(t *testing.T) {
+	x := compare.InProcess{Name: "vsr", Driver: vsrengine.Driver(), Durability: "memory", Options: map[string]string{"pipeline": "4"}}.Contestant()
+	c, err := x.Start(t.Context(), t.TempDir(), compare.Work{Nodes: 3, Machine: "builtin:kv"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close(context.Background())
+	faults := 0
+	undo, err := c.(compare.Breakable).Break(t.Context(), "switch-engine", func() { faults++ })
+	if err == nil {
+		err = undo(t.Context())
+	}
+	if err != nil || faults != 1 {
+		t.Errorf("%d faults, %v", faults, err)
 	}
 }

@@ -37,6 +37,14 @@ var loadColumns = []column[Load]{
 	{"syncs", 8, costCell(figure.Short, func(c Cost) *float64 { return c.Fsyncs })},
 }
 
+var excessColumns = []column[Excess]{
+	{"least possible", 16, func(e Excess) string { return figure.Micros(e.LeastUS) }},
+	{"p50", 9, func(e Excess) string { return figure.Micros(e.P50us) }},
+	{"÷ least", 9, func(e Excess) string { return e.Times(e.P50us) }},
+	{"p99", 9, func(e Excess) string { return figure.Micros(e.P99us) }},
+	{"÷ least", 9, func(e Excess) string { return e.Times(e.P99us) }},
+}
+
 var faultColumns = []column[Fault]{
 	{"next write", 13, func(f Fault) string {
 		seconds, never := f.Outage()
@@ -66,12 +74,16 @@ var faultColumns = []column[Fault]{
 func Table(w io.Writer, r, baseline *Result) error {
 	t := &table{}
 	t.paragraph(Headline(r))
+	if all := r.Work.Conditions(); len(all) > 0 {
+		t.paragraph("Conditions: " + strings.Join(all, ", ") + ".")
+	}
 	t.text.WriteString("\n")
 	loads := slices.Clone(r.Loads)
 	slices.SortStableFunc(loads, func(a, b Load) int {
 		return cmp.Or(cmp.Compare(a.Rate, b.Rate), cmp.Compare(a.Clients, b.Clients), position(r, a.Engine)-position(r, b.Engine))
 	})
 	addRows(t, loadColumns, loads, func(l Load) (string, string) { return l.At(), l.Engine }, Load.Shares)
+	addRows(t, excessColumns, Excesses(r), func(e Excess) (string, string) { return e.Title(), e.Engine }, func(Excess) []Share { return nil })
 	faults := slices.Clone(r.Faults)
 	slices.SortStableFunc(faults, func(a, b Fault) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), position(r, a.Engine)-position(r, b.Engine))

@@ -19,22 +19,26 @@ const latencyMaxUS = 60_000_000
 type tally struct {
 	mu      sync.Mutex
 	latency *hdrhistogram.Histogram // microseconds
-	ticks   []Tick
-	errors  map[string]int64
-	refused int64
-	retries int64
-	last    time.Duration // time of the latest answer
+	// writes and reads have the latencies of the workload alone.
+	writes, reads *hdrhistogram.Histogram
+	ticks         []Tick
+	errors        map[string]int64
+	refused       int64
+	retries       int64
+	last          time.Duration // time of the latest answer
 }
 
 func newTally() *tally {
-	return &tally{latency: newHistogram(), errors: map[string]int64{}}
+	return &tally{latency: newHistogram(), writes: newHistogram(), reads: newHistogram(), errors: map[string]int64{}}
 }
 
 func newHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1, latencyMaxUS, 3) }
 
 // isAnswer reports whether an operation was answered. A machine's refusal is an answer: the
-// engine replicated and executed the command like any other.
-func isAnswer(err error) bool { return err == nil || errors.Is(err, client.ErrRefused) }
+// engine replicated and executed the command like any other. So is a call that was given up.
+func isAnswer(err error) bool {
+	return err == nil || errors.Is(err, client.ErrRefused) || errors.Is(err, client.ErrGivenUp)
+}
 
 // add counts an operation that ended at the given time after the load's start.
 func (y *tally) add(at, took time.Duration, retries int, err error) {
@@ -61,6 +65,17 @@ func (y *tally) add(at, took time.Duration, retries int, err error) {
 	_ = y.latency.RecordValue(us) // cannot fail: us is in range
 }
 
+// addByKind records the latency of an answered write or read.
+func (y *tally) addByKind(write bool, took time.Duration) {
+	h := y.reads
+	if write {
+		h = y.writes
+	}
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	_ = h.RecordValue(min(took.Microseconds(), latencyMaxUS)) // cannot fail: it is in range
+}
+
 // totals sums up the answers of all clients.
 type totals struct {
 	took    time.Duration
@@ -69,19 +84,24 @@ type totals struct {
 	refused int64 // number of answered operations that the machine refused
 	retries int64
 	errors  map[string]int64
-	latency *hdrhistogram.Histogram
+	reached float64 // see Round.Reached
+
+	latency, writes, reads *hdrhistogram.Histogram
 	// ticks follow each other without gaps. AtS counts from the load's start.
 	ticks []Tick
 }
 
 func (t *traffic) sum(took time.Duration) totals {
 	h := totals{took: took, errors: map[string]int64{}, latency: newHistogram(), ticks: make([]Tick, int(took.Seconds()/tickS)+1)}
+	h.writes, h.reads = newHistogram(), newHistogram()
 	for i := range h.ticks {
 		h.ticks[i].AtS = float64(i) * tickS
 	}
 	for _, y := range t.tallies {
 		y.mu.Lock()
 		h.latency.Merge(y.latency)
+		h.writes.Merge(y.writes)
+		h.reads.Merge(y.reads)
 		h.retries += y.retries
 		h.refused += y.refused
 		for kind, n := range y.errors {
@@ -104,8 +124,19 @@ func (h *totals) round() Round {
 	if len(h.errors) > 0 {
 		r.Errors = maps.Clone(h.errors)
 	}
-	r.PerSecond = float64(h.done) / r.TookS
+	r.PerSecond, r.Reached = float64(h.done)/r.TookS, h.reached
+	r.Writes, r.Reads = figuresOf(h.writes), figuresOf(h.reads)
 	return r
+}
+
+// figuresOf returns latencies without their histogram, or nil if there are none.
+func figuresOf(h *hdrhistogram.Histogram) *Latency {
+	if h.TotalCount() == 0 {
+		return nil
+	}
+	l := latencyOf(h)
+	l.Histogram = ""
+	return &l
 }
 
 func latencyOf(h *hdrhistogram.Histogram) Latency {

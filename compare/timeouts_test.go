@@ -68,7 +68,7 @@ func TestUnfitMachines(t *testing.T) {
 		{Host{Busy: 0.7, Filesystem: "ext4"}, "too busy to measure on: other programs use 70 %"},
 		{Host{Filesystem: "tmpfs"}, "in memory"},
 	} {
-		if got := strings.Join(hostProblems(c.host), "; "); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := strings.Join(hostProblems(c.host, Work{}), "; "); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%+v: %q, expected %q", c.host, got, c.want)
 		}
 	}

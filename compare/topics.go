@@ -184,7 +184,7 @@ func (j judge) rates() (Finding, bool) {
 	case best == 0:
 		out.Text = "No engine keeps up with any of the offered rates."
 	case worst == at[len(at)-1].rate && len(out.Standings) > 0:
-		out.Text = "All engines keep up with every rate; " + faster.sentence(out.Standings)
+		out.Text = "All engines keep up with every rate; " + strings.Replace(faster.sentence(out.Standings), "N"+tooNoisy[1:], tooNoisy, 1)
 	default:
 		var parts []string
 		for _, name := range names[1:] {

@@ -38,7 +38,7 @@ type traffic struct {
 	offered Offered
 	began   time.Time
 	stopped atomic.Bool
-	issued  atomic.Int64 // number of operations started; counted only in an open loop
+	starts  *schedule // nil in a closed loop
 	cut     context.CancelFunc
 	ends    context.Context // parent of the contexts of all operations; the function "cut" cancels it
 	all     sync.WaitGroup
@@ -50,6 +50,9 @@ type traffic struct {
 // witness's keys, so that each round uses new keys.
 func startTraffic(to Client, keys *keyspace, o Offered, id string) *traffic {
 	t := &traffic{to: to, keys: keys, offered: o, began: time.Now()}
+	if o.Rate > 0 {
+		t.starts = newSchedule(o.Rate, keys.work.Arrivals, id)
+	}
 	t.witness = newWitness(id, t.workers(), keys)
 	t.ends, t.cut = context.WithCancel(context.Background())
 	for i := range t.tallies {
@@ -68,28 +71,36 @@ func startTraffic(to Client, keys *keyspace, o Offered, id string) *traffic {
 
 // workers returns the number of workers. In an open loop, each operation in flight needs a
 // worker. If all workers are busy, the next operation starts late, and its latency includes
-// the delay.
+// the delay. There are enough workers for operations that take a quarter of a second longer
+// than the network and the disks explain.
 func (t *traffic) workers() int {
 	if t.offered.Rate == 0 {
 		return t.offered.Clients
 	}
-	return min(max(int(t.offered.Rate/4), 16), 4096)
+	const quarter = time.Second / 4
+	more := float64(quarter+t.keys.work.leewayWithLoss()) / float64(quarter)
+	return int(min(min(max(t.offered.Rate/4, 16), 4096)*more, clientsMax))
 }
 
 // stop ends the load and waits for the operations in flight. In a closed loop, answers
 // after the end of the load count only for the verdict. In an open loop they also count
 // for latency, because otherwise the slowest operations would be missing.
 func (t *traffic) stop() totals {
-	took := time.Since(t.began)
+	length := time.Since(t.began)
 	t.stopped.Store(true)
 	late := time.AfterFunc(drainWithin, t.cut)
 	t.all.Wait()
 	late.Stop()
 	t.cut()
+	took := length
 	for _, y := range t.tallies {
 		took = max(took, y.last)
 	}
-	return t.sum(took)
+	h := t.sum(took)
+	if t.starts != nil {
+		h.reached = t.starts.reached(h.done, length, took, t.keys.work.leewayWithLoss())
+	}
+	return h
 }
 
 // caller is one client, or one worker of an open loop.
@@ -118,13 +129,10 @@ func (c *caller) closedLoop() {
 // the operation starts late because earlier ones are still in flight.
 func (c *caller) openLoop() {
 	defer c.end()
-	for !c.t.stopped.Load() {
-		due := c.t.began.Add(time.Duration(float64(c.t.issued.Add(1)-1) / c.t.offered.Rate * 1e9))
-		for wait := time.Until(due); wait > 0; wait = time.Until(due) {
-			time.Sleep(min(wait, 100*time.Millisecond))
-			if c.t.stopped.Load() {
-				return
-			}
+	for {
+		due, ok := c.t.starts.await(c.t.began, c.t.stopped.Load)
+		if !ok {
+			return
 		}
 		c.do(due, time.Now())
 	}
@@ -155,23 +163,35 @@ func (c *caller) do(due, now time.Time) {
 		a, err = c.t.witness.probe(ctx, c.t.to, c.id, c.value)
 	} else {
 		op, writeBack := c.next()
-		a, err = c.t.to.Do(ctx, op)
+		a, err = c.timed(ctx, op, due)
 		if err == nil && writeBack {
 			retries := a.Retries
-			a, err = c.t.to.Do(ctx, Op{Kind: Put, Key: op.Key, Value: c.value})
+			a, err = c.timed(ctx, Op{Kind: Put, Key: op.Key, Value: c.value}, time.Now())
 			a.Retries += retries
 		}
 	}
 	if isAnswer(err) && a.Order > 0 {
 		c.t.witness.orders.add(a.Order)
 	}
-	if end := time.Now(); c.t.offered.Rate > 0 || !c.t.stopped.Load() {
+	if end := time.Now(); c.t.counts() {
 		c.tally.add(end.Sub(c.t.began), end.Sub(due), a.Retries, err)
 	}
 	if !isAnswer(err) {
 		backOff(c.t.ends, now)
 	}
 }
+
+// timed executes an operation of the workload, and records its latency as a write's or a read's.
+func (c *caller) timed(ctx context.Context, op Op, due time.Time) (Answer, error) {
+	a, err := c.t.to.Do(ctx, op)
+	if isAnswer(err) && c.t.counts() {
+		c.tally.addByKind(op.writes(), time.Since(due))
+	}
+	return a, err
+}
+
+// counts reports whether an answer that comes now is part of the figures: see stop.
+func (t *traffic) counts() bool { return t.offered.Rate > 0 || !t.stopped.Load() }
 
 // backOff delays a client whose operation failed at once, so that it does not retry in a
 // busy loop.

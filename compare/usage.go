@@ -23,7 +23,7 @@ func (c *agentCluster) Usage(ctx context.Context) ([]Usage, error) {
 		u := Usage{Node: n.Name}
 		if !n.Ended() {
 			own := fmt.Sprintf("group=%q", groupName)
-			err := eachMetric(ctx, n.ClientAddr(), func(name, labels string, v float64) { u.take(name, strings.Contains(labels, own), v) })
+			err := eachMetric(ctx, n.Get, func(name, labels string, v float64) { u.take(name, strings.Contains(labels, own), v) })
 			if err != nil && ctx.Err() != nil {
 				return nil, err
 			}
@@ -36,15 +36,12 @@ func (c *agentCluster) Usage(ctx context.Context) ([]Usage, error) {
 
 const metricsWithin = 2 * time.Second
 
-// eachMetric reads the metrics at an address, in Prometheus' text format.
-func eachMetric(ctx context.Context, addr string, each func(name, labels string, v float64)) error {
+// eachMetric reads the metrics of a server, in Prometheus' text format. The function "get"
+// requests a path from that server.
+func eachMetric(ctx context.Context, get func(ctx context.Context, path string) (*http.Response, error), each func(name, labels string, v float64)) error {
 	ctx, cancel := context.WithTimeout(ctx, metricsWithin)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", nil)
-	if err != nil {
-		return err
-	}
-	answer, err := http.DefaultClient.Do(req)
+	answer, err := get(ctx, "/metrics")
 	if err != nil {
 		return fmt.Errorf("read metrics: %w", err)
 	}

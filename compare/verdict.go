@@ -16,7 +16,7 @@ const (
 	// readBackWithin is the time limit for reading the final values. readers is the number of
 	// goroutines that read them.
 	readBackWithin = 10 * time.Second
-	readers        = 16
+	readers        = 64
 )
 
 // verdict reads the final values and checks the whole history against the model. Call it

@@ -73,7 +73,10 @@ func (w Work) check() (Work, error) {
 	if w.ReadPercent == 0 {
 		w.ReadLevel = "" // there are no reads
 	}
-	return w, nil
+	if w.Arrivals == Steady {
+		w.Arrivals = ""
+	}
+	return w, w.checkConditions()
 }
 
 // withCommands adapts the description of the work to a machine's own commands.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -37,6 +38,8 @@ type Node struct {
 	watcher   *watcher         // node_watch.go
 	router    *router          // node_router.go
 	catalogue *catalogueClient // node_catalogue.go
+	// remoteWaits counts the waits for events and calls that this node has passed on (node_talk.go).
+	remoteWaits atomic.Int64
 
 	// What changes the cluster.
 	registration *registration // node_register.go
@@ -81,7 +84,9 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.identity = &identity{nodeEnv: env, dir: n.dir}
 	n.others = &others{env, peers, n.gossip, newPolled()}
 	n.room = newRoom(env, n.dir, n.others.polled)
-	n.replicas = newReplicaSet(&replicaHost{env, n.dir, n.identity, n.views, n.gossip, n.others, &diskWatch{cfg: c, dir: n.dir}, n.room})
+	n.replicas = newReplicaSet(&replicaHost{
+		env, n.dir, n.identity, n.views, n.gossip, n.others, &diskWatch{cfg: c, dir: n.dir}, n.room, func() *catalogueClient { return n.catalogue },
+	})
 	n.survey = &survey{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas}
 	n.router = &router{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas, survey: n.survey}
 	n.catalogue = &catalogueClient{

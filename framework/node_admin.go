@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -181,11 +182,16 @@ func (n *Node) resolveNodes(ctx context.Context, spec service.GroupSpec) (servic
 
 // Ensure creates a group from the configuration, unless the group exists. It waits until
 // there are enough nodes or ctx ends. If the existing group differs, the error names the
-// setting and both values.
+// setting and both values. Once a group has begun to switch its engine, other values of the
+// settings that a switch changes are only logged.
 func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.GroupInfo, error) {
 	given := spec
 	spec = spec.WithDefaults()
-	if err := n.CheckSpec(spec); err != nil {
+	check := n.CheckSpec
+	if g := n.views.get().byName[spec.Name]; g != nil && g.HasSwitched() {
+		check = service.GroupSpec.Validate // this node may no longer have the configured engine
+	}
+	if err := check(spec); err != nil {
 		return service.GroupInfo{}, err
 	}
 	var last error = engine.ErrNoQuorum.Because("group %q: this node has not formed or joined a cluster yet", spec.Name)
@@ -193,22 +199,15 @@ func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.Grou
 		views, own, members := n.views.wait(), n.changed.Wait(), n.gossip.changed()
 		v := n.views.get()
 		if g := v.byName[spec.Name]; g != nil {
-			want, err := n.resolveNodes(ctx, n.views.get().keepResultBytes(given).WithDefaults())
-			if err == nil {
-				if g.Machine != want.Machine && catalogue.SameButVersion(g.Machine, want.Machine) {
-					n.log.Warn("a group runs another version of its machine than the configuration says: 'diarchy group upgrade' changes it",
-						"group", g.Name, "runs", g.Machine, "configured", want.Machine)
-					want.Machine = g.Machine
-				}
-				if want.Quota != 0 && want.Quota != g.Quota {
-					n.log.Warn("a group has another quota than the configuration says, which applies only to a new group: 'diarchy group quota' changes it",
-						"group", g.Name, "has", g.Quota, "configured", want.Quota)
-				}
-				err = catalogue.CheckSame(g.GroupSpec, want)
+			// This node may have been away during a switch, and its configuration may be newer than its catalogue.
+			mayBeOld := !g.HasSwitched() && !g.EngineSettings().Equal(spec.EngineSettings()) && v.state.FeatureLevel() >= level.Eras
+			if !mayBeOld || n.catalogue.renew(ctx) {
+				g = cmp.Or(n.views.get().byName[spec.Name], g)
+				return g.GroupInfo, n.compareConfigured(ctx, &g.GroupInfo, given)
 			}
-			return g.GroupInfo, err
-		}
-		if v.state.Cluster != (engine.UUID{}) {
+			last = engine.ErrNoQuorum.Because("group %q runs on %s and is configured with %s, and the group system cannot say yet whether it has switched",
+				g.Name, g.EngineSettings(), spec.EngineSettings())
+		} else if v.state.Cluster != (engine.UUID{}) {
 			var done bool
 			var info service.GroupInfo
 			if info, done, last = n.tryEnsure(ctx, v, spec); done {
@@ -232,6 +231,39 @@ func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.Grou
 	}
 }
 
+// compareConfigured returns an error if a group differs from its configuration. It only logs the
+// differences that a command of an operator can have made.
+func (n *Node) compareConfigured(ctx context.Context, g *service.GroupInfo, given service.GroupSpec) error {
+	want, err := n.resolveNodes(ctx, n.views.get().keepResultBytes(given).WithDefaults())
+	if err != nil {
+		return err
+	}
+	if g.Machine != want.Machine && catalogue.SameButVersion(g.Machine, want.Machine) {
+		n.log.Warn("a group runs another version of its machine than the configuration says: 'diarchy group upgrade' changes it",
+			"group", g.Name, "runs", g.Machine, "configured", want.Machine)
+		want.Machine = g.Machine
+	}
+	if want.Quota != 0 && want.Quota != g.Quota {
+		n.log.Warn("a group has another quota than the configuration says, which applies only to a new group: 'diarchy group quota' changes it",
+			"group", g.Name, "has", g.Quota, "configured", want.Quota)
+	}
+	rest, configured := want, want.EngineSettings()
+	rest.SetEngineSettings(g.EngineSettings())
+	if err := catalogue.CheckSame(g.GroupSpec, rest); err != nil {
+		return err
+	}
+	switch what, h, w := catalogue.Difference(g.GroupSpec, want); {
+	case what == "", g.Switch != nil && g.Switch.Settings.Equal(configured):
+	case g.HasSwitched():
+		n.log.Warn("a group has switched its engine, and the configuration has other settings, which apply only to a new group: update the configuration",
+			"group", g.Name, "runs", g.EngineSettings().String(), "configured", configured.String())
+	default:
+		return engine.ErrConflict.Because("group %q: %s is %v in the catalogue and %v in the configuration: change the configuration back; 'diarchy group engine %s %s' changes the running group",
+			g.Name, what, h, w, g.Name, want.Engine)
+	}
+	return nil
+}
+
 // tryEnsure creates the group if there are enough nodes. The result "done" is false if
 // another try may succeed.
 func (n *Node) tryEnsure(ctx context.Context, v *catalogueView, spec service.GroupSpec) (info service.GroupInfo, done bool, err error) {
@@ -247,6 +279,9 @@ func (n *Node) tryEnsure(ctx context.Context, v *catalogueView, spec service.Gro
 	}
 	if info, err = n.CreateGroup(ctx, spec); err == nil {
 		return info, true, nil
+	}
+	if n.views.get().byName[spec.Name] != nil { // this node has only now learned of the group
+		return info, false, err
 	}
 	switch engine.AsError(err).Code {
 	case engine.CodeConflict, engine.CodeInvalid, engine.CodeDenied:

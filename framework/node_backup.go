@@ -136,15 +136,11 @@ func (co *coordinator) restore(ctx context.Context, id engine.UUID, g *replica.G
 	if err := co.stageOnMembers(ctx, id, hash, s.Membership); err != nil {
 		return rep, err
 	}
-	commit := g.CommitRestore
-	if o.OnlyEmpty {
-		commit = g.CommitRestoreEmpty
-	}
-	if err := commit(ctx, hash); err != nil {
+	begins, err := g.RestoreStaged(ctx, hash, o.OnlyEmpty)
+	if err != nil {
 		return rep, err
 	}
-	st := g.Status()
-	rep.Number, rep.History, rep.Position = st.Number, st.History, st.Applied
+	rep.Number, rep.History, rep.Position = begins.Number, begins.History, g.Status().Applied
 	return rep, nil
 }
 

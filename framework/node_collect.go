@@ -28,7 +28,7 @@ type nodeMetrics struct {
 	clock, diskFree, diskSize, logBytes, snapshotBytes, level series
 	survives, voters, votersWanted, groupProblem              series
 	memberCondition, memberCatchUp, diskSync, diskHangs       series
-	room, reserve                                             series
+	room, reserve, era, switching                             series
 }
 
 type series struct {
@@ -44,6 +44,8 @@ func newNodeMetrics(replicas *replicaSet, disk *diskUse) *nodeMetrics {
 		self: replicas.cfg.ID, views: replicas.views, polled: replicas.others.polled, replicas: replicas, disk: disk,
 
 		info:      gauge("replica_info", "Always 1; the labels describe the group that this node has a replica of.", "group", "engine", "machine"),
+		era:       gauge("group_era", "How often the group has switched its engine, as far as this node's replica has come.", "group"),
+		switching: gauge("group_switching", "1 while this node's replica knows of a switch of engines that is under way.", "group"),
 		running:   gauge("replica_running", "1 while this node's replica runs, 0 while it is stopped.", "group"),
 		problem:   gauge("replica_problem", "1 while this node's replica reports a problem; 'diarchy group status' describes it.", "group"),
 		hasLeader: gauge("group_has_leader", "1 while this node's replica knows a leader.", "group"),
@@ -85,6 +87,7 @@ func (m *nodeMetrics) Describe(out chan<- *prometheus.Desc) {
 		m.info, m.running, m.problem, m.hasLeader, m.changes, m.last, m.commit, m.first, m.snapshot, m.logBytes, m.snapshotBytes,
 		m.memberUp, m.memberLag, m.memberContact, m.memberStuck, m.clock, m.diskFree, m.diskSize, m.level,
 		m.survives, m.voters, m.votersWanted, m.groupProblem, m.memberCondition, m.memberCatchUp, m.diskSync, m.diskHangs, m.room, m.reserve,
+		m.era, m.switching,
 	} {
 		out <- s.desc
 	}
@@ -117,7 +120,13 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 		if table.byName[info.Name] != r {
 			continue // two series with the same labels would make the whole page of metrics fail
 		}
-		send(m.info, 1, info.Name, info.Engine, strings.ToValidUTF8(info.Machine, "?"))
+		era, runs := info.Era.Number, info.Engine
+		if g, w := r.live.Load(), info.Switch; g != nil && w != nil && g.Eras().Now.ID == w.To.ID {
+			era, runs = w.To.Number, w.Settings.Engine
+		}
+		send(m.info, 1, info.Name, runs, strings.ToValidUTF8(info.Machine, "?"))
+		send(m.era, float64(era), info.Name)
+		send(m.switching, oneIf(info.Switch != nil), info.Name)
 		if b, ok := use.replicas[id]; ok {
 			send(m.logBytes, float64(b.log), info.Name)
 			send(m.snapshotBytes, float64(b.snapshots), info.Name)

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -44,6 +45,20 @@ func hasRoom(info service.NodeInfo, g service.GroupSpec) error {
 	}
 	return engine.ErrTooLarge.Because("node %s has no room for a replica of group %q: it uses %d of its %d file descriptors, keeps %d in reserve, and the replica needs %d; "+
 		"raise its limit (LimitNOFILE, ulimit -n) and restart it, or add a node", info.Name, g.Name, f.Used, f.Limit, filesReserve(f.Limit), filesOf(g))
+}
+
+// lacksForSwitch returns what a node lacks to run a second engine of a group, or "". The reserve on its disk
+// has room for one more snapshot, so it is enough that the node is not short.
+func lacksForSwitch(info service.NodeInfo, g service.GroupSpec) string {
+	if len(info.Short) > 0 {
+		return "the new engine needs room for a log and a snapshot, and " + health.DescribeShortage(info.Name, info.Short[0])
+	}
+	g.Machine = ""                                                                            // it runs already
+	if f := info.Files; f.Limit != 0 && f.Used+filesOf(g)+filesReserve(f.Limit)/2 > f.Limit { // the need is brief, so it may use half of the reserve
+		return fmt.Sprintf("node %s uses %d of its %d file descriptors, which leaves too few for a second engine: raise its limit (LimitNOFILE, ulimit -n) and restart it",
+			info.Name, f.Used, f.Limit)
+	}
+	return ""
 }
 
 // withPlaced adds to a node's report the replicas that were placed on the node and that it had not

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/raftengine"
 )
 
@@ -107,5 +108,20 @@ func TestANodeWithStoppedReplicasStillForwards(t *testing.T) {
 		if s, _ := leader.LocalStatus("g"); s.Role != "stopped" {
 			t.Errorf("the replica is %s", s.Role)
 		}
+	})
+}
+
+func TestSwitchNeedsDescriptors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, raftengine.Driver())
+		var used atomic.Int32
+		r.tune = func(c *NodeConfig) { c.OpenFiles = func() (int, int) { return int(used.Load()), 200 } }
+		nodes := r.form(1)
+		r.create(nodes[0], "notes", 1)
+		used.Store(190)
+		r.eventually("the dry run names the limit", func() bool {
+			rep, _ := nodes[0].SwitchEngine(r.ctx(time.Second), "notes", service.SwitchRequest{Options: map[string]string{"packed": "true"}, DryRun: true})
+			return strings.Contains(fmt.Sprint(rep.Obstacles), "190 of its 200 file descriptors")
+		})
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -155,19 +156,49 @@ func (d *dataDir) prepareReplica(record groupRecord) (storage.FS, string, error)
 		return nil, "", nil
 	}
 	dir := filepath.Join(d.groupPath(record.Group.ID), replicaDir)
-	if record.Started {
-		_, err := d.fs.List(replica.EngineDir(dir))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, "", fmt.Errorf("read the engine's directory: %w", err)
-		}
-		if err != nil {
-			return nil, "", fmt.Errorf("its data in %s is gone: it cannot vote in its old place", dir)
+	if era := record.Group.Era.ID; record.Started && era == 0 || slices.Contains(record.Ran, era) {
+		if err := d.checkEra(record.Group.ID, era); err != nil {
+			return nil, "", err
 		}
 	}
 	if err := d.mkdirTraversable(dir); err != nil {
 		return nil, "", fmt.Errorf("make the replica's directory: %w", err)
 	}
 	return d.fs, dir, nil
+}
+
+// checkEra returns an error if the directory of an era's engine is gone.
+func (d *dataDir) checkEra(group engine.UUID, era uint64) error {
+	if d.volatile {
+		return nil
+	}
+	dir := filepath.Join(d.groupPath(group), replicaDir)
+	_, err := d.fs.List(replica.EraDir(dir, era))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("its data in %s is gone: it cannot vote in its old place", dir)
+	} else if err != nil {
+		return fmt.Errorf("read the engine's directory: %w", err)
+	}
+	return nil
+}
+
+// isOtherEra reports whether a name in a replica's directory is that of an era, but of none of the given ones.
+func isOtherEra(name string, eras []uint64) bool {
+	return replica.IsEraDir(name) && !slices.ContainsFunc(eras, func(id uint64) bool { return name == replica.EraDir(".", id) })
+}
+
+// removeEras removes the directories of all eras of a replica but the given ones.
+func (d *dataDir) removeEras(dir string, keep []uint64) error {
+	entries, err := d.fs.List(dir)
+	for _, e := range entries {
+		if isOtherEra(e.Name(), keep) {
+			err = errors.Join(err, d.fs.RemoveAll(filepath.Join(dir, e.Name())))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("remove the data of an earlier engine: %w", err)
+	}
+	return nil
 }
 
 // setAside renames the directory of a replica that can never run again, and logs the

@@ -92,12 +92,22 @@ func (d *dataDir) space(faults *engine.DiskFaults) (free, size uint64, known boo
 	return free, size, known
 }
 
-// sizeOf adds up an engine's files. Files in a directory whose name begins with "snap"
+// sizeOf adds up the files of a replica's engines. Files in a directory whose name begins with "snap"
 // count as snapshots, because both engines keep their snapshots there. sizeOf ignores
 // files that the engine removes in the meantime.
 func (d *dataDir) sizeOf(id engine.UUID) (b replicaBytes) {
-	dir := replica.EngineDir(filepath.Join(d.groupPath(id), replicaDir))
-	_ = storage.WalkDir(d.fs, dir, func(path string, e fs.DirEntry, err error) error {
+	dir := filepath.Join(d.groupPath(id), replicaDir)
+	entries, _ := d.fs.List(dir)
+	for _, e := range entries {
+		if replica.IsEraDir(e.Name()) {
+			b.add(d.fs, filepath.Join(dir, e.Name()))
+		}
+	}
+	return b
+}
+
+func (b *replicaBytes) add(fsys storage.FS, dir string) {
+	_ = storage.WalkDir(fsys, dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return nil
 		}
@@ -114,5 +124,4 @@ func (d *dataDir) sizeOf(id engine.UUID) (b replicaBytes) {
 		}
 		return nil
 	})
-	return b
 }

@@ -2,11 +2,14 @@ package framework_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -39,6 +42,37 @@ func TestGoneNodeIsReplaced(t *testing.T) {
 		r.start(gone.name) // the returning node must not bring its old replicas back
 		r.propose(alive, "notes", "after its return")
 	})
+}
+
+// A founder that is lost at once has a vote in the system group, and no record in the catalogue.
+func TestFounderThatNeverRegistered(t *testing.T) {
+	for name, replaceAfter := range map[string]time.Duration{"replaced": time.Second, "removed": 0} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t, vsrengine.Driver())
+				r.tune = func(c *NodeConfig) { c.ReplaceAfter = replaceAfter }
+				a, b, lost := r.start("n1"), r.start("n2"), r.start("n3")
+				founders := []NodeID{a.id, b.id, lost.id}
+				r.stop(lost.name)
+				for _, n := range []*rigNode{a, b} {
+					r.must(n.Form(r.ctx(time.Minute), catalogue.ClusterID(founders), founders))
+				}
+				r.must(a.AwaitRegistered(r.ctx(time.Minute)))
+				spare := r.start("n4")
+				r.must(spare.Join(r.ctx(time.Minute), a.Cluster()))
+				r.registered(spare)
+				r.eventually("the system group is rid of the lost founder", func() bool {
+					s := r.status(a, SystemGroup)
+					if replaceAfter == 0 && strings.Contains(strings.Join(s.Problems, ""), "'diarchy group remove system "+string(lost.id)+"'") {
+						_ = a.ChangeMembership(r.ctx(time.Minute), SystemGroup, service.ChangeRequest{Op: engine.Remove, Node: string(lost.id)})
+					}
+					_, member := s.Membership.Find(lost.id)
+					return !member && s.Membership.Voters() >= 2 && !slices.Contains(s.Placed, lost.id)
+				})
+				r.atLevel(level.Max, a) // the founder has held the level back
+			})
+		})
+	}
 }
 
 // The node that is to take a replica fails too, after the choice has fallen on it.

@@ -242,11 +242,11 @@ func (mv *mover) willKeepQuorum(ctx context.Context, t target, c engine.Change) 
 
 // isDone reports whether the leader's membership already has the result of a step.
 func (mv *mover) isDone(ctx context.Context, t target, c engine.Change) bool {
-	gs := mv.survey.statusOf(ctx, t.info)
-	if gs.Leader == "" || !gs.Membership.Committed {
+	members, settled := mv.survey.reportsOn(ctx, t.info).Settled()
+	if !settled {
 		return false
 	}
-	m, member := gs.Membership.Find(c.Node)
+	m, member := members.Find(c.Node)
 	switch c.Op {
 	case engine.AddLearner:
 		return member && m.Suffrage == engine.Learner

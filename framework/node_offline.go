@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -52,8 +53,9 @@ func CheckDataDir(dir, name string) error {
 // LocalReplica is a replica found in a data directory.
 type LocalReplica struct {
 	Group service.GroupInfo
-	// EngineDir is the engine's own directory.
-	EngineDir string
+	// EngineDir is the engine's own directory. During a switch of engines, NextEngineDir is that of the new
+	// one, which may not exist yet.
+	EngineDir, NextEngineDir string
 	// Removed: the replica is no longer a member. Its data is kept, but it does not run.
 	Removed bool
 }
@@ -111,5 +113,10 @@ func LocalReplicaAt(path string) (LocalReplica, error) {
 }
 
 func (r groupRecord) local(groupDir string) LocalReplica {
-	return LocalReplica{Group: r.Group, EngineDir: filepath.Join(groupDir, replicaDir, "engine"), Removed: r.Removed}
+	dir := filepath.Join(groupDir, replicaDir)
+	out := LocalReplica{Group: r.Group, EngineDir: replica.EraDir(dir, r.Group.Era.ID), Removed: r.Removed}
+	if w := r.Group.Switch; w != nil {
+		out.NextEngineDir = replica.EraDir(dir, w.To.ID)
+	}
+	return out
 }

@@ -2,6 +2,8 @@ package framework
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -29,7 +31,7 @@ type absences map[engine.NodeID]time.Time
 // absences returns the nodes of the catalogue that are gone now.
 func (r roster) absences(before absences, now time.Time) absences {
 	present, gone := r.selfAnd("alive", "suspect"), absences{}
-	for id := range r.view.nodes {
+	for _, id := range slices.AppendSeq(r.view.state.Unregistered(), maps.Keys(r.view.nodes)) {
 		if !present[id] {
 			gone[id] = cmp.Or(before[id], now)
 		}

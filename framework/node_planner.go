@@ -174,6 +174,9 @@ func (pl *planner) chooseChores(ctx context.Context, v *catalogueView, lost []en
 		m := g.Repair(lost, candidates(g, c.avoid))
 		switch {
 		case m == nil:
+			if g.Switch != nil {
+				pl.log.Info("a node has been gone for long: its replica is replaced when the group has switched its engine", "group", g.Name)
+			}
 			c.after = time.Now().Add(restTicks * pl.cfg.Tick)
 			continue
 		case g.Move == nil && room <= 0:

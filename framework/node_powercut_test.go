@@ -21,6 +21,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/race"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
@@ -154,7 +155,11 @@ func cutPower(disk *memfs.FS, stage *atomic.Int32, cutsEach int, run func()) (cu
 	disk.Hook(nil)
 	stage.Add(1)
 	cut("at the end", 8)
-	return cuts
+	var chosen []powerCut // the race detector gets only some
+	for i := 0; i < len(cuts); i += race.Fewer {
+		chosen = append(chosen, cuts[i])
+	}
+	return chosen
 }
 
 // After a power cut, a node has all that it has acknowledged, and can finish all that it has begun.

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/notify"
 )
 
 var _ service.AsyncReader = (*Node)(nil)
@@ -41,9 +42,19 @@ func (n *Node) Query(ctx context.Context, group string, q service.ReadQuery) (a 
 	return a, err
 }
 
-// query executes a read on the group's leader, or a stale one on any replica.
+// suitsFollower reports whether a follower may serve a read. It may not if the client has forbidden
+// forwarding: such a client takes the node that answers for the leader, and sends its commands there.
+func suitsFollower(q *service.ReadQuery) bool {
+	return q.Consistency == service.Linearizable && !q.NoForward
+}
+
+// query executes a read on the group's leader or on this node's follower, or a stale one on any replica.
 func (r *router) query(ctx context.Context, t target, q service.ReadQuery) (service.Answer, error) {
 	switch {
+	case t.local != nil && suitsFollower(&q) && t.local.ReadsAsFollower():
+		return notify.Await(q, func(qs []service.ReadQuery, done func(int, service.Answer, error)) {
+			r.queryFollower(ctx, t, readBatch{qs, done})
+		})
 	case q.Consistency != service.Stale:
 		return routeOne(ctx, r, t, reads, q)
 	case t.local != nil:
@@ -98,6 +109,11 @@ func (n *Node) confirmingEnds(ctx context.Context, t target, b readBatch) readBa
 // queryAll is like query, for the reads of a stream. It does not block.
 func (r *router) queryAll(ctx context.Context, t target, b readBatch) {
 	stale, others := b.split(func(q *service.ReadQuery) bool { return q.Consistency == service.Stale })
+	if len(others.requests) > 0 && t.local != nil && t.local.ReadsAsFollower() {
+		var here readBatch
+		here, others = others.split(suitsFollower)
+		r.queryFollower(ctx, t, here)
+	}
 	routeStream(ctx, r, t, reads, others)
 	switch {
 	case len(stale.requests) == 0:
@@ -115,6 +131,18 @@ func (r *router) queryAll(ctx context.Context, t target, b readBatch) {
 	default:
 		stale.goEach(func(q service.ReadQuery) (service.Answer, error) { return r.query(ctx, t, q) })
 	}
+}
+
+// queryFollower lets this node's follower serve linearizable reads, and forwards those that it leaves to
+// the leader. It does not block.
+func (r *router) queryFollower(ctx context.Context, t target, b readBatch) {
+	t.local.QueryAsFollower(ctx, b.requests, func(i int, a service.Answer, err error) {
+		if !errors.Is(err, engine.ErrNotLeader) {
+			b.done(i, a, r.clientError(err))
+			return
+		}
+		go routeStream(ctx, r, t, reads, b.only([]int{i})) // the engine may be calling, and this asks for its status
+	})
 }
 
 // anyReplica asks the nodes of a group that has no replica on this node, and returns the first

@@ -63,13 +63,17 @@ func (s *peerService) TakeState(ctx context.Context, q *peerpb.TakeStateRequest)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	p, err := s.others.peers.Get(from)
+	return &peerpb.Empty{}, peer.WireStatus(s.others.takeState(ctx, g, engine.UUID(q.Group), from))
+}
+
+// takeState replaces the state of this node's replica of a group by that of another node's.
+func (o *others) takeState(ctx context.Context, g *replica.Group, group engine.UUID, from engine.NodeID) error {
+	p, err := o.peers.Get(from)
 	if err != nil {
-		return nil, peer.WireStatus(err)
+		return err
 	}
-	err = g.TakeState(ctx, func(ctx context.Context, w io.Writer) error {
-		_, err := p.FetchBackup(ctx, &peerpb.BackupRequest{Group: q.Group, State: true}, &peer.ArchiveWriter{W: w})
+	return g.TakeState(ctx, func(ctx context.Context, w io.Writer) error {
+		_, err := p.FetchBackup(ctx, &peerpb.BackupRequest{Group: group[:], State: true}, &peer.ArchiveWriter{W: w})
 		return err
 	})
-	return &peerpb.Empty{}, peer.WireStatus(err)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // reconciler is the part of a node that compares the node's replicas with the catalogue, and acts on
@@ -140,7 +141,8 @@ func (rc *reconciler) startPlaced(g *catalogue.Group) bool {
 		return true // the group was recovered on this node, and the catalogue will learn of the recovery soon
 	default:
 		record = *old
-		record.Group, record.Created, record.Removed = g.GroupInfo, g.Created, false
+		record.adopt(g)
+		record.Removed = false
 	}
 	return rc.createReplica(record)
 }
@@ -195,14 +197,15 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *catalogueView, r 
 	case record.Group.Incarnation < g.Incarnation || !slices.Contains(g.Placed, rc.cfg.ID):
 		rc.log.Info("this node's replica is no longer a member: it is stopped and its data kept", "group", g.Name)
 		rc.retire(ctx, r, record)
-	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt:
-		record.Group, record.Created = g.GroupInfo, g.Created
-		if err := r.writeRecord(record); err != nil {
+	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt || g.Supersedes(&record.Group.Eras):
+		if err := r.changeRecord(func(now *groupRecord) { now.adopt(g) }); err != nil {
 			rc.log.Error("a change of a group could not be stored", "group", g.Name, "err", err)
 		}
 		if rc.replicas.all().byName[g.Name] != r { // this replica was added to the table before its group's name was known
 			rc.replicas.put(r)
 		}
+	case record.Group.Supersedes(&g.Eras):
+		rc.announceEras(ctx, v, &record.Group)
 	}
 	if !g.System {
 		rc.announceUpgrade(ctx, r, g)
@@ -223,8 +226,7 @@ func (rc *reconciler) retire(ctx context.Context, r *hosted, record groupRecord)
 	case why != nil:
 		err = rc.dir.setAside(record.Group, "unfit", why)
 	default:
-		record.Removed = true
-		err = r.writeRecord(record)
+		err = r.changeRecord(func(now *groupRecord) { now.Removed = true })
 	}
 	if err != nil {
 		rc.log.Error("a removed replica could not be marked", "group", record.Group.Name, "err", err)
@@ -243,6 +245,9 @@ func (rc *reconciler) announceRecovery(ctx context.Context, r *hosted, record gr
 		members = record.Group.Placed
 	}
 	cmd := catalogue.Command{Op: catalogue.OpIncarnation, ID: r.id, Incarnation: record.Group.Incarnation, Nodes: members}
+	if rc.views.get().state.FeatureLevel() >= level.Eras {
+		cmd.Spec, cmd.Eras = &record.Group.GroupSpec, &record.Group.Eras
+	}
 	if _, err := rc.catalogue.propose(ctx, cmd, nil); err != nil {
 		rc.log.Warn("the catalogue could not be told of the recovery yet", "group", record.Group.Name, "err", err)
 	}

@@ -49,6 +49,8 @@ type groupRecord struct {
 	Founders []engine.NodeID `json:"founders,omitempty"`
 	// Started: the replica has run, so its directory must not be empty.
 	Started bool `json:"started,omitempty"`
+	// Ran has the IDs of the eras of Group, other than the first, whose engines have run here.
+	Ran []uint64 `json:"ran,omitempty"`
 	// Removed: the replica is no longer a member. Its data is kept, but it is not
 	// started.
 	Removed bool `json:"removed,omitempty"`
@@ -301,7 +303,7 @@ func (d *dataDir) openRecords(self engine.NodeID, v *catalogueView, hosted bool)
 	}
 	for _, g := range v.state.Groups {
 		if hosted && !known[g.ID] && slices.Contains(g.Placed, self) {
-			records = append(records, groupRecord{Group: g.GroupInfo, Created: g.Created, Started: true})
+			records = append(records, groupRecord{Group: g.GroupInfo, Created: g.Created, Started: true, Ran: []uint64{g.Era.ID}})
 		}
 	}
 	return records, nil

@@ -60,9 +60,17 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 }
 
 // awaitFailure waits until the engine has failed and the replica can be opened again (canReopen),
-// and returns the cause. It returns nil once the replica is halted.
+// and returns the cause. It returns nil once the replica is halted. Meanwhile the replica follows its
+// group's switches.
 func (r *hosted) awaitFailure(g *replica.Group) error {
 	told := false
+	ctx, cancel := context.WithCancel(r.ctx)
+	steering := r.steer(ctx, g)
+	defer func() {
+		if cancel(); steering != nil {
+			<-steering
+		}
+	}()
 	for {
 		changed := g.EngineChanged()
 		s := g.EngineStatus()
@@ -77,9 +85,17 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 			told = true
 			r.log.Error("replica has stopped, and is not opened again", "group", r.info().Name, "err", failureText(r.info().Name, s.Err))
 		}
+		erasChanged := r.erasChanged
+		if steering != nil {
+			erasChanged = nil
+		}
 		select {
 		case <-changed:
 		case <-again:
+		case <-steering:
+			steering = nil
+		case <-erasChanged:
+			steering = r.steer(ctx, g)
 		case <-r.stop:
 			return nil
 		}
@@ -220,7 +236,7 @@ func (r *hosted) reportOf(g *replica.Group) health.Report {
 		rep.Status.Impaired, rep.Status.Warning = true, "it is being stopped"
 	}
 	rep.Status.Latency, rep.Stuck = g.Latency(), r.stuckFollowers()
-	rep.Status.Name = r.cfg.Name
+	rep.Status.Name, rep.Status.Era, rep.SwitchFor = r.cfg.Name, r.eraStatus(g), r.switchFor()
 	if es.Err != nil {
 		rep.Status.Err = failureText(group, es.Err)
 	}

@@ -27,6 +27,8 @@ type replicaHost struct {
 	others   *others
 	disk     *diskWatch
 	room     *room
+	// catalogue returns a part of the node that is made later, but before any replica starts.
+	catalogue func() *catalogueClient
 }
 
 // hosted is this node's replica of one group. It exists from the time when the group is
@@ -34,10 +36,12 @@ type replicaHost struct {
 // in node_reopen.go.
 type hosted struct {
 	*replicaHost
-	id   engine.UUID
-	stop chan struct{} // closed by the method "halt"
-	done chan struct{} // closed when the method "run" has returned
-	once sync.Once
+	id          engine.UUID
+	stop        chan struct{} // closed by the method "halt"
+	done        chan struct{} // closed when the method "run" has returned
+	once        sync.Once
+	erasChanged chan struct{} // buffers one signal that the record has other eras
+	recordMu    sync.Mutex    // held by changeRecord
 	// live has the same value as the field "group" while the replica takes requests, and is
 	// nil otherwise.
 	live atomic.Pointer[replica.Group]
@@ -51,9 +55,17 @@ type hosted struct {
 	nextTry    time.Time                // when the replica is opened again after a failure
 	noRetry    bool                     // the replica stays closed until the node restarts
 	stuck      map[engine.NodeID]string // on a leader: the followers that make no progress, each with the reason; never modified
-	halted     bool
-	closeCtx   context.Context // limits how long closing may take
-	metrics    *scopedMetrics  // the group's metrics; accessed only by the method "run"
+	unprepared struct {                 // the era whose engine cannot start here
+		era uint64
+		why string
+	}
+	switchSeen struct { // when this replica has learned of a switch to the era
+		era uint64
+		at  time.Time
+	}
+	halted   bool
+	closeCtx context.Context // limits how long closing may take
+	metrics  *scopedMetrics  // the group's metrics; accessed only by the method "run"
 
 	contradictionStored bool // contradictedFile is durable; accessed only by the method "run"
 
@@ -61,7 +73,7 @@ type hosted struct {
 }
 
 func (rs *replicaSet) newReplica(record groupRecord) *hosted {
-	return &hosted{replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{})}
+	return &hosted{replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{}), erasChanged: make(chan struct{}, 1)}
 }
 
 // running returns the open group, or an error that says why there is none.
@@ -153,8 +165,7 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 		return nil, err
 	}
 	if !record.Started && dir != "" {
-		record.Started = true
-		if err := r.writeRecord(record); err != nil {
+		if err := r.changeRecord(func(now *groupRecord) { now.Started = true; now.noteRan(record.Group.Era.ID) }); err != nil {
 			r.closeFully(g)
 			return nil, err
 		}
@@ -173,7 +184,7 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 		return replica.GroupConfig{}, fmt.Errorf("machine %s: %w", info.Machine, err)
 	}
 	var bootstrap []engine.Member
-	if !record.Started {
+	if !record.Started && info.Era.ID == 0 {
 		for _, id := range record.Founders {
 			bootstrap = append(bootstrap, engine.Member{ID: id, Suffrage: engine.Voter})
 		}
@@ -187,7 +198,7 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
 		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap,
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.get().state.FeatureLevel() },
-		Engine: driver, EngineOptions: info.Options,
+		Engine: driver, Era: info.Era, Switching: info.Switch != nil, MembersFrozen: func() bool { return r.info().Switch != nil }, EngineOptions: info.Options,
 		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
 		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours,
 		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
@@ -226,6 +237,23 @@ func (h *replicaHost) machine(info service.GroupInfo) (fsm.Factory, error) {
 	return func(context.Context) (fsm.Machine, error) {
 		return catalogue.New(func(s *catalogue.State) { h.views.offerApplied(incarnation, s) }), nil
 	}, nil
+}
+
+// changeRecord changes the record, durably.
+func (r *hosted) changeRecord(change func(*groupRecord)) error {
+	r.recordMu.Lock()
+	defer r.recordMu.Unlock()
+	record := r.currentRecord()
+	before := record.Group.Eras
+	change(&record)
+	err := r.writeRecord(record)
+	if err == nil && record.Group.Supersedes(&before) {
+		select {
+		case r.erasChanged <- struct{}{}:
+		default:
+		}
+	}
+	return err
 }
 
 // writeRecord replaces group.json and the record in memory. An unreadable group.json is

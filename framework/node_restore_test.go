@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -174,4 +175,29 @@ func checkCatalogueLearnsOfLostGroup(t *testing.T, r *rig) {
 	if r.propose(again, "late", "more"); r.read(again, "late") != "kept more" {
 		t.Errorf("the group has %q", r.read(again, "late"))
 	}
+}
+
+// Each restore reports the history that it has begun, even if another one follows at once.
+func TestRestoresAtOnceReportTheirOwnHistories(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		n := r.form(1)[0]
+		r.create(n, "notes", 1)
+		r.propose(n, "notes", "x")
+		var archive bytes.Buffer
+		if _, err := n.Backup(r.ctx(beforeGivenUp), "notes", &archive); err != nil {
+			t.Fatal(err)
+		}
+		var histories sync.Map
+		var restoring sync.WaitGroup
+		for range 32 {
+			restoring.Go(func() {
+				report, err := n.RestoreBackup(t.Context(), "notes", bytes.NewReader(archive.Bytes()))
+				if _, twice := histories.LoadOrStore(report.History, true); err != nil || twice {
+					t.Errorf("history %s, reported twice: %t; %v", report.History, twice, err)
+				}
+			})
+		}
+		restoring.Wait()
+	})
 }

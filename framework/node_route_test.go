@@ -89,3 +89,51 @@ func TestRequestsOfOneBatchAreRoutedEachByTheRule(t *testing.T) {
 		}
 	})
 }
+
+// outcast is an engine that is no member of its group once "out" is set, and knows no leader.
+type outcast struct {
+	refusing
+	out *atomic.Bool
+}
+
+func (e outcast) Status() EngineStatus {
+	s := e.Engine.Status()
+	if e.out.Load() {
+		s.Leader, s.Membership = "", Membership{}
+	}
+	return s
+}
+
+// An interrupted 'group remove' leaves a replica that is no member. Its node still serves streams.
+func TestStreamPassesByAReplicaThatIsNoMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out sync.Map
+		d := newSharedWorld().driver()
+		open := d.New
+		d.New = func(ctx context.Context, c EngineConfig) (Engine, error) {
+			e, err := open(ctx, c)
+			is := new(atomic.Bool)
+			if c.Group.Name == "notes" {
+				out.Store(c.Self, is)
+			}
+			return outcast{refusing{e, c.Host, func(Proposal) error {
+				if is.Load() {
+					return ErrNotLeader
+				}
+				return nil
+			}}, is}, err
+		}
+		r := newRig(t, d)
+		nodes := r.form(3)
+		r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "x")
+		_, followers, _ := hosts(t, r, nodes, "notes")
+		is, _ := out.Load(followers[0].ID())
+		is.(*atomic.Bool).Store(true)
+		answer := make(chan error, 1)
+		followers[0].ProposeAsync(r.ctx(beforeGivenUp), "notes", []Command{{Data: []byte("y")}}, func(_ int, _ Receipt, err error) { answer <- err })
+		if err := <-answer; err != nil {
+			t.Error(err)
+		}
+	})
+}

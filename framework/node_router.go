@@ -31,13 +31,17 @@ type router struct {
 // firstChoice returns the node that gets a request first, or "" if the leader must be searched.
 // That is this node if it has a replica, which refuses a bad request before it is sent anywhere.
 // Only a stream's batches, which the server has checked, go straight to a known leader: it would
-// be costly to encode them for a follower that refuses them.
+// be costly to encode them for a follower that refuses them. They also pass by a replica that will
+// not hear of a leader, because a refused command of a stream does not wait for one.
 func (r *router) firstChoice(t target, stream bool) engine.NodeID {
 	switch {
-	case t.local != nil && stream:
-		return cmp.Or(t.local.EngineStatus().Leader, r.cfg.ID)
-	case t.local != nil:
+	case t.local == nil:
+	case !stream:
 		return r.cfg.ID
+	default:
+		if id := t.local.EngineStatus().Leader; id != "" || r.willHearLeader(t) {
+			return cmp.Or(id, r.cfg.ID)
+		}
 	}
 	if id := r.leaderHint(t.info.ID); id != r.cfg.ID {
 		return id

@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // resolveForCommand finds the group for a client's command. It refuses the system group, to which
@@ -77,7 +78,12 @@ var writes = &requestKind[service.Command, service.Receipt]{
 
 // OpenSession implements Service.
 func (n *Node) OpenSession(ctx context.Context, group string, id service.SessionID, o service.SessionOptions) error {
-	q := &peerpb.SessionRequest{Id: id[:], Ordered: o.Ordered, Owner: uint64(o.Owner)}
+	if o.Timeout != 0 { // a leader of an earlier release would ignore it
+		if err := n.views.get().needsLevel("a session with a timeout", level.Callers); err != nil {
+			return err
+		}
+	}
+	q := &peerpb.SessionRequest{Id: id[:], Ordered: o.Ordered, Owner: uint64(o.Owner), TimeoutNs: int64(o.Timeout), Name: []byte(o.Name)}
 	return n.session(ctx, group, q, func(g *replica.Group) error { return g.OpenSession(ctx, id, o) })
 }
 
@@ -95,21 +101,31 @@ func (n *Node) CloseSessionAs(ctx context.Context, group string, id service.Sess
 }
 
 func (n *Node) session(ctx context.Context, group string, q *peerpb.SessionRequest, local func(*replica.Group) error) error {
-	t, err := n.resolveForCommand(ctx, group)
-	if err != nil {
-		return err
-	}
-	q.Group = t.info.ID[:]
-	_, err = route(ctx, n.router, t,
-		func(g *replica.Group) (struct{}, error) { return struct{}{}, local(g) },
-		func(p *peer.Peer) (struct{}, error) {
-			return peer.AskLeader(ctx, n.others.peers, t.info.ID, p.Node, true, func(ctx context.Context) (struct{}, error) {
-				ctx, sent := peer.WatchSent(ctx)
-				_, err := p.Session(ctx, q)
-				return struct{}{}, peer.CallError(p.Node, err, true, sent.Load())
-			})
+	_, err := askLeader(ctx, n, group, true,
+		func(g *replica.Group) (*peerpb.Empty, error) { return nil, local(g) },
+		func(ctx context.Context, p *peer.Peer, id engine.UUID) (*peerpb.Empty, error) {
+			q.Group = id[:]
+			return p.Session(ctx, q)
 		})
 	return err
+}
+
+// askLeader executes a request about a session on the group's leader. It must be safe to repeat. The
+// function "remote" returns gRPC's error.
+func askLeader[A any](ctx context.Context, n *Node, group string, changes bool,
+	local func(*replica.Group) (A, error), remote func(context.Context, *peer.Peer, engine.UUID) (A, error),
+) (none A, _ error) {
+	t, err := n.resolveForCommand(ctx, group)
+	if err != nil {
+		return none, err
+	}
+	return route(ctx, n.router, t, local, func(p *peer.Peer) (A, error) {
+		return peer.AskLeader(ctx, n.others.peers, t.info.ID, p.Node, true, func(ctx context.Context) (A, error) {
+			ctx, sent := peer.WatchSent(ctx)
+			a, err := remote(ctx, p, t.info.ID)
+			return a, peer.CallError(p.Node, err, changes, sent.Load())
+		})
+	})
 }
 
 // LocalStatus implements Service.

@@ -69,6 +69,9 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 		} else {
 			m.Unseen = n.gossip.roster(v).unseen()
 		}
+		if c := v.nodes[id]; c != nil {
+			m.Zone = c.Zone
+		}
 		out = append(out, m)
 	}
 	slices.SortFunc(out, func(a, b service.NodeInfo) int {

@@ -32,7 +32,7 @@ func (sv *survey) self() service.NodeInfo {
 		GossipAddr: sv.cfg.GossipAddr, Version: sv.cfg.Version, Self: true, Cluster: sv.identity.cluster(), Groups: []string{},
 		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade, Disk: sv.replicas.disk.status(),
 	}
-	info.Short = sv.replicas.room.lacking()
+	info.Short, info.Engines = sv.replicas.room.lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
 	for name := range replicas.byName {

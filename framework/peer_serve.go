@@ -73,7 +73,9 @@ func (s *peerService) Session(ctx context.Context, q *peerpb.SessionRequest) (*p
 	if q.Close {
 		err = g.CloseSessionAs(ctx, service.SessionID(q.Id), service.Owner(q.Owner))
 	} else {
-		err = g.OpenSession(ctx, service.SessionID(q.Id), service.SessionOptions{Ordered: q.Ordered, Owner: service.Owner(q.Owner)})
+		err = g.OpenSession(ctx, service.SessionID(q.Id), service.SessionOptions{
+			Ordered: q.Ordered, Owner: service.Owner(q.Owner), Timeout: time.Duration(q.TimeoutNs), Name: string(q.Name),
+		})
 	}
 	return &peerpb.Empty{}, peer.WireStatus(err)
 }
@@ -84,21 +86,26 @@ func (s *peerService) WaitIndex(ctx context.Context, q *peerpb.WaitRequest) (*pe
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	// Answer a little before the caller's deadline, so that the caller gets the number
-	// reached so far instead of an error.
-	if d, ok := ctx.Deadline(); ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, d.Add(-time.Until(d)/20))
-		defer cancel()
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
+	ctx, end := s.whileWaiting(ctx)
+	defer end()
 	number, err := g.WaitIndex(ctx, q.After)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
 	return &peerpb.WaitReply{Number: number}, nil
+}
+
+// whileWaiting returns the context for a wait. It ends with this node, and a little before the caller's
+// deadline, so that the caller gets the state reached so far instead of an error.
+func (s *peerService) whileWaiting(ctx context.Context) (_ context.Context, end func()) {
+	var cancel context.CancelFunc
+	if d, ok := ctx.Deadline(); ok {
+		ctx, cancel = context.WithDeadline(ctx, d.Add(-time.Until(d)/20))
+	} else {
+		ctx, cancel = context.WithCancel(ctx)
+	}
+	stop := context.AfterFunc(s.ctx, cancel)
+	return ctx, func() { stop(); cancel() }
 }
 
 // Status implements peerpb.PeerServer.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -95,7 +94,6 @@ type recovery struct {
 	node   nodeRecord
 	record groupRecord
 	source string // the directory that has the record and the replica to recover
-	driver engine.Driver
 	peers  []engine.NodeID
 	name   func(engine.NodeID) string
 }
@@ -117,11 +115,7 @@ func openRecovery(c RecoverConfig, dir *dataDir) (*recovery, error) {
 	if err = r.findPeers(); err != nil {
 		return nil, err
 	}
-	var ok bool
-	if r.driver, ok = c.Engines[r.record.Group.Engine]; !ok || r.driver.Recover == nil {
-		return nil, engine.ErrUnsupported.Because("engine %q of group %q cannot recover a lost quorum", r.record.Group.Engine, r.record.Group.Name)
-	}
-	return r, nil
+	return r, r.checkEngine(r.record.Group.Engine)
 }
 
 func (r *recovery) findGroup() error {
@@ -215,6 +209,9 @@ func (r *recovery) run(ctx context.Context) error {
 	if r.dir.isSwitching(id) {
 		return engine.ErrConflict.Because("a recovery with other peers was interrupted: repeat that one with --i-accept-loss first")
 	}
+	if err := r.checkSurvivors(); err != nil {
+		return err
+	}
 	draft := r.dir.draftPath(id)
 	defer r.dir.discardDraft(id)
 	record, err := r.prepare(ctx, draft)
@@ -251,47 +248,31 @@ func (r *recovery) useOriginal() {
 // prepare recovers a copy of the replica in the directory "draft", and writes the report. It
 // returns the record of the recovered replica.
 func (r *recovery) prepare(ctx context.Context, draft string) (groupRecord, error) {
-	unreadable, err := r.dir.copyReplica(ctx, r.source, draft)
+	unreadable, err := r.dir.copyReplica(ctx, r.source, draft, r.record.eraIDs())
 	if err != nil {
 		return groupRecord{}, fmt.Errorf("copy the replica, which needs room for its log and snapshots: %w", err)
 	}
-	members := make([]engine.Member, len(r.peers))
-	for i, id := range r.peers {
-		members[i] = engine.Member{ID: id, Suffrage: engine.Voter}
-	}
-	g := r.record.Group
-	report, err := r.driver.Recover(ctx, engine.Config{
-		Cluster: r.node.Cluster, Durability: g.Durability,
-		Group: engine.GroupIdentity{ID: g.ID, Incarnation: g.Incarnation, Name: g.Name},
-		Self:  r.node.ID, FS: r.dir.fs, Dir: replica.EngineDir(filepath.Join(draft, replicaDir)), Options: g.Options, Logger: r.c.Logger,
-		EntryBytesMax: g.Limits.WithDefaults().EntryBytesMax(),
-	}, members)
+	record := r.record
+	record.Group.Incarnation = catalogue.NextIncarnation(record.Group.Incarnation, r.peers)
+	record.Group.Placed, record.Recovered = r.peers, r.peers
+	record.Founders, record.Started, record.Removed = nil, false, false
+	held, outcome, err := r.recoverEras(ctx, draft, &record)
 	if err != nil {
 		return groupRecord{}, fmt.Errorf("on a copy of %s: %w", r.source, err)
 	}
-	r.printReport(&report, unreadable)
-	record := r.record
-	record.Group.Incarnation = catalogue.NextIncarnation(g.Incarnation, r.peers)
-	record.Group.Placed, record.Recovered = r.peers, r.peers
-	record.Founders, record.Started, record.Removed = nil, false, false
+	r.printReport(held, outcome, unreadable)
 	return record, nil
 }
 
 func (r *recovery) printf(format string, args ...any) { fmt.Fprintf(r.c.Out, format+"\n", args...) }
 
-func (r *recovery) printReport(report *engine.RecoverReport, unreadableBytes int64) {
-	g := r.record.Group
+func (r *recovery) printReport(held []recoveredEra, outcome string, unreadableBytes int64) {
+	g, report := r.record.Group, &held[0]
 	r.printf("group      %s (%s), engine %s, machine %s, incarnation %d", g.Name, g.ID, g.Engine, g.Machine, g.Incarnation)
 	r.printf("this node  %s", r.name(r.node.ID))
-	r.printf("holds      entries up to position %d of %s, newest snapshot at %d", report.Last, r.c.TermText(g.Engine, report.Term), report.Snapshot)
-	if n := report.UnusableEntries; n > 0 {
-		r.printf("damage     the entry after position %d is damaged or missing; entries that this replica cannot contribute: %d", report.Last, n)
-	}
-	if report.EndUnknown {
-		r.printf("damage     where the log ended is unknown: it may have been longer")
-	}
-	if n := report.DamagedSnapshots; n > 0 {
-		r.printf("damage     snapshots that cannot be read: %d", n)
+	r.printEras(held, outcome)
+	for i := range held {
+		r.printEra(&held[i])
 	}
 	if unreadableBytes > 0 {
 		r.printf("damage     the disk could not read %d bytes", unreadableBytes)

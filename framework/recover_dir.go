@@ -117,9 +117,9 @@ func (d *dataDir) switchToDraft(record groupRecord, kept string) error {
 }
 
 // copyReplica begins a draft with the replica in a group's directory. It leaves out the machines'
-// own data, which may include commands that the group has lost. It returns how many bytes the
-// disk could not read.
-func (d *dataDir) copyReplica(ctx context.Context, from, draft string) (unreadable int64, err error) {
+// own data, which may include commands that the group has lost, and all eras but the given ones. The
+// first of those must exist. It returns how many bytes the disk could not read.
+func (d *dataDir) copyReplica(ctx context.Context, from, draft string, eras []uint64) (unreadable int64, err error) {
 	if err := d.fs.RemoveAll(draft); err != nil {
 		return 0, err
 	}
@@ -127,11 +127,11 @@ func (d *dataDir) copyReplica(ctx context.Context, from, draft string) (unreadab
 	if err := errors.Join(d.mkdirTraversable(draft), d.mkdirTraversable(to)); err != nil {
 		return 0, err
 	}
-	if _, err := d.fs.Stat(replica.EngineDir(from)); err != nil {
+	if _, err := d.fs.Stat(replica.EraDir(from, eras[0])); err != nil {
 		return 0, err
 	}
 	c := &copier{fs: d.fs, buf: make([]byte, 1<<20)}
-	err = c.copyDir(ctx, from, to, replica.IsMachineData)
+	err = c.copyDir(ctx, from, to, func(name string) bool { return replica.IsMachineData(name) || isOtherEra(name, eras) })
 	return c.unreadable, err
 }
 

@@ -9,7 +9,9 @@
 //
 // The package contains no engine, opens no connections and starts no processes. The same
 // machine runs inside the host, or in its own process behind plugins/sdk. Read fsm.go first,
-// then base.go (optional methods) and typed.go (commands as Go types).
+// then base.go (optional methods) and typed.go (commands as Go types). timers.go, output.go and
+// calls.go are for machines that act without a command, or tell their clients something later.
+// outbox.go is for work outside the machine.
 package fsm
 
 import (
@@ -42,8 +44,8 @@ type Machine interface {
 	// memory never changes.
 	//
 	// A batch without entries is a tick: the group's time has advanced to b.Time. Only
-	// machines with Capabilities.Ticks get ticks. results then has one element, and the
-	// host reads only its Due.
+	// machines with Capabilities.Ticks get ticks, and those with Capabilities.Callers get the
+	// ones with b.Notices. results then has one element, and the host reads only its Due and Out.
 	Apply(ctx context.Context, b Batch, results []Result) error
 
 	// Query reads the state and changes nothing. Many goroutines call it, also during
@@ -129,8 +131,15 @@ type Capabilities struct {
 	// Durable: the machine keeps its state on disk. Each Apply stores its effects and
 	// Batch.Host in one transaction, and Open returns the newest Batch.Host.
 	Durable bool
-	// Ticks: the state can change at a set time, without a command; see Result.Due.
+	// Ticks: the state can change at a set time, without a command; see Result.Due and [Timers].
 	Ticks bool
+	// QueriesIgnoreTime: queries need no recent Query.Time, because they do not look at it, or because
+	// whatever expires has a tick. Without it, a linearizable read of an idle group first commits a newer time.
+	QueriesIgnoreTime bool
+	// Events: results may have an [Event] in Out.
+	Events bool
+	// Callers: the machine gets Entry.Caller and Batch.Notices, and may answer commands [Later].
+	Callers bool
 }
 
 // A Batch is a sequence of consecutive committed commands, in log order.
@@ -144,6 +153,8 @@ type Batch struct {
 	// copy of Host in the same transaction as the effects of this batch. Other machines
 	// ignore Host.
 	Host []byte
+	// Notices are set only in a tick. Its Time is then later than that of every earlier batch.
+	Notices []Notice
 }
 
 // HostBytesMax is the largest size of Batch.Host.
@@ -162,20 +173,25 @@ type Entry struct {
 	// Quota is the group's limit on the size of the state, in bytes; 0 for none. It is equal on all
 	// replicas. Only machines with Opened.Size heed it.
 	Quota int64
+	// Caller is who sent the command. It is set only for machines with Capabilities.Callers.
+	Caller Caller
 }
 
-// A Result is the outcome of one command. Value and Err must be equal on all replicas.
+// A Result is the outcome of one command. Value, Err and Out must be equal on all replicas.
 type Result struct {
 	// Value is the answer. nil and empty mean the same.
 	Value []byte
 	// Err, if not empty, is an application error: the machine executed the command and
-	// rejected it. The machine itself is healthy. Value may be set too.
+	// rejected it. The machine itself is healthy. Value may be set too. [Later] is no
+	// rejection, but says that the answer comes later.
 	Err string
 	// Due is the next time, in Unix nanoseconds, at which the state must change without a
 	// command; 0 for never. The host sends a tick once the group's time reaches it. The host
 	// reads Due only from the last result of a batch, and only with Capabilities.Ticks set.
 	// Due is not part of the answer.
 	Due int64
+	// Out has events, and answers to earlier commands, in their order. It counts even if Err is set.
+	Out []Output
 }
 
 // A Query is one read.
@@ -184,7 +200,8 @@ type Query struct {
 	Data []byte
 	// Index and Time are the group's command number and time when the query was admitted. The
 	// machine has applied the command numbered Index, and perhaps later ones. Compare
-	// deadlines with Time.
+	// deadlines with Time. It is always a committed time. For a linearizable read it is at most a
+	// second old, unless the group can store nothing, or the machine has Capabilities.QueriesIgnoreTime.
 	Index uint64
 	Time  int64
 }

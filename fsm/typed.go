@@ -24,6 +24,7 @@ type Typed[C, R any] struct {
 	// Handle executes one command. Its error becomes Result.Err, and the answer is then
 	// dropped. The text of an error is part of the result, so it must be equal on every
 	// replica. If the error wraps [ErrLost], Apply returns it instead, and the machine is lost.
+	// With [ErrLater], the command waits for [Typed.Answer] or [Typed.Refuse].
 	Handle func(e Entry, command C) (R, error)
 
 	// Decode decodes Entry.Data. The host reuses those bytes once Apply returns, so
@@ -36,9 +37,9 @@ type Typed[C, R any] struct {
 	// effects of Handle remain. nil encodes JSON.
 	Encode func(answer R) ([]byte, error)
 
-	// Locker, if set, is locked while Handle or Tick runs. Take the same lock in Query,
-	// so that Query never sees a half-executed command. With a sync.RWMutex, a read
-	// lock is enough.
+	// Locker, if set, is locked once for each command or tick, with its timers and notices.
+	// Take the same lock in Query, so that Query never sees a half-executed command. With
+	// a sync.RWMutex, a read lock is enough.
 	Locker sync.Locker
 
 	// Tick and Due are for machines with Capabilities.Ticks, and either may be nil.
@@ -46,45 +47,149 @@ type Typed[C, R any] struct {
 	// Result.Due and is called after each batch.
 	Tick func(time int64)
 	Due  func() int64
+
+	// Timers, if set, fire before each command and in each tick, with Locker locked. The machine
+	// needs Capabilities.Ticks. See [Timers.OnFire].
+	Timers Firing
+
+	// Notice, if set, gets each of Batch.Notices, with Locker locked, after the timers have fired. The
+	// machine needs Capabilities.Callers.
+	Notice func(Notice)
+
+	// Outbox, if set, gets the commands of workers instead of Handle, with Locker locked. See [Outbox.Serve].
+	Outbox Dispatcher
+
+	// The time and the outputs of the command or tick that is being executed.
+	now int64
+	out []Output
 }
 
 // Apply implements [Machine].
 func (t *Typed[C, R]) Apply(_ context.Context, b Batch, results []Result) error {
 	if len(b.Entries) == 0 {
-		t.tick(b.Time)
+		t.tick(b.Time, b.Notices)
+		results[0], t.out = Result{Out: t.out}, nil
 	}
 	for i := range b.Entries {
 		r, err := t.apply(&b.Entries[i])
 		if err != nil {
 			return err
 		}
+		r.Out, t.out = t.out, nil
 		results[i] = r
 	}
-	if t.Due != nil {
-		results[len(results)-1].Due = t.Due()
+	if t.Due != nil || t.Timers.due != nil || t.Outbox != nil {
+		results[len(results)-1].Due = t.earliestDue()
 	}
 	return nil
 }
 
-func (t *Typed[C, R]) tick(time int64) {
-	if t.Tick == nil {
+// Now is the time of the command or tick that is being executed, in Unix nanoseconds. It is for the
+// handlers that get no Entry. After an outage it is much later than the At of a timer that fires.
+func (t *Typed[C, R]) Now() int64 { return t.now }
+
+// Emit adds an [Event] with v as JSON to the result. It panics if v cannot be written as JSON. Like
+// Now, Answer, Refuse and Send, it may be called only from Handle, Tick, Notice, and the handlers of
+// Timers and Outbox.
+func (t *Typed[C, R]) Emit(topic string, v any) {
+	data, err := json.Marshal(v)
+	if err != nil {
+		panic(fmt.Sprintf("fsm: an event of topic %q: %v", topic, err))
+	}
+	t.Send(Event(topic, data))
+}
+
+// Answer answers the command with the given Entry.Index, for which Handle has returned [ErrLater].
+func (t *Typed[C, R]) Answer(index uint64, answer R) {
+	value, err := t.encode(answer)
+	if err != nil {
+		t.Refuse(index, err)
 		return
 	}
-	t.lock()
-	defer t.unlock()
-	t.Tick(time)
+	t.Send(Answer(index, value, ""))
+}
+
+// Refuse is like Answer, but with an application error.
+func (t *Typed[C, R]) Refuse(index uint64, err error) { t.Send(Answer(index, nil, refused(err).Err)) }
+
+// Send adds an output to the result.
+func (t *Typed[C, R]) Send(o Output) { t.out = append(t.out, o) }
+
+// step runs a command or tick with all that comes before and after it. It locks once, so that a query
+// sees none of these alone.
+func (t *Typed[C, R]) step(time int64, run func()) {
+	if t.Locker != nil {
+		t.Locker.Lock()
+		defer t.Locker.Unlock()
+	}
+	t.now = time
+	if t.Outbox != nil {
+		t.Outbox.Begin(time)
+	}
+	if t.Timers.fire != nil {
+		t.Timers.fire(time)
+	}
+	run()
+	if t.Outbox != nil {
+		answers := t.Outbox.End() // its handlers may add to t.out
+		t.out = append(t.out, answers...)
+	}
+}
+
+func (t *Typed[C, R]) tick(time int64, notices []Notice) {
+	t.step(time, func() {
+		if t.Tick != nil {
+			t.Tick(time)
+		}
+		for _, n := range notices {
+			if t.Notice != nil {
+				t.Notice(n)
+			}
+			if t.Outbox != nil {
+				t.Outbox.Notice(n)
+			}
+		}
+	})
+}
+
+func (t *Typed[C, R]) earliestDue() (earliest int64) {
+	consider := func(at int64) {
+		if at != 0 && (earliest == 0 || at < earliest) {
+			earliest = at
+		}
+	}
+	if t.Due != nil {
+		consider(t.Due())
+	}
+	if t.Timers.due != nil {
+		consider(t.Timers.due())
+	}
+	if t.Outbox != nil {
+		consider(t.Outbox.Due())
+	}
+	return earliest
 }
 
 // apply executes one command. It returns an error only if the machine is lost; all other
 // errors become Result.Err.
 func (t *Typed[C, R]) apply(e *Entry) (Result, error) {
+	if t.Outbox != nil && IsOutboxCommand(e.Data) {
+		var r Result
+		t.step(e.Time, func() { r = t.Outbox.Execute(*e) })
+		return r, nil
+	}
 	command, err := t.decode(e.Data)
 	if err != nil {
+		t.step(e.Time, func() {})
 		return refused(err), nil
 	}
-	answer, err := t.handle(e, command)
+	var answer R
+	t.step(e.Time, func() { answer, err = t.Handle(*e, command) })
 	if errors.Is(err, ErrLost) {
 		return Result{}, err
+	}
+	if errors.Is(err, ErrLater) {
+		return Result{Err: Later}, nil
 	}
 	if err != nil {
 		return refused(err), nil
@@ -94,12 +199,6 @@ func (t *Typed[C, R]) apply(e *Entry) (Result, error) {
 		return refused(err), nil
 	}
 	return Result{Value: value}, nil
-}
-
-func (t *Typed[C, R]) handle(e *Entry, command C) (R, error) {
-	t.lock()
-	defer t.unlock()
-	return t.Handle(*e, command)
 }
 
 func (t *Typed[C, R]) decode(data []byte) (C, error) {
@@ -122,18 +221,6 @@ func (t *Typed[C, R]) encode(answer R) ([]byte, error) {
 		return nil, fmt.Errorf("the answer, a %T, cannot be written as JSON", answer)
 	}
 	return value, nil
-}
-
-func (t *Typed[C, R]) lock() {
-	if t.Locker != nil {
-		t.Locker.Lock()
-	}
-}
-
-func (t *Typed[C, R]) unlock() {
-	if t.Locker != nil {
-		t.Locker.Unlock()
-	}
 }
 
 // refused makes an application error of err. It replaces an empty text, which would look like

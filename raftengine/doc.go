@@ -23,7 +23,7 @@
 //     truncates the log itself. snapshot.go explains why this is safe.
 //   - VerifyLeader is called only to send heartbeats at once. Its result also counts answers to
 //     heartbeats that were sent before the call. So read.go itself counts the answers to
-//     heartbeats that were sent after the call.
+//     heartbeats that were sent after the call, and normally sends its own.
 //   - RestoreCommittedLogs is off, since it hangs at start. RecoverCluster is not used, since
 //     it needs a state machine. The log store always tells raft that it is monotonic
 //     (raftLog.IsMonotonic).

@@ -125,7 +125,7 @@ func (e *replica) watchRaft() {
 		case led == 0: // renew the error for refused proposals: it names the leader, which may have changed
 			refusal := e.notLeader("")
 			e.refuseProposals(refusal)
-			e.reads.setTerm(0, refusal)
+			e.reads.refuse(refusal)
 		case e.needsMarker() || e.transferTried.Load():
 			retry.Reset(markerRetry)
 		}
@@ -172,7 +172,7 @@ func (e *replica) leadershipChanged(before, now uint64) {
 		e.transferring.Store(false)
 		e.transferTried.Store(false)
 		e.holdProposals(true)
-		e.reads.setTerm(now, nil)
+		e.reads.lead(now)
 	}
 }
 

@@ -137,7 +137,7 @@ func newEngine(c *engine.Config, set settings) *replica {
 	e.committed = newCommitNote(e.dir, c.Group.Incarnation, c.Logger)
 	e.fsm = &committedFSM{e: e}
 	e.Inbox = enginekit.NewInbox(c, set.entryBytes, func() { signal(e.feedWake) })
-	e.reads.refusal = engine.ErrNotLeader
+	e.reads.waiting = enginekit.NewReads(func() { signal(e.readWake) })
 	return e
 }
 
@@ -274,7 +274,7 @@ func (e *replica) storageFailed(err error) {
 func (e *replica) end() error {
 	why := e.WhyStopped()
 	e.refuseProposals(why)
-	e.reads.setTerm(0, why)
+	e.reads.refuse(why)
 	if e.healListener != nil {
 		_ = e.healListener.Close()
 	}
@@ -289,6 +289,7 @@ func (e *replica) end() error {
 	e.fsm.mute()
 	e.loops.Wait()
 	e.refuseProposals(why)
+	e.reads.refuse(why) // watchRaft may have accepted them again
 	e.finishProposals(e.pend.sweep(0, 0, why, e.errMaybe, nil))
 	if e.store != nil {
 		e.store.watch.stop()

@@ -36,6 +36,18 @@ func (t *transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *
 	return nil
 }
 
+// probe sends a heartbeat for a round of reads, beside raft's own. It does not wait for the answer.
+// It calls "failed", which must not block, if the heartbeat cannot be sent or has no success.
+func (t *transport) probe(to raft.Server, term uint64, failed func()) {
+	t.idle.Probe(to.Address, term, func(round uint64, ok bool) {
+		if !ok {
+			failed()
+			return
+		}
+		t.peers.answered(to.ID, &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: true}, round)
+	})
+}
+
 // idleReplica implements idle.Replica.
 type idleReplica struct {
 	e *replica

@@ -37,7 +37,6 @@ const (
 	electionOption       = "election"
 	durabilityInMemory   = "memory"
 	maxAppendEntries     = 1024 // raft's own maximum
-	maxRPCsInFlight      = 2    // pipeline.AppendEntries relies on this value
 	appendBytesMax       = 8 << 20
 	transportTimeout     = 10 * time.Second
 	commitTimeoutMax     = 50 * time.Millisecond

@@ -84,7 +84,7 @@ func (p *peers) roundWaiting() bool {
 	return p.waiting
 }
 
-func (p *peers) endRound() {
+func (p *peers) endRounds() {
 	p.mu.Lock()
 	p.waiting = false
 	p.mu.Unlock()
@@ -101,12 +101,12 @@ func (p *peers) answered(id raft.ServerID, req *raft.AppendEntriesRequest, resp 
 	x.inTerm(req.Term)
 	notify := false
 	if resp.Success && x.term == req.Term {
+		notify = p.waiting && sent > x.acked
 		x.acked = max(x.acked, sent)
 		// The success of a heartbeat confirms no entry. The success of any other request
 		// confirms all entries up to the request's last one.
 		x.match = max(x.match, req.PrevLogEntry+uint64(len(req.Entries)))
 		x.knownCommit = max(x.knownCommit, req.LeaderCommitIndex)
-		notify = p.waiting && sent == p.round
 	}
 	p.mu.Unlock()
 	if notify {

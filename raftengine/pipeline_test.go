@@ -13,20 +13,49 @@ import (
 // A pipeline ends when the follower rejects a request. After a rejection, raft reads no further
 // answers from the pipeline, so a pipeline that went on would fill up and hang.
 func TestPipelineEndsAtARejection(t *testing.T) {
-	p, sent := newTestPipeline(), 0
-	call := func() error {
-		_, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7}, &raft.AppendEntriesResponse{Term: 3, Success: sent == 0})
-		sent++
-		return err
+	for _, rejection := range []raft.AppendEntriesResponse{{Term: 3}, {Term: 4, Success: true}} {
+		p := newTestPipeline(t)
+		call := func(resp raft.AppendEntriesResponse) error {
+			_, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7}, &resp)
+			return err
+		}
+		success := raft.AppendEntriesResponse{Term: 3, Success: true}
+		if err := call(success); err != nil {
+			t.Fatal(err)
+		}
+		_ = call(rejection) // fails if its response is quick
+		if err := call(success); !errors.Is(err, errRejected) {
+			t.Errorf("after %+v: %v", rejection, err)
+		}
+		if p := p.t.peers.progress("n2", 3, 1); p.Match != 7 {
+			t.Errorf("match %d, want 7", p.Match)
+		}
 	}
-	if err := errors.Join(call(), call()); err != nil {
-		t.Fatalf("the first was a success: %v", err)
-	}
-	if err := call(); !errors.Is(err, errRejected) {
-		t.Errorf("after a rejection: %v", err)
-	}
-	if p := p.t.peers.progress("n2", 3, 1); p.Match != 7 {
-		t.Errorf("match %d, want 7", p.Match)
+}
+
+func TestWindow(t *testing.T) {
+	const ms = time.Millisecond
+	now := time.Now()
+	for name, c := range map[string]struct {
+		flight, oldest, newest time.Duration
+		n, bytes               int
+		wait                   time.Duration
+		timed                  bool
+	}{
+		"nothing measured":  {n: 2},
+		"near":              {flight: ms / 2, n: 2},
+		"far":               {flight: 64 * ms, oldest: 30 * ms, newest: ms / 2, n: 9, wait: 3 * ms / 2, timed: true},
+		"far, and due":      {flight: 64 * ms, oldest: 70 * ms, newest: 5 * ms, n: 9, timed: true},
+		"overdue":           {flight: 64 * ms, oldest: 73 * ms, newest: 5 * ms, n: 9},
+		"too many requests": {flight: 64 * ms, oldest: 30 * ms, newest: 5 * ms, n: inFlightMax},
+		"too many bytes":    {flight: 64 * ms, oldest: 30 * ms, newest: 5 * ms, n: 2, bytes: appendBytesMax / 2},
+	} {
+		w := window{inFlight: slices.Repeat([]request{{at: now.Add(-c.newest), bytes: c.bytes}}, c.n)}
+		w.inFlight[0].at = now.Add(-c.oldest)
+		w.flight.Add(c.flight)
+		if wait, timed := w.untilNext(now); timed != c.timed || timed && wait != c.wait {
+			t.Errorf("%s: %s, %t", name, wait, timed)
+		}
 	}
 }
 
@@ -35,7 +64,7 @@ func TestPipelineEndsAtARejection(t *testing.T) {
 // after a pause.
 func TestCommitIndexIsHeldBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newTestPipeline()
+		p := newTestPipeline(t)
 		commit := uint64(0)
 		isNew := func(entries int) bool {
 			commit++
@@ -70,7 +99,7 @@ func TestCommitIndexIsHeldBack(t *testing.T) {
 
 // A pipeline ends if the follower lacks many entries, because raft sends them faster without it.
 func TestPipelineEndsFarBehind(t *testing.T) {
-	p := newTestPipeline()
+	p := newTestPipeline(t)
 	for _, size := range []int{0, appendBytesMax / 10} { // large entries fill a request with fewer of them
 		entries := slices.Repeat([]*raft.Log{{Data: make([]byte, size)}}, maxAppendEntries)
 		for _, c := range []struct {
@@ -87,16 +116,28 @@ func TestPipelineEndsFarBehind(t *testing.T) {
 }
 
 // newTestPipeline returns a pipeline whose follower answers at once.
-func newTestPipeline() *pipeline {
-	t := &transport{gate: newGate(nil), peers: newPeers(nil), durableIndex: new(store).durableIndex, logEnd: newLogEnd()}
-	return &pipeline{AppendPipeline: stubPipeline{}, t: t, id: "n2"}
+func newTestPipeline(t *testing.T) *pipeline {
+	trans := &transport{gate: newGate(nil), peers: newPeers(nil), durableIndex: new(store).durableIndex, logEnd: newLogEnd(), confs: &configHistory{}}
+	p := newPipeline(trans, "n2", make(stubPipeline, inFlightMax))
+	t.Cleanup(func() { _ = p.Close() })
+	go func() {
+		for {
+			select {
+			case <-p.Consumer():
+			case <-p.closed:
+				return
+			}
+		}
+	}()
+	return p
 }
 
-type stubPipeline struct{}
+type stubPipeline chan raft.AppendFuture
 
-func (stubPipeline) Consumer() <-chan raft.AppendFuture { return nil }
-func (stubPipeline) Close() error                       { return nil }
-func (stubPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (s stubPipeline) Consumer() <-chan raft.AppendFuture { return s }
+func (stubPipeline) Close() error                         { return nil }
+func (s stubPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	s <- stubFuture{req, resp}
 	return stubFuture{req, resp}, nil
 }
 

@@ -2,86 +2,77 @@ package raftengine
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/enginekit"
 	"github.com/hashicorp/raft"
 )
 
 // reads serves ReadIndex in rounds. A round serves all calls that are waiting when it starts: it
-// notes the commit index and triggers heartbeats. The round ends when a majority of the voters
+// notes the commit index and sends heartbeats. The round ends when a majority of the voters
 // has answered messages of this term that were sent after the start. A leader that was replaced
 // without noticing cannot get those answers, since every majority has a voter in a newer term.
 //
-// raft's VerifyLeader is called only to send heartbeats at once. Its result is ignored: it also
-// counts answers to heartbeats sent before the call, so it may confirm a leader that was already
-// replaced.
+// raft has only one heartbeat under way to each follower, so a round would wait for the one before it.
+// Therefore rounds send their own heartbeats (transport.probe). raft's VerifyLeader is called only if
+// one of them fails, to make raft send heartbeats at once and see the refusals. Its result is ignored:
+// it also counts answers to heartbeats sent before the call, so it may confirm a leader that was
+// already replaced.
 //
 // A new leader's commit index may be behind the group's until an entry of its own term is
 // committed. So no round starts before that entry is committed (see committedFSM.ready).
-//
-// Invariants, under mu: new callers join the round in the field "next". The round in the field
-// "current" is running. Both fields are nil while this replica does not lead (term 0) and
-// after it stopped.
 type reads struct {
+	waiting *enginekit.Reads
+	running []readRound // oldest first; only the goroutine serveReads uses it
+	verify  atomic.Bool // a heartbeat of a round has failed
+
 	mu      sync.Mutex
-	term    uint64
-	refusal error
-	next    *readRound
-	current *readRound
+	term    uint64        // in which this replica leads, or 0
+	refusal *engine.Error // for the rounds of any other term
 }
 
 type readRound struct {
-	done  chan struct{}
-	at    engine.Position
-	err   error
-	term  uint64
-	round uint64
+	callers *enginekit.ReadRound
+	at      engine.Position
+	term    uint64
+	number  uint64
 }
 
 // ReadIndex implements engine.Engine.
 func (e *replica) ReadIndex(ctx context.Context) (engine.Position, error) {
-	q := &e.reads
-	q.mu.Lock()
-	if q.term == 0 {
-		err := q.refusal
-		q.mu.Unlock()
-		return 0, err
-	}
-	if q.next == nil {
-		q.next = &readRound{done: make(chan struct{}), term: q.term}
-	}
-	round := q.next
-	q.mu.Unlock()
-	signal(e.readWake)
-	select {
-	case <-round.done:
-		return round.at, round.err
-	case <-ctx.Done():
-		return 0, engine.ErrNoQuorum.Because("no majority of the group confirmed this leader: %v", ctx.Err())
-	}
+	return e.reads.waiting.ReadIndex(ctx)
 }
 
-// setTerm sets the term in which this replica leads. Term 0 means that it does not lead;
-// refusal is then the error for callers.
-func (q *reads) setTerm(term uint64, refusal error) {
+// ReadIndexAsync implements engine.AsyncReader.
+func (e *replica) ReadIndexAsync(done func(engine.Position, error)) {
+	e.reads.waiting.ReadIndexAsync(done)
+}
+
+// lead accepts reads, in the given term.
+func (q *reads) lead(term uint64) {
+	q.set(term, engine.ErrNotLeader)
+	q.waiting.Open()
+}
+
+// refuse fails the waiting reads and all later ones. serveReads fails the running rounds when it is woken.
+func (q *reads) refuse(why *engine.Error) {
+	q.set(0, why)
+	q.waiting.Refuse(why)
+}
+
+func (q *reads) set(term uint64, refusal *engine.Error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.refusal = refusal
-	if q.term == term {
-		return
-	}
-	q.term = term
-	for _, r := range []*readRound{q.current, q.next} {
-		if r != nil {
-			r.err = refusal
-			if refusal == nil {
-				r.err = engine.ErrNotLeader // the calls belong to the old term; a newer one has begun
-			}
-			close(r.done)
-		}
-	}
-	q.current, q.next = nil, nil
+	q.term, q.refusal = term, refusal
+}
+
+func (q *reads) get() (term uint64, refusal *engine.Error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.term, q.refusal
 }
 
 // serveReads is the goroutine that runs the rounds.
@@ -90,54 +81,78 @@ func (e *replica) serveReads() {
 		select {
 		case <-e.readWake:
 		case <-e.Stopping():
+			e.endRounds(0, e.WhyStopped())
 			return
 		}
-		for e.stepReads() {
+		term, refusal := e.reads.get()
+		e.endRounds(term, refusal)
+		if term != 0 && e.fsm.ready.Load() == term {
+			e.beginRound(term)
+		}
+		if e.reads.verify.Swap(false) && len(e.reads.running) > 0 {
+			e.trans.idle.Flush() // send the heartbeats that wait to be batched: their answers count too
+			e.raft.Load().VerifyLeader()
 		}
 	}
 }
 
-// stepReads ends the current round if a majority has confirmed it. If no round is running, it
-// starts the next one. It returns false if there is nothing to do.
-func (e *replica) stepReads() bool {
+// beginRound starts a round, if reads wait and it is due.
+func (e *replica) beginRound(term uint64) {
 	q := &e.reads
-	r := e.raft.Load()
-	q.mu.Lock()
-	if q.current != nil {
-		defer q.mu.Unlock()
-		return e.endRound(r)
+	if e.set.stock && len(q.running) > 0 {
+		return
 	}
-	if q.next == nil || e.fsm.ready.Load() != q.term {
-		e.trans.peers.endRound() // setTerm may have ended the round without telling peers
-		q.mu.Unlock()
-		return false
+	callers := q.waiting.TakeIfDue(len(q.running))
+	if callers == nil {
+		return
 	}
-	q.current, q.next = q.next, nil
-	q.current.at = e.set.numbering.through(r.CommitIndex())
-	q.current.round = e.trans.peers.newRound()
-	q.mu.Unlock()
-	if c, _ := e.confs.latest(); !isOnlyVoter(c.conf, e.id) {
-		e.trans.idle.Flush() // send the heartbeats that wait to be batched: their answers count for this round too
-		r.VerifyLeader()
+	// No caller has learned of an entry that is not durable here (writebehind.go).
+	commit := min(e.raft.Load().CommitIndex(), e.store.durableIndex())
+	q.running = append(q.running, readRound{callers: callers, at: e.set.numbering.through(commit), term: term, number: e.trans.peers.newRound()})
+	c, _ := e.confs.latest()
+	if isOnlyVoter(c.conf, e.id) {
+		e.endRounds(term, engine.ErrNotLeader)
+		return
 	}
-	return true
+	for _, s := range c.conf.Servers {
+		if s.Suffrage == raft.Voter && s.ID != e.id {
+			e.trans.probe(s, term, e.onProbeFailed)
+		}
+	}
 }
 
-// endRound ends the current round if it is confirmed. The caller holds reads.mu.
-func (e *replica) endRound(r *raft.Raft) bool {
-	q := &e.reads
+func (e *replica) onProbeFailed() {
+	e.reads.verify.Store(true)
+	signal(e.readWake)
+}
+
+// endRounds answers the rounds that a majority has confirmed, and refuses those of another term than the given one.
+func (e *replica) endRounds(term uint64, refusal *engine.Error) {
+	q, ended := &e.reads, 0
+	for _, round := range q.running {
+		if round.term != term {
+			round.callers.Finish(0, refusal)
+		} else if e.isConfirmed(round) {
+			round.callers.Finish(round.at, nil)
+		} else {
+			break
+		}
+		ended++
+	}
+	if q.running = slices.Delete(q.running, 0, ended); len(q.running) == 0 {
+		e.trans.peers.endRounds()
+	}
+}
+
+func (e *replica) isConfirmed(round readRound) bool {
 	c, _ := e.confs.latest()
-	if !e.trans.peers.confirmed(q.current.round, q.current.term, c.conf, e.id) {
+	if !e.trans.peers.confirmed(round.number, round.term, c.conf, e.id) {
 		return false
 	}
-	// peers.confirmed counts this replica's own vote, so check that the replica still leads.
-	if r.State() != raft.Leader || r.CurrentTerm() != q.current.term {
-		return false // watchRaft will end the round
-	}
-	e.trans.peers.endRound()
-	close(q.current.done)
-	q.current = nil
-	return true
+	// peers.confirmed counts this replica's own vote, so check that the replica still leads. If not,
+	// watchRaft will end the term.
+	r := e.raft.Load()
+	return r.State() == raft.Leader && r.CurrentTerm() == round.term
 }
 
 func isOnlyVoter(c raft.Configuration, self raft.ServerID) bool {

@@ -112,7 +112,7 @@ func hasLargerBatches(c *cluster) bool {
 
 func steersPipeline(c *cluster) bool {
 	c.Start()
-	p := newTestPipeline()
+	p := newTestPipeline(c.T)
 	p.t.stock = c.Leader().E.trans.stock
 	p.t.logEnd.appending(2 * farBehind)
 	_, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{{}}}, &raft.AppendEntriesResponse{})

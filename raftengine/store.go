@@ -27,6 +27,7 @@ type store struct {
 	watch *stallWatch
 	cache *cache
 	confs *configHistory
+	terms *termGuard
 	// repair restores a damaged entry. onEnd is called with the log's new last entry before
 	// that entry counts as stored.
 	repair func(index uint64) error
@@ -60,7 +61,7 @@ type store struct {
 
 // openStore reads the log's first and last index, and the term.
 func openStore(back backend, w *stallWatch, confs *configHistory) (*store, error) {
-	s := &store{back: back, watch: w, cache: newCache(logCacheEntries, logCacheBytes), confs: confs}
+	s := &store{back: back, watch: w, cache: newCache(logCacheEntries, logCacheBytes), confs: confs, terms: newTermGuard()}
 	s.repair, s.onEnd = func(uint64) error { return logstore.ErrAppendOnly }, func(entryID) error { return nil }
 	if err := s.reload(); err != nil {
 		return nil, err
@@ -384,8 +385,12 @@ func (s raftStable) Set(key, value []byte) error {
 }
 
 func (s raftStable) SetUint64(key []byte, value uint64) error {
+	isTerm := string(key) == string(keyCurrentTerm)
+	if isTerm && !s.terms.change(value) && s.term.Load() == value {
+		return nil // it is stored already, and raft's fast path must not wait for the disk (fastpath.go)
+	}
 	err := s.set(string(key), func() error { return s.back.SetUint64(key, value) })
-	if err == nil && string(key) == string(keyCurrentTerm) {
+	if err == nil && isTerm {
 		s.term.Store(value)
 		s.changed()
 	}

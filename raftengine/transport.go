@@ -32,7 +32,8 @@ import (
 //   - Heartbeats of all groups share a connection (package idle). A follower that is up to date
 //     gets nothing else (rest.go).
 //   - After a failed request, replication waits until the follower answers heartbeats again (away.go).
-//   - It decides when a pipeline ends, and when it carries a new commit index (pipeline.steer).
+//   - It decides how many requests a pipeline has in flight, when it ends, and when it carries a new
+//     commit index (pipeline.go).
 //
 // transport does not implement raft.WithClose, so raft does not close it. A restarted raft uses
 // the same transport, and the engine closes it at the end.
@@ -40,6 +41,8 @@ type transport struct {
 	net          *raft.NetworkTransport
 	admitted     chan raft.RPC // the requests that admit.go passes to raft
 	lostEnd      *repair.LostEnd
+	raft         *atomic.Pointer[raft.Raft]
+	terms        *termGuard
 	layer        *streamLayer
 	gate         *gate
 	peers        *peers
@@ -70,12 +73,6 @@ var (
 
 	errStorageHangs = errors.New("raftengine: this replica's storage hangs, so it takes no part")
 	errStopped      = errors.New("raftengine: stopped")
-	// errRejected makes raft leave its pipeline and send one request at a time.
-	errRejected = errors.New("raftengine: the follower rejected an earlier request")
-	// errUpToDate ends a pipeline to a follower that is up to date.
-	errUpToDate = errors.New("raftengine: the follower is up to date")
-	// errFarBehind ends a pipeline to a follower that lacks many entries.
-	errFarBehind = errors.New("raftengine: the follower is far behind")
 )
 
 func newTransport(c *engine.Config, e *replica) (*transport, error) {
@@ -85,7 +82,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	}
 	log := e.log
 	t := &transport{
-		admitted: make(chan raft.RPC), lostEnd: &e.healer.LostEnd, stock: e.set.stock,
+		admitted: make(chan raft.RPC), lostEnd: &e.healer.LostEnd, stock: e.set.stock, raft: &e.raft, terms: e.store.terms,
 		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(),
 		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		onStart: func() { e.store.scanning.Store(false) },
@@ -93,7 +90,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	t.gate = newGate(t.closed)
 	layer.awaitStorage = t.awaitStorage
 	t.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: layer, MaxPool: 3, MaxRPCsInFlight: maxRPCsInFlight, Timeout: transportTimeout,
+		Stream: layer, MaxPool: 3, MaxRPCsInFlight: inFlightMax + 2, Timeout: transportTimeout,
 		Logger: hlog.New(log, "raft-net", slog.LevelWarn),
 	})
 	if !t.stock {
@@ -132,24 +129,6 @@ func (t *transport) EncodePeer(id raft.ServerID, a raft.ServerAddress) []byte {
 
 func (t *transport) DecodePeer(b []byte) raft.ServerAddress { return t.net.DecodePeer(b) }
 
-// SetHeartbeatHandler wraps raft's handler. A replica whose storage hangs answers with an error.
-// A raft that is shutting down gives no answer, so the wrapper answers with an error for it.
-func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.onStart()
-	answer := func(rpc raft.RPC) {
-		if t.gate.held() {
-			rpc.Respond(nil, errStorageHangs)
-			return
-		}
-		handle(rpc)
-		if len(rpc.RespChan) == 0 {
-			rpc.Respond(nil, errStopped)
-		}
-	}
-	t.idle.SetHandler(answer)
-	t.net.SetHeartbeatHandler(answer)
-}
-
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if err := t.gate.pass(); err != nil {
 		return err
@@ -170,16 +149,17 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 
 // confine limits a request to appendBytesMax, and its commit index to the last entry in the
 // request and to the last entry that is durable on this replica. It changes req itself, because
-// raft reads from req which entries were sent.
-func confine(req *raft.AppendEntriesRequest, durableIndex uint64) {
-	bytes := 0
+// raft reads from req which entries were sent. It returns the size of their data.
+func confine(req *raft.AppendEntriesRequest, durableIndex uint64) (bytes int) {
 	for i, l := range req.Entries {
-		if bytes += len(l.Data); bytes > appendBytesMax && i > 0 {
+		if bytes+len(l.Data) > appendBytesMax && i > 0 {
 			req.Entries = req.Entries[:i]
 			break
 		}
+		bytes += len(l.Data)
 	}
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)), durableIndex)
+	return bytes
 }
 
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
@@ -193,107 +173,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	if err != nil {
 		return nil, err
 	}
-	return &pipeline{AppendPipeline: p, t: t, id: id, busy: time.Now()}, nil
-}
-
-// pipeline applies the transport's changes to the requests of a pipeline.
-//
-// AppendEntries sends a request, waits for the response to the previous request, and records that
-// response. To record each response when it arrives would cost one more goroutine per response.
-// raft calls AppendEntries at least every CommitTimeout, so the recorded progress is no older than
-// CommitTimeout.
-//
-// When a response reports no success, raft stops reading responses. The next response would
-// block the pipeline's decoder, and the next request would block raft's replication for the rest
-// of the term. A shutdown would hang too. So at most two requests are in flight: a third request is
-// sent only when the first is known to have succeeded.
-type pipeline struct {
-	raft.AppendPipeline
-	t    *transport
-	id   raft.ServerID
-	last raft.AppendFuture
-	sent uint64
-	busy time.Time // when the pipeline last carried an entry
-	row  int       // how many requests with entries followed each other without a pause
-	// commit is the commit index that requests with entries carry until commitEvery has passed
-	// since commitAt (see holdCommit).
-	commit   uint64
-	commitAt time.Time
-}
-
-// farBehind is how many entries a follower may lack before its pipeline ends. On a pipeline, raft
-// sends one request for each new entry of the leader, or after CommitTimeout. So if there are few new
-// entries, a follower would catch up slowly. Without a pipeline, raft sends one request after the
-// other until the follower has caught up, and then opens the next pipeline.
-const farBehind = 4 * maxAppendEntries
-
-const (
-	// commitEvery is how long requests with entries repeat the same commit index.
-	commitEvery = 2 * time.Millisecond
-	// The first requests after a pause repeat no commit index.
-	rowPause = 10 * time.Millisecond
-	rowFirst = 16
-)
-
-func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if err := p.t.gate.pass(); err != nil {
-		return nil, err
-	}
-	confine(req, p.t.durableIndex())
-	if !p.t.stock {
-		if err := p.steer(req); err != nil {
-			return nil, err
-		}
-	}
-	sent := p.t.peers.stamp()
-	f, err := p.AppendPipeline.AppendEntries(req, resp)
-	if err != nil {
-		return nil, err
-	}
-	if before := p.last; before != nil {
-		if err := before.Error(); err != nil {
-			return nil, err
-		}
-		p.t.peers.answered(p.id, before.Request(), before.Response(), p.sent)
-		if !before.Response().Success {
-			return nil, errRejected
-		}
-	}
-	p.last, p.sent = f, sent
-	return f, nil
-}
-
-// steer returns an error if the pipeline is better ended. Otherwise it may lower the request's commit index.
-func (p *pipeline) steer(req *raft.AppendEntriesRequest) error {
-	switch {
-	case len(req.Entries) > 0 && p.t.logEnd.last() > req.PrevLogEntry+farBehind:
-		return errFarBehind
-	case len(req.Entries) > 0:
-		p.holdCommit(req, time.Now())
-	case time.Since(p.busy) > pauseAfter && p.t.peers.isUpToDate(p.id, req.Term, req.PrevLogEntry):
-		return errUpToDate
-	}
-	return nil
-}
-
-// holdCommit makes most requests with entries repeat the previous commit index. When raft's follower
-// learns a new commit index, it first passes the committed entries on, and only then answers the
-// request, so the leader would commit the new entries later. The follower learns the newest commit
-// index from a request after commitEvery, or from raft's next request without entries. The latter
-// comes only after CommitTimeout. So a client that reads its own writes from a follower would wait
-// longer after a few writes. That is why holdCommit does nothing before many requests have followed
-// each other.
-func (p *pipeline) holdCommit(req *raft.AppendEntriesRequest, now time.Time) {
-	if now.Sub(p.busy) > rowPause {
-		p.row = 0
-	}
-	p.row++
-	p.busy = now
-	if p.row > rowFirst && now.Sub(p.commitAt) < commitEvery {
-		req.LeaderCommitIndex = min(req.LeaderCommitIndex, p.commit)
-		return
-	}
-	p.commit, p.commitAt = req.LeaderCommitIndex, now
+	return newPipeline(t, id, p), nil
 }
 
 func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/race"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/hashicorp/go-hclog"
@@ -255,6 +256,9 @@ func (n *rawNode) stop(t *testing.T) {
 // Shows that the livelock of TestSnapshotLivelockEnds exists: raft alone installs the same
 // snapshot again and again. If this test fails, raft was fixed and restart.go can be removed.
 func TestSnapshotLivelockIsInRaft(t *testing.T) {
+	if race.Enabled {
+		t.Skip("it tests only the library")
+	}
 	base := t.TempDir()
 	var dirs []string
 	var servers raft.Configuration

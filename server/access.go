@@ -53,6 +53,8 @@ const (
 	groupData
 	// keyData is about the keys in one command or query: see checkKeys.
 	keyData
+	// topicData is about the events of some topics: see checkTopic.
+	topicData
 )
 
 // caller is the holder of a token or client certificate.
@@ -61,7 +63,8 @@ type caller struct {
 	all   permission // the caller's rights to the cluster and all groups
 	rules []service.AccessRule
 	owner service.Owner // of its sessions; zero if everybody is an administrator
-	rate  *rateLimit    // nil without a limit
+	// These are nil without a limit. The last two are for the upkeep of sessions.
+	rate, keepAlives, endings *rateLimit
 	// The context "life" ends when the caller is removed or its access rules change. The
 	// context is nil if everybody is an administrator.
 	life context.Context
@@ -75,7 +78,10 @@ func fileCaller(setting string, all permission) *caller {
 }
 
 func grantCaller(g *service.Grant) *caller {
-	return &caller{name: g.Name, rules: g.Rules, owner: service.OwnerOf(g.OwnerName()), rate: newRateLimit(g)}
+	return &caller{
+		name: g.Name, rules: g.Rules, owner: service.OwnerOf(g.OwnerName()), rate: newRateLimit(g, "requests", 0),
+		keepAlives: newRateLimit(g, "keep-alives", keepAlivesMin), endings: newRateLimit(g, "ends of sessions and calls", 0),
+	}
 }
 
 // sameAs reports whether two callers have the same name and the same rights.
@@ -130,7 +136,7 @@ func (s sender) known(n need) error {
 
 // check returns an error if the sender's rights to this group are not sufficient for n. If the
 // result "limited" is true, the sender has rights to some keys only, and the request must also
-// pass checkKeys.
+// pass checkKeys or checkTopic.
 func (s sender) check(n need, group string) (limited bool, err error) {
 	if err := s.known(n); err != nil || n.permission == anyone || s.all >= n.permission {
 		return false, err
@@ -170,7 +176,7 @@ func (s sender) refusal(n need, group string) error {
 }
 
 // letIn applies the limits of a caller to a request that passed the check of its rights. A stream
-// counts its commands and queries against the rate limit instead.
+// counts its commands, queries or watches against the rate limit instead.
 func (s *Server) letIn(r *http.Request, who sender) error {
 	if s.isStopping() {
 		return errStopping
@@ -178,10 +184,21 @@ func (s *Server) letIn(r *http.Request, who sender) error {
 	if who.caller == nil || r.URL.Path == healthCheck {
 		return nil
 	}
-	if err := s.places.claim(r.Context(), who.caller, s.ownerOf(r, who)); err != nil || r.URL.Path == directPath || r.URL.Path == pb.DiarchyStreamProcedure {
+	if err := s.places.claim(r.Context(), who.caller, s.ownerOf(r, who)); err != nil {
 		return err
 	}
-	return who.rate.take()
+	switch r.URL.Path {
+	case directPath, pb.DiarchyStreamProcedure, pb.DiarchyWatchKeysProcedure:
+		return nil
+	}
+	switch tabOf(r.Context()).upkeep {
+	case keepsAlive:
+		return who.keepAlives.take()
+	case letsGo:
+		return who.endings.take()
+	default:
+		return who.rate.take()
+	}
 }
 
 // checkKeys checks a command or query of a sender who has rights to some keys only. It
@@ -202,9 +219,7 @@ func (s *Server) checkKeys(ctx context.Context, who sender, group string, data [
 		if u.Write {
 			right = writer
 		}
-		if !slices.ContainsFunc(who.rules, func(r service.AccessRule) bool {
-			return permissionOf[r.Right] >= right && r.Covers(group) && strings.HasPrefix(u.Key, r.Keys)
-		}) {
+		if !who.hasRule(right, group, u.Key) {
 			what := "key"
 			if u.Prefix {
 				what = "all keys that begin with"
@@ -214,6 +229,23 @@ func (s *Server) checkKeys(ctx context.Context, who sender, group string, data [
 		}
 	}
 	return nil
+}
+
+// hasRule reports whether a rule allows a key, and so also all keys that begin with it.
+func (s sender) hasRule(right permission, group, key string) bool {
+	return slices.ContainsFunc(s.rules, func(r service.AccessRule) bool {
+		return permissionOf[r.Right] >= right && r.Covers(group) && strings.HasPrefix(key, r.Keys)
+	})
+}
+
+// checkTopic checks the sender's right to the events of a topic, or of the topics that begin with it. A rule
+// for some keys allows the topics that begin as these do, whatever the machine is.
+func (s sender) checkTopic(group, topic string) error {
+	limited, err := s.check(need{reader, topicData}, group)
+	if limited && !s.hasRule(reader, group, topic) {
+		return engine.ErrDenied.Because("access %q does not include the right to read topic %s of group %s", s.name, quote(topic), quote(group))
+	}
+	return err
 }
 
 // checkData checks the sender's rights to a command or query that did not come through a

@@ -161,6 +161,9 @@ func TestOtherGroupsAndKeysAreRefused(t *testing.T) {
 			}
 		}
 	}
+	if status, body := send("GET", "/v1/groups/orders/kv/b/1?index=0&wait=10m&timeout=x", "", nil); status != 403 {
+		t.Errorf("a wait for another key: %d %s", status, body)
+	}
 	methods := pb.File_diarchy_proto.Services().Get(0).Methods()
 	for i := range methods.Len() {
 		m := methods.Get(i)

@@ -21,6 +21,8 @@ import (
 // log, and as garbage. So together they are much smaller than the budget.
 type pools struct {
 	open     *budget.Pool // counts the HTTP requests that are being served
+	waiting  *budget.Pool // counts, in place of "open", those that wait for events or calls
+	upkeep   *budget.Pool // counts the upkeep of sessions for which "open" has no room
 	requests *budget.Pool // bytes of requests, from before they are read until they are executed
 	answers  *budget.Pool // bytes of answers, from before they are made until they are sent
 	spare    *budget.Pool // bytes by which the results of commands were longer than expected
@@ -48,6 +50,8 @@ func defaultBudget() int {
 func newPools(bytes int) pools {
 	return pools{
 		open:     budget.New(max(bytes/openBytes, openMin), allowanceOpen),
+		waiting:  budget.New(max(bytes/openBytes, openMin), allowanceOpen),
+		upkeep:   budget.New(openMin, allowanceOpen),
 		requests: budget.New(bytes/8, allowanceBytes),
 		answers:  budget.New(bytes/8, allowanceBytes),
 		spare:    budget.New(bytes/4, allowanceBytes),
@@ -57,8 +61,9 @@ func newPools(bytes int) pools {
 const aboutBudget = "its budget for requests and answers is a quarter of its memory limit (GOMEMLIMIT), at most 1 GiB"
 
 var (
-	errNoRoom  = engine.ErrBusy.Because("this node has no room for the request now, and did nothing: send fewer at once; " + aboutBudget)
-	errTooMany = engine.ErrBusy.Because("this node has too many open requests of this client: end some, or use another node; " + aboutBudget)
+	errNoRoom      = engine.ErrBusy.Because("this node has no room for the request now, and did nothing: send fewer at once; " + aboutBudget)
+	errTooManyWait = engine.ErrBusy.Because("this node has too many requests of this client that wait for events or calls: end some, or use another node; " + aboutBudget)
+	errTooMany     = engine.ErrBusy.Because("this node has too many open requests of this client: end some, or use another node; " + aboutBudget)
 )
 
 // connection is what the budget knows of one connection.
@@ -113,6 +118,8 @@ type tab struct {
 	s     *Server
 	conn  *connection
 	owner string
+	// upkeep is set by the method "begin".
+	upkeep upkeep
 	// ping, if set, is called now and then during a wait, to show the client that the node is alive.
 	ping func()
 
@@ -159,7 +166,11 @@ const refusalsMax = 16
 // begin admits an HTTP request, or answers it with a refusal. It cannot wait, because a request that waited
 // would be open too.
 func (t *tab) begin(w *statusWriter, r *http.Request, who sender, isRPC bool) bool {
-	if t.open = t.s.pools.open.Try(t.holder(""), 1); t.open != nil {
+	t.upkeep = upkeepOf(r)
+	if t.open = t.s.pools.open.Try(t.holder(""), 1); t.open == nil && t.upkeep != noUpkeep {
+		t.open = t.s.pools.upkeep.Try(t.holder(""), 1)
+	}
+	if t.open != nil {
 		return true
 	}
 	t.s.refusals.note(who, r.RemoteAddr, "request", errTooMany)
@@ -186,6 +197,18 @@ func (t *tab) weigh(ctx context.Context, weight int) error {
 	t.weight.Release()
 	t.weight = t.s.pools.open.Ask(t.holder(""), weight, weight)
 	return t.await(ctx, t.weight, nil)
+}
+
+// park is for a request that may wait for a long time. It gives back all that commands and keep-alives need,
+// and counts the request as waiting instead.
+func (t *tab) park() error {
+	waiting := t.s.pools.waiting.Try(t.holder(""), 1)
+	if waiting == nil {
+		return errTooManyWait
+	}
+	t.close()
+	t.open = waiting
+	return nil
 }
 
 func (t *tab) close() {

@@ -84,6 +84,18 @@ func (t *tab) answered(kind callKind, bytes int) {
 	t.answer.Keep(bytes, "")
 }
 
+// holdLong waits for room for events or later answers that are about to be sent, until forgetAnswer. The
+// replica has them in memory already, and the copy of a usual page is within what the request counts for.
+func (t *tab) holdLong(ctx context.Context, bytes int) error {
+	if bytes <= openBytes*3/4 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
+	defer cancel()
+	t.answer = t.s.pools.answers.Ask(t.holder(""), bytes, bytes)
+	return t.await(ctx, t.answer, nil)
+}
+
 // forgetAnswer is called when the request's answer has been sent.
 func (t *tab) forgetAnswer() {
 	t.answer.Release()

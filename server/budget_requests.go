@@ -32,6 +32,9 @@ func decodedBytes(n int) int { return n + min(n/2, messageCallsMax)*callBytes }
 // fill the connection's window, and so block those that have room.
 func (t *tab) admit(ctx context.Context, group string, bytes int) error {
 	t.request.Release()
+	if t.upkeep != noUpkeep && bytes <= upkeepBytes {
+		return nil
+	}
 	if last := t.conn.group.Load(); group == "" && last != nil {
 		group = *last
 	}

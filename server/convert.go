@@ -103,6 +103,7 @@ func groupPB(g service.GroupInfo) *pb.GroupInfo {
 		Spec: specpb.Message(g.GroupSpec),
 		Id:   uuidText(g.ID), Incarnation: g.Incarnation, Placed: each(g.Placed, text), System: g.System,
 		LeaderNode: string(g.LeaderNode), LeaderZone: g.LeaderZone,
+		Era: uint32(g.Era.Number), TermBase: uint64(g.Era.TermBase()), Switch: switchPB(g.Switch), CalledOff: service.ValidText(g.CalledOff),
 	}
 }
 
@@ -116,6 +117,7 @@ func statusPB(st service.GroupStatus) *pb.GroupStatusResponse {
 			}),
 		},
 		Replicas: each(st.Replicas, replicaPB), Problems: st.Problems, Health: healthPB(st.Health), Usage: usagePB(health.UsageOf(&st)),
+		SwitchProgress: st.SwitchProgress(),
 	}
 }
 
@@ -147,7 +149,7 @@ func replicaPB(r service.ReplicaStatus) *pb.ReplicaStatus {
 		First: uint64(r.First), Snapshot: uint64(r.Snapshot), Applied: uint64(r.Applied), Number: r.Number,
 		History: uuidText(r.History), Time: unixNano(r.Time), Lag: r.Lag, LagAge: int64(r.LagAge),
 		Machine: machinePB(r.Machine), Condition: string(r.Condition), CatchUp: int64(r.CatchUp),
-		Warning: r.Warning, Error: r.Err, SnapshotProgress: r.SnapshotProgress, Skipped: r.Skipped,
+		Warning: r.Warning, Error: r.Err, SnapshotProgress: r.SnapshotProgress, Skipped: r.Skipped, Era: eraPB(r.Era),
 	}
 }
 
@@ -174,7 +176,7 @@ func haltedPB(h *service.HaltedCommand) *pb.HaltedCommand {
 func nodePB(n service.NodeInfo) *pb.NodeInfo {
 	return &pb.NodeInfo{
 		Id: string(n.ID), Name: n.Name, Status: n.Status, PeerAddr: n.PeerAddr, ClientAddr: n.ClientAddr,
-		GossipAddr: n.GossipAddr, Version: n.Version, Groups: n.Groups, Self: n.Self, Cluster: uuidText(n.Cluster),
+		GossipAddr: n.GossipAddr, Version: n.Version, Groups: n.Groups, Self: n.Self, Cluster: uuidText(n.Cluster), Zone: n.Zone,
 	}
 }
 

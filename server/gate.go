@@ -31,7 +31,9 @@ func (g gate) check(ctx context.Context, procedure string, message any) error {
 		tabOf(ctx).request.Keep(proto.Size(m), "")
 	}
 	limited, err := who.check(n, group)
-	if limited {
+	if m, ok := message.(*pb.EventsRequest); ok {
+		err = who.checkTopic(group, string(m.Topic))
+	} else if limited {
 		m, _ := message.(interface{ GetData() []byte })
 		err = g.s.checkKeys(ctx, who, group, m.GetData())
 	}

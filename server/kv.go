@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"encoding/base64"
-	"errors"
 	"net/http"
 	"strconv"
 	"sync"
@@ -27,6 +26,11 @@ type writeResult struct {
 }
 
 func (s *Server) putKey(w http.ResponseWriter, r *request) error {
+	if r.query.Has("hold") {
+		return s.holdKey(w, r)
+	} else if r.query.Has("wait") {
+		return engine.ErrInvalid.Because("?wait needs ?hold=lock")
+	}
 	cas, hasCAS, err := r.number("cas")
 	if err != nil {
 		return err
@@ -203,12 +207,12 @@ func listItemOf(it kv.Item, keysOnly bool) listItem {
 }
 
 // keyQuery runs a query of the key-value machine. If the request has ?index=N, it first
-// waits for a newer command (see waitForIndex).
+// waits for a change (see waitForChange).
 func (s *Server) keyQuery(r *request, q []byte) (service.Answer, error) {
 	if err := kv.CheckQuery(q); err != nil {
 		return service.Answer{}, engine.ErrInvalid.Because("%s", err)
 	}
-	if err := s.waitForIndex(r); err != nil {
+	if err := s.waitForChange(r, q); err != nil {
 		return service.Answer{}, err
 	}
 	ctx, cancel, err := s.context(r)
@@ -220,60 +224,6 @@ func (s *Server) keyQuery(r *request, q []byte) (service.Answer, error) {
 		return service.Answer{}, err
 	}
 	return s.queryHTTP(ctx, r, q)
-}
-
-// waitForIndex implements blocking queries. If the request has ?index=N, it returns when the
-// node has applied a command with a number above N, when the history has ended, or when the time
-// in ?wait is over.
-func (s *Server) waitForIndex(r *request) error {
-	index, ok, err := r.number("index")
-	if err != nil {
-		return err
-	}
-	wait, err := r.duration("wait")
-	if err != nil {
-		return err
-	}
-	if !ok {
-		if wait != 0 {
-			return engine.ErrInvalid.Because("?wait needs ?index, the number of the last command that you have seen")
-		}
-		return nil
-	}
-	if wait == 0 {
-		wait = 30 * time.Second
-	}
-	seen, err := tokenFrom(r.Header)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := s.waitContext(r.Context(), wait)
-	defer cancel()
-	after := service.Token{History: seen.History, Number: index}
-	if seen.History == (engine.UUID{}) && index > 0 {
-		// Without a history, the only sign of a new group is that it does not reach the index.
-		limited, cancel := context.WithTimeout(ctx, reachIndexWithin)
-		defer cancel()
-		now, err := s.follow.WaitAfter(limited, r.group, service.Token{Number: index - 1})
-		if err != nil || now.Number != index {
-			return unlessOtherHistory(err)
-		}
-		after.History = now.History
-	}
-	_, err = s.follow.WaitAfter(ctx, r.group, after)
-	return unlessOtherHistory(err)
-}
-
-// reachIndexWithin is how long a blocking query waits for the command that its client has seen.
-const reachIndexWithin = 3 * time.Second
-
-// unlessOtherHistory drops ErrOtherHistory, because a new history is a change like any other for a
-// blocking query. If the request names the old history, the read itself refuses it.
-func unlessOtherHistory(err error) error {
-	if errors.Is(err, engine.ErrOtherHistory) {
-		return nil
-	}
-	return err
 }
 
 // machineNameCache remembers which machine each group runs. Commands of the key-value

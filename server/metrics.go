@@ -48,7 +48,7 @@ func newMetrics(r prometheus.Registerer, p pools) (*metrics, error) {
 		return m, nil
 	}
 	all := []prometheus.Collector{m.requests, m.refused, m.refusals, m.calls, m.streams, m.cut, m.panics, m.waits}
-	for name, pool := range map[string]*budget.Pool{"open": p.open, "requests": p.requests, "answers": p.answers, "spare": p.spare} {
+	for name, pool := range map[string]*budget.Pool{"open": p.open, "waiting": p.waiting, "upkeep": p.upkeep, "requests": p.requests, "answers": p.answers, "spare": p.spare} {
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "diarchy_client_budget_used_ratio", Help: "How much of each part of the budget of memory is in use.", ConstLabels: prometheus.Labels{"part": name},
 		}, pool.Used))

@@ -311,3 +311,22 @@ func TestClientFollowsARateLimit(t *testing.T) {
 		})
 	}
 }
+
+// A client with a zone needs the places of its groups' replicas, and may not learn of other groups.
+func TestListOfNodesHasOnlyTheTokensGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTenants(t, "ann")
+		ann := c.client(client.Config{Token: "ann"})
+		_, err := ann.Group("kv").Query(c.ctx, kv.GetQuery("n"), client.ReadOptions{}) // waits until the replica runs
+		c.must(err)
+		nodes, err := ann.Nodes(c.ctx)
+		c.must(err)
+		var hosted []string
+		for _, n := range nodes {
+			hosted = append(hosted, fmt.Sprintf("%s%v%s", n.Name, n.Groups, n.PeerAddr))
+		}
+		if got := strings.Join(hosted, " "); got != "n1[kv] n2[] n3[]" {
+			t.Error(got)
+		}
+	})
+}

@@ -51,6 +51,7 @@ func (s sender) groupFor(group string, st service.GroupStatus) service.GroupStat
 		return st
 	}
 	st.Replicas = each(st.Replicas, func(r service.ReplicaStatus) service.ReplicaStatus { return s.replicaFor(group, r) })
+	leaveOut(&st.CalledOff)
 	st.Problems, st.Health.Problems = slices.Clone(st.Problems), slices.Clone(st.Health.Problems)
 	for i := range st.Problems {
 		st.Problems[i] = "the text of a problem is " + leftOut
@@ -66,6 +67,7 @@ func (s sender) replicaFor(group string, r service.ReplicaStatus) service.Replic
 	if !s.mayReadAll(group) {
 		r.Machine = withoutTexts(r.Machine)
 		leaveOut(&r.Err)
+		leaveOut(&r.Era.NextErr)
 		r.Leaderships = slices.Clone(r.Leaderships)
 		for i := range r.Leaderships {
 			leaveOut(&r.Leaderships[i].Why)

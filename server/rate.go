@@ -66,15 +66,16 @@ type rateLimit struct {
 	pace pace
 }
 
-func newRateLimit(g *service.Grant) *rateLimit {
+// newRateLimit returns a limit for some of a caller's requests. It has the caller's rate, or "least" if that is more.
+func newRateLimit(g *service.Grant, what string, least int64) *rateLimit {
 	if g.RateLimit == nil || *g.RateLimit == 0 {
 		return nil
 	}
-	n := int64(*g.RateLimit)
+	n := max(int64(*g.RateLimit), least)
 	return &rateLimit{
 		pace: pace{every: time.Second / time.Duration(n), burst: n},
 		err: (&engine.Error{Code: pb.CodeRateLimited}).Because(
-			"access %q is over its rate limit of %d requests a second on this node: retry after a pause, or raise it with 'diarchy access change %s --rate-limit N'", g.Name, n, g.Name),
+			"access %q is over its rate limit of %d %s a second on this node: retry after a pause, or raise it with 'diarchy access change %s --rate-limit N'", g.Name, n, what, g.Name),
 	}
 }
 

@@ -19,6 +19,10 @@ func (s *Server) postPropose(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
+	wait, err := r.duration("wait")
+	if err != nil {
+		return err
+	}
 	ctx, cancel, err := s.context(r)
 	if err != nil {
 		return err
@@ -28,6 +32,14 @@ func (s *Server) postPropose(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
+	if rec.Later() && r.Header.Get(headerSession) != "" {
+		setReceipt(w.Header(), rec)
+		return s.answerLater(w, r, rec.Token, wait, writeCall)
+	}
+	return writeReceipt(w, r, rec)
+}
+
+func writeReceipt(w http.ResponseWriter, r *request, rec service.Receipt) error {
 	setReceipt(w.Header(), rec)
 	if rec.Err != "" {
 		return refused(rec)
@@ -62,12 +74,16 @@ func (s *Server) putSession(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
+	ttl, err := r.duration("ttl")
+	if err != nil {
+		return err
+	}
 	ctx, cancel, err := s.context(r)
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	if err := s.svc.OpenSession(ctx, r.group, id, service.SessionOptions{Ordered: ordered, Owner: r.who.owner}); err != nil {
+	if err := s.openSession(ctx, r.who, r.group, id, ordered, ttl); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)

@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/server/page"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"google.golang.org/protobuf/proto"
 )
 
 // Headers of the plain HTTP routes.
@@ -59,17 +60,23 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/groups/{group}", need{reader, groupStatus}, "local", s.getGroup},
 		{"GET", "/v1/groups/{group}/checksum", need{reader, groupData}, "", s.getChecksum},
 		{"GET", tailPath, need{reader, groupData}, "from", s.getTail},
+		{"GET", "/v1/groups/{group}/events", need{reader, topicData}, "topic prefix after", s.getGroupEvents},
 		{"GET", "/v1/groups/{group}/snapshot", need{reader, groupData}, "consistency", s.getSnapshot},
 		{"PUT", "/v1/groups/{group}/snapshot", need{admin, groupData}, "any_version", s.putSnapshot},
-		{"PUT", "/v1/groups/{group}/sessions/{session}", need{writer, groupStatus}, "ordered timeout", s.putSession},
-		{"DELETE", "/v1/groups/{group}/sessions/{session}", need{writer, groupStatus}, "timeout", s.deleteSession},
-		{"POST", "/v1/groups/{group}/propose", need{writer, keyData}, "timeout no_forward", s.postPropose},
+		{"PUT", "/v1/groups/{group}/switch", need{admin, groupData}, "dry_run wait timeout", s.putSwitch},
+		{"DELETE", "/v1/groups/{group}/switch", need{admin, groupData}, "timeout", s.deleteSwitch},
+		{"PUT", sessionRoute, need{writer, groupStatus}, "ordered ttl timeout", s.putSession},
+		{"DELETE", sessionRoute, need{writer, groupStatus}, "timeout", s.deleteSession},
+		{"POST", keepAliveRoute, need{writer, groupStatus}, "timeout", s.postKeepAlive},
+		{"GET", callRoute, need{writer, groupStatus}, "wait", s.getCall},
+		{"DELETE", callRoute, need{writer, groupStatus}, "timeout", s.deleteCall},
+		{"POST", "/v1/groups/{group}/propose", need{writer, keyData}, "wait timeout no_forward", s.postPropose},
 		{"POST", "/v1/groups/{group}/query", need{reader, keyData}, "consistency timeout no_forward", s.postQuery},
 		{"GET", "/v1/groups/{group}/kv", need{reader, keyData}, "prefix after limit keys_only consistency index wait timeout no_forward watch from", s.listKeys},
 		{"POST", "/v1/groups/{group}/kv", need{writer, keyData}, "timeout no_forward", s.postTxn},
 		{"DELETE", "/v1/groups/{group}/kv", need{writer, keyData}, "prefix all limit timeout no_forward", s.deleteKeys},
 		{"GET", "/v1/groups/{group}/kv/{key...}", need{reader, keyData}, "consistency index wait timeout no_forward", s.getKey},
-		{"PUT", "/v1/groups/{group}/kv/{key...}", need{writer, keyData}, "cas ttl timeout no_forward", s.putKey},
+		{"PUT", "/v1/groups/{group}/kv/{key...}", need{writer, keyData}, "cas ttl hold wait timeout no_forward", s.putKey},
 		{"DELETE", "/v1/groups/{group}/kv/{key...}", need{writer, keyData}, "cas timeout no_forward", s.deleteKey},
 		{"GET", directPath, need{reader, noData}, "", s.getDirect},
 	}
@@ -101,10 +108,12 @@ type request struct {
 	query url.Values
 	who   sender
 	out   *stallWriter
+	// A handler may set "audited" to what was asked for, for the audit log.
+	audited proto.Message
 }
 
-// vars are the values of {group}, {session} and {key} in a route's path.
-type vars struct{ group, session, key string }
+// vars are the values of {group}, {session}, {call} and {key} in a route's path.
+type vars struct{ group, session, call, key string }
 
 func (v *vars) set(name, value string) {
 	switch name {
@@ -112,6 +121,8 @@ func (v *vars) set(name, value string) {
 		v.group = value
 	case "session":
 		v.session = value
+	case "call":
+		v.call = value
 	case "key":
 		v.key = value
 	}
@@ -155,14 +166,15 @@ func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars,
 	}
 	err := s.checkRoute(r, rt, v, who)
 	allowed := err == nil
+	req := &request{Request: r, vars: v, who: who, out: w.stallWriter}
 	if allowed {
-		err = s.serveAs(w, r, rt, v, who)
+		err = s.serveAs(w, req, rt)
 	}
 	if err != nil {
 		s.refusals.note(who, r.RemoteAddr, rt.method+" "+rt.path, err)
 	}
 	if rt.need.permission == admin && (rt.method != http.MethodGet || reasonOf(err) != "") {
-		s.audit(who, allowed, r.RemoteAddr, r.Method+" "+r.URL.Path, nil, err)
+		s.audit(who, allowed, r.RemoteAddr, r.Method+" "+r.URL.Path, req.audited, err)
 	}
 	return err
 }
@@ -182,20 +194,19 @@ func (s *Server) checkRoute(r *http.Request, rt *route, v vars, who sender) erro
 }
 
 // serveAs serves a request that has passed checkRoute.
-func (s *Server) serveAs(w *statusWriter, r *http.Request, rt *route, v vars, who sender) error {
-	q, err := rt.parse(r.URL.RawQuery)
-	if err != nil {
+func (s *Server) serveAs(w *statusWriter, r *request, rt *route) (err error) {
+	if r.query, err = rt.parse(r.URL.RawQuery); err != nil {
 		return err
 	}
-	ctx, done := whileAllowed(r.Context(), who)
+	ctx, done := whileAllowed(r.Context(), r.who)
 	defer done()
-	if who.ended() != nil {
-		r = r.WithContext(ctx)
+	if r.who.ended() != nil {
+		r.Request = r.WithContext(ctx)
 	}
 	if err := tabOf(ctx).weigh(ctx, weightOf(rt.path, rt.need)); err != nil {
 		return err
 	}
-	return who.errorFor(v.group, rt.serve(w, &request{Request: r, vars: v, query: q, who: who, out: w.stallWriter}))
+	return r.who.errorFor(r.group, rt.serve(w, r))
 }
 
 func (rt *route) parse(raw string) (url.Values, error) {

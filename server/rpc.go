@@ -19,6 +19,11 @@ var procedures = map[string]need{
 	pb.DiarchyStreamProcedure:           {reader, noData},
 	pb.DiarchyOpenSessionProcedure:      {writer, groupStatus},
 	pb.DiarchyCloseSessionProcedure:     {writer, groupStatus},
+	pb.DiarchyKeepAliveProcedure:        {writer, groupStatus},
+	pb.DiarchyAwaitCallsProcedure:       {writer, groupStatus},
+	pb.DiarchyGiveUpProcedure:           {writer, groupStatus},
+	pb.DiarchyEventsProcedure:           {reader, topicData},
+	pb.DiarchyWatchKeysProcedure:        {reader, noData}, // it checks the rights to each watch
 	pb.DiarchyTailProcedure:             {reader, groupData},
 	pb.DiarchyWaitIndexProcedure:        {reader, groupStatus},
 	pb.DiarchyListGroupsProcedure:       {reader, clusterData},
@@ -51,6 +56,7 @@ var procedures = map[string]need{
 	pb.DiarchyDrainNodeProcedure:     {admin, clusterData},
 	pb.DiarchyPlaceLeaderProcedure:   {admin, groupData},
 	pb.DiarchySetQuotaProcedure:      {admin, groupData},
+	pb.DiarchySwitchEngineProcedure:  {admin, groupData},
 
 	pb.DiarchyListAccessProcedure:   {reader, clusterData},
 	pb.DiarchySetAccessProcedure:    {admin, clusterData},
@@ -149,10 +155,10 @@ func (p *rpc) OpenSession(ctx context.Context, m *pb.OpenSessionRequest) (*pb.Op
 	}
 	ctx, cancel := p.shortContext(ctx)
 	defer cancel()
-	if err := p.svc.OpenSession(ctx, m.Group, id, service.SessionOptions{Ordered: m.Ordered, Owner: callInfoFrom(ctx).owner}); err != nil {
+	if err := p.s.openSession(ctx, callInfoFrom(ctx).sender, m.Group, id, m.Ordered, time.Duration(m.TimeoutMs)*time.Millisecond); err != nil {
 		return nil, toConnect(err)
 	}
-	return &pb.OpenSessionResponse{}, nil
+	return &pb.OpenSessionResponse{TimeoutMs: m.TimeoutMs}, nil
 }
 
 func (p *rpc) CloseSession(ctx context.Context, m *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error) {

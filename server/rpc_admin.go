@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"runtime"
+	"slices"
 
 	"connectrpc.com/connect"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -185,9 +186,14 @@ func (p *rpc) ListNodes(ctx context.Context, _ *pb.ListNodesRequest) (*pb.ListNo
 		return nil, toConnect(err)
 	}
 	out := each(nodes, nodePB)
-	if _, err := callInfoFrom(ctx).check(need{reader, clusterData}, ""); err != nil {
-		for i, n := range out { // without this permission, a client gets only what it needs to find the nodes
-			out[i] = &pb.NodeInfo{Id: n.Id, Name: n.Name, Status: n.Status, ClientAddr: n.ClientAddr}
+	who := callInfoFrom(ctx)
+	if _, err := who.check(need{reader, clusterData}, ""); err != nil {
+		for i, n := range out { // without this permission, a client gets only what it needs to find the nodes, and its groups on them
+			readable := slices.DeleteFunc(slices.Clone(n.Groups), func(group string) bool {
+				_, err := who.check(need{reader, groupStatus}, group)
+				return err != nil
+			})
+			out[i] = &pb.NodeInfo{Id: n.Id, Name: n.Name, Status: n.Status, ClientAddr: n.ClientAddr, Zone: n.Zone, Groups: readable}
 		}
 	}
 	return &pb.ListNodesResponse{Nodes: out}, nil

@@ -294,7 +294,7 @@ func (s *Server) rpcPrefix(path string) (string, bool) {
 // mayPause reports whether a client may pause for any time between two messages of its
 // request.
 func mayPause(path string) bool {
-	return path == pb.DiarchyStreamProcedure || strings.HasPrefix(path, "/grpc.reflection.")
+	return path == pb.DiarchyStreamProcedure || path == pb.DiarchyWatchKeysProcedure || strings.HasPrefix(path, "/grpc.reflection.")
 }
 
 func rpcRoute(path string) string {

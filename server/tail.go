@@ -241,6 +241,25 @@ func (l *lines) write(id string, v any) {
 }
 
 func (l *lines) flush() error {
+	err := l.send()
+	if cap(l.out) > linesKeptBytes {
+		l.out = nil
+	}
+	if err != nil {
+		return err
+	}
+	return l.rc.Flush()
+}
+
+// spill passes the text on if there is much. It may end within a line.
+func (l *lines) spill() error {
+	if len(l.out) < linesKeptBytes {
+		return nil
+	}
+	return l.send()
+}
+
+func (l *lines) send() error {
 	if !l.begun {
 		kind := "application/x-ndjson"
 		if l.events {
@@ -252,13 +271,8 @@ func (l *lines) flush() error {
 		l.begun = true
 	}
 	_, err := l.w.Write(l.out)
-	if l.out = l.out[:0]; cap(l.out) > linesKeptBytes {
-		l.out = nil
-	}
-	if err != nil {
-		return err
-	}
-	return l.rc.Flush()
+	l.out = l.out[:0]
+	return err
 }
 
 // end finishes the response after an error. If lines have been sent already, it reports the

@@ -1,12 +1,12 @@
 package server
 
 import (
-	"context"
+	"bytes"
+	"encoding/base64"
 	"errors"
 	"net/http"
-	"time"
+	"slices"
 
-	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -48,38 +48,57 @@ func (s *Server) watchKeys(w http.ResponseWriter, r *request) error {
 	if err := kv.CheckQuery(q); err != nil {
 		return engine.ErrInvalid.Because("%s", err)
 	}
-	ctx, cancel := s.waitContext(r.Context(), s.cfg.RequestTimeout)
-	defer cancel()
-	if err := s.requireKV(ctx, r.group); err != nil {
+	if err := s.checkWait(r, q); err != nil {
 		return err
 	}
-	if err := s.checkData(ctx, r.who, reader, r.group, q); err != nil {
+	if err := tabOf(r.Context()).park(); err != nil {
 		return err
 	}
 	out := newLines(w, r)
-	source := &watchSource{s: s, group: r.group, last: service.Token{Number: kvwatch.StartsAfter(after)}}
-	err = kvwatch.Run(r.Context(), watch, source, func(changes []kv.Change) error {
-		for _, c := range changes {
-			out.writeChange(c, keysOnly)
+	source := &watchSource{s: s, group: r.group, timeout: s.cfg.RequestTimeout, last: service.Token{Number: kvwatch.StartsAfter(after)}}
+	err = source.run(r.Context(), watch, func(step kvwatch.Step) error {
+		if len(step.Changes) == 0 {
+			return nil
+		}
+		for _, c := range step.Changes {
+			if err := out.writeChange(c, keysOnly); err != nil {
+				return err
+			}
 		}
 		return out.flush()
 	})
-	return out.end(r.Context(), watchError(err))
+	return out.end(r.Context(), r.who.errorFor(r.group, watchError(err)))
 }
 
-func (l *lines) writeChange(c kv.Change, keysOnly bool) {
+// writeChange adds a line. It passes the text on in pieces, so a client that does not read holds no copy
+// of a long value.
+func (l *lines) writeChange(c kv.Change, keysOnly bool) error {
 	line := watchLine{}
 	if c.Position != (kv.Position{}) {
 		line.Position = c.Position.String()
 	}
-	if c.Kind != kv.Progress {
+	value := c.Item.Value
+	if c.Item.Value = nil; c.Kind != kv.Progress {
 		item := listItemOf(c.Item, keysOnly || c.Removed())
 		line.Change, line.listItem = c.Kind.String(), &item
 	} else if l.events { // send an event id without data: clients remember the id and see no event
 		l.write(line.Position, nil)
-		return
+		return nil
 	}
-	l.write(line.Position, line)
+	if l.write(line.Position, line); len(value) > 0 {
+		const field = `"value":"` // no key looks like this, because its quotes are escaped
+		at := bytes.LastIndex(l.out, []byte(field)) + len(field)
+		rest := string(l.out[at:])
+		l.out = l.out[:at]
+		for piece := range slices.Chunk(value, 3<<10) { // a multiple of 3 needs no padding
+			if err := l.spill(); err != nil {
+				return err
+			}
+			l.out = base64.StdEncoding.AppendEncode(l.out, piece)
+		}
+		l.out = append(l.out, rest...)
+	}
+	return l.spill()
 }
 
 // watchError adds advice to a watch's error: how the client can continue.
@@ -91,55 +110,6 @@ func watchError(err error) error {
 		return engine.ErrOtherHistory.Because("%s: watch without ?from, which first returns all items that exist", err)
 	case errors.Is(err, kvwatch.ErrNoWatch):
 		return engine.ErrUnsupported.Because("%s", err)
-	}
-	return err
-}
-
-// watchSource lets a watch read from this node's replica, or from any other replica if this
-// node has none.
-type watchSource struct {
-	s     *Server
-	group string
-	last  service.Token // the newest state that this watch has heard of
-}
-
-// Ask implements kvwatch.Source.
-func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [16]byte, error) {
-	if w.s.isStopping() {
-		return nil, [16]byte{}, errStopping
-	}
-	ctx, cancel := w.s.waitContext(ctx, w.s.cfg.RequestTimeout)
-	defer cancel()
-	query := service.ReadQuery{Data: q, Consistency: service.Stale, After: w.last}
-	if fresh {
-		query.Consistency = service.Linearizable
-	}
-	a, err := w.s.query(ctx, w.group, query)
-	if err != nil && !fresh && engine.AsError(err).Code != pb.CodeOtherHistory { // another replica may be able to answer
-		query.Consistency = service.Linearizable
-		a, err = w.s.query(ctx, w.group, query)
-	}
-	if errors.Is(err, engine.ErrOtherHistory) {
-		err = kv.ErrOtherHistory
-	}
-	if err == nil {
-		w.last = a.Token
-	}
-	return a.Value, a.Token.History, err
-}
-
-// Wait implements kvwatch.Source.
-func (w *watchSource) Wait(ctx context.Context) error {
-	tabOf(ctx).forgetAnswer()
-	until, _ := ctx.Deadline()
-	ctx, cancel := w.s.waitContext(ctx, time.Until(until))
-	defer cancel()
-	now, err := w.s.follow.WaitAfter(ctx, w.group, w.last)
-	if errors.Is(err, engine.ErrOtherHistory) {
-		return kv.ErrOtherHistory
-	}
-	if err == nil {
-		w.last.Number = max(w.last.Number, now.Number) // so that the next Ask gets no older state, even if another replica answers it
 	}
 	return err
 }

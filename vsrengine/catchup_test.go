@@ -75,6 +75,9 @@ func TestCatchUpOverSlowLink(t *testing.T) {
 	for _, durability := range []string{"disk", "memory"} {
 		for _, command := range []int{2 << 10, 72 << 10, 900 << 10} {
 			t.Run(fmt.Sprintf("%s/%dKiB", durability, command>>10), func(t *testing.T) {
+				if command != 72<<10 {
+					onlyMeasures(t)
+				}
 				bubble(t, 3, func(t *testing.T, c *cluster) {
 					for _, n := range c.Nodes {
 						n.Config.Durability = durability

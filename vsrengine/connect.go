@@ -23,7 +23,7 @@ import (
 var offerGroup = engine.UUID{'o', 'f', 'f', 'e', 'r'}
 
 const (
-	dialTimeout        = 2 * time.Second
+	dialTimeout        = 10 * time.Second // with the handshake, which takes three round trips; a node that does not answer at all fails sooner
 	dialBackoffMin     = 20 * time.Millisecond
 	dialBackoffMax     = 100 * time.Millisecond
 	dialBackoffRefused = time.Second

@@ -31,6 +31,9 @@ func (e *replica) iterate() {
 	}
 	if durable > e.persisted {
 		e.persisted = durable
+		if e.pace.unsynced && durable >= e.pace.ticket {
+			e.pace.synced(time.Now())
+		}
 		e.core.Persisted(durable)
 		if e.stalled > 0 {
 			e.checkDiskStall()
@@ -197,6 +200,7 @@ func (e *replica) handleOutput() {
 
 func (e *replica) persist(writes []vsr.Write) {
 	e.journal.Append(writes)
+	e.queued = writes[len(writes)-1].Ticket
 	for i := range writes {
 		if w := &writes[i]; w.Kind == vsr.WriteTrim {
 			e.applied.trim(w.Op)
@@ -264,6 +268,7 @@ func (e *replica) announce(entries []vsr.Entry) {
 			return
 		}
 		if b, ours := e.pending.settle(x.Op); ours {
+			e.pace.flight.Add(time.Since(b.at))
 			bytes += b.bytes
 			e.outcomes = b.appendOutcomes(engine.Position(x.First), e.outcomeOf(x), e.outcomes)
 			e.pending.recycle(b)

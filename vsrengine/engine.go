@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,7 +36,7 @@ type replica struct {
 	journal     *journal.Journal
 	incarnation vsr.Nonce
 	boot        uint64
-	chunkBytes  int
+	chunkSize   func(offset uint64) uint64
 	unregister  func() // removes the metrics
 	counts      counts
 
@@ -72,11 +73,14 @@ type replica struct {
 	nodes          map[vsr.ID]engine.NodeID
 	links          map[vsr.ID]*link
 	pending        pending
-	concurrentFor  int  // number of further batches for which the loop assumes several concurrent callers
-	yielded        bool // in this iteration, the loop has already let other goroutines run (yield)
-	answered       int  // callers that were last answered together; 0 once the loop no longer waits for them
-	justAnswered   bool // this iteration has answered them
-	unanswered     int  // proposals that still had no outcome then; set only if several callers were answered
+	pace           pace
+	paceTimer      *time.Timer // wakes the loop when the next batch may be sent
+	queued         vsr.Ticket  // the newest write that the journal has got
+	concurrentFor  int         // number of further batches for which the loop assumes several concurrent callers
+	yielded        bool        // in this iteration, the loop has already let other goroutines run (yield)
+	answered       int         // callers that were last answered together; 0 once the loop no longer waits for them
+	justAnswered   bool        // this iteration has answered them
+	unanswered     int         // proposals that still had no outcome then; set only if several callers were answered
 	leading        bool
 	refusal        *engine.Error // why proposals and reads are refused; nil while they are accepted
 	stalled        time.Duration // age of the oldest unfinished write, if above the limit; else 0
@@ -136,7 +140,7 @@ func driverWith(s seams) engine.Driver {
 			return e, nil
 		},
 		Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features,
-		Timeouts: map[string]string{optHeartbeat: defaultHeartbeat.String(), optSuspect: defaultSuspect.String()},
+		Timeouts: map[string]string{optHeartbeat: defaultHeartbeat.String(), optSuspect: defaultLoss.String()},
 	}
 }
 
@@ -183,10 +187,12 @@ func newEngine(c *engine.Config, set settings) *replica {
 	}
 	e.Lifecycle = enginekit.NewLifecycle("vsr", c.Logger, e.end)
 	e.Inbox, e.Reads = enginekit.NewInbox(c, set.entryBytes, e.onProposal), enginekit.NewReads(e.wake)
+	e.pace.pipeline, e.paceTimer = set.pipeline, time.AfterFunc(math.MaxInt64, e.wake)
+	e.paceTimer.Stop()
 	e.mail.calls = []func(){}
 	e.spareCalls = []func(){}
 	e.restsWith.Store(new(map[engine.NodeID]*link))
-	e.reads.asked = map[uint64]*enginekit.ReadRound{}
+	e.reads = newReads(e.wake)
 	e.refusal = engine.ErrNotLeader
 	if !set.memory {
 		e.applied.max, e.applied.short = warmBytes, c.ShortOfMemory
@@ -235,7 +241,7 @@ func journalConfig(c *engine.Config, set *settings) journal.Config {
 	fsys, dir := c.Storage()
 	return journal.Config{
 		Dir: dir, FS: fsys, Cluster: c.Cluster, Group: c.Group.ID, Replica: replicaID(c.Self), Node: string(c.Self), Memory: set.memory, Short: c.ShortOfDisk,
-		PipelineMax: set.pipeline, BatchBytesMax: set.batchBytes, SegmentBytes: set.segmentBytes, SegmentFirst: firstSegmentBytes, SmallBatch: smallBatchBytes, Logger: c.Logger, Synced: c.LogSynced,
+		PipelineMax: set.pipeline, ReservedBatches: set.fullBatches, BatchBytesMax: set.batchBytes, SegmentBytes: set.segmentBytes, SegmentFirst: firstSegmentBytes, SmallBatch: smallBatchBytes, Logger: c.Logger, Synced: c.LogSynced,
 	}
 }
 
@@ -257,7 +263,7 @@ func (e *replica) startCore(s seams, st *vsr.State) error {
 	if err != nil {
 		return err
 	}
-	e.core, e.chunkBytes = core, c.ChunkBytes
+	e.core, e.chunkSize = core, c.ChunkSize
 	e.applied.restart(0, 1)
 	base := core.Status().Snapshot // the newest snapshot that the core has accepted
 	for _, s := range st.Snapshots {

@@ -102,6 +102,15 @@ func (c *cluster) useSmallFiles() {
 	}
 }
 
+// suspectAfter sets that option on all replicas; "" leaves the default.
+func (c *cluster) suspectAfter(value string) {
+	for _, n := range c.Nodes {
+		if value != "" {
+			n.Config.Options[optSuspect] = value
+		}
+	}
+}
+
 // wipe replaces the disk of a stopped replica with an empty one.
 func (n *node) wipe() { n.fs = memfs.New() }
 

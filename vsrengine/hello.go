@@ -2,7 +2,6 @@ package vsrengine
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -20,8 +19,7 @@ import (
 // peer is what this replica knows of another replica. Only the loop uses it.
 type peer struct {
 	node        engine.NodeID
-	member      bool // this replica has seen the peer in a membership
-	removed     bool // the newest membership has removed the peer
+	member      bool // the newest membership has the peer; only then are its starts compared
 	accepted    bool // the peer's hello was accepted, so its messages are accepted too
 	duplicate   bool // two running replicas have this id: neither is accepted
 	logged      bool // it was logged that this peer's messages are ignored
@@ -84,7 +82,7 @@ func (e *replica) sayHello(to engine.NodeID, reply bool) {
 	id := replicaID(to)
 	h := e.newHello(id)
 	h.Reply = reply
-	if k := e.peers[id]; k != nil && k.boot != 0 {
+	if k := e.peers[id]; k != nil && k.member && k.boot != 0 {
 		h.Known, h.SeenIncarnation, h.SeenBoot, h.Seen = true, k.incarnation, k.boot, e.core.Witnessed(id)
 	}
 	e.hub.link(to).hello(h)
@@ -101,7 +99,7 @@ func (e *replica) onHello(from engine.NodeID, h *wire.Hello) {
 		return
 	}
 	switch {
-	case h.Boot > k.boot:
+	case h.Boot > k.boot, !k.member:
 		k.duplicate = false
 	case h.Boot < k.boot:
 		// A late hello from before a restart looks like that of an old copy. Only the peer can tell: if its
@@ -204,20 +202,20 @@ func (e *replica) linkTo(id vsr.ID) *link {
 	return l
 }
 
-// learnNodes records the members of a new membership. It forgets replicas that no
-// membership names any more. If such a replica is added again later, it counts as new.
-func (e *replica) learnNodes(m *vsr.Membership) {
+// learnNodes records the members of a new membership. What is known of a node that was no member is
+// forgotten when it is added: it may be of an earlier replica, which an empty one has replaced.
+func (e *replica) learnNodes(m *vsr.Membership, first bool) {
 	for id, k := range e.peers {
-		switch gone := m.Role(id) == 0; {
-		case gone && slices.Contains(m.Previous, id):
-			k.removed = k.member // a removed member must still be told of its removal
-		case k.member && gone, k.removed:
-			*k = peer{node: k.node}
-		}
+		k.member = k.member && m.Role(id) != 0
 	}
 	for _, x := range m.Members {
-		if x.ID != e.id && x.Name != "" {
-			e.peerOn(engine.NodeID(x.Name)).member = true
+		if x.ID == e.id || x.Name == "" {
+			continue
 		}
+		k := e.peerOn(engine.NodeID(x.Name))
+		if !k.member && !first {
+			*k = peer{node: k.node}
+		}
+		k.member = true
 	}
 }

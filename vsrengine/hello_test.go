@@ -3,6 +3,7 @@ package vsrengine
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
@@ -68,6 +69,33 @@ func TestReplicaOnAnEmptyDiskStops(t *testing.T) {
 			t.Error("Forgot is not set, so its node would open it again")
 		}
 		c.Leader(c.Others(f)...).Write("goes on")
+	})
+}
+
+// TestEmptyReplicaStartsBeforeItIsAdded: 'group replace' removes a replica, starts an empty one on the
+// same node, and then adds it. What the peers remember of the old one does not stop the new one.
+func TestEmptyReplicaStartsBeforeItIsAdded(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		f, _ := c.startedFollower()
+		change := func(op engine.ChangeOp) {
+			t.Helper()
+			if err := c.Leader(c.Others(f)...).E.Change(t.Context(), engine.Change{Op: op, Node: f.ID}, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		change(engine.Remove)
+		l := c.Leader(c.Others(f)...)
+		c.Others(l, f)[0].Host.UntilThrough(l.Write("removed"))
+		f.wipe()
+		f.Config.Bootstrap = nil
+		f.Start()
+		_ = l.E.runInLoop(func() error { l.E.sayHello(f.ID, false); return nil }) // as on a new connection
+		time.Sleep(time.Second)
+		if err := f.E.Status().Err; err != nil {
+			t.Fatal(err)
+		}
+		change(engine.AddLearner)
+		f.Host.UntilThrough(c.Leader(c.Others(f)...).Write("added"))
 	})
 }
 

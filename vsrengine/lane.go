@@ -281,7 +281,7 @@ func (l *lane) write(batch []outgoing) error {
 		if err := l.add(&batch[i]); err != nil {
 			return err
 		}
-		if l.enc.Len() >= frameBytes {
+		if l.enc.Len() >= frameBytes || l.plane == engine.PlaneBulk && l.enc.Len() >= pieceBytes { // the peer confirms only whole frames
 			if err := l.flush(); err != nil {
 				return err
 			}

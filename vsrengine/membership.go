@@ -171,7 +171,7 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 // long: the core first waits for up to one timeout until the chosen voter has the whole
 // log, and the view change itself may need a second attempt.
 func (e *replica) transferTimeout() time.Duration {
-	return time.Duration(6*e.set.core().ViewChangeTicks) * tick
+	return time.Duration(6*e.set.core().ViewChangeTicks)*tick + 2*e.set.loss
 }
 
 // handOver makes the protocol core hand leadership over. Only the loop may call it.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -26,8 +27,10 @@ var optionKeys = []string{optBatchBytes, optHeartbeat, optPipeline, optSegmentBy
 const (
 	tick                = 10 * time.Millisecond
 	defaultHeartbeat    = 20 * time.Millisecond
-	defaultSuspect      = 100 * time.Millisecond
-	defaultPipeline     = 4
+	defaultPipeline     = 32
+	firstPipeline       = 4                      // the default of groups that were created below level.LongPipeline
+	defaultSuspect      = 100 * time.Millisecond // the base of all timeouts; silence alone counts only after defaultLoss
+	defaultLoss         = 600 * time.Millisecond // TCP sends a lost packet again after 200 ms, and once more after 400 ms
 	defaultBatchBytes   = 1 << 20
 	defaultSnapshotRate = engine.SnapshotBytesPerSec
 	defaultSegmentBytes = 64 << 20
@@ -43,13 +46,16 @@ const (
 type settings struct {
 	memory               bool
 	heartbeat, suspect   time.Duration
+	loss                 time.Duration // see vsr.Config.LossTicks; 0 if the user has chosen the timeout
 	pipeline             int
+	fullBatches          int // how many batches of the largest size may be in flight
 	batchBytes           int
 	snapshotRate         int
 	segmentBytes         int64
 	stallAfter           time.Duration
 	entryBytes           int
 	heartbeatN, suspectN uint64 // in ticks
+	silentN              uint64 // see vsr.Config.SilentTicks
 }
 
 // Check returns an error if this engine does not support the durability or an option.
@@ -66,9 +72,12 @@ func checkConfig(c engine.Config) error {
 // field of the same meaning.
 func settingsOf(c *engine.Config) (settings, error) {
 	s := settings{
-		heartbeat: defaultHeartbeat, suspect: defaultSuspect, pipeline: defaultPipeline,
+		heartbeat: defaultHeartbeat, suspect: defaultSuspect, loss: defaultLoss, pipeline: firstPipeline, fullBatches: firstPipeline,
 		snapshotRate: defaultSnapshotRate, segmentBytes: defaultSegmentBytes,
 		stallAfter: cmp.Or(c.StallAfter, defaultStallAfter), entryBytes: cmp.Or(c.EntryBytesMax, defaultEntryBytes),
+	}
+	if c.CreatedLevel >= level.LongPipeline {
+		s.pipeline = defaultPipeline
 	}
 	switch c.Durability {
 	case "", "disk":
@@ -78,7 +87,7 @@ func settingsOf(c *engine.Config) (settings, error) {
 		return s, fmt.Errorf("durability = %q: engine vsr knows \"disk\" and \"memory\"", c.Durability)
 	}
 	if base := max(c.Heartbeat, c.Election); base > 0 {
-		s.suspect, s.heartbeat = base, base/5
+		s.suspect, s.heartbeat, s.loss = base, base/5, 0
 	}
 	for key, value := range c.Options {
 		if err := s.set(key, value); err != nil {
@@ -90,6 +99,8 @@ func settingsOf(c *engine.Config) (settings, error) {
 	}
 	s.heartbeatN = max(1, uint64(s.heartbeat/tick))
 	s.suspectN = max(s.heartbeatN*2, uint64(s.suspect/tick))
+	core := s.core()
+	s.silentN = uint64(core.SilentTicks())
 	return s, s.check()
 }
 
@@ -99,8 +110,10 @@ func (s *settings) set(key, value string) (err error) {
 		s.heartbeat, err = parseDuration(key, value)
 	case optSuspect:
 		s.suspect, err = parseDuration(key, value)
+		s.loss = 0
 	case optPipeline:
 		s.pipeline, err = parseNumber(key, value, 1, 64)
+		s.fullBatches = s.pipeline
 	case optBatchBytes:
 		s.batchBytes, err = parseNumber(key, value, 4<<10, batchBytesCeiling)
 	case optSnapshotRate:
@@ -121,6 +134,8 @@ func (s *settings) check() error {
 		return fmt.Errorf("option %s = %d: a batch must hold the largest entry, %d bytes", optBatchBytes, s.batchBytes, s.entryBytes+frameOverhead)
 	case s.batchBytes > batchBytesCeiling:
 		return fmt.Errorf("entries of up to %d bytes: the limit of engine vsr is %d", s.entryBytes, batchBytesCeiling-frameOverhead)
+	case s.suspect < 2*s.heartbeat && s.loss > 0:
+		return fmt.Errorf("%s of %s: above %s, also set %s, to at least twice as much", optHeartbeat, s.heartbeat, s.suspect/2, optSuspect)
 	case s.suspect < 2*s.heartbeat:
 		return fmt.Errorf("%s of %s: expected at least twice the %s, %s", optSuspect, s.suspect, optHeartbeat, s.heartbeat)
 	}
@@ -133,6 +148,11 @@ func (s *settings) core() vsr.Config {
 	c.Memory, c.PipelineMax, c.BatchBytesMax = s.memory, s.pipeline, s.batchBytes
 	c.HeartbeatTicks = int(s.heartbeatN)
 	c.SuspectTicksMin, c.SuspectTicksMax = int(s.suspectN), int(5*s.suspectN)
+	if c.LossTicks = int(s.loss / tick); c.LossTicks > 0 {
+		// The silence begins up to a heartbeat or a beat before the stall. Arrivals are recorded up to
+		// ticksTogether too early, which makes the silence seem longer and each of the three round trips shorter.
+		c.BlurTicks = max(c.HeartbeatTicks, beatTicks) + (1+3)*ticksTogether
+	}
 	c.ResendTicks, c.ViewChangeTicks = int(2*s.heartbeatN), int(2*s.suspectN)
 	if s.suspectN >= 2*beatTicks {
 		c.RestTicks = restTicks

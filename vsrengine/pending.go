@@ -1,6 +1,8 @@
 package vsrengine
 
 import (
+	"time"
+
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
@@ -17,18 +19,19 @@ import (
 type pending struct {
 	view    vsr.View
 	batches []proposed
+	bytes   int // of all batches
 	spare   []proposed
 }
 
 type proposed struct {
 	op    vsr.Op
-	at    uint64 // tick of the proposal
+	at    time.Time
 	refs  []uint64
 	bytes int // size of the proposals' data
 }
 
-// add appends a batch that was proposed in the given tick.
-func (p *pending) add(op vsr.Op, at uint64, items []engine.Proposal) {
+// add appends a batch that was proposed at the given time.
+func (p *pending) add(op vsr.Op, at time.Time, items []engine.Proposal) {
 	b := proposed{op: op, at: at}
 	if n := len(p.spare); n > 0 {
 		b.refs = p.spare[n-1].refs[:0]
@@ -38,13 +41,10 @@ func (p *pending) add(op vsr.Op, at uint64, items []engine.Proposal) {
 		b.refs = append(b.refs, items[i].Ref)
 		b.bytes += len(items[i].Data)
 	}
-	p.batches = append(p.batches, b)
+	p.batches, p.bytes = append(p.batches, b), p.bytes+b.bytes
 }
 
 func (p *pending) len() int { return len(p.batches) }
-
-// newest is the tick of the last proposed batch.
-func (p *pending) newest() uint64 { return p.batches[len(p.batches)-1].at }
 
 // settle removes and returns the batch of an applied op. It returns false if the batch
 // was not proposed by this replica.
@@ -58,6 +58,7 @@ func (p *pending) settle(op vsr.Op) (proposed, bool) {
 }
 
 func (p *pending) pop() {
+	p.bytes -= p.batches[0].bytes
 	n := copy(p.batches, p.batches[1:])
 	p.batches[n] = proposed{}
 	p.batches = p.batches[:n]

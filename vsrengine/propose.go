@@ -9,12 +9,23 @@ import (
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
-// canPropose reports whether another batch may be sent now. Each batch costs an fsync on
-// every replica. So while a batch is in flight, the next one waits and collects more
-// commands. If replies take long, as between distant replicas, another batch is sent two
-// ticks after the last one.
+// canPropose reports whether another batch may be sent now (pace.go). If not, the loop runs again
+// when that may have changed: at a reply, when the disk has written, or by a timer.
 func (e *replica) canPropose() bool {
-	return e.core.Room() > 0 && (e.pending.len() == 0 || e.ticks >= e.pending.newest()+2)
+	if e.core.Room() == 0 {
+		return false
+	}
+	if e.pending.len() == 0 {
+		return true
+	}
+	if e.pending.bytes > (e.set.fullBatches-1)*e.set.batchBytes {
+		return false
+	}
+	wait, timed := e.pace.untilNext(e.pending.len(), time.Now())
+	if wait > 0 {
+		e.paceTimer.Reset(wait)
+	}
+	return timed && wait == 0
 }
 
 // concurrentBatches is how many batches in a row must have only a single command before
@@ -49,16 +60,17 @@ func (e *replica) proposeWaiting() {
 		if e.concurrentFor = max(e.concurrentFor-1, 0); several {
 			e.concurrentFor = concurrentBatches
 		}
-		e.proposeBatch(items)
+		began := time.Now()
+		e.proposeBatch(items, began)
 		e.handleOutput()
+		e.pace.sent(began, time.Now(), !e.set.memory)
+		e.pace.ticket = e.queued
 	}
-	if e.pending.len() == 0 {
-		e.willTake.Store(false) // no reply will make the loop run
-	}
+	e.willTake.Store(e.pending.len() > 0) // without a batch in flight, no reply will make the loop run
 }
 
-// onProposal is called by the inbox when it has accepted a proposal. While a batch is in flight, it does
-// not wake the loop. The loop then runs at each reply and each tick, and cannot propose anything before.
+// onProposal is called by the inbox when it has accepted a proposal. While the next batch must wait,
+// it does not wake the loop, which will run anyway when the wait ends.
 func (e *replica) onProposal() {
 	if !e.willTake.Load() {
 		e.wake()
@@ -115,7 +127,7 @@ func (e *replica) takeBatch() []engine.Proposal {
 	return e.batch
 }
 
-func (e *replica) proposeBatch(items []engine.Proposal) {
+func (e *replica) proposeBatch(items []engine.Proposal, now time.Time) {
 	size := 0
 	for i := range items {
 		size += batchedBytes(len(items[i].Data))
@@ -124,12 +136,12 @@ func (e *replica) proposeBatch(items []engine.Proposal) {
 	for i := range items {
 		body = appendCommand(body, items[i].Data)
 	}
-	op, err := e.core.Propose(vsr.Batch{Kind: kindOf(items[0].Kind), Count: uint32(len(items)), Time: time.Now().UnixNano(), Body: body})
+	op, err := e.core.Propose(vsr.Batch{Kind: kindOf(items[0].Kind), Count: uint32(len(items)), Time: now.UnixNano(), Body: body})
 	if err != nil { // unexpected: canPropose has checked for room
 		e.Inbox.Reject(items, e.notLeader(err.Error()))
 	} else {
 		e.pending.view = e.core.Where().View
-		e.pending.add(op, e.ticks, items)
+		e.pending.add(op, now, items)
 	}
 	clear(items)
 }

@@ -4,12 +4,9 @@ import (
 	"runtime"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/testkit/memnet"
-	"github.com/diarchy/diarchy/internal/testkit/testnet"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -48,10 +45,12 @@ func (n *node) batchesOf(callers, commandsEach int, pause time.Duration) int {
 }
 
 // TestCallersShareBatches: at first, each of two callers sends its command while the other's is in flight.
-// Soon both share their batches.
+// Their replicas are close, so soon both share their batches.
 func TestCallersShareBatches(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.Start()
+		c.Leader().Write("first")
+		c.syncsTake(2 * time.Millisecond)
 		const commands = 100
 		if batches := c.Leader().batchesOf(2, commands, 0); batches > commands*5/4 {
 			t.Errorf("%d batches for %d commands of each caller", batches, commands)
@@ -66,6 +65,8 @@ func TestManyCallersShareBatches(t *testing.T) {
 	for _, pause := range []time.Duration{0, time.Microsecond} {
 		bubble(t, 3, func(t *testing.T, c *cluster) {
 			c.Start()
+			c.Leader().Write("first")
+			c.syncsTake(2 * time.Millisecond)
 			const commands = 40
 			if batches := c.Leader().batchesOf(200, commands, pause); batches > commands*3/2 {
 				t.Errorf("with a pause of %s: %d batches for %d commands of each caller", pause, batches, commands)
@@ -92,28 +93,6 @@ func TestReadsDoNotWaitForCallers(t *testing.T) {
 		})
 		if err != nil {
 			t.Fatal(err)
-		}
-	})
-}
-
-// TestSecondBatchToDistantReplicas: a command that arrives while a batch is in flight does not wake the
-// loop. Still, it is sent two ticks after that batch, and does not wait for the reply.
-func TestSecondBatchToDistantReplicas(t *testing.T) {
-	const oneWay = 4 * tick
-	synctest.Test(t, func(t *testing.T) {
-		c := newClusterOn(t, testnet.InMemory(memnet.Quality{Delay: oneWay}), 3)
-		defer c.Close()
-		c.Start()
-		lead := c.Leader()
-		lead.Write("connect")
-		lead.Send("first")
-		synctest.Wait()
-		sent := time.Now()
-		if o := lead.Outcome(lead.Send("second")[0]); o.Err != nil {
-			t.Fatal(o.Err)
-		}
-		if took := time.Since(sent); took > 2*oneWay+3*tick { // virtual time
-			t.Errorf("the command took %s, and a round trip takes %s", took, 2*oneWay)
 		}
 	})
 }

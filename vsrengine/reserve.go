@@ -9,7 +9,7 @@ package vsrengine
 // need all the reserved room.
 
 // admits reports whether the core may have the entries of a message now. If not, admits keeps the
-// message, and stepHeld tries again later. But if the disk is full or heldMax messages wait already,
+// message, and stepHeld tries again later. But if the disk is full or too many messages wait already,
 // admits drops the message.
 func (e *replica) admits(a *arrival) bool {
 	if len(a.message.Entries) == 0 {
@@ -29,14 +29,14 @@ func (e *replica) admits(a *arrival) bool {
 	}
 	if e.full {
 		e.held = nil // the core drops new entries while the disk is full
-	} else if len(e.held) < heldMax {
+	} else if len(e.held) < max(heldMax, e.set.pipeline) {
 		e.held = append(e.held, *a)
 	}
 	return false
 }
 
-// heldMax is how many messages may wait for room on the disk. Further messages
-// are dropped, and their senders repeat them.
+// heldMax is how many messages may wait for room on the disk, unless the pipeline is longer. Further
+// messages are dropped, and their senders repeat them.
 const heldMax = 16
 
 // stepHeld gives the waiting messages to the core, because the journal may have more room now.

@@ -114,11 +114,11 @@ func (e *replica) updateRest() {
 	}
 }
 
-// missesBeats reports whether the replica rests with a node that is silent. It is safe for
-// concurrent use.
+// missesBeats reports whether the replica rests with a node that has been silent for long enough to
+// concern it. It is safe for concurrent use.
 func (e *replica) missesBeats() bool {
 	for _, l := range *e.restsWith.Load() {
-		if l.isSilent() {
+		if l.isSilent() && l.silence() >= e.set.silentN {
 			return true
 		}
 	}

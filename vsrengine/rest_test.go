@@ -110,6 +110,7 @@ func TestLeaderOfRestingGroupFails(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *cluster) {
+				c.suspectAfter("100ms")
 				c.Start()
 				others := c.moreGroups(1) // keeps the connections between the nodes open
 				defer c.closeAll(others)

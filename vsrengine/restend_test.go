@@ -86,6 +86,7 @@ func TestConnectionsBreakDuringRest(t *testing.T) {
 // before it knows that. The others must still elect another leader soon.
 func TestLeaderStopsAsRestBegins(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.suspectAfter("100ms")
 		c.Start()
 		defer c.closeAll(c.moreGroups(1)) // the additional group keeps the nodes connected
 		lead := c.Leader()
@@ -115,6 +116,7 @@ func TestLeaderKeepsRestingWithoutABackup(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *cluster) {
+				c.suspectAfter("100ms")
 				lead := c.startAndRest()
 				backups := c.Others(lead)
 				fail(backups[0])

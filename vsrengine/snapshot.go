@@ -243,12 +243,8 @@ func (e *replica) loadFromDisk(m *vsr.Message) bool {
 	return n > 0
 }
 
-// firstChunkBytes is the size of a snapshot's first chunk. The next ones double, so the receiver learns
-// how long to wait for a large chunk before it asks for one twice.
-const firstChunkBytes = 64 << 10
-
 func (e *replica) loadChunk(m *vsr.Message) bool {
-	data, err := e.journal.ReadChunk(m.Snapshot, m.Seq, int(min(max(m.Seq, firstChunkBytes), uint64(e.chunkBytes))))
+	data, err := e.journal.ReadChunk(m.Snapshot, m.Seq, int(e.chunkSize(m.Seq)))
 	if err != nil {
 		if op := m.Snapshot.Header.Op; errors.Is(err, journal.ErrDamaged) {
 			e.enqueue(func() { e.onSnapshotLost(op) })

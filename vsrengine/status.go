@@ -72,8 +72,8 @@ func (e *replica) setPositions(s *engine.Status) {
 func (e *replica) refreshStatus() {
 	st := e.core.Status()
 	if m := &st.Members; m.Lineage != e.lineage {
+		e.learnNodes(m, len(e.members.Members) == 0)
 		e.lineage, e.members = m.Lineage, membershipOf(m)
-		e.learnNodes(m)
 	}
 	if st.Disputed != 0 && e.disputed == 0 && !st.Contradicted {
 		e.log.Warn("this replica does not follow a leader whose log lacks a committed entry", "op", st.Disputed)

@@ -45,6 +45,16 @@ const (
 	DiarchyOpenSessionProcedure = "/diarchy.v1.Diarchy/OpenSession"
 	// DiarchyCloseSessionProcedure is the fully-qualified name of the Diarchy's CloseSession RPC.
 	DiarchyCloseSessionProcedure = "/diarchy.v1.Diarchy/CloseSession"
+	// DiarchyKeepAliveProcedure is the fully-qualified name of the Diarchy's KeepAlive RPC.
+	DiarchyKeepAliveProcedure = "/diarchy.v1.Diarchy/KeepAlive"
+	// DiarchyAwaitCallsProcedure is the fully-qualified name of the Diarchy's AwaitCalls RPC.
+	DiarchyAwaitCallsProcedure = "/diarchy.v1.Diarchy/AwaitCalls"
+	// DiarchyGiveUpProcedure is the fully-qualified name of the Diarchy's GiveUp RPC.
+	DiarchyGiveUpProcedure = "/diarchy.v1.Diarchy/GiveUp"
+	// DiarchyEventsProcedure is the fully-qualified name of the Diarchy's Events RPC.
+	DiarchyEventsProcedure = "/diarchy.v1.Diarchy/Events"
+	// DiarchyWatchKeysProcedure is the fully-qualified name of the Diarchy's WatchKeys RPC.
+	DiarchyWatchKeysProcedure = "/diarchy.v1.Diarchy/WatchKeys"
 	// DiarchyTailProcedure is the fully-qualified name of the Diarchy's Tail RPC.
 	DiarchyTailProcedure = "/diarchy.v1.Diarchy/Tail"
 	// DiarchyWaitIndexProcedure is the fully-qualified name of the Diarchy's WaitIndex RPC.
@@ -106,6 +116,8 @@ const (
 	DiarchyPlaceLeaderProcedure = "/diarchy.v1.Diarchy/PlaceLeader"
 	// DiarchySetQuotaProcedure is the fully-qualified name of the Diarchy's SetQuota RPC.
 	DiarchySetQuotaProcedure = "/diarchy.v1.Diarchy/SetQuota"
+	// DiarchySwitchEngineProcedure is the fully-qualified name of the Diarchy's SwitchEngine RPC.
+	DiarchySwitchEngineProcedure = "/diarchy.v1.Diarchy/SwitchEngine"
 	// DiarchyListAccessProcedure is the fully-qualified name of the Diarchy's ListAccess RPC.
 	DiarchyListAccessProcedure = "/diarchy.v1.Diarchy/ListAccess"
 	// DiarchySetAccessProcedure is the fully-qualified name of the Diarchy's SetAccess RPC.
@@ -127,6 +139,24 @@ type DiarchyClient interface {
 	// OpenSession registers a session; repeating it with the same id has no effect.
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
 	CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error)
+	// KeepAlive starts a session's timeout anew. The error is session_expired if the session
+	// has ended. Count the timeout from the moment at which you sent the request.
+	KeepAlive(context.Context, *KeepAliveRequest) (*KeepAliveResponse, error)
+	// A call is a command that its machine answers later. The `error` of its result is
+	// "the answer comes later: wait for this call", and its number names the call.
+	// AwaitCalls waits until some of a session's calls have ended, or until the timeout. It
+	// works on any node, and may be repeated.
+	AwaitCalls(context.Context, *AwaitCallsRequest) (*AwaitCallsResponse, error)
+	// GiveUp tells the machine that nobody waits for a call. It returns how the call has
+	// ended: it may have been answered before. It may be repeated.
+	GiveUp(context.Context, *GiveUpRequest) (*CallEnd, error)
+	// Events sends a machine's events in order until the client disconnects. The first
+	// message comes at once, and another at least every 15 s, with or without events.
+	Events(context.Context, *EventsRequest) (*connect.ServerStreamForClient[EventsResponse], error)
+	// WatchKeys runs watches of the key-value machine (kv.Watch in Go), and sends the answers
+	// to their queries. All watches of a client share one call, and so their messages.
+	// They end when the client closes its side of the call.
+	WatchKeys(context.Context) (*connect.BidiStreamForClientSimple[WatchKeysRequest, WatchKeysResponse], error)
 	// Tail sends committed commands in order until the client disconnects.
 	Tail(context.Context, *TailRequest) (*connect.ServerStreamForClient[TailResponse], error)
 	// WaitIndex waits until the node has applied a command numbered above the given one,
@@ -181,6 +211,9 @@ type DiarchyClient interface {
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
+	// SwitchEngine moves a running group to another engine, durability or options, while
+	// clients write. The cluster carries the switch out by itself. It may be repeated.
+	SwitchEngine(context.Context, *SwitchEngineRequest) (*SwitchEngineResponse, error)
 	// ListAccess lists the tokens and certificates with access rules.
 	ListAccess(context.Context, *ListAccessRequest) (*ListAccessResponse, error)
 	// SetAccess adds a token or certificate with its rules, or changes the rules of an
@@ -229,6 +262,36 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			httpClient,
 			baseURL+DiarchyCloseSessionProcedure,
 			connect.WithSchema(diarchyMethods.ByName("CloseSession")),
+			connect.WithClientOptions(opts...),
+		),
+		keepAlive: connect.NewClient[KeepAliveRequest, KeepAliveResponse](
+			httpClient,
+			baseURL+DiarchyKeepAliveProcedure,
+			connect.WithSchema(diarchyMethods.ByName("KeepAlive")),
+			connect.WithClientOptions(opts...),
+		),
+		awaitCalls: connect.NewClient[AwaitCallsRequest, AwaitCallsResponse](
+			httpClient,
+			baseURL+DiarchyAwaitCallsProcedure,
+			connect.WithSchema(diarchyMethods.ByName("AwaitCalls")),
+			connect.WithClientOptions(opts...),
+		),
+		giveUp: connect.NewClient[GiveUpRequest, CallEnd](
+			httpClient,
+			baseURL+DiarchyGiveUpProcedure,
+			connect.WithSchema(diarchyMethods.ByName("GiveUp")),
+			connect.WithClientOptions(opts...),
+		),
+		events: connect.NewClient[EventsRequest, EventsResponse](
+			httpClient,
+			baseURL+DiarchyEventsProcedure,
+			connect.WithSchema(diarchyMethods.ByName("Events")),
+			connect.WithClientOptions(opts...),
+		),
+		watchKeys: connect.NewClient[WatchKeysRequest, WatchKeysResponse](
+			httpClient,
+			baseURL+DiarchyWatchKeysProcedure,
+			connect.WithSchema(diarchyMethods.ByName("WatchKeys")),
 			connect.WithClientOptions(opts...),
 		),
 		tail: connect.NewClient[TailRequest, TailResponse](
@@ -411,6 +474,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("SetQuota")),
 			connect.WithClientOptions(opts...),
 		),
+		switchEngine: connect.NewClient[SwitchEngineRequest, SwitchEngineResponse](
+			httpClient,
+			baseURL+DiarchySwitchEngineProcedure,
+			connect.WithSchema(diarchyMethods.ByName("SwitchEngine")),
+			connect.WithClientOptions(opts...),
+		),
 		listAccess: connect.NewClient[ListAccessRequest, ListAccessResponse](
 			httpClient,
 			baseURL+DiarchyListAccessProcedure,
@@ -439,6 +508,11 @@ type diarchyClient struct {
 	stream           *connect.Client[StreamRequest, StreamResponse]
 	openSession      *connect.Client[OpenSessionRequest, OpenSessionResponse]
 	closeSession     *connect.Client[CloseSessionRequest, CloseSessionResponse]
+	keepAlive        *connect.Client[KeepAliveRequest, KeepAliveResponse]
+	awaitCalls       *connect.Client[AwaitCallsRequest, AwaitCallsResponse]
+	giveUp           *connect.Client[GiveUpRequest, CallEnd]
+	events           *connect.Client[EventsRequest, EventsResponse]
+	watchKeys        *connect.Client[WatchKeysRequest, WatchKeysResponse]
 	tail             *connect.Client[TailRequest, TailResponse]
 	waitIndex        *connect.Client[WaitIndexRequest, WaitIndexResponse]
 	listGroups       *connect.Client[ListGroupsRequest, ListGroupsResponse]
@@ -469,6 +543,7 @@ type diarchyClient struct {
 	drainNode        *connect.Client[DrainNodeRequest, DrainNodeResponse]
 	placeLeader      *connect.Client[PlaceLeaderRequest, PlaceLeaderResponse]
 	setQuota         *connect.Client[SetQuotaRequest, SetQuotaResponse]
+	switchEngine     *connect.Client[SwitchEngineRequest, SwitchEngineResponse]
 	listAccess       *connect.Client[ListAccessRequest, ListAccessResponse]
 	setAccess        *connect.Client[SetAccessRequest, SetAccessResponse]
 	removeAccess     *connect.Client[RemoveAccessRequest, RemoveAccessResponse]
@@ -513,6 +588,43 @@ func (c *diarchyClient) CloseSession(ctx context.Context, req *CloseSessionReque
 		return response.Msg, err
 	}
 	return nil, err
+}
+
+// KeepAlive calls diarchy.v1.Diarchy.KeepAlive.
+func (c *diarchyClient) KeepAlive(ctx context.Context, req *KeepAliveRequest) (*KeepAliveResponse, error) {
+	response, err := c.keepAlive.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// AwaitCalls calls diarchy.v1.Diarchy.AwaitCalls.
+func (c *diarchyClient) AwaitCalls(ctx context.Context, req *AwaitCallsRequest) (*AwaitCallsResponse, error) {
+	response, err := c.awaitCalls.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GiveUp calls diarchy.v1.Diarchy.GiveUp.
+func (c *diarchyClient) GiveUp(ctx context.Context, req *GiveUpRequest) (*CallEnd, error) {
+	response, err := c.giveUp.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// Events calls diarchy.v1.Diarchy.Events.
+func (c *diarchyClient) Events(ctx context.Context, req *EventsRequest) (*connect.ServerStreamForClient[EventsResponse], error) {
+	return c.events.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// WatchKeys calls diarchy.v1.Diarchy.WatchKeys.
+func (c *diarchyClient) WatchKeys(ctx context.Context) (*connect.BidiStreamForClientSimple[WatchKeysRequest, WatchKeysResponse], error) {
+	return c.watchKeys.CallBidiStreamSimple(ctx)
 }
 
 // Tail calls diarchy.v1.Diarchy.Tail.
@@ -773,6 +885,15 @@ func (c *diarchyClient) SetQuota(ctx context.Context, req *SetQuotaRequest) (*Se
 	return nil, err
 }
 
+// SwitchEngine calls diarchy.v1.Diarchy.SwitchEngine.
+func (c *diarchyClient) SwitchEngine(ctx context.Context, req *SwitchEngineRequest) (*SwitchEngineResponse, error) {
+	response, err := c.switchEngine.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // ListAccess calls diarchy.v1.Diarchy.ListAccess.
 func (c *diarchyClient) ListAccess(ctx context.Context, req *ListAccessRequest) (*ListAccessResponse, error) {
 	response, err := c.listAccess.CallUnary(ctx, connect.NewRequest(req))
@@ -813,6 +934,24 @@ type DiarchyHandler interface {
 	// OpenSession registers a session; repeating it with the same id has no effect.
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
 	CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error)
+	// KeepAlive starts a session's timeout anew. The error is session_expired if the session
+	// has ended. Count the timeout from the moment at which you sent the request.
+	KeepAlive(context.Context, *KeepAliveRequest) (*KeepAliveResponse, error)
+	// A call is a command that its machine answers later. The `error` of its result is
+	// "the answer comes later: wait for this call", and its number names the call.
+	// AwaitCalls waits until some of a session's calls have ended, or until the timeout. It
+	// works on any node, and may be repeated.
+	AwaitCalls(context.Context, *AwaitCallsRequest) (*AwaitCallsResponse, error)
+	// GiveUp tells the machine that nobody waits for a call. It returns how the call has
+	// ended: it may have been answered before. It may be repeated.
+	GiveUp(context.Context, *GiveUpRequest) (*CallEnd, error)
+	// Events sends a machine's events in order until the client disconnects. The first
+	// message comes at once, and another at least every 15 s, with or without events.
+	Events(context.Context, *EventsRequest, *connect.ServerStream[EventsResponse]) error
+	// WatchKeys runs watches of the key-value machine (kv.Watch in Go), and sends the answers
+	// to their queries. All watches of a client share one call, and so their messages.
+	// They end when the client closes its side of the call.
+	WatchKeys(context.Context, *connect.BidiStream[WatchKeysRequest, WatchKeysResponse]) error
 	// Tail sends committed commands in order until the client disconnects.
 	Tail(context.Context, *TailRequest, *connect.ServerStream[TailResponse]) error
 	// WaitIndex waits until the node has applied a command numbered above the given one,
@@ -867,6 +1006,9 @@ type DiarchyHandler interface {
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
+	// SwitchEngine moves a running group to another engine, durability or options, while
+	// clients write. The cluster carries the switch out by itself. It may be repeated.
+	SwitchEngine(context.Context, *SwitchEngineRequest) (*SwitchEngineResponse, error)
 	// ListAccess lists the tokens and certificates with access rules.
 	ListAccess(context.Context, *ListAccessRequest) (*ListAccessResponse, error)
 	// SetAccess adds a token or certificate with its rules, or changes the rules of an
@@ -911,6 +1053,36 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		DiarchyCloseSessionProcedure,
 		svc.CloseSession,
 		connect.WithSchema(diarchyMethods.ByName("CloseSession")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyKeepAliveHandler := connect.NewUnaryHandlerSimple(
+		DiarchyKeepAliveProcedure,
+		svc.KeepAlive,
+		connect.WithSchema(diarchyMethods.ByName("KeepAlive")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyAwaitCallsHandler := connect.NewUnaryHandlerSimple(
+		DiarchyAwaitCallsProcedure,
+		svc.AwaitCalls,
+		connect.WithSchema(diarchyMethods.ByName("AwaitCalls")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyGiveUpHandler := connect.NewUnaryHandlerSimple(
+		DiarchyGiveUpProcedure,
+		svc.GiveUp,
+		connect.WithSchema(diarchyMethods.ByName("GiveUp")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyEventsHandler := connect.NewServerStreamHandlerSimple(
+		DiarchyEventsProcedure,
+		svc.Events,
+		connect.WithSchema(diarchyMethods.ByName("Events")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyWatchKeysHandler := connect.NewBidiStreamHandler(
+		DiarchyWatchKeysProcedure,
+		svc.WatchKeys,
+		connect.WithSchema(diarchyMethods.ByName("WatchKeys")),
 		connect.WithHandlerOptions(opts...),
 	)
 	diarchyTailHandler := connect.NewServerStreamHandlerSimple(
@@ -1093,6 +1265,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("SetQuota")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchySwitchEngineHandler := connect.NewUnaryHandlerSimple(
+		DiarchySwitchEngineProcedure,
+		svc.SwitchEngine,
+		connect.WithSchema(diarchyMethods.ByName("SwitchEngine")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchyListAccessHandler := connect.NewUnaryHandlerSimple(
 		DiarchyListAccessProcedure,
 		svc.ListAccess,
@@ -1123,6 +1301,16 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyOpenSessionHandler.ServeHTTP(w, r)
 		case DiarchyCloseSessionProcedure:
 			diarchyCloseSessionHandler.ServeHTTP(w, r)
+		case DiarchyKeepAliveProcedure:
+			diarchyKeepAliveHandler.ServeHTTP(w, r)
+		case DiarchyAwaitCallsProcedure:
+			diarchyAwaitCallsHandler.ServeHTTP(w, r)
+		case DiarchyGiveUpProcedure:
+			diarchyGiveUpHandler.ServeHTTP(w, r)
+		case DiarchyEventsProcedure:
+			diarchyEventsHandler.ServeHTTP(w, r)
+		case DiarchyWatchKeysProcedure:
+			diarchyWatchKeysHandler.ServeHTTP(w, r)
 		case DiarchyTailProcedure:
 			diarchyTailHandler.ServeHTTP(w, r)
 		case DiarchyWaitIndexProcedure:
@@ -1183,6 +1371,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyPlaceLeaderHandler.ServeHTTP(w, r)
 		case DiarchySetQuotaProcedure:
 			diarchySetQuotaHandler.ServeHTTP(w, r)
+		case DiarchySwitchEngineProcedure:
+			diarchySwitchEngineHandler.ServeHTTP(w, r)
 		case DiarchyListAccessProcedure:
 			diarchyListAccessHandler.ServeHTTP(w, r)
 		case DiarchySetAccessProcedure:
@@ -1216,6 +1406,26 @@ func (UnimplementedDiarchyHandler) OpenSession(context.Context, *OpenSessionRequ
 
 func (UnimplementedDiarchyHandler) CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.CloseSession is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) KeepAlive(context.Context, *KeepAliveRequest) (*KeepAliveResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.KeepAlive is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) AwaitCalls(context.Context, *AwaitCallsRequest) (*AwaitCallsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.AwaitCalls is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) GiveUp(context.Context, *GiveUpRequest) (*CallEnd, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.GiveUp is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) Events(context.Context, *EventsRequest, *connect.ServerStream[EventsResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Events is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) WatchKeys(context.Context, *connect.BidiStream[WatchKeysRequest, WatchKeysResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.WatchKeys is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) Tail(context.Context, *TailRequest, *connect.ServerStream[TailResponse]) error {
@@ -1336,6 +1546,10 @@ func (UnimplementedDiarchyHandler) PlaceLeader(context.Context, *PlaceLeaderRequ
 
 func (UnimplementedDiarchyHandler) SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetQuota is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) SwitchEngine(context.Context, *SwitchEngineRequest) (*SwitchEngineResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SwitchEngine is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) ListAccess(context.Context, *ListAccessRequest) (*ListAccessResponse, error) {

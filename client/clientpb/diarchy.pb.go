@@ -130,6 +130,64 @@ func (Consistency) EnumDescriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{1}
 }
 
+type CallEnding int32
+
+const (
+	CallEnding_CALL_ENDING_UNSPECIFIED CallEnding = 0
+	CallEnding_CALL_ENDING_ANSWERED    CallEnding = 1
+	// The caller gave up, or the session ended, before the machine answered.
+	CallEnding_CALL_ENDING_GIVEN_UP      CallEnding = 2
+	CallEnding_CALL_ENDING_SESSION_ENDED CallEnding = 3
+	// The session made no such call, or the answer is no longer kept. The machine may still
+	// hold the call, so give it up.
+	CallEnding_CALL_ENDING_UNKNOWN CallEnding = 4
+)
+
+// Enum value maps for CallEnding.
+var (
+	CallEnding_name = map[int32]string{
+		0: "CALL_ENDING_UNSPECIFIED",
+		1: "CALL_ENDING_ANSWERED",
+		2: "CALL_ENDING_GIVEN_UP",
+		3: "CALL_ENDING_SESSION_ENDED",
+		4: "CALL_ENDING_UNKNOWN",
+	}
+	CallEnding_value = map[string]int32{
+		"CALL_ENDING_UNSPECIFIED":   0,
+		"CALL_ENDING_ANSWERED":      1,
+		"CALL_ENDING_GIVEN_UP":      2,
+		"CALL_ENDING_SESSION_ENDED": 3,
+		"CALL_ENDING_UNKNOWN":       4,
+	}
+)
+
+func (x CallEnding) Enum() *CallEnding {
+	p := new(CallEnding)
+	*p = x
+	return p
+}
+
+func (x CallEnding) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CallEnding) Descriptor() protoreflect.EnumDescriptor {
+	return file_diarchy_proto_enumTypes[2].Descriptor()
+}
+
+func (CallEnding) Type() protoreflect.EnumType {
+	return &file_diarchy_proto_enumTypes[2]
+}
+
+func (x CallEnding) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CallEnding.Descriptor instead.
+func (CallEnding) EnumDescriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{2}
+}
+
 type ChangeOp int32
 
 const (
@@ -169,11 +227,11 @@ func (x ChangeOp) String() string {
 }
 
 func (ChangeOp) Descriptor() protoreflect.EnumDescriptor {
-	return file_diarchy_proto_enumTypes[2].Descriptor()
+	return file_diarchy_proto_enumTypes[3].Descriptor()
 }
 
 func (ChangeOp) Type() protoreflect.EnumType {
-	return &file_diarchy_proto_enumTypes[2]
+	return &file_diarchy_proto_enumTypes[3]
 }
 
 func (x ChangeOp) Number() protoreflect.EnumNumber {
@@ -182,7 +240,7 @@ func (x ChangeOp) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeOp.Descriptor instead.
 func (ChangeOp) EnumDescriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{2}
+	return file_diarchy_proto_rawDescGZIP(), []int{3}
 }
 
 // Error is the detail of every failed call, and the failure of a single request in a
@@ -1110,7 +1168,9 @@ type OpenSessionRequest struct {
 	// 16 random bytes.
 	Session []byte `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
 	// Execute commands in the order of seq, without gaps.
-	Ordered       bool `protobuf:"varint,3,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	Ordered bool `protobuf:"varint,3,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	// If set, the session ends when it has had no KeepAlive for so long: 1 s to 24 h.
+	TimeoutMs     uint32 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1166,8 +1226,18 @@ func (x *OpenSessionRequest) GetOrdered() bool {
 	return false
 }
 
+func (x *OpenSessionRequest) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
 type OpenSessionResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Repeats the request's. Check it: nodes of earlier releases ignore a timeout, and leave
+	// this 0.
+	TimeoutMs     uint32 `protobuf:"varint,1,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1200,6 +1270,13 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *OpenSessionResponse) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
 }
 
 type CloseSessionRequest struct {
@@ -1290,6 +1367,795 @@ func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{16}
 }
 
+type KeepAliveRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Session       []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepAliveRequest) Reset() {
+	*x = KeepAliveRequest{}
+	mi := &file_diarchy_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepAliveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepAliveRequest) ProtoMessage() {}
+
+func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
+func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *KeepAliveRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *KeepAliveRequest) GetSession() []byte {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+type KeepAliveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepAliveResponse) Reset() {
+	*x = KeepAliveResponse{}
+	mi := &file_diarchy_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepAliveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepAliveResponse) ProtoMessage() {}
+
+func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
+func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{18}
+}
+
+type AwaitCallsRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Group   string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Session []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	// The history that the numbers belong to, 16 bytes; empty for the present one.
+	History []byte `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
+	// 1 to 512 calls.
+	Numbers []uint64 `protobuf:"varint,4,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
+	// The longest wait; 0 means the server's default.
+	TimeoutMs     uint32 `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitCallsRequest) Reset() {
+	*x = AwaitCallsRequest{}
+	mi := &file_diarchy_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitCallsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitCallsRequest) ProtoMessage() {}
+
+func (x *AwaitCallsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitCallsRequest.ProtoReflect.Descriptor instead.
+func (*AwaitCallsRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *AwaitCallsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *AwaitCallsRequest) GetSession() []byte {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *AwaitCallsRequest) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *AwaitCallsRequest) GetNumbers() []uint64 {
+	if x != nil {
+		return x.Numbers
+	}
+	return nil
+}
+
+func (x *AwaitCallsRequest) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+type AwaitCallsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if the time has run out. More calls may have ended than one message holds.
+	Ends          []*CallEnd `protobuf:"bytes,1,rep,name=ends,proto3" json:"ends,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitCallsResponse) Reset() {
+	*x = AwaitCallsResponse{}
+	mi := &file_diarchy_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitCallsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitCallsResponse) ProtoMessage() {}
+
+func (x *AwaitCallsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitCallsResponse.ProtoReflect.Descriptor instead.
+func (*AwaitCallsResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *AwaitCallsResponse) GetEnds() []*CallEnd {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+type GiveUpRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Group   string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Session []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	// See AwaitCallsRequest.
+	History       []byte `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
+	Number        uint64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GiveUpRequest) Reset() {
+	*x = GiveUpRequest{}
+	mi := &file_diarchy_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GiveUpRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GiveUpRequest) ProtoMessage() {}
+
+func (x *GiveUpRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GiveUpRequest.ProtoReflect.Descriptor instead.
+func (*GiveUpRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *GiveUpRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *GiveUpRequest) GetSession() []byte {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *GiveUpRequest) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *GiveUpRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+type CallEnd struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	How    CallEnding             `protobuf:"varint,2,opt,name=how,proto3,enum=diarchy.v1.CallEnding" json:"how,omitempty"`
+	// The state in which the call ended.
+	Token *Token `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	// The machine's answer, as in ProposeResponse.
+	Value         []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallEnd) Reset() {
+	*x = CallEnd{}
+	mi := &file_diarchy_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallEnd) ProtoMessage() {}
+
+func (x *CallEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallEnd.ProtoReflect.Descriptor instead.
+func (*CallEnd) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CallEnd) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CallEnd) GetHow() CallEnding {
+	if x != nil {
+		return x.How
+	}
+	return CallEnding_CALL_ENDING_UNSPECIFIED
+}
+
+func (x *CallEnd) GetToken() *Token {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *CallEnd) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *CallEnd) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type EventsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Topic []byte                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Select all topics that begin with topic.
+	Prefix bool `protobuf:"varint,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// Where the events begin: a position as it was received, or else after the events of a
+	// command. Without either they begin now.
+	After         string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	AfterCommand  *Token `protobuf:"bytes,5,opt,name=after_command,json=afterCommand,proto3" json:"after_command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventsRequest) Reset() {
+	*x = EventsRequest{}
+	mi := &file_diarchy_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventsRequest) ProtoMessage() {}
+
+func (x *EventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
+func (*EventsRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *EventsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *EventsRequest) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *EventsRequest) GetPrefix() bool {
+	if x != nil {
+		return x.Prefix
+	}
+	return false
+}
+
+func (x *EventsRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *EventsRequest) GetAfterCommand() *Token {
+	if x != nil {
+		return x.AfterCommand
+	}
+	return nil
+}
+
+type Event struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Data  []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	// Why the data is missing: it was over limits.result_bytes.
+	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// Unix nanoseconds.
+	Time int64 `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`
+	// The position directly after this event.
+	Position      string `protobuf:"bytes,5,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Event) Reset() {
+	*x = Event{}
+	mi := &file_diarchy_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Event) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Event) ProtoMessage() {}
+
+func (x *Event) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Event.ProtoReflect.Descriptor instead.
+func (*Event) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Event) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *Event) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *Event) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *Event) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *Event) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
+}
+
+type EventsResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Events []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	// All selected events before this position have been sent.
+	Position      string `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventsResponse) Reset() {
+	*x = EventsResponse{}
+	mi := &file_diarchy_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventsResponse) ProtoMessage() {}
+
+func (x *EventsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
+func (*EventsResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *EventsResponse) GetEvents() []*Event {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *EventsResponse) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
+}
+
+// A request with data begins a watch. One without data gives it credit, or ends it.
+type WatchKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Chosen by the client, and not used again in this call.
+	Id    uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	// The watch's next query, and the text form of its position.
+	Data     []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	Position string `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	// The history of the watch's last answer, 16 bytes; empty before the first.
+	History []byte `protobuf:"bytes,5,opt,name=history,proto3" json:"history,omitempty"`
+	// So many more bytes of answers may be sent. The last one may exceed the credit.
+	Credit        uint32 `protobuf:"varint,6,opt,name=credit,proto3" json:"credit,omitempty"`
+	End           bool   `protobuf:"varint,7,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchKeysRequest) Reset() {
+	*x = WatchKeysRequest{}
+	mi := &file_diarchy_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchKeysRequest) ProtoMessage() {}
+
+func (x *WatchKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchKeysRequest.ProtoReflect.Descriptor instead.
+func (*WatchKeysRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *WatchKeysRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *WatchKeysRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *WatchKeysRequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *WatchKeysRequest) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
+}
+
+func (x *WatchKeysRequest) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *WatchKeysRequest) GetCredit() uint32 {
+	if x != nil {
+		return x.Credit
+	}
+	return 0
+}
+
+func (x *WatchKeysRequest) GetEnd() bool {
+	if x != nil {
+		return x.End
+	}
+	return false
+}
+
+type WatchKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answers       []*WatchAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchKeysResponse) Reset() {
+	*x = WatchKeysResponse{}
+	mi := &file_diarchy_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchKeysResponse) ProtoMessage() {}
+
+func (x *WatchKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchKeysResponse.ProtoReflect.Descriptor instead.
+func (*WatchKeysResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *WatchKeysResponse) GetAnswers() []*WatchAnswer {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+type WatchAnswer struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Answer  []byte                 `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	History []byte                 `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
+	// The watch has caught up. This is said once at the start, and then at least every 15 s.
+	Progress bool `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"`
+	// In place of an answer: why the watch has ended.
+	Error         *Error `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchAnswer) Reset() {
+	*x = WatchAnswer{}
+	mi := &file_diarchy_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchAnswer) ProtoMessage() {}
+
+func (x *WatchAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchAnswer.ProtoReflect.Descriptor instead.
+func (*WatchAnswer) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *WatchAnswer) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *WatchAnswer) GetAnswer() []byte {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+func (x *WatchAnswer) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *WatchAnswer) GetProgress() bool {
+	if x != nil {
+		return x.Progress
+	}
+	return false
+}
+
+func (x *WatchAnswer) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
 type TailRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1304,7 +2170,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_diarchy_proto_msgTypes[17]
+	mi := &file_diarchy_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +2182,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[17]
+	mi := &file_diarchy_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +2195,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{17}
+	return file_diarchy_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TailRequest) GetGroup() string {
@@ -1365,7 +2231,7 @@ type TailEntry struct {
 
 func (x *TailEntry) Reset() {
 	*x = TailEntry{}
-	mi := &file_diarchy_proto_msgTypes[18]
+	mi := &file_diarchy_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +2243,7 @@ func (x *TailEntry) String() string {
 func (*TailEntry) ProtoMessage() {}
 
 func (x *TailEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[18]
+	mi := &file_diarchy_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +2256,7 @@ func (x *TailEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEntry.ProtoReflect.Descriptor instead.
 func (*TailEntry) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{18}
+	return file_diarchy_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TailEntry) GetNumber() uint64 {
@@ -1425,7 +2291,7 @@ type TailResponse struct {
 
 func (x *TailResponse) Reset() {
 	*x = TailResponse{}
-	mi := &file_diarchy_proto_msgTypes[19]
+	mi := &file_diarchy_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +2303,7 @@ func (x *TailResponse) String() string {
 func (*TailResponse) ProtoMessage() {}
 
 func (x *TailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[19]
+	mi := &file_diarchy_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +2316,7 @@ func (x *TailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailResponse.ProtoReflect.Descriptor instead.
 func (*TailResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{19}
+	return file_diarchy_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TailResponse) GetEntries() []*TailEntry {
@@ -1481,7 +2347,7 @@ type WaitIndexRequest struct {
 
 func (x *WaitIndexRequest) Reset() {
 	*x = WaitIndexRequest{}
-	mi := &file_diarchy_proto_msgTypes[20]
+	mi := &file_diarchy_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1493,7 +2359,7 @@ func (x *WaitIndexRequest) String() string {
 func (*WaitIndexRequest) ProtoMessage() {}
 
 func (x *WaitIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[20]
+	mi := &file_diarchy_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1506,7 +2372,7 @@ func (x *WaitIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitIndexRequest.ProtoReflect.Descriptor instead.
 func (*WaitIndexRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{20}
+	return file_diarchy_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WaitIndexRequest) GetGroup() string {
@@ -1548,7 +2414,7 @@ type WaitIndexResponse struct {
 
 func (x *WaitIndexResponse) Reset() {
 	*x = WaitIndexResponse{}
-	mi := &file_diarchy_proto_msgTypes[21]
+	mi := &file_diarchy_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +2426,7 @@ func (x *WaitIndexResponse) String() string {
 func (*WaitIndexResponse) ProtoMessage() {}
 
 func (x *WaitIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[21]
+	mi := &file_diarchy_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +2439,7 @@ func (x *WaitIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitIndexResponse.ProtoReflect.Descriptor instead.
 func (*WaitIndexResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{21}
+	return file_diarchy_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WaitIndexResponse) GetNumber() uint64 {
@@ -1605,7 +2471,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_diarchy_proto_msgTypes[22]
+	mi := &file_diarchy_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +2483,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[22]
+	mi := &file_diarchy_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +2496,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{22}
+	return file_diarchy_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Limits) GetCommandBytes() int64 {
@@ -1698,7 +2564,7 @@ type GroupSpec struct {
 
 func (x *GroupSpec) Reset() {
 	*x = GroupSpec{}
-	mi := &file_diarchy_proto_msgTypes[23]
+	mi := &file_diarchy_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1710,7 +2576,7 @@ func (x *GroupSpec) String() string {
 func (*GroupSpec) ProtoMessage() {}
 
 func (x *GroupSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[23]
+	mi := &file_diarchy_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1723,7 +2589,7 @@ func (x *GroupSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSpec.ProtoReflect.Descriptor instead.
 func (*GroupSpec) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{23}
+	return file_diarchy_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GroupSpec) GetName() string {
@@ -1797,15 +2663,24 @@ type GroupInfo struct {
 	Placed      []string               `protobuf:"bytes,4,rep,name=placed,proto3" json:"placed,omitempty"`
 	System      bool                   `protobuf:"varint,5,opt,name=system,proto3" json:"system,omitempty"`
 	// Where the leader should be: the id of a node, or a zone. Empty for anywhere.
-	LeaderNode    string `protobuf:"bytes,6,opt,name=leader_node,json=leaderNode,proto3" json:"leader_node,omitempty"`
-	LeaderZone    string `protobuf:"bytes,7,opt,name=leader_zone,json=leaderZone,proto3" json:"leader_zone,omitempty"`
+	LeaderNode string `protobuf:"bytes,6,opt,name=leader_node,json=leaderNode,proto3" json:"leader_node,omitempty"`
+	LeaderZone string `protobuf:"bytes,7,opt,name=leader_zone,json=leaderZone,proto3" json:"leader_zone,omitempty"`
+	// The number of finished switches of the engine. The spec has the settings of this era.
+	Era uint32 `protobuf:"varint,8,opt,name=era,proto3" json:"era,omitempty"`
+	// Set while a switch is under way. Once it is decided, the group may already run on its
+	// settings: it does if the group's term has reached the switch's term_base.
+	Switch *EngineSwitch `protobuf:"bytes,9,opt,name=switch,proto3" json:"switch,omitempty"`
+	// Why the latest switch was called off, if it was.
+	CalledOff string `protobuf:"bytes,10,opt,name=called_off,json=calledOff,proto3" json:"called_off,omitempty"`
+	// What the group adds to the terms of this era's engine, so that its terms keep rising.
+	TermBase      uint64 `protobuf:"varint,11,opt,name=term_base,json=termBase,proto3" json:"term_base,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_diarchy_proto_msgTypes[24]
+	mi := &file_diarchy_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1817,7 +2692,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[24]
+	mi := &file_diarchy_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1830,7 +2705,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{24}
+	return file_diarchy_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GroupInfo) GetSpec() *GroupSpec {
@@ -1882,6 +2757,246 @@ func (x *GroupInfo) GetLeaderZone() string {
 	return ""
 }
 
+func (x *GroupInfo) GetEra() uint32 {
+	if x != nil {
+		return x.Era
+	}
+	return 0
+}
+
+func (x *GroupInfo) GetSwitch() *EngineSwitch {
+	if x != nil {
+		return x.Switch
+	}
+	return nil
+}
+
+func (x *GroupInfo) GetCalledOff() string {
+	if x != nil {
+		return x.CalledOff
+	}
+	return ""
+}
+
+func (x *GroupInfo) GetTermBase() uint64 {
+	if x != nil {
+		return x.TermBase
+	}
+	return 0
+}
+
+// EngineSettings are the fields of GroupSpec that a switch can change.
+type EngineSettings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Engine        string                 `protobuf:"bytes,1,opt,name=engine,proto3" json:"engine,omitempty"`
+	Durability    string                 `protobuf:"bytes,2,opt,name=durability,proto3" json:"durability,omitempty"`
+	Options       map[string]string      `protobuf:"bytes,3,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EngineSettings) Reset() {
+	*x = EngineSettings{}
+	mi := &file_diarchy_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EngineSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EngineSettings) ProtoMessage() {}
+
+func (x *EngineSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EngineSettings.ProtoReflect.Descriptor instead.
+func (*EngineSettings) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *EngineSettings) GetEngine() string {
+	if x != nil {
+		return x.Engine
+	}
+	return ""
+}
+
+func (x *EngineSettings) GetDurability() string {
+	if x != nil {
+		return x.Durability
+	}
+	return ""
+}
+
+func (x *EngineSettings) GetOptions() map[string]string {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+type EngineSwitch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the next era, and an id that tells this attempt from all others.
+	Era uint32          `protobuf:"varint,1,opt,name=era,proto3" json:"era,omitempty"`
+	Id  uint64          `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	To  *EngineSettings `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
+	// All members have started the new engine, and the switch can no longer be called off.
+	Decided bool `protobuf:"varint,4,opt,name=decided,proto3" json:"decided,omitempty"`
+	// As in GroupInfo, for the next era.
+	TermBase      uint64 `protobuf:"varint,5,opt,name=term_base,json=termBase,proto3" json:"term_base,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EngineSwitch) Reset() {
+	*x = EngineSwitch{}
+	mi := &file_diarchy_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EngineSwitch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EngineSwitch) ProtoMessage() {}
+
+func (x *EngineSwitch) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EngineSwitch.ProtoReflect.Descriptor instead.
+func (*EngineSwitch) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *EngineSwitch) GetEra() uint32 {
+	if x != nil {
+		return x.Era
+	}
+	return 0
+}
+
+func (x *EngineSwitch) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *EngineSwitch) GetTo() *EngineSettings {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *EngineSwitch) GetDecided() bool {
+	if x != nil {
+		return x.Decided
+	}
+	return false
+}
+
+func (x *EngineSwitch) GetTermBase() uint64 {
+	if x != nil {
+		return x.TermBase
+	}
+	return 0
+}
+
+// ReplicaEra is how far a replica has come with its group's switches.
+type ReplicaEra struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The era whose engine takes the replica's commands.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// The replica has a snapshot in that era, so it needs no earlier one. False in era 0.
+	Anchored bool `protobuf:"varint,2,opt,name=anchored,proto3" json:"anchored,omitempty"`
+	// EngineSwitch.id, once the replica has started the next era's engine, or else why it cannot.
+	Next          uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
+	NextError     string `protobuf:"bytes,4,opt,name=next_error,json=nextError,proto3" json:"next_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaEra) Reset() {
+	*x = ReplicaEra{}
+	mi := &file_diarchy_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaEra) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaEra) ProtoMessage() {}
+
+func (x *ReplicaEra) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaEra.ProtoReflect.Descriptor instead.
+func (*ReplicaEra) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ReplicaEra) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *ReplicaEra) GetAnchored() bool {
+	if x != nil {
+		return x.Anchored
+	}
+	return false
+}
+
+func (x *ReplicaEra) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *ReplicaEra) GetNextError() string {
+	if x != nil {
+		return x.NextError
+	}
+	return ""
+}
+
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1893,7 +3008,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_diarchy_proto_msgTypes[25]
+	mi := &file_diarchy_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1905,7 +3020,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[25]
+	mi := &file_diarchy_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1918,7 +3033,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{25}
+	return file_diarchy_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Member) GetNode() string {
@@ -1946,7 +3061,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_diarchy_proto_msgTypes[26]
+	mi := &file_diarchy_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +3073,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[26]
+	mi := &file_diarchy_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +3086,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{26}
+	return file_diarchy_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Membership) GetId() uint64 {
@@ -2025,7 +3140,7 @@ type MachineStatus struct {
 
 func (x *MachineStatus) Reset() {
 	*x = MachineStatus{}
-	mi := &file_diarchy_proto_msgTypes[27]
+	mi := &file_diarchy_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2037,7 +3152,7 @@ func (x *MachineStatus) String() string {
 func (*MachineStatus) ProtoMessage() {}
 
 func (x *MachineStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[27]
+	mi := &file_diarchy_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2050,7 +3165,7 @@ func (x *MachineStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineStatus.ProtoReflect.Descriptor instead.
 func (*MachineStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{27}
+	return file_diarchy_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MachineStatus) GetState() string {
@@ -2177,7 +3292,7 @@ type HaltedCommand struct {
 
 func (x *HaltedCommand) Reset() {
 	*x = HaltedCommand{}
-	mi := &file_diarchy_proto_msgTypes[28]
+	mi := &file_diarchy_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2189,7 +3304,7 @@ func (x *HaltedCommand) String() string {
 func (*HaltedCommand) ProtoMessage() {}
 
 func (x *HaltedCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[28]
+	mi := &file_diarchy_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2202,7 +3317,7 @@ func (x *HaltedCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HaltedCommand.ProtoReflect.Descriptor instead.
 func (*HaltedCommand) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{28}
+	return file_diarchy_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HaltedCommand) GetNumber() uint64 {
@@ -2268,15 +3383,17 @@ type ReplicaStatus struct {
 	Skipped []uint64 `protobuf:"varint,22,rep,packed,name=skipped,proto3" json:"skipped,omitempty"`
 	// The replica's health, such as "fit" or "behind", and the time in ns that it takes to store
 	// what the group has committed. Not set in a local status, nor by earlier releases.
-	Condition     string `protobuf:"bytes,23,opt,name=condition,proto3" json:"condition,omitempty"`
-	CatchUp       int64  `protobuf:"varint,24,opt,name=catch_up,json=catchUp,proto3" json:"catch_up,omitempty"`
+	Condition string `protobuf:"bytes,23,opt,name=condition,proto3" json:"condition,omitempty"`
+	CatchUp   int64  `protobuf:"varint,24,opt,name=catch_up,json=catchUp,proto3" json:"catch_up,omitempty"`
+	// Unset until the group first switches its engine.
+	Era           *ReplicaEra `protobuf:"bytes,25,opt,name=era,proto3" json:"era,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_diarchy_proto_msgTypes[29]
+	mi := &file_diarchy_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +3405,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[29]
+	mi := &file_diarchy_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +3418,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{29}
+	return file_diarchy_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReplicaStatus) GetNode() string {
@@ -2472,6 +3589,13 @@ func (x *ReplicaStatus) GetCatchUp() int64 {
 	return 0
 }
 
+func (x *ReplicaStatus) GetEra() *ReplicaEra {
+	if x != nil {
+		return x.Era
+	}
+	return nil
+}
+
 type ListGroupsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2480,7 +3604,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_diarchy_proto_msgTypes[30]
+	mi := &file_diarchy_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2492,7 +3616,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[30]
+	mi := &file_diarchy_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2505,7 +3629,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{30}
+	return file_diarchy_proto_rawDescGZIP(), []int{45}
 }
 
 type ListGroupsResponse struct {
@@ -2517,7 +3641,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_diarchy_proto_msgTypes[31]
+	mi := &file_diarchy_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +3653,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[31]
+	mi := &file_diarchy_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +3666,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{31}
+	return file_diarchy_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupInfo {
@@ -2563,7 +3687,7 @@ type GroupStatusRequest struct {
 
 func (x *GroupStatusRequest) Reset() {
 	*x = GroupStatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[32]
+	mi := &file_diarchy_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +3699,7 @@ func (x *GroupStatusRequest) String() string {
 func (*GroupStatusRequest) ProtoMessage() {}
 
 func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[32]
+	mi := &file_diarchy_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +3712,7 @@ func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusRequest.ProtoReflect.Descriptor instead.
 func (*GroupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{32}
+	return file_diarchy_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GroupStatusRequest) GetGroup() string {
@@ -2606,24 +3730,27 @@ func (x *GroupStatusRequest) GetLocal() bool {
 }
 
 type GroupStatusResponse struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	Info       *GroupInfo             `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
-	Leader     string                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
-	Term       uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	Membership *Membership            `protobuf:"bytes,4,opt,name=membership,proto3" json:"membership,omitempty"`
-	Replicas   []*ReplicaStatus       `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	Problems   []string               `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Info   *GroupInfo             `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
+	Leader string                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
+	// The term_base of the era, plus the term of the era's engine.
+	Term       uint64           `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
+	Membership *Membership      `protobuf:"bytes,4,opt,name=membership,proto3" json:"membership,omitempty"`
+	Replicas   []*ReplicaStatus `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Problems   []string         `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
 	// Not set in a local status, nor by earlier releases.
 	Health *GroupHealth `protobuf:"bytes,7,opt,name=health,proto3" json:"health,omitempty"`
 	// From the replica that has applied most. Not set by earlier releases.
-	Usage         *Usage `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Usage *Usage `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`
+	// How far the switch in GroupInfo has come, in a few words; empty if there is none.
+	SwitchProgress string `protobuf:"bytes,9,opt,name=switch_progress,json=switchProgress,proto3" json:"switch_progress,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GroupStatusResponse) Reset() {
 	*x = GroupStatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[33]
+	mi := &file_diarchy_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +3762,7 @@ func (x *GroupStatusResponse) String() string {
 func (*GroupStatusResponse) ProtoMessage() {}
 
 func (x *GroupStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[33]
+	mi := &file_diarchy_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +3775,7 @@ func (x *GroupStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusResponse.ProtoReflect.Descriptor instead.
 func (*GroupStatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{33}
+	return file_diarchy_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GroupStatusResponse) GetInfo() *GroupInfo {
@@ -2707,6 +3834,13 @@ func (x *GroupStatusResponse) GetUsage() *Usage {
 	return nil
 }
 
+func (x *GroupStatusResponse) GetSwitchProgress() string {
+	if x != nil {
+		return x.SwitchProgress
+	}
+	return ""
+}
+
 // Usage is the size of a group's state and its quota, in bytes.
 type Usage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2721,7 +3855,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_diarchy_proto_msgTypes[34]
+	mi := &file_diarchy_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2733,7 +3867,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[34]
+	mi := &file_diarchy_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2746,7 +3880,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{34}
+	return file_diarchy_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Usage) GetCounted() bool {
@@ -2788,7 +3922,7 @@ type GroupHealth struct {
 
 func (x *GroupHealth) Reset() {
 	*x = GroupHealth{}
-	mi := &file_diarchy_proto_msgTypes[35]
+	mi := &file_diarchy_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2800,7 +3934,7 @@ func (x *GroupHealth) String() string {
 func (*GroupHealth) ProtoMessage() {}
 
 func (x *GroupHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[35]
+	mi := &file_diarchy_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2813,7 +3947,7 @@ func (x *GroupHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHealth.ProtoReflect.Descriptor instead.
 func (*GroupHealth) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{35}
+	return file_diarchy_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GroupHealth) GetServes() bool {
@@ -2875,7 +4009,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_diarchy_proto_msgTypes[36]
+	mi := &file_diarchy_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +4021,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[36]
+	mi := &file_diarchy_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +4034,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{36}
+	return file_diarchy_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Problem) GetName() string {
@@ -2947,7 +4081,7 @@ type CreateGroupRequest struct {
 
 func (x *CreateGroupRequest) Reset() {
 	*x = CreateGroupRequest{}
-	mi := &file_diarchy_proto_msgTypes[37]
+	mi := &file_diarchy_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +4093,7 @@ func (x *CreateGroupRequest) String() string {
 func (*CreateGroupRequest) ProtoMessage() {}
 
 func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[37]
+	mi := &file_diarchy_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +4106,7 @@ func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupRequest.ProtoReflect.Descriptor instead.
 func (*CreateGroupRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{37}
+	return file_diarchy_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CreateGroupRequest) GetSpec() *GroupSpec {
@@ -2991,7 +4125,7 @@ type CreateGroupResponse struct {
 
 func (x *CreateGroupResponse) Reset() {
 	*x = CreateGroupResponse{}
-	mi := &file_diarchy_proto_msgTypes[38]
+	mi := &file_diarchy_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3003,7 +4137,7 @@ func (x *CreateGroupResponse) String() string {
 func (*CreateGroupResponse) ProtoMessage() {}
 
 func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[38]
+	mi := &file_diarchy_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3016,7 +4150,7 @@ func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupResponse.ProtoReflect.Descriptor instead.
 func (*CreateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{38}
+	return file_diarchy_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CreateGroupResponse) GetGroup() *GroupInfo {
@@ -3037,7 +4171,7 @@ type DestroyGroupRequest struct {
 
 func (x *DestroyGroupRequest) Reset() {
 	*x = DestroyGroupRequest{}
-	mi := &file_diarchy_proto_msgTypes[39]
+	mi := &file_diarchy_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3049,7 +4183,7 @@ func (x *DestroyGroupRequest) String() string {
 func (*DestroyGroupRequest) ProtoMessage() {}
 
 func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[39]
+	mi := &file_diarchy_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3062,7 +4196,7 @@ func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGroupRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{39}
+	return file_diarchy_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DestroyGroupRequest) GetGroup() string {
@@ -3087,7 +4221,7 @@ type DestroyGroupResponse struct {
 
 func (x *DestroyGroupResponse) Reset() {
 	*x = DestroyGroupResponse{}
-	mi := &file_diarchy_proto_msgTypes[40]
+	mi := &file_diarchy_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3099,7 +4233,7 @@ func (x *DestroyGroupResponse) String() string {
 func (*DestroyGroupResponse) ProtoMessage() {}
 
 func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[40]
+	mi := &file_diarchy_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3112,7 +4246,7 @@ func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupResponse.ProtoReflect.Descriptor instead.
 func (*DestroyGroupResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{40}
+	return file_diarchy_proto_rawDescGZIP(), []int{55}
 }
 
 type ChangeMembershipRequest struct {
@@ -3130,7 +4264,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_diarchy_proto_msgTypes[41]
+	mi := &file_diarchy_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +4276,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[41]
+	mi := &file_diarchy_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +4289,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{41}
+	return file_diarchy_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() string {
@@ -3201,7 +4335,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_diarchy_proto_msgTypes[42]
+	mi := &file_diarchy_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +4347,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[42]
+	mi := &file_diarchy_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +4360,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{42}
+	return file_diarchy_proto_rawDescGZIP(), []int{57}
 }
 
 type ReleaseStatusRequest struct {
@@ -3237,7 +4371,7 @@ type ReleaseStatusRequest struct {
 
 func (x *ReleaseStatusRequest) Reset() {
 	*x = ReleaseStatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[43]
+	mi := &file_diarchy_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3249,7 +4383,7 @@ func (x *ReleaseStatusRequest) String() string {
 func (*ReleaseStatusRequest) ProtoMessage() {}
 
 func (x *ReleaseStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[43]
+	mi := &file_diarchy_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3262,7 +4396,7 @@ func (x *ReleaseStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStatusRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseStatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{43}
+	return file_diarchy_proto_rawDescGZIP(), []int{58}
 }
 
 type ReleaseStatusResponse struct {
@@ -3282,7 +4416,7 @@ type ReleaseStatusResponse struct {
 
 func (x *ReleaseStatusResponse) Reset() {
 	*x = ReleaseStatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[44]
+	mi := &file_diarchy_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3294,7 +4428,7 @@ func (x *ReleaseStatusResponse) String() string {
 func (*ReleaseStatusResponse) ProtoMessage() {}
 
 func (x *ReleaseStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[44]
+	mi := &file_diarchy_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3307,7 +4441,7 @@ func (x *ReleaseStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStatusResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseStatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{44}
+	return file_diarchy_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReleaseStatusResponse) GetLevel() uint32 {
@@ -3361,7 +4495,7 @@ type NodeRelease struct {
 
 func (x *NodeRelease) Reset() {
 	*x = NodeRelease{}
-	mi := &file_diarchy_proto_msgTypes[45]
+	mi := &file_diarchy_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3373,7 +4507,7 @@ func (x *NodeRelease) String() string {
 func (*NodeRelease) ProtoMessage() {}
 
 func (x *NodeRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[45]
+	mi := &file_diarchy_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3386,7 +4520,7 @@ func (x *NodeRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRelease.ProtoReflect.Descriptor instead.
 func (*NodeRelease) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{45}
+	return file_diarchy_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NodeRelease) GetId() string {
@@ -3439,7 +4573,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[46]
+	mi := &file_diarchy_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3451,7 +4585,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[46]
+	mi := &file_diarchy_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3464,7 +4598,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{46}
+	return file_diarchy_proto_rawDescGZIP(), []int{61}
 }
 
 type FinishUpgradeResponse struct {
@@ -3475,7 +4609,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[47]
+	mi := &file_diarchy_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3487,7 +4621,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[47]
+	mi := &file_diarchy_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3500,7 +4634,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{47}
+	return file_diarchy_proto_rawDescGZIP(), []int{62}
 }
 
 type PlaceLeaderRequest struct {
@@ -3516,7 +4650,7 @@ type PlaceLeaderRequest struct {
 
 func (x *PlaceLeaderRequest) Reset() {
 	*x = PlaceLeaderRequest{}
-	mi := &file_diarchy_proto_msgTypes[48]
+	mi := &file_diarchy_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3528,7 +4662,7 @@ func (x *PlaceLeaderRequest) String() string {
 func (*PlaceLeaderRequest) ProtoMessage() {}
 
 func (x *PlaceLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[48]
+	mi := &file_diarchy_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3541,7 +4675,7 @@ func (x *PlaceLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceLeaderRequest.ProtoReflect.Descriptor instead.
 func (*PlaceLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{48}
+	return file_diarchy_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PlaceLeaderRequest) GetGroup() string {
@@ -3573,7 +4707,7 @@ type PlaceLeaderResponse struct {
 
 func (x *PlaceLeaderResponse) Reset() {
 	*x = PlaceLeaderResponse{}
-	mi := &file_diarchy_proto_msgTypes[49]
+	mi := &file_diarchy_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3585,7 +4719,7 @@ func (x *PlaceLeaderResponse) String() string {
 func (*PlaceLeaderResponse) ProtoMessage() {}
 
 func (x *PlaceLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[49]
+	mi := &file_diarchy_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3598,7 +4732,7 @@ func (x *PlaceLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceLeaderResponse.ProtoReflect.Descriptor instead.
 func (*PlaceLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{49}
+	return file_diarchy_proto_rawDescGZIP(), []int{64}
 }
 
 type SetQuotaRequest struct {
@@ -3612,7 +4746,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_diarchy_proto_msgTypes[50]
+	mi := &file_diarchy_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +4758,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[50]
+	mi := &file_diarchy_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +4771,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{50}
+	return file_diarchy_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SetQuotaRequest) GetGroup() string {
@@ -3662,7 +4796,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_diarchy_proto_msgTypes[51]
+	mi := &file_diarchy_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +4808,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[51]
+	mi := &file_diarchy_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +4821,158 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{51}
+	return file_diarchy_proto_rawDescGZIP(), []int{66}
+}
+
+type SwitchEngineRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// What is left out stays as it is. The options are changes of the present ones, in which
+	// an empty value removes one. Another engine begins without options.
+	To *EngineSettings `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	// Return only when the switch is finished, or has been called off (conflict).
+	Wait bool `protobuf:"varint,3,opt,name=wait,proto3" json:"wait,omitempty"`
+	// Change nothing, and list the obstacles. Without it, an obstacle is an error (conflict).
+	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Call off the switch that is under way. Once that is decided, the error is conflict.
+	Cancel        bool `protobuf:"varint,5,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwitchEngineRequest) Reset() {
+	*x = SwitchEngineRequest{}
+	mi := &file_diarchy_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwitchEngineRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwitchEngineRequest) ProtoMessage() {}
+
+func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwitchEngineRequest.ProtoReflect.Descriptor instead.
+func (*SwitchEngineRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *SwitchEngineRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SwitchEngineRequest) GetTo() *EngineSettings {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *SwitchEngineRequest) GetWait() bool {
+	if x != nil {
+		return x.Wait
+	}
+	return false
+}
+
+func (x *SwitchEngineRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *SwitchEngineRequest) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+type SwitchEngineResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	From  *EngineSettings        `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	To    *EngineSettings        `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	// The group runs on `to`, and no switch is under way.
+	Finished bool `protobuf:"varint,3,opt,name=finished,proto3" json:"finished,omitempty"`
+	// A sentence for each thing that stands in the way of a dry run.
+	Obstacles     []string `protobuf:"bytes,4,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwitchEngineResponse) Reset() {
+	*x = SwitchEngineResponse{}
+	mi := &file_diarchy_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwitchEngineResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwitchEngineResponse) ProtoMessage() {}
+
+func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwitchEngineResponse.ProtoReflect.Descriptor instead.
+func (*SwitchEngineResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *SwitchEngineResponse) GetFrom() *EngineSettings {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *SwitchEngineResponse) GetTo() *EngineSettings {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *SwitchEngineResponse) GetFinished() bool {
+	if x != nil {
+		return x.Finished
+	}
+	return false
+}
+
+func (x *SwitchEngineResponse) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
 }
 
 type DrainNodeRequest struct {
@@ -3704,7 +4989,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_diarchy_proto_msgTypes[52]
+	mi := &file_diarchy_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +5001,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[52]
+	mi := &file_diarchy_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +5014,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{52}
+	return file_diarchy_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DrainNodeRequest) GetNode() string {
@@ -3769,7 +5054,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_diarchy_proto_msgTypes[53]
+	mi := &file_diarchy_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3781,7 +5066,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[53]
+	mi := &file_diarchy_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3794,7 +5079,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{53}
+	return file_diarchy_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DrainNodeResponse) GetGroup() string {
@@ -3837,7 +5122,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_diarchy_proto_msgTypes[54]
+	mi := &file_diarchy_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +5134,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[54]
+	mi := &file_diarchy_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +5147,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{54}
+	return file_diarchy_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReplaceRequest) GetGroup() string {
@@ -3901,7 +5186,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_diarchy_proto_msgTypes[55]
+	mi := &file_diarchy_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3913,7 +5198,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[55]
+	mi := &file_diarchy_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3926,7 +5211,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{55}
+	return file_diarchy_proto_rawDescGZIP(), []int{72}
 }
 
 type TransferRequest struct {
@@ -3940,7 +5225,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_diarchy_proto_msgTypes[56]
+	mi := &file_diarchy_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3952,7 +5237,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[56]
+	mi := &file_diarchy_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3965,7 +5250,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{56}
+	return file_diarchy_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TransferRequest) GetGroup() string {
@@ -3990,7 +5275,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_diarchy_proto_msgTypes[57]
+	mi := &file_diarchy_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +5287,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[57]
+	mi := &file_diarchy_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +5300,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{57}
+	return file_diarchy_proto_rawDescGZIP(), []int{74}
 }
 
 type UpgradeRequest struct {
@@ -4029,7 +5314,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[58]
+	mi := &file_diarchy_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4041,7 +5326,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[58]
+	mi := &file_diarchy_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4054,7 +5339,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{58}
+	return file_diarchy_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *UpgradeRequest) GetGroup() string {
@@ -4087,7 +5372,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[59]
+	mi := &file_diarchy_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4099,7 +5384,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[59]
+	mi := &file_diarchy_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4112,7 +5397,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{59}
+	return file_diarchy_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *UpgradeResponse) GetName() string {
@@ -4153,7 +5438,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_diarchy_proto_msgTypes[60]
+	mi := &file_diarchy_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4165,7 +5450,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[60]
+	mi := &file_diarchy_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4178,7 +5463,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{60}
+	return file_diarchy_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RebuildRequest) GetGroup() string {
@@ -4203,7 +5488,7 @@ type RebuildResponse struct {
 
 func (x *RebuildResponse) Reset() {
 	*x = RebuildResponse{}
-	mi := &file_diarchy_proto_msgTypes[61]
+	mi := &file_diarchy_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4215,7 +5500,7 @@ func (x *RebuildResponse) String() string {
 func (*RebuildResponse) ProtoMessage() {}
 
 func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[61]
+	mi := &file_diarchy_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4228,7 +5513,7 @@ func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildResponse.ProtoReflect.Descriptor instead.
 func (*RebuildResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{61}
+	return file_diarchy_proto_rawDescGZIP(), []int{78}
 }
 
 type ResolveRequest struct {
@@ -4247,7 +5532,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[62]
+	mi := &file_diarchy_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4259,7 +5544,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[62]
+	mi := &file_diarchy_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4272,7 +5557,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{62}
+	return file_diarchy_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -4311,7 +5596,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[63]
+	mi := &file_diarchy_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4323,7 +5608,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[63]
+	mi := &file_diarchy_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4336,7 +5621,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{63}
+	return file_diarchy_proto_rawDescGZIP(), []int{80}
 }
 
 type TakeSnapshotRequest struct {
@@ -4348,7 +5633,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[64]
+	mi := &file_diarchy_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +5645,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[64]
+	mi := &file_diarchy_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +5658,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{64}
+	return file_diarchy_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -4401,7 +5686,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[65]
+	mi := &file_diarchy_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4413,7 +5698,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[65]
+	mi := &file_diarchy_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4426,7 +5711,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{65}
+	return file_diarchy_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -4501,7 +5786,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[66]
+	mi := &file_diarchy_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4513,7 +5798,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[66]
+	mi := &file_diarchy_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4526,7 +5811,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{66}
+	return file_diarchy_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -4559,7 +5844,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[67]
+	mi := &file_diarchy_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4571,7 +5856,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[67]
+	mi := &file_diarchy_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4584,7 +5869,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{67}
+	return file_diarchy_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -4606,7 +5891,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +5903,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +5916,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{68}
+	return file_diarchy_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -4667,7 +5952,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4679,7 +5964,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4692,7 +5977,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{69}
+	return file_diarchy_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -4720,7 +6005,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4732,7 +6017,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4745,7 +6030,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{70}
+	return file_diarchy_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -4781,7 +6066,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4793,7 +6078,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4806,7 +6091,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{71}
+	return file_diarchy_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -4845,24 +6130,26 @@ func (x *RestoreSnapshotRequest) GetAnyVersion() bool {
 }
 
 type NodeInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Status        string                 `protobuf:"bytes,3,opt,name=status,proto3" json:"status,omitempty"`
-	PeerAddr      string                 `protobuf:"bytes,4,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
-	ClientAddr    string                 `protobuf:"bytes,5,opt,name=client_addr,json=clientAddr,proto3" json:"client_addr,omitempty"`
-	GossipAddr    string                 `protobuf:"bytes,6,opt,name=gossip_addr,json=gossipAddr,proto3" json:"gossip_addr,omitempty"`
-	Version       string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
-	Groups        []string               `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`
-	Self          bool                   `protobuf:"varint,9,opt,name=self,proto3" json:"self,omitempty"`
-	Cluster       string                 `protobuf:"bytes,10,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name       string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Status     string                 `protobuf:"bytes,3,opt,name=status,proto3" json:"status,omitempty"`
+	PeerAddr   string                 `protobuf:"bytes,4,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
+	ClientAddr string                 `protobuf:"bytes,5,opt,name=client_addr,json=clientAddr,proto3" json:"client_addr,omitempty"`
+	GossipAddr string                 `protobuf:"bytes,6,opt,name=gossip_addr,json=gossipAddr,proto3" json:"gossip_addr,omitempty"`
+	Version    string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
+	Groups     []string               `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`
+	Self       bool                   `protobuf:"varint,9,opt,name=self,proto3" json:"self,omitempty"`
+	Cluster    string                 `protobuf:"bytes,10,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// Empty if the node names no zone, and from nodes of earlier releases.
+	Zone          string `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,7 +6161,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4887,7 +6174,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{72}
+	return file_diarchy_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -4960,6 +6247,13 @@ func (x *NodeInfo) GetCluster() string {
 	return ""
 }
 
+func (x *NodeInfo) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
 type ListNodesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -4968,7 +6262,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4980,7 +6274,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4993,7 +6287,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{73}
+	return file_diarchy_proto_rawDescGZIP(), []int{90}
 }
 
 type ListNodesResponse struct {
@@ -5005,7 +6299,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5017,7 +6311,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5030,7 +6324,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{74}
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -5062,7 +6356,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5074,7 +6368,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5087,7 +6381,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{75}
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PoolMember) GetName() string {
@@ -5163,7 +6457,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5175,7 +6469,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5188,7 +6482,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{76}
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -5227,7 +6521,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5239,7 +6533,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5252,7 +6546,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{77}
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
 }
 
 type MembersResponse struct {
@@ -5264,7 +6558,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5276,7 +6570,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5289,7 +6583,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{78}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -5308,7 +6602,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5320,7 +6614,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5333,7 +6627,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{79}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -5353,7 +6647,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +6659,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +6672,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{80}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -5396,7 +6690,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5408,7 +6702,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5421,7 +6715,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{81}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 type LeaveResponse struct {
@@ -5432,7 +6726,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5444,7 +6738,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5457,7 +6751,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{82}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 type ForceLeaveRequest struct {
@@ -5469,7 +6763,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +6775,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +6788,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{83}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -5512,7 +6806,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5524,7 +6818,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5537,7 +6831,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{84}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 type Plugin struct {
@@ -5557,7 +6851,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5569,7 +6863,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5582,7 +6876,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{85}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Plugin) GetName() string {
@@ -5649,7 +6943,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5661,7 +6955,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5674,7 +6968,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{86}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -5720,7 +7014,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5732,7 +7026,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5745,7 +7039,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{87}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 type ListPluginsResponse struct {
@@ -5757,7 +7051,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5769,7 +7063,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5782,7 +7076,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{88}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -5801,7 +7095,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5813,7 +7107,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5826,7 +7120,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{89}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -5845,7 +7139,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5857,7 +7151,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5870,7 +7164,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{90}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -5888,7 +7182,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5900,7 +7194,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5913,7 +7207,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 type StatusResponse struct {
@@ -5931,7 +7225,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5943,7 +7237,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5956,7 +7250,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -6002,7 +7296,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6014,7 +7308,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6027,7 +7321,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 type VersionResponse struct {
@@ -6043,7 +7337,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6055,7 +7349,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6068,7 +7362,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -6113,7 +7407,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6125,7 +7419,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6138,7 +7432,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -6180,7 +7474,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6192,7 +7486,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6205,7 +7499,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Access) GetName() string {
@@ -6251,7 +7545,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6263,7 +7557,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6276,7 +7570,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 type ListAccessResponse struct {
@@ -6288,7 +7582,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6300,7 +7594,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6313,7 +7607,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -6335,7 +7629,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6347,7 +7641,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6360,7 +7654,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -6385,7 +7679,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6397,7 +7691,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6410,7 +7704,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 type RemoveAccessRequest struct {
@@ -6422,7 +7716,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6434,7 +7728,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6447,7 +7741,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -6465,7 +7759,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6477,7 +7771,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6490,7 +7784,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -6572,16 +7866,75 @@ const file_diarchy_proto_rawDesc = "" +
 	"\ahistory\x18\x01 \x01(\fR\ahistory\x12/\n" +
 	"\boutcomes\x18\x02 \x03(\v2\x13.diarchy.v1.OutcomeR\boutcomes\"<\n" +
 	"\x0eStreamResponse\x12*\n" +
-	"\x04runs\x18\x01 \x03(\v2\x16.diarchy.v1.OutcomeRunR\x04runs\"^\n" +
+	"\x04runs\x18\x01 \x03(\v2\x16.diarchy.v1.OutcomeRunR\x04runs\"}\n" +
 	"\x12OpenSessionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\x12\x18\n" +
-	"\aordered\x18\x03 \x01(\bR\aordered\"\x15\n" +
-	"\x13OpenSessionResponse\"E\n" +
+	"\aordered\x18\x03 \x01(\bR\aordered\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x04 \x01(\rR\ttimeoutMs\"4\n" +
+	"\x13OpenSessionResponse\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x01 \x01(\rR\ttimeoutMs\"E\n" +
 	"\x13CloseSessionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\"\x16\n" +
-	"\x14CloseSessionResponse\"Q\n" +
+	"\x14CloseSessionResponse\"B\n" +
+	"\x10KeepAliveRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
+	"\asession\x18\x02 \x01(\fR\asession\"\x13\n" +
+	"\x11KeepAliveResponse\"\x96\x01\n" +
+	"\x11AwaitCallsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
+	"\asession\x18\x02 \x01(\fR\asession\x12\x18\n" +
+	"\ahistory\x18\x03 \x01(\fR\ahistory\x12\x18\n" +
+	"\anumbers\x18\x04 \x03(\x04R\anumbers\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x05 \x01(\rR\ttimeoutMs\"=\n" +
+	"\x12AwaitCallsResponse\x12'\n" +
+	"\x04ends\x18\x01 \x03(\v2\x13.diarchy.v1.CallEndR\x04ends\"q\n" +
+	"\rGiveUpRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
+	"\asession\x18\x02 \x01(\fR\asession\x12\x18\n" +
+	"\ahistory\x18\x03 \x01(\fR\ahistory\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\x04R\x06number\"\xa0\x01\n" +
+	"\aCallEnd\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12(\n" +
+	"\x03how\x18\x02 \x01(\x0e2\x16.diarchy.v1.CallEndingR\x03how\x12'\n" +
+	"\x05token\x18\x03 \x01(\v2\x11.diarchy.v1.TokenR\x05token\x12\x14\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xa1\x01\n" +
+	"\rEventsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\fR\x05topic\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\bR\x06prefix\x12\x14\n" +
+	"\x05after\x18\x04 \x01(\tR\x05after\x126\n" +
+	"\rafter_command\x18\x05 \x01(\v2\x11.diarchy.v1.TokenR\fafterCommand\"w\n" +
+	"\x05Event\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x12\n" +
+	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x1a\n" +
+	"\bposition\x18\x05 \x01(\tR\bposition\"W\n" +
+	"\x0eEventsResponse\x12)\n" +
+	"\x06events\x18\x01 \x03(\v2\x11.diarchy.v1.EventR\x06events\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\tR\bposition\"\xac\x01\n" +
+	"\x10WatchKeysRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x1a\n" +
+	"\bposition\x18\x04 \x01(\tR\bposition\x12\x18\n" +
+	"\ahistory\x18\x05 \x01(\fR\ahistory\x12\x16\n" +
+	"\x06credit\x18\x06 \x01(\rR\x06credit\x12\x10\n" +
+	"\x03end\x18\a \x01(\bR\x03end\"F\n" +
+	"\x11WatchKeysResponse\x121\n" +
+	"\aanswers\x18\x01 \x03(\v2\x17.diarchy.v1.WatchAnswerR\aanswers\"\x94\x01\n" +
+	"\vWatchAnswer\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
+	"\x06answer\x18\x02 \x01(\fR\x06answer\x12\x18\n" +
+	"\ahistory\x18\x03 \x01(\fR\ahistory\x12\x1a\n" +
+	"\bprogress\x18\x04 \x01(\bR\bprogress\x12'\n" +
+	"\x05error\x18\x05 \x01(\v2\x11.diarchy.v1.ErrorR\x05error\"Q\n" +
 	"\vTailRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x18\n" +
@@ -6623,7 +7976,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05quota\x18\t \x01(\x03R\x05quota\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x02\n" +
 	"\tGroupInfo\x12)\n" +
 	"\x04spec\x18\x01 \x01(\v2\x15.diarchy.v1.GroupSpecR\x04spec\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12 \n" +
@@ -6633,7 +7986,35 @@ const file_diarchy_proto_rawDesc = "" +
 	"\vleader_node\x18\x06 \x01(\tR\n" +
 	"leaderNode\x12\x1f\n" +
 	"\vleader_zone\x18\a \x01(\tR\n" +
-	"leaderZone\"8\n" +
+	"leaderZone\x12\x10\n" +
+	"\x03era\x18\b \x01(\rR\x03era\x120\n" +
+	"\x06switch\x18\t \x01(\v2\x18.diarchy.v1.EngineSwitchR\x06switch\x12\x1d\n" +
+	"\n" +
+	"called_off\x18\n" +
+	" \x01(\tR\tcalledOff\x12\x1b\n" +
+	"\tterm_base\x18\v \x01(\x04R\btermBase\"\xc7\x01\n" +
+	"\x0eEngineSettings\x12\x16\n" +
+	"\x06engine\x18\x01 \x01(\tR\x06engine\x12\x1e\n" +
+	"\n" +
+	"durability\x18\x02 \x01(\tR\n" +
+	"durability\x12A\n" +
+	"\aoptions\x18\x03 \x03(\v2'.diarchy.v1.EngineSettings.OptionsEntryR\aoptions\x1a:\n" +
+	"\fOptionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x01\n" +
+	"\fEngineSwitch\x12\x10\n" +
+	"\x03era\x18\x01 \x01(\rR\x03era\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12*\n" +
+	"\x02to\x18\x03 \x01(\v2\x1a.diarchy.v1.EngineSettingsR\x02to\x12\x18\n" +
+	"\adecided\x18\x04 \x01(\bR\adecided\x12\x1b\n" +
+	"\tterm_base\x18\x05 \x01(\x04R\btermBase\"s\n" +
+	"\n" +
+	"ReplicaEra\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x1a\n" +
+	"\banchored\x18\x02 \x01(\bR\banchored\x12\x12\n" +
+	"\x04next\x18\x03 \x01(\x04R\x04next\x12\x1d\n" +
+	"\n" +
+	"next_error\x18\x04 \x01(\tR\tnextError\"8\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bsuffrage\x18\x02 \x01(\tR\bsuffrage\"h\n" +
@@ -6664,7 +8045,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
 	"\x04file\x18\x03 \x01(\tR\x04file\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x12\n" +
-	"\x04tick\x18\x05 \x01(\bR\x04tick\"\xff\x04\n" +
+	"\x04tick\x18\x05 \x01(\bR\x04tick\"\xa9\x05\n" +
 	"\rReplicaStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -6690,13 +8071,14 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x11snapshot_progress\x18\x15 \x01(\x03R\x10snapshotProgress\x12\x18\n" +
 	"\askipped\x18\x16 \x03(\x04R\askipped\x12\x1c\n" +
 	"\tcondition\x18\x17 \x01(\tR\tcondition\x12\x19\n" +
-	"\bcatch_up\x18\x18 \x01(\x03R\acatchUp\"\x13\n" +
+	"\bcatch_up\x18\x18 \x01(\x03R\acatchUp\x12(\n" +
+	"\x03era\x18\x19 \x01(\v2\x16.diarchy.v1.ReplicaEraR\x03era\"\x13\n" +
 	"\x11ListGroupsRequest\"C\n" +
 	"\x12ListGroupsResponse\x12-\n" +
 	"\x06groups\x18\x01 \x03(\v2\x15.diarchy.v1.GroupInfoR\x06groups\"@\n" +
 	"\x12GroupStatusRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
-	"\x05local\x18\x02 \x01(\bR\x05local\"\xd1\x02\n" +
+	"\x05local\x18\x02 \x01(\bR\x05local\"\xfa\x02\n" +
 	"\x13GroupStatusResponse\x12)\n" +
 	"\x04info\x18\x01 \x01(\v2\x15.diarchy.v1.GroupInfoR\x04info\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -6707,7 +8089,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\breplicas\x18\x05 \x03(\v2\x19.diarchy.v1.ReplicaStatusR\breplicas\x12\x1a\n" +
 	"\bproblems\x18\x06 \x03(\tR\bproblems\x12/\n" +
 	"\x06health\x18\a \x01(\v2\x17.diarchy.v1.GroupHealthR\x06health\x12'\n" +
-	"\x05usage\x18\b \x01(\v2\x11.diarchy.v1.UsageR\x05usage\"K\n" +
+	"\x05usage\x18\b \x01(\v2\x11.diarchy.v1.UsageR\x05usage\x12'\n" +
+	"\x0fswitch_progress\x18\t \x01(\tR\x0eswitchProgress\"K\n" +
 	"\x05Usage\x12\x18\n" +
 	"\acounted\x18\x01 \x01(\bR\acounted\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\x12\x14\n" +
@@ -6764,7 +8147,18 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0fSetQuotaRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05quota\x18\x02 \x01(\x03R\x05quota\"\x12\n" +
-	"\x10SetQuotaResponse\"V\n" +
+	"\x10SetQuotaResponse\"\x9c\x01\n" +
+	"\x13SwitchEngineRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12*\n" +
+	"\x02to\x18\x02 \x01(\v2\x1a.diarchy.v1.EngineSettingsR\x02to\x12\x12\n" +
+	"\x04wait\x18\x03 \x01(\bR\x04wait\x12\x17\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x16\n" +
+	"\x06cancel\x18\x05 \x01(\bR\x06cancel\"\xac\x01\n" +
+	"\x14SwitchEngineResponse\x12.\n" +
+	"\x04from\x18\x01 \x01(\v2\x1a.diarchy.v1.EngineSettingsR\x04from\x12*\n" +
+	"\x02to\x18\x02 \x01(\v2\x1a.diarchy.v1.EngineSettingsR\x02to\x12\x1a\n" +
+	"\bfinished\x18\x03 \x01(\bR\bfinished\x12\x1c\n" +
+	"\tobstacles\x18\x04 \x03(\tR\tobstacles\"V\n" +
 	"\x10DrainNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06shrink\x18\x02 \x01(\bR\x06shrink\x12\x16\n" +
@@ -6836,7 +8230,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"only_empty\x18\x04 \x01(\bR\tonlyEmpty\x12\x1f\n" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
-	"anyVersion\"\x85\x02\n" +
+	"anyVersion\"\x99\x02\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -6850,7 +8244,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x06groups\x18\b \x03(\tR\x06groups\x12\x12\n" +
 	"\x04self\x18\t \x01(\bR\x04self\x12\x18\n" +
 	"\acluster\x18\n" +
-	" \x01(\tR\acluster\"\x12\n" +
+	" \x01(\tR\acluster\x12\x12\n" +
+	"\x04zone\x18\v \x01(\tR\x04zone\"\x12\n" +
 	"\x10ListNodesRequest\"?\n" +
 	"\x11ListNodesResponse\x12*\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x14.diarchy.v1.NodeInfoR\x05nodes\"\xea\x01\n" +
@@ -6946,19 +8341,32 @@ const file_diarchy_proto_rawDesc = "" +
 	"\vConsistency\x12\x1c\n" +
 	"\x18CONSISTENCY_LINEARIZABLE\x10\x00\x12\x16\n" +
 	"\x12CONSISTENCY_LEADER\x10\x01\x12\x15\n" +
-	"\x11CONSISTENCY_STALE\x10\x02*\x83\x01\n" +
+	"\x11CONSISTENCY_STALE\x10\x02*\x95\x01\n" +
+	"\n" +
+	"CallEnding\x12\x1b\n" +
+	"\x17CALL_ENDING_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14CALL_ENDING_ANSWERED\x10\x01\x12\x18\n" +
+	"\x14CALL_ENDING_GIVEN_UP\x10\x02\x12\x1d\n" +
+	"\x19CALL_ENDING_SESSION_ENDED\x10\x03\x12\x17\n" +
+	"\x13CALL_ENDING_UNKNOWN\x10\x04*\x83\x01\n" +
 	"\bChangeOp\x12\x19\n" +
 	"\x15CHANGE_OP_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\x9b\x16\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\xd0\x19\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
 	"\x06Stream\x12\x19.diarchy.v1.StreamRequest\x1a\x1a.diarchy.v1.StreamResponse(\x010\x01\x12N\n" +
 	"\vOpenSession\x12\x1e.diarchy.v1.OpenSessionRequest\x1a\x1f.diarchy.v1.OpenSessionResponse\x12Q\n" +
-	"\fCloseSession\x12\x1f.diarchy.v1.CloseSessionRequest\x1a .diarchy.v1.CloseSessionResponse\x12;\n" +
+	"\fCloseSession\x12\x1f.diarchy.v1.CloseSessionRequest\x1a .diarchy.v1.CloseSessionResponse\x12H\n" +
+	"\tKeepAlive\x12\x1c.diarchy.v1.KeepAliveRequest\x1a\x1d.diarchy.v1.KeepAliveResponse\x12K\n" +
+	"\n" +
+	"AwaitCalls\x12\x1d.diarchy.v1.AwaitCallsRequest\x1a\x1e.diarchy.v1.AwaitCallsResponse\x128\n" +
+	"\x06GiveUp\x12\x19.diarchy.v1.GiveUpRequest\x1a\x13.diarchy.v1.CallEnd\x12A\n" +
+	"\x06Events\x12\x19.diarchy.v1.EventsRequest\x1a\x1a.diarchy.v1.EventsResponse0\x01\x12L\n" +
+	"\tWatchKeys\x12\x1c.diarchy.v1.WatchKeysRequest\x1a\x1d.diarchy.v1.WatchKeysResponse(\x010\x01\x12;\n" +
 	"\x04Tail\x12\x17.diarchy.v1.TailRequest\x1a\x18.diarchy.v1.TailResponse0\x01\x12H\n" +
 	"\tWaitIndex\x12\x1c.diarchy.v1.WaitIndexRequest\x1a\x1d.diarchy.v1.WaitIndexResponse\x12K\n" +
 	"\n" +
@@ -6991,7 +8399,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\rFinishUpgrade\x12 .diarchy.v1.FinishUpgradeRequest\x1a!.diarchy.v1.FinishUpgradeResponse\x12H\n" +
 	"\tDrainNode\x12\x1c.diarchy.v1.DrainNodeRequest\x1a\x1d.diarchy.v1.DrainNodeResponse\x12N\n" +
 	"\vPlaceLeader\x12\x1e.diarchy.v1.PlaceLeaderRequest\x1a\x1f.diarchy.v1.PlaceLeaderResponse\x12E\n" +
-	"\bSetQuota\x12\x1b.diarchy.v1.SetQuotaRequest\x1a\x1c.diarchy.v1.SetQuotaResponse\x12K\n" +
+	"\bSetQuota\x12\x1b.diarchy.v1.SetQuotaRequest\x1a\x1c.diarchy.v1.SetQuotaResponse\x12Q\n" +
+	"\fSwitchEngine\x12\x1f.diarchy.v1.SwitchEngineRequest\x1a .diarchy.v1.SwitchEngineResponse\x12K\n" +
 	"\n" +
 	"ListAccess\x12\x1d.diarchy.v1.ListAccessRequest\x1a\x1e.diarchy.v1.ListAccessResponse\x12H\n" +
 	"\tSetAccess\x12\x1c.diarchy.v1.SetAccessRequest\x1a\x1d.diarchy.v1.SetAccessResponse\x12Q\n" +
@@ -7009,243 +8418,288 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 	return file_diarchy_proto_rawDescData
 }
 
-var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
+var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
-	(ChangeOp)(0),                    // 2: diarchy.v1.ChangeOp
-	(*Error)(nil),                    // 3: diarchy.v1.Error
-	(*Token)(nil),                    // 4: diarchy.v1.Token
-	(*Proposal)(nil),                 // 5: diarchy.v1.Proposal
-	(*ProposeRequest)(nil),           // 6: diarchy.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 7: diarchy.v1.ProposeResponse
-	(*QueryRequest)(nil),             // 8: diarchy.v1.QueryRequest
-	(*QueryResponse)(nil),            // 9: diarchy.v1.QueryResponse
-	(*Read)(nil),                     // 10: diarchy.v1.Read
-	(*Run)(nil),                      // 11: diarchy.v1.Run
-	(*StreamRequest)(nil),            // 12: diarchy.v1.StreamRequest
-	(*Outcome)(nil),                  // 13: diarchy.v1.Outcome
-	(*OutcomeRun)(nil),               // 14: diarchy.v1.OutcomeRun
-	(*StreamResponse)(nil),           // 15: diarchy.v1.StreamResponse
-	(*OpenSessionRequest)(nil),       // 16: diarchy.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),      // 17: diarchy.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),      // 18: diarchy.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),     // 19: diarchy.v1.CloseSessionResponse
-	(*TailRequest)(nil),              // 20: diarchy.v1.TailRequest
-	(*TailEntry)(nil),                // 21: diarchy.v1.TailEntry
-	(*TailResponse)(nil),             // 22: diarchy.v1.TailResponse
-	(*WaitIndexRequest)(nil),         // 23: diarchy.v1.WaitIndexRequest
-	(*WaitIndexResponse)(nil),        // 24: diarchy.v1.WaitIndexResponse
-	(*Limits)(nil),                   // 25: diarchy.v1.Limits
-	(*GroupSpec)(nil),                // 26: diarchy.v1.GroupSpec
-	(*GroupInfo)(nil),                // 27: diarchy.v1.GroupInfo
-	(*Member)(nil),                   // 28: diarchy.v1.Member
-	(*Membership)(nil),               // 29: diarchy.v1.Membership
-	(*MachineStatus)(nil),            // 30: diarchy.v1.MachineStatus
-	(*HaltedCommand)(nil),            // 31: diarchy.v1.HaltedCommand
-	(*ReplicaStatus)(nil),            // 32: diarchy.v1.ReplicaStatus
-	(*ListGroupsRequest)(nil),        // 33: diarchy.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),       // 34: diarchy.v1.ListGroupsResponse
-	(*GroupStatusRequest)(nil),       // 35: diarchy.v1.GroupStatusRequest
-	(*GroupStatusResponse)(nil),      // 36: diarchy.v1.GroupStatusResponse
-	(*Usage)(nil),                    // 37: diarchy.v1.Usage
-	(*GroupHealth)(nil),              // 38: diarchy.v1.GroupHealth
-	(*Problem)(nil),                  // 39: diarchy.v1.Problem
-	(*CreateGroupRequest)(nil),       // 40: diarchy.v1.CreateGroupRequest
-	(*CreateGroupResponse)(nil),      // 41: diarchy.v1.CreateGroupResponse
-	(*DestroyGroupRequest)(nil),      // 42: diarchy.v1.DestroyGroupRequest
-	(*DestroyGroupResponse)(nil),     // 43: diarchy.v1.DestroyGroupResponse
-	(*ChangeMembershipRequest)(nil),  // 44: diarchy.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil), // 45: diarchy.v1.ChangeMembershipResponse
-	(*ReleaseStatusRequest)(nil),     // 46: diarchy.v1.ReleaseStatusRequest
-	(*ReleaseStatusResponse)(nil),    // 47: diarchy.v1.ReleaseStatusResponse
-	(*NodeRelease)(nil),              // 48: diarchy.v1.NodeRelease
-	(*FinishUpgradeRequest)(nil),     // 49: diarchy.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 50: diarchy.v1.FinishUpgradeResponse
-	(*PlaceLeaderRequest)(nil),       // 51: diarchy.v1.PlaceLeaderRequest
-	(*PlaceLeaderResponse)(nil),      // 52: diarchy.v1.PlaceLeaderResponse
-	(*SetQuotaRequest)(nil),          // 53: diarchy.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),         // 54: diarchy.v1.SetQuotaResponse
-	(*DrainNodeRequest)(nil),         // 55: diarchy.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 56: diarchy.v1.DrainNodeResponse
-	(*ReplaceRequest)(nil),           // 57: diarchy.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),          // 58: diarchy.v1.ReplaceResponse
-	(*TransferRequest)(nil),          // 59: diarchy.v1.TransferRequest
-	(*TransferResponse)(nil),         // 60: diarchy.v1.TransferResponse
-	(*UpgradeRequest)(nil),           // 61: diarchy.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),          // 62: diarchy.v1.UpgradeResponse
-	(*RebuildRequest)(nil),           // 63: diarchy.v1.RebuildRequest
-	(*RebuildResponse)(nil),          // 64: diarchy.v1.RebuildResponse
-	(*ResolveRequest)(nil),           // 65: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 66: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 67: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 68: diarchy.v1.SnapshotReport
-	(*CatalogueReport)(nil),          // 69: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 70: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 71: diarchy.v1.ChecksumResponse
-	(*SaveSnapshotRequest)(nil),      // 72: diarchy.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),     // 73: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 74: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 75: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 76: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 77: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 78: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 79: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 80: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 81: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 82: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 83: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 84: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 85: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 86: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 87: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 88: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 89: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 90: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 91: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 92: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 93: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 94: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 95: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 96: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 97: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 98: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 99: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 100: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 101: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 102: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 103: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 104: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 105: diarchy.v1.RemoveAccessResponse
-	nil,                              // 106: diarchy.v1.GroupSpec.OptionsEntry
+	(CallEnding)(0),                  // 2: diarchy.v1.CallEnding
+	(ChangeOp)(0),                    // 3: diarchy.v1.ChangeOp
+	(*Error)(nil),                    // 4: diarchy.v1.Error
+	(*Token)(nil),                    // 5: diarchy.v1.Token
+	(*Proposal)(nil),                 // 6: diarchy.v1.Proposal
+	(*ProposeRequest)(nil),           // 7: diarchy.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 8: diarchy.v1.ProposeResponse
+	(*QueryRequest)(nil),             // 9: diarchy.v1.QueryRequest
+	(*QueryResponse)(nil),            // 10: diarchy.v1.QueryResponse
+	(*Read)(nil),                     // 11: diarchy.v1.Read
+	(*Run)(nil),                      // 12: diarchy.v1.Run
+	(*StreamRequest)(nil),            // 13: diarchy.v1.StreamRequest
+	(*Outcome)(nil),                  // 14: diarchy.v1.Outcome
+	(*OutcomeRun)(nil),               // 15: diarchy.v1.OutcomeRun
+	(*StreamResponse)(nil),           // 16: diarchy.v1.StreamResponse
+	(*OpenSessionRequest)(nil),       // 17: diarchy.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),      // 18: diarchy.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),      // 19: diarchy.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),     // 20: diarchy.v1.CloseSessionResponse
+	(*KeepAliveRequest)(nil),         // 21: diarchy.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),        // 22: diarchy.v1.KeepAliveResponse
+	(*AwaitCallsRequest)(nil),        // 23: diarchy.v1.AwaitCallsRequest
+	(*AwaitCallsResponse)(nil),       // 24: diarchy.v1.AwaitCallsResponse
+	(*GiveUpRequest)(nil),            // 25: diarchy.v1.GiveUpRequest
+	(*CallEnd)(nil),                  // 26: diarchy.v1.CallEnd
+	(*EventsRequest)(nil),            // 27: diarchy.v1.EventsRequest
+	(*Event)(nil),                    // 28: diarchy.v1.Event
+	(*EventsResponse)(nil),           // 29: diarchy.v1.EventsResponse
+	(*WatchKeysRequest)(nil),         // 30: diarchy.v1.WatchKeysRequest
+	(*WatchKeysResponse)(nil),        // 31: diarchy.v1.WatchKeysResponse
+	(*WatchAnswer)(nil),              // 32: diarchy.v1.WatchAnswer
+	(*TailRequest)(nil),              // 33: diarchy.v1.TailRequest
+	(*TailEntry)(nil),                // 34: diarchy.v1.TailEntry
+	(*TailResponse)(nil),             // 35: diarchy.v1.TailResponse
+	(*WaitIndexRequest)(nil),         // 36: diarchy.v1.WaitIndexRequest
+	(*WaitIndexResponse)(nil),        // 37: diarchy.v1.WaitIndexResponse
+	(*Limits)(nil),                   // 38: diarchy.v1.Limits
+	(*GroupSpec)(nil),                // 39: diarchy.v1.GroupSpec
+	(*GroupInfo)(nil),                // 40: diarchy.v1.GroupInfo
+	(*EngineSettings)(nil),           // 41: diarchy.v1.EngineSettings
+	(*EngineSwitch)(nil),             // 42: diarchy.v1.EngineSwitch
+	(*ReplicaEra)(nil),               // 43: diarchy.v1.ReplicaEra
+	(*Member)(nil),                   // 44: diarchy.v1.Member
+	(*Membership)(nil),               // 45: diarchy.v1.Membership
+	(*MachineStatus)(nil),            // 46: diarchy.v1.MachineStatus
+	(*HaltedCommand)(nil),            // 47: diarchy.v1.HaltedCommand
+	(*ReplicaStatus)(nil),            // 48: diarchy.v1.ReplicaStatus
+	(*ListGroupsRequest)(nil),        // 49: diarchy.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),       // 50: diarchy.v1.ListGroupsResponse
+	(*GroupStatusRequest)(nil),       // 51: diarchy.v1.GroupStatusRequest
+	(*GroupStatusResponse)(nil),      // 52: diarchy.v1.GroupStatusResponse
+	(*Usage)(nil),                    // 53: diarchy.v1.Usage
+	(*GroupHealth)(nil),              // 54: diarchy.v1.GroupHealth
+	(*Problem)(nil),                  // 55: diarchy.v1.Problem
+	(*CreateGroupRequest)(nil),       // 56: diarchy.v1.CreateGroupRequest
+	(*CreateGroupResponse)(nil),      // 57: diarchy.v1.CreateGroupResponse
+	(*DestroyGroupRequest)(nil),      // 58: diarchy.v1.DestroyGroupRequest
+	(*DestroyGroupResponse)(nil),     // 59: diarchy.v1.DestroyGroupResponse
+	(*ChangeMembershipRequest)(nil),  // 60: diarchy.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil), // 61: diarchy.v1.ChangeMembershipResponse
+	(*ReleaseStatusRequest)(nil),     // 62: diarchy.v1.ReleaseStatusRequest
+	(*ReleaseStatusResponse)(nil),    // 63: diarchy.v1.ReleaseStatusResponse
+	(*NodeRelease)(nil),              // 64: diarchy.v1.NodeRelease
+	(*FinishUpgradeRequest)(nil),     // 65: diarchy.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 66: diarchy.v1.FinishUpgradeResponse
+	(*PlaceLeaderRequest)(nil),       // 67: diarchy.v1.PlaceLeaderRequest
+	(*PlaceLeaderResponse)(nil),      // 68: diarchy.v1.PlaceLeaderResponse
+	(*SetQuotaRequest)(nil),          // 69: diarchy.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),         // 70: diarchy.v1.SetQuotaResponse
+	(*SwitchEngineRequest)(nil),      // 71: diarchy.v1.SwitchEngineRequest
+	(*SwitchEngineResponse)(nil),     // 72: diarchy.v1.SwitchEngineResponse
+	(*DrainNodeRequest)(nil),         // 73: diarchy.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),        // 74: diarchy.v1.DrainNodeResponse
+	(*ReplaceRequest)(nil),           // 75: diarchy.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),          // 76: diarchy.v1.ReplaceResponse
+	(*TransferRequest)(nil),          // 77: diarchy.v1.TransferRequest
+	(*TransferResponse)(nil),         // 78: diarchy.v1.TransferResponse
+	(*UpgradeRequest)(nil),           // 79: diarchy.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),          // 80: diarchy.v1.UpgradeResponse
+	(*RebuildRequest)(nil),           // 81: diarchy.v1.RebuildRequest
+	(*RebuildResponse)(nil),          // 82: diarchy.v1.RebuildResponse
+	(*ResolveRequest)(nil),           // 83: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 84: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 85: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 86: diarchy.v1.SnapshotReport
+	(*CatalogueReport)(nil),          // 87: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 88: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 89: diarchy.v1.ChecksumResponse
+	(*SaveSnapshotRequest)(nil),      // 90: diarchy.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),     // 91: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 92: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 93: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 94: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 95: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 96: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 97: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 98: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 99: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 100: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 101: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 102: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 103: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 104: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 105: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 106: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 107: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 108: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 109: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 110: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 111: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 112: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 113: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 114: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 115: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 116: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 117: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 118: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 119: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 120: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 121: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 122: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 123: diarchy.v1.RemoveAccessResponse
+	nil,                              // 124: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 125: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
-	4,   // 1: diarchy.v1.ProposeResponse.token:type_name -> diarchy.v1.Token
+	5,   // 1: diarchy.v1.ProposeResponse.token:type_name -> diarchy.v1.Token
 	1,   // 2: diarchy.v1.QueryRequest.consistency:type_name -> diarchy.v1.Consistency
-	4,   // 3: diarchy.v1.QueryRequest.after:type_name -> diarchy.v1.Token
-	4,   // 4: diarchy.v1.QueryResponse.token:type_name -> diarchy.v1.Token
+	5,   // 3: diarchy.v1.QueryRequest.after:type_name -> diarchy.v1.Token
+	5,   // 4: diarchy.v1.QueryResponse.token:type_name -> diarchy.v1.Token
 	1,   // 5: diarchy.v1.Read.consistency:type_name -> diarchy.v1.Consistency
-	4,   // 6: diarchy.v1.Read.after:type_name -> diarchy.v1.Token
-	5,   // 7: diarchy.v1.Run.proposals:type_name -> diarchy.v1.Proposal
-	10,  // 8: diarchy.v1.Run.reads:type_name -> diarchy.v1.Read
-	11,  // 9: diarchy.v1.StreamRequest.runs:type_name -> diarchy.v1.Run
-	3,   // 10: diarchy.v1.Outcome.failure:type_name -> diarchy.v1.Error
-	13,  // 11: diarchy.v1.OutcomeRun.outcomes:type_name -> diarchy.v1.Outcome
-	14,  // 12: diarchy.v1.StreamResponse.runs:type_name -> diarchy.v1.OutcomeRun
-	21,  // 13: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	106, // 14: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
-	25,  // 15: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
-	26,  // 16: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
-	28,  // 17: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
-	31,  // 18: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
-	30,  // 19: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
-	27,  // 20: diarchy.v1.ListGroupsResponse.groups:type_name -> diarchy.v1.GroupInfo
-	27,  // 21: diarchy.v1.GroupStatusResponse.info:type_name -> diarchy.v1.GroupInfo
-	29,  // 22: diarchy.v1.GroupStatusResponse.membership:type_name -> diarchy.v1.Membership
-	32,  // 23: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	38,  // 24: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
-	37,  // 25: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
-	39,  // 26: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
-	26,  // 27: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
-	27,  // 28: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
-	2,   // 29: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
-	48,  // 30: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
-	69,  // 31: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	68,  // 32: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	75,  // 33: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	79,  // 34: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	78,  // 35: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	89,  // 36: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	88,  // 37: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	88,  // 38: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	75,  // 39: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	32,  // 40: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	98,  // 41: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	99,  // 42: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	99,  // 43: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	6,   // 44: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	8,   // 45: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	12,  // 46: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	16,  // 47: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	18,  // 48: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	20,  // 49: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	23,  // 50: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	33,  // 51: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	35,  // 52: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	40,  // 53: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	42,  // 54: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	44,  // 55: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	57,  // 56: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	59,  // 57: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	61,  // 58: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	63,  // 59: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	65,  // 60: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	67,  // 61: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	70,  // 62: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	72,  // 63: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	74,  // 64: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	76,  // 65: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	80,  // 66: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	82,  // 67: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	84,  // 68: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	86,  // 69: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	90,  // 70: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	92,  // 71: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	94,  // 72: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	96,  // 73: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	46,  // 74: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	49,  // 75: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	55,  // 76: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	51,  // 77: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	53,  // 78: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	100, // 79: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	102, // 80: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	104, // 81: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	7,   // 82: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	9,   // 83: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	15,  // 84: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	17,  // 85: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	19,  // 86: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 87: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	24,  // 88: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	34,  // 89: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	36,  // 90: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	41,  // 91: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	43,  // 92: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	45,  // 93: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	58,  // 94: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	60,  // 95: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	62,  // 96: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	64,  // 97: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	66,  // 98: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	68,  // 99: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	71,  // 100: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	73,  // 101: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	68,  // 102: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	77,  // 103: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	81,  // 104: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	83,  // 105: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	85,  // 106: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	87,  // 107: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	91,  // 108: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	93,  // 109: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	95,  // 110: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	97,  // 111: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	47,  // 112: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	50,  // 113: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	56,  // 114: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	52,  // 115: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	54,  // 116: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	101, // 117: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	103, // 118: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	105, // 119: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	82,  // [82:120] is the sub-list for method output_type
-	44,  // [44:82] is the sub-list for method input_type
-	44,  // [44:44] is the sub-list for extension type_name
-	44,  // [44:44] is the sub-list for extension extendee
-	0,   // [0:44] is the sub-list for field type_name
+	5,   // 6: diarchy.v1.Read.after:type_name -> diarchy.v1.Token
+	6,   // 7: diarchy.v1.Run.proposals:type_name -> diarchy.v1.Proposal
+	11,  // 8: diarchy.v1.Run.reads:type_name -> diarchy.v1.Read
+	12,  // 9: diarchy.v1.StreamRequest.runs:type_name -> diarchy.v1.Run
+	4,   // 10: diarchy.v1.Outcome.failure:type_name -> diarchy.v1.Error
+	14,  // 11: diarchy.v1.OutcomeRun.outcomes:type_name -> diarchy.v1.Outcome
+	15,  // 12: diarchy.v1.StreamResponse.runs:type_name -> diarchy.v1.OutcomeRun
+	26,  // 13: diarchy.v1.AwaitCallsResponse.ends:type_name -> diarchy.v1.CallEnd
+	2,   // 14: diarchy.v1.CallEnd.how:type_name -> diarchy.v1.CallEnding
+	5,   // 15: diarchy.v1.CallEnd.token:type_name -> diarchy.v1.Token
+	5,   // 16: diarchy.v1.EventsRequest.after_command:type_name -> diarchy.v1.Token
+	28,  // 17: diarchy.v1.EventsResponse.events:type_name -> diarchy.v1.Event
+	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
+	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
+	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
+	124, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
+	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
+	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
+	125, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
+	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
+	47,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
+	46,  // 29: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
+	43,  // 30: diarchy.v1.ReplicaStatus.era:type_name -> diarchy.v1.ReplicaEra
+	40,  // 31: diarchy.v1.ListGroupsResponse.groups:type_name -> diarchy.v1.GroupInfo
+	40,  // 32: diarchy.v1.GroupStatusResponse.info:type_name -> diarchy.v1.GroupInfo
+	45,  // 33: diarchy.v1.GroupStatusResponse.membership:type_name -> diarchy.v1.Membership
+	48,  // 34: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	54,  // 35: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
+	53,  // 36: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
+	55,  // 37: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
+	39,  // 38: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
+	40,  // 39: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
+	3,   // 40: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
+	64,  // 41: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
+	41,  // 42: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
+	41,  // 43: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
+	41,  // 44: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
+	87,  // 45: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	86,  // 46: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	93,  // 47: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	97,  // 48: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	96,  // 49: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	107, // 50: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	106, // 51: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	106, // 52: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	93,  // 53: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	48,  // 54: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	116, // 55: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	117, // 56: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	117, // 57: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	7,   // 58: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 59: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 60: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 61: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 62: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 63: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 64: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 65: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 66: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 67: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	33,  // 68: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 69: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	49,  // 70: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	51,  // 71: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	56,  // 72: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	58,  // 73: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	60,  // 74: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	75,  // 75: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	77,  // 76: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	79,  // 77: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	81,  // 78: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	83,  // 79: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	85,  // 80: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	88,  // 81: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	90,  // 82: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	92,  // 83: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	94,  // 84: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	98,  // 85: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	100, // 86: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	102, // 87: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	104, // 88: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	108, // 89: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	110, // 90: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	112, // 91: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	114, // 92: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	62,  // 93: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	65,  // 94: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	73,  // 95: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	67,  // 96: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	69,  // 97: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	71,  // 98: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	118, // 99: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	120, // 100: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	122, // 101: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 102: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 103: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 104: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 105: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 106: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 107: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 108: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 109: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 110: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 111: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 112: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 113: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	50,  // 114: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	52,  // 115: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	57,  // 116: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	59,  // 117: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	61,  // 118: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	76,  // 119: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	78,  // 120: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	80,  // 121: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	82,  // 122: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	84,  // 123: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	86,  // 124: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	89,  // 125: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	91,  // 126: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	86,  // 127: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	95,  // 128: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	99,  // 129: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	101, // 130: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	103, // 131: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	105, // 132: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	109, // 133: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	111, // 134: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	113, // 135: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	115, // 136: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	63,  // 137: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	66,  // 138: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	74,  // 139: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	68,  // 140: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	70,  // 141: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	72,  // 142: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	119, // 143: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	121, // 144: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	123, // 145: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	102, // [102:146] is the sub-list for method output_type
+	58,  // [58:102] is the sub-list for method input_type
+	58,  // [58:58] is the sub-list for extension type_name
+	58,  // [58:58] is the sub-list for extension extendee
+	0,   // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }
@@ -7253,14 +8707,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[96].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[113].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   104,
+			NumEnums:      4,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

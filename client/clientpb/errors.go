@@ -86,6 +86,8 @@ const (
 
 	CodeRefused          = "refused"
 	CodeOverQuota        = "over_quota"
+	CodeWaiting          = "waiting"
+	CodeGivenUp          = "given_up"
 	CodeNotFound         = "not_found"
 	CodeUnauthenticated  = "unauthenticated"
 	CodeRateLimited      = "rate_limited"
@@ -129,15 +131,15 @@ var Table = []Row{
 	{CodeNoSuchNode, no, connect.CodeNotFound, http.StatusNotFound, 1, Return,
 		"No node of this name or id is in the cluster; see `diarchy members`."},
 	{CodeSessionExpired, maybe, connect.CodeFailedPrecondition, http.StatusGone, 1, Return,
-		"The session was evicted or closed. Commands sent in it before may have been executed. The client library replaces its own session, and retries, if no earlier attempt can have executed the command."},
+		"The session was evicted or closed, or has timed out. Commands sent in it before may have been executed; one that waited for its answer was. The client library replaces its own session, and retries, if no earlier attempt can have executed the command."},
 	{CodeResultGone, yes, connect.CodeFailedPrecondition, http.StatusGone, 1, Return,
-		"An earlier attempt executed the command, as number `index`; its result is no longer kept."},
+		"An earlier attempt executed the command, as number `index`; its result is no longer kept. For a command that waited: the machine may have answered it."},
 	{CodeSessionWindow, no, connect.CodeResourceExhausted, http.StatusTooManyRequests, 1, Later,
 		"The session has more commands in flight than its window allows."},
 	{CodeSessionOrder, no, connect.CodeAborted, http.StatusConflict, 1, Later,
 		"An earlier command of this ordered session has not arrived yet."},
 	{CodeCompacted, no, connect.CodeOutOfRange, http.StatusGone, 1, Return,
-		"The requested commands are no longer kept; `index` is the oldest that is."},
+		"The requested commands or events are no longer kept; `index` is the oldest command that is."},
 	{CodeOtherHistory, no, connect.CodeFailedPrecondition, http.StatusPreconditionFailed, 1, Return,
 		"The group was restored, recovered or created again after the token or position was issued: read again without it."},
 	{CodeUnsupported, no, connect.CodeUnimplemented, http.StatusNotImplemented, 1, Return,
@@ -173,6 +175,10 @@ var Table = []Row{
 		"The state machine executed the command and refused it; the message is the machine's. Nothing failed. Over gRPC this is the field `error` of the answer, not a status."},
 	{CodeOverQuota, yes, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Return,
 		"Like `refused`, because the command would grow the group's state beyond its quota. Nothing was changed. Delete data or run `diarchy group quota`, then send it as a new command. Over gRPC the field `error` begins with `over the group's quota:`."},
+	{CodeWaiting, yes, connect.CodeDeadlineExceeded, http.StatusRequestTimeout, 1, Return,
+		"Over HTTP: the command was executed, as number `index`, and its machine has not answered it yet. `GET` the path in `Location` to wait on, or `DELETE` it to give the call up."},
+	{CodeGivenUp, yes, connect.CodeCanceled, http.StatusGone, 1, Return,
+		"The command was executed, as number `index`, and had to wait. It was given up before its machine answered, and the machine has been told."},
 	{CodeNotFound, no, connect.CodeNotFound, http.StatusNotFound, 1, Return,
 		"The key, path or method does not exist."},
 	{CodeUnauthenticated, no, connect.CodeUnauthenticated, http.StatusUnauthorized, 1, Return,

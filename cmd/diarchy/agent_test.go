@@ -265,6 +265,7 @@ func TestCommands(t *testing.T) {
 		{"kv put a 1 --group orders", 0, `^revision \d+\n$`},
 		{"kv get a --group orders", 0, `^1\n$`},
 		{"kv get a --group orders --consistency stale -o json", 0, `"value": "1"`},
+		{"kv get a --group orders --zone nowhere", 0, `^1\n$`},
 		{"kv get nothing --group orders", 1, `key "nothing" is not there`},
 		{"kv put empty  --file " + write(t, dir+"/empty", "") + " --group orders", 0, `revision`},
 		{"kv cas a 99 2 --group orders", 1, `key "a" is at revision \d+, expected at 99`},

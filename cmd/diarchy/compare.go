@@ -19,6 +19,9 @@ Each engine runs as in production: three node processes, real sockets, and every
 synced to disk by a majority. After every round the clients' history is checked for
 lost or wrong answers.
 
+--rtt, --loss, --sync and --tls put the nodes on a model of your network and disks,
+without root. The report then shows latency against the least that is possible there.
+
 An engine can have variants (raft:stock, raft:wal, raft:boltdb, raft:packed, vsr:disk,
 vsr:memory) and options of its group, joined by +: raft:boltdb+heartbeat=200ms+election=200ms.
 raft:stock is hashicorp/raft as it ships, without Diarchy's additions for speed.
@@ -29,6 +32,7 @@ docs/comparing.md explains how to compare fairly and what the figures mean.`
 const compareExamples = `  diarchy compare
   diarchy compare --engines raft,vsr --clients 1,64,512 --fault kill-leader --out report
   diarchy compare --rate auto --reads 50 --out report
+  diarchy compare --rtt 20ms --loss 0.1% --sync 1ms --tls --rate 300 --arrivals random
   diarchy compare --engines vsr --machine plugin:./orders --baseline before/report.json`
 
 // compareFlags has the flags that all comparison programs share, and those that only
@@ -67,6 +71,7 @@ func compareCommand(io stdio) *cobra.Command {
 	complete(cmd, "engines", engineNames()...)
 	complete(cmd, "fault", compare.FaultNames()...)
 	complete(cmd, "distribution", compare.Distributions()...)
+	complete(cmd, "arrivals", compare.Steady, compare.Random)
 	complete(cmd, "consistency", "linearizable", "leader", "stale")
 	return cmd
 }
@@ -80,6 +85,9 @@ func runCompare(cmd *cobra.Command, io stdio, f *compareFlags) error {
 	defer stop()
 	if f.Recovery && f.inProcess {
 		return usagef("--recovery restarts node processes: leave --in-process out")
+	}
+	if len(f.etcd) > 0 && (f.Work.Modelled() || f.Work.TLS) {
+		return usagef("--rtt, --loss, --sync and --tls do not reach a running etcd, so the comparison would be unfair: leave them or --etcd out")
 	}
 	f.Work.Processes = !f.inProcess
 	if err := f.Fill(); err != nil {

@@ -91,6 +91,9 @@ func completeNames(cmd *cobra.Command) {
 		if o := argumentOffers[word]; o != nil {
 			return completions(cmd, o, typed)
 		}
+		if word == "ENGINE" {
+			return engineNames(), cobra.ShellCompDirectiveNoFileComp
+		}
 		if word == "FILE" || word == "PATH" {
 			return nil, cobra.ShellCompDirectiveDefault
 		}

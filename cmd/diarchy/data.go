@@ -23,8 +23,9 @@ func proposeCommand(io stdio) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "propose GROUP COMMAND", Short: "Send a command to a group",
 		Long: "Send a command to a group and print its result. The state machine gets COMMAND as it\n" +
-			"is; \"-\" reads it from standard input. For a group of the bundled key-value machine,\n" +
-			"COMMAND is one of these, unless --raw is given:\n\n" + indent(kv.CommandUsage),
+			"is; \"-\" reads it from standard input. If the machine answers later, this waits for up\n" +
+			"to --timeout; then, or at Ctrl-C, it gives the call up. For a group of the bundled\n" +
+			"key-value machine, COMMAND is one of these, unless --raw is given:\n\n" + indent(kv.CommandUsage),
 		Example: "  diarchy propose orders '{\"buy\": 3}'\n  diarchy propose kv 'txn if exists a; then put b 1'", Args: exactly("GROUP", "COMMAND"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			data, err := argument(io, args[1])
@@ -84,12 +85,14 @@ func queryCommand(io stdio) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&raw, "raw", false, "send and print raw bytes, also for the key-value machine")
-	consistencyFlag(cmd, &level)
+	readFlags(cmd, &level)
 	return targetFlags(cmd)
 }
 
-func consistencyFlag(cmd *cobra.Command, to *string) {
-	cmd.Flags().StringVar(to, "consistency", "linearizable", "consistency of the read: linearizable, leader or stale")
+// readFlags adds the flags of a command that reads.
+func readFlags(cmd *cobra.Command, consistency *string) {
+	cmd.Flags().String("zone", "", "read from a replica in this zone, if the group has one there that answers")
+	cmd.Flags().StringVar(consistency, "consistency", "linearizable", "consistency of the read: linearizable, leader or stale")
 	complete(cmd, "consistency", "linearizable", "leader", "stale")
 }
 

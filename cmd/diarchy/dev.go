@@ -30,11 +30,12 @@ All data is in a temporary directory, which Ctrl-C removes. With --data-dir the 
 stays, and the next 'diarchy dev' continues from it. A second Ctrl-C stops at once.
 
 --check tests every group instead: it writes, reads, kills the leader and a plugin,
-restarts the nodes and compares all replicas. It prints the measurements of the engines
-side by side. The exit code is 0 if everything passed, otherwise 1.`
+restarts the nodes, switches to the other engine and back, and compares all replicas.
+Events, a timer and a lock must survive the leader's death. It prints the measurements of
+the engines side by side. The exit code is 0 if everything passed, otherwise 1.`
 
 func devCommand(io stdio) *cobra.Command {
-	r := dev.Run{Machine: "kv"}
+	r := dev.Run{Machine: "kv", Engines: engineNames()}
 	var dir, plugin, engine string
 	var check bool
 	cmd := &cobra.Command{

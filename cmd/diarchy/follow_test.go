@@ -273,6 +273,7 @@ func (c *followCluster) awaitN3(group string) {
 // compact writes more than a replica keeps for tails and watches, and compacts the logs.
 func (c *followCluster) compact() {
 	group := c.event.groups[0]
+	c.step("<lost>") // a watch that has lost only the changes of other keys goes on
 	for half := range 2 {
 		for range 5 {
 			c.put(group, "other", bytes.Repeat([]byte("x"), 900<<10))

@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/specpb"
 	"github.com/spf13/cobra"
 )
 
@@ -22,12 +23,12 @@ func groupCommand(io stdio) *cobra.Command {
 		Use: "group", Short: "Inspect and manage groups (a group is one replicated state machine)",
 		Example: "  diarchy group list\n  diarchy group status orders",
 	},
-		groupListCommand(), groupStatusCommand(), groupPeersCommand(), groupTailCommand(), groupCreateCommand(), groupDestroyCommand(),
+		groupListCommand(), groupStatusCommand(), groupPeersCommand(), groupTailCommand(), groupEventsCommand(), groupCreateCommand(), groupDestroyCommand(),
 		changeCommand("add-learner", pb.ChangeOp_CHANGE_OP_ADD_LEARNER, "Add a non-voting replica (a learner) on a node"),
 		changeCommand("promote", pb.ChangeOp_CHANGE_OP_PROMOTE, "Make a learner a voter, once it has caught up"),
 		changeCommand("demote", pb.ChangeOp_CHANGE_OP_DEMOTE, "Make a voter a learner"),
 		changeCommand("remove", pb.ChangeOp_CHANGE_OP_REMOVE, "Remove a node's replica from the group"),
-		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(), groupQuotaCommand(),
+		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(), groupQuotaCommand(), groupEngineCommand(),
 		groupUpgradeCommand(), groupRebuildCommand(), groupResolveCommand(), groupRecoverCommand(), snapshotCommand(io),
 	))
 }
@@ -46,7 +47,7 @@ func groupListCommand() *cobra.Command {
 				for _, g := range groups {
 					r := groupRowOf(g, names)
 					value = append(value, r)
-					rows = append(rows, []string{r.Name, r.Engine, r.Machine, fmt.Sprint(r.Replicas), r.Durability, orDash(strings.Join(r.Nodes, ","))})
+					rows = append(rows, []string{r.Name, r.engineText(), r.Machine, fmt.Sprint(r.Replicas), r.Durability, orDash(strings.Join(r.Nodes, ","))})
 				}
 				return table(cmd, value, []string{"NAME", "ENGINE", "MACHINE", "REPLICAS", "DURABILITY", "NODES"}, rows)
 			})
@@ -65,6 +66,21 @@ type groupRow struct {
 	Incarnation uint32   `json:"incarnation"`
 	System      bool     `json:"system,omitempty"`
 	Quota       int64    `json:"quota,omitempty"`
+	// Engine, Durability and Options are those of this era, also while SwitchingTo is set.
+	Era         uint32                  `json:"era,omitempty"`
+	Options     map[string]string       `json:"options,omitempty"`
+	SwitchingTo *service.EngineSettings `json:"switching_to,omitempty"`
+}
+
+// engineText names the engine in a list.
+func (r *groupRow) engineText() string {
+	switch {
+	case r.SwitchingTo != nil:
+		return r.Engine + " (switching to " + r.SwitchingTo.Engine + ")"
+	case r.Era > 0:
+		return fmt.Sprintf("%s (era %d)", r.Engine, r.Era)
+	}
+	return r.Engine
 }
 
 func groupRowOf(g *pb.GroupInfo, names func(string) string) groupRow {
@@ -72,6 +88,10 @@ func groupRowOf(g *pb.GroupInfo, names func(string) string) groupRow {
 	r := groupRow{
 		Name: s.GetName(), ID: g.GetId(), Engine: s.GetEngine(), Machine: s.GetMachine(), Replicas: s.GetReplicas(),
 		Durability: s.GetDurability(), Incarnation: g.GetIncarnation(), System: g.GetSystem(), Quota: s.GetQuota(), Nodes: []string{},
+		Era: g.GetEra(), Options: s.GetOptions(),
+	}
+	if w := g.GetSwitch(); w != nil {
+		r.SwitchingTo = new(specpb.Settings(w.GetTo()))
 	}
 	for _, n := range g.GetPlaced() {
 		r.Nodes = append(r.Nodes, names(n))
@@ -116,9 +136,12 @@ type statusRow struct {
 	Leader string   `json:"leader"`
 	Term   uint64   `json:"term"`
 	// TermText is the term in the engine's own terminology, such as "view 3".
-	TermText string       `json:"term_text"`
-	Replicas []replicaRow `json:"replicas"`
-	Problems []string     `json:"problems"`
+	TermText string `json:"term_text"`
+	// RunsOn is ahead of Group from the seal of a switch until it is finished. Eras explains that in a sentence.
+	RunsOn   service.EngineSettings `json:"runs_on"`
+	Eras     string                 `json:"eras,omitempty"`
+	Replicas []replicaRow           `json:"replicas"`
+	Problems []string               `json:"problems"`
 	// Health is nil if the node that answered runs an earlier release.
 	Health *service.GroupHealth `json:"health,omitempty"`
 	Usage  service.Usage        `json:"usage,omitzero"`
@@ -148,7 +171,11 @@ type replicaRow struct {
 }
 
 func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow {
-	s := statusRow{Group: groupRowOf(a.GetInfo(), names), Term: a.GetTerm(), TermText: termText(a.GetInfo().GetSpec().GetEngine(), a.GetTerm()), Replicas: []replicaRow{}, Problems: []string{}}
+	info, term := specpb.Eras(a.GetInfo()), engine.Term(a.GetTerm())
+	s := statusRow{
+		Group: groupRowOf(a.GetInfo(), names), Term: a.GetTerm(), TermText: info.TermText(term, termOf), RunsOn: info.SettingsAt(term),
+		Eras: info.ErasText(a.GetSwitchProgress()), Replicas: []replicaRow{}, Problems: []string{},
+	}
 	if a.GetLeader() != "" {
 		s.Leader = names(a.GetLeader())
 	}
@@ -218,7 +245,10 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 	}
 	w := cmd.OutOrStdout()
 	fmt.Fprintf(w, "%s: %s, engine %s, leader %s%s, %s%s\n",
-		s.Group.Name, s.Group.Machine, s.Group.Engine, orDash(s.Leader), leaderPlace(a.GetInfo(), names), s.TermText, inMemory(s.Group.Durability))
+		s.Group.Name, s.Group.Machine, s.RunsOn.Engine, orDash(s.Leader), leaderPlace(a.GetInfo(), names), s.TermText, inMemory(s.RunsOn.Durability))
+	if s.Eras != "" {
+		fmt.Fprintln(w, s.Eras)
+	}
 	if h := s.Health; h != nil && h.Serves {
 		fmt.Fprintf(w, "voters that work: %s; the group survives %s\n", votersText(*h), survivesText(*h))
 	} else if h != nil {

@@ -30,7 +30,8 @@ that the node is writing at that moment then look torn.
 
 PATH is a node's data_dir, a replica's directory, or a file in one. If a data_dir has
 several journals, they are listed; choose one with --group. Groups on vsr have a journal,
-and groups on raft have one if their log_store is "journal".`
+and groups on raft have one if their log_store is "journal". Each switch of
+engines begins a new era with a directory of its own, so a group that is switching has two.`
 
 func journalInspectCommand() *cobra.Command {
 	var group string
@@ -72,10 +73,52 @@ type foundJournal struct {
 	ID     string `json:"id"`
 	Engine string `json:"engine"`
 	Dir    string `json:"directory"`
+	// Era counts the group's switches of engines before this journal.
+	Era int `json:"era,omitempty"`
 }
 
-func journalOf(r framework.LocalReplica) foundJournal {
-	return foundJournal{r.Group.Name, r.Group.ID.String(), r.Group.Engine, r.EngineDir}
+// journalsOf returns the journal of a replica, and during a switch of engines that of the next era.
+func journalsOf(r framework.LocalReplica) (found []foundJournal) {
+	g := &r.Group
+	if i, ok := inspectors[g.Engine]; ok && (i.always || i.holds(r.EngineDir)) {
+		found = append(found, foundJournal{g.Name, g.ID.String(), g.Engine, r.EngineDir, g.Era.Number})
+	}
+	if w := g.Switch; w != nil {
+		if i, ok := inspectors[w.Settings.Engine]; ok && i.holds(r.NextEngineDir) {
+			found = append(found, foundJournal{g.Name, g.ID.String(), w.Settings.Engine, r.NextEngineDir, w.To.Number})
+		}
+	}
+	return found
+}
+
+// journalsAt returns the journals of a replica. If the path is in the directory of one era, it returns only that.
+func journalsAt(path string, r framework.LocalReplica) ([]foundJournal, error) {
+	found := journalsOf(r)
+	home := filepath.Dir(r.EngineDir)
+	abs, _ := filepath.Abs(path) // LocalReplicaAt has done the same
+	inside, _ := strings.CutPrefix(abs, home+string(filepath.Separator))
+	if name, _, _ := strings.Cut(inside, string(filepath.Separator)); name == "engine" || strings.HasPrefix(name, "engine-") {
+		dir := filepath.Join(home, name)
+		if found = slices.DeleteFunc(found, func(j foundJournal) bool { return j.Dir != dir }); len(found) == 0 {
+			found = journalsByFiles(dir) // an era that is over, or was called off
+		}
+	}
+	if len(found) == 0 {
+		return nil, fmt.Errorf("%s belongs to group %q on engine %s, which keeps no journal of its own: %s", path, r.Group.Name, r.Group.Engine, journalHint())
+	}
+	return found, nil
+}
+
+// journalsByFiles returns those of the directories that have the files of some engine.
+func journalsByFiles(dirs ...string) (found []foundJournal) {
+	for _, d := range dirs {
+		for name, i := range inspectors {
+			if i.holds(d) {
+				found = append(found, foundJournal{Engine: name, Dir: d})
+			}
+		}
+	}
+	return found
 }
 
 // findJournals returns the journals at a path. For a node's data directory these are all
@@ -94,10 +137,7 @@ func findJournals(path string) ([]foundJournal, error) {
 	}
 	r, err := framework.LocalReplicaAt(path)
 	if err == nil {
-		if !hasJournal(&r) {
-			return nil, fmt.Errorf("%s belongs to group %q on engine %s, which keeps no journal of its own: %s", path, r.Group.Name, r.Group.Engine, journalHint())
-		}
-		return []foundJournal{journalOf(r)}, nil
+		return journalsAt(path, r)
 	}
 	// The journal may be a copy outside of a data directory, or group.json may be damaged.
 	// Then only the names of the journal's files show which engine it belongs to.
@@ -105,11 +145,16 @@ func findJournals(path string) ([]foundJournal, error) {
 	if !info.IsDir() {
 		dir = filepath.Dir(path)
 	}
-	for _, d := range []string{dir, filepath.Dir(dir), filepath.Join(dir, "engine"), filepath.Join(dir, "replica", "engine")} {
-		for name, i := range inspectors {
-			if i.holds(d) {
-				return []foundJournal{{Engine: name, Dir: d}}, nil
-			}
+	if found := journalsByFiles(dir, filepath.Dir(dir)); len(found) > 0 {
+		return found[len(found)-1:], nil // raft's journal is a directory in that of its engine
+	}
+	for _, pattern := range []string{"engine*", "replica/engine*"} {
+		dirs, _ := fs.Glob(os.DirFS(dir), pattern)
+		for i := range dirs {
+			dirs[i] = filepath.Join(dir, dirs[i])
+		}
+		if found := journalsByFiles(dirs...); len(found) > 0 {
+			return found, nil
 		}
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -126,8 +171,8 @@ func journalsIn(dataDir string) ([]foundJournal, error) {
 	var found []foundJournal
 	var others []string
 	for _, r := range replicas {
-		if hasJournal(&r) {
-			found = append(found, journalOf(r))
+		if own := journalsOf(r); len(own) > 0 {
+			found = append(found, own...)
 		} else {
 			others = append(others, fmt.Sprintf("%s (%s)", r.Group.Name, r.Group.Engine))
 		}
@@ -136,11 +181,6 @@ func journalsIn(dataDir string) ([]foundJournal, error) {
 		return nil, fmt.Errorf("no replica in %s has a journal to inspect; there are: %s; %s", dataDir, orDash(strings.Join(others, ", ")), journalHint())
 	}
 	return found, nil
-}
-
-func hasJournal(r *framework.LocalReplica) bool {
-	i, ok := inspectors[r.Group.Engine]
-	return ok && (i.always || i.holds(r.EngineDir))
 }
 
 func journalHint() string {
@@ -164,6 +204,9 @@ func inspectJournal(cmd *cobra.Command, j foundJournal) error {
 	var text strings.Builder
 	if jsonOutput(cmd) {
 		w = &text
+	}
+	if j.Era > 0 {
+		fmt.Fprintf(w, "era %d: each switch of engines begins a new log, with a group id of its own and positions from 1\n", j.Era)
 	}
 	if err := inspectors[j.Engine].print(j.Dir, w); err != nil {
 		return fmt.Errorf("inspect the journal in %s: %w", j.Dir, err)

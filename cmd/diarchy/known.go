@@ -4,16 +4,15 @@ import (
 	"context"
 	"io"
 	"maps"
-	"path/filepath"
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/agent"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/storage"
-	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
@@ -31,15 +30,13 @@ var inspectors = map[string]inspector{
 	"vsr": {
 		always: true,
 		holds:  func(dir string) bool { return hasAnyFile(dir, "format", "record", "boot", "log/*.seg") },
-		print:  func(dir string, w io.Writer) error { return journal.Inspect(storage.OS, dir, w) },
+		print:  func(dir string, w io.Writer) error { return vsrengine.Inspect(storage.OS, dir, w, eras.Describe) },
 	},
 	"raft": { // raft has these files only with its default log store
 		holds: func(dir string) bool {
 			return hasAnyFile(dir, "journal/format", "journal/record", "journal/boot", "journal/log/*.seg")
 		},
-		print: func(dir string, w io.Writer) error {
-			return journal.Inspect(storage.OS, filepath.Join(dir, "journal"), w)
-		},
+		print: func(dir string, w io.Writer) error { return raftengine.Inspect(storage.OS, dir, w, eras.Describe) },
 	},
 }
 

@@ -164,7 +164,7 @@ func kvGetCommand() *cobra.Command {
 			}))
 		},
 	}
-	consistencyFlag(cmd, &level)
+	readFlags(cmd, &level)
 	cmd.Flags().BoolVar(&watch, "watch", false, "keep running and print the value after each change")
 	return cmd
 }
@@ -254,7 +254,7 @@ func kvListCommand() *cobra.Command {
 			}))
 		},
 	}
-	consistencyFlag(cmd, &level)
+	readFlags(cmd, &level)
 	cmd.Flags().IntVar(&limit, "limit", kv.DefaultListItems, "maximum number of keys")
 	cmd.Flags().StringVar(&after, "after", "", "list only keys after this one")
 	cmd.Flags().BoolVar(&keysOnly, "keys", false, "print keys without their values")

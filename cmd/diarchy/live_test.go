@@ -137,6 +137,10 @@ func TestLivePage(t *testing.T) {
 		}
 		s.failOver("kv-" + e)
 	}
+	s.until("all is well after that", `document.querySelector("h1").textContent == "All is well"`)
+	s.press("switch-kv-raft-vsr")
+	s.until("kv-raft runs on vsr", `((a) => a.querySelector(".engine").textContent == "vsr" && /view \d+ of era 1/.test(a.textContent))(document.querySelector("article"))`)
+	s.until("it can switch back", `!!document.getElementById("switch-kv-raft-raft")`)
 	// The page of a single node is the same, except that it has no buttons.
 	addr := d.await(t, `DIARCHY_ADDR=(\S+)`)[1]
 	ready(t, addr) // the node may have just been restarted

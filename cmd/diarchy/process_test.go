@@ -286,7 +286,13 @@ func TestDevContinuesFromItsDirectory(t *testing.T) {
 		if got := must(t, "kv", "put", "kept", "first", "-g", "kv-raft", "--addr", addr); got != want {
 			t.Errorf("put gave %q, expected %q", got, want)
 		}
+		if i == 1 && !strings.Contains(d.output(), "kv-raft on vsr") {
+			t.Errorf("the group has switched its engine, but dev says\n%s", d.output())
+		}
 		if i == 0 {
+			if got := must(t, "group", "engine", "kv-raft", "vsr", "--addr", addr); !strings.HasSuffix(got, "group kv-raft has switched from raft to vsr\n") {
+				t.Errorf("group engine:\n%s", got)
+			}
 			second := start(t, nil, "dev", "--any-ports", "--data-dir", tmp+"/d")
 			if code := second.wait(t, 10*time.Second); code != 1 || !strings.Contains(second.output(), "in use by another run") {
 				t.Errorf("two runs in one directory: exit code %d\n%s", code, second.output())
@@ -313,7 +319,8 @@ func TestDevCheck(t *testing.T) { // not in parallel, because other tests would 
 	for _, e := range engineNames() {
 		for _, said := range []string{
 			"wrote 1000 keys", "read 1000 keys linearizably", "killed the leader", "continued without it",
-			"restarted n", "killed the plugin", "read 1201 keys linearizably", "compared the state of 3 replicas",
+			"a timer set under the dead leader has fired", "a client has followed the events", "a lock has kept its holder",
+			"restarted n", "killed the plugin", "switched to ", "read 1201 keys linearizably", "compared the state of 3 replicas",
 		} {
 			want = append(want, "kv-"+e+": "+said)
 		}

@@ -46,6 +46,15 @@ type silent struct{ err error }
 
 func (s *silent) Error() string { return s.err.Error() }
 
+// exitError is a failure with an exit code of its own.
+type exitError struct {
+	code int
+	err  error
+}
+
+func (e *exitError) Error() string { return e.err.Error() }
+func (e *exitError) Unwrap() error { return e.err }
+
 // run executes one command line and returns the exit code. No command needs to escape the texts of
 // users, machines and nodes, or to keep secrets out of its error: both happen here.
 func run(args []string, io stdio) int {
@@ -72,6 +81,9 @@ func run(args []string, io stdio) int {
 func exitCode(err error) int {
 	if isUsage(err) {
 		return exitUsage
+	}
+	if e, ok := errors.AsType[*exitError](err); ok {
+		return e.code
 	}
 	return client.ExitCode(err)
 }
@@ -122,8 +134,8 @@ func newRoot(io stdio) *cobra.Command {
 	root.AddCommand(
 		devCommand(io), agentCommand(io), validateCommand(io),
 		statusCommand(io), readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io), forceLeaveCommand(io),
-		nodeCommand(io), accessCommand(io), backupCommand(io), upgradeCommand(io), groupCommand(io), proposeCommand(io), queryCommand(io), kvCommand(io), pluginCommand(io),
-		journalCommand(io), simCommand(io), compareCommand(io), tlsCommand(io), keygenCommand(io), keyringCommand(io), debugCommand(io), versionCommand(io), pluginServeCommand(io),
+		nodeCommand(io), accessCommand(io), backupCommand(io), upgradeCommand(io), groupCommand(io), proposeCommand(io), queryCommand(io), kvCommand(io), lockCommand(io), pluginCommand(io),
+		journalCommand(io), simCommand(io), compareCommand(io), tlsCommand(io), keygenCommand(io), keyringCommand(io), debugCommand(io), versionCommand(io), pluginServeCommand(io), lockGuardCommand(),
 	)
 	parent(root)
 	wrap(root)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/certs"
 	"github.com/diarchy/diarchy/internal/config"
 	"github.com/diarchy/diarchy/internal/files/textfile"
@@ -44,6 +45,7 @@ type target struct {
 	addrs   []string // all addresses that the user gave
 	addr    string   // the first of them, and the one that Client calls its first node
 	token   string
+	zone    string      // where reads go; "" for the usual way
 	tls     *tls.Config // nil without TLS
 	dial    dialFunc    // nil for TCP
 	timeout time.Duration
@@ -51,7 +53,7 @@ type target struct {
 
 // at returns a target with the same settings and other addresses. It does not connect.
 func (t *target) at(addrs ...string) (*target, error) {
-	c, err := client.New(client.Config{Addresses: addrs, Token: t.token, TLS: t.tls, Dial: t.dial})
+	c, err := client.New(client.Config{Addresses: addrs, Token: t.token, TLS: t.tls, Zone: t.zone, Dial: t.dial})
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +103,9 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 		return nil, usagef("http://%s means no TLS, but --ca-file or DIARCHY_CA_FILE turns TLS on: leave one of them out", addrs[0])
 	}
 	t.token, t.tls = token, security
+	if cmd.Flags().Lookup("consistency") != nil { // see readFlags; other commands mean something else by --zone
+		t.zone, _ = cmd.Flags().GetString("zone")
+	}
 	t.dial, _ = cmd.Context().Value(dialKey{}).(dialFunc)
 	return t.at(addrs...)
 }
@@ -207,6 +212,9 @@ func nextStep(err error) string {
 		if errors.Is(err, s.cause) {
 			return "; " + s.fix
 		}
+	}
+	if kv.NeedsSession(err.Error()) {
+		return "; locks and keys in a session need feature level 4: see 'diarchy upgrade status'"
 	}
 	switch client.CodeOf(err) {
 	case pb.CodeUnavailable:

@@ -57,6 +57,7 @@ func (f *Flags) Add(fs *pflag.FlagSet, engines []string) {
 	fs.IntVar(&w.Keys, "keys", 10_000, "number of keys")
 	fs.StringVar(&w.Distribution, "distribution", compare.Uniform, "how keys are chosen: "+strings.Join(compare.Distributions(), ", "))
 	fs.StringVar(&w.Mix, "mix", "", "use a YCSB workload, a to f, instead of --reads and --distribution")
+	addConditions(fs, w)
 	fs.DurationVar(&f.round, "duration", 5*time.Second, "length of one round")
 	fs.IntVar(&w.Repeats, "repeat", 3, "number of rounds of each load; use 3 or more for useful results")
 	fs.StringSliceVar(&f.Faults, "fault", nil, "also inject these faults under load: "+strings.Join(compare.FaultNames(), ", "))

@@ -34,8 +34,9 @@ func typical(f compare.Fault) (out compare.FaultRound, ok bool) {
 // a label for each compare.Mark, such as the end of the fault.
 type timeline struct {
 	compare.FaultRound
-	ink  ink
-	rows []int // row of each mark's label, counted upwards from the plot
+	outageMinS float64
+	ink        ink
+	rows       []int // row of each mark's label, counted upwards from the plot
 }
 
 // perSecond returns the throughput within element i of the Timeline, in operations a second.
@@ -72,10 +73,10 @@ func (t timeline) gap() (from, to float64) {
 	switch {
 	case t.FirstWriteS < 0:
 		return 0, t.Timeline[len(t.Timeline)-1].AtS
-	case t.FirstWriteS < 0.1:
+	case t.FirstWriteS < t.outageMinS:
 		return 0, 0
 	}
-	return 0, t.FirstWriteS
+	return t.PauseFromS, t.PauseFromS + t.FirstWriteS
 }
 
 func (t timeline) Plot(c draw.Canvas, p *plot.Plot) {
@@ -150,7 +151,7 @@ func (p *page) timelines(width vg.Length, fault, says string) template.HTML {
 			if f.Engine != e.Name || f.Name != fault || !ok {
 				continue
 			}
-			t := timeline{FaultRound: r, ink: engineInk(i)}
+			t := timeline{FaultRound: r, outageMinS: p.Work.OutageMinS(), ink: engineInk(i)}
 			lines = append(lines, t)
 			from, to = min(from, r.Timeline[0].AtS), max(to, 2*r.Timeline[len(r.Timeline)-1].AtS-r.Timeline[len(r.Timeline)-2].AtS)
 			top = max(top, min(t.highest(), roomAbove*t.before()))

@@ -106,10 +106,13 @@ func (p *page) build() {
 		nodes += " in one process"
 	}
 	p.About = fmt.Sprintf("%s, %s; %s", p.Started.Format("2 January 2006"), nodes, p.work())
+	if all := p.Work.Conditions(); len(all) > 0 {
+		p.About += "; " + strings.Join(all, ", ")
+	}
 	p.Style = template.CSS(style) //nolint:gosec // a file of ours
 	p.Promises = p.finding(compare.Promises, "")
 	p.Problems = p.problems()
-	for _, make := range []func() []section{p.loads, p.rates, p.latencies, p.faults, p.costs, p.recoveries} {
+	for _, make := range []func() []section{p.loads, p.rates, p.againstLeast, p.latencies, p.faults, p.costs, p.recoveries} {
 		p.Sections = append(p.Sections, make()...)
 	}
 	p.Facts = p.facts()
@@ -235,6 +238,9 @@ func (p *page) rates() []section {
 	s := section{ID: "rates", Title: "Latency at a steady rate", Says: says, Pictures: []template.HTML{picture},
 		Note:  "Operations start on schedule, however slow the answers are, and latency counts from the scheduled start. Hollow points: less than 99 % of the rate was reached.",
 		Table: p.loadTable(true)}
+	if p.Work.Arrivals == compare.Random {
+		s.Title = "Latency with arrivals at random"
+	}
 	s.Scores = p.scores(false, func(engine string) float64 {
 		kept := 0.0
 		for _, l := range p.Loads {
@@ -300,7 +306,7 @@ func (p *page) faults() []section {
 		s.Scores = p.scores(true, func(engine string) float64 {
 			for _, o := range p.Faults {
 				if seconds, never := o.Outage(); o.Engine == engine && o.Name == f.Name && never == 0 && len(seconds) > 0 {
-					return max(compare.Typical(seconds), 0.1) // all shorter outages count as equal
+					return max(compare.Typical(seconds), p.Work.OutageMinS()) // all shorter outages count as equal
 				}
 			}
 			return 0
@@ -353,10 +359,11 @@ func (p *page) facts() []fact {
 	out := []fact{
 		{"Cluster", fmt.Sprintf("%d nodes, %s; machine %s", w.Nodes, processes, w.Machine)},
 		{"Work", p.work()},
+		{"Network", p.network()},
 		{"Rounds", p.rounds()},
 		{"Processor", fmt.Sprintf("%s, %d cores, %s busy before", h.CPU, h.Cores, figure.Percent(h.Busy))},
 		{"Memory", figure.Bytes(float64(h.MemoryBytes))},
-		{"Disk", fmt.Sprintf("%s; fsync %s, slowest hundredth %s", h.Filesystem, figure.Micros(h.FsyncP50us), figure.Micros(h.FsyncP99us))},
+		{"Disk", fmt.Sprintf("%s; fsync %s, slowest hundredth %s", h.Filesystem, figure.Micros(h.FsyncP50us), figure.Micros(h.FsyncP99us)) + p.addedSync()},
 		{"System", fmt.Sprintf("%s, kernel %s, %s", h.OS, h.Kernel, h.Go)},
 		{"Version", strings.TrimSpace(h.Version + " " + strings.TrimPrefix(h.Commit, "unknown"))},
 		{"When", p.Started.Format("2 January 2006, 15:04 MST") + ", for " + figure.Seconds(p.TookS)},
@@ -374,6 +381,27 @@ func (p *page) facts() []fact {
 		}
 	}
 	return out
+}
+
+// network describes the connections between the nodes.
+func (p *page) network() string {
+	w := compare.Work{RTTus: p.Work.RTTus, LossPercent: p.Work.LossPercent}
+	text := "loopback"
+	if w.Modelled() {
+		text = "a model on loopback, with " + figure.List(w.Conditions())
+	}
+	if p.Work.TLS {
+		return text + "; TLS between nodes and for clients"
+	}
+	return text + "; no TLS"
+}
+
+// addedSync continues the description of the disk, if its syncs were made slower.
+func (p *page) addedSync() string {
+	if p.Work.SyncUS == 0 {
+		return ""
+	}
+	return "; " + figure.List(compare.Work{SyncUS: p.Work.SyncUS}.Conditions())
 }
 
 // rounds describes the number of rounds, which an interruption may have reduced.

@@ -30,6 +30,7 @@ func kinds() map[string]*compare.Result {
 		"once":  planted.Result(planted.Two, once),
 		"noisy": planted.Result(planted.Two, noisy),
 		"wrong": wrong(),
+		"far":   far(),
 		"empty": {},
 		"poor":  planted.Result(planted.Two, once),
 	}
@@ -42,6 +43,38 @@ func kinds() map[string]*compare.Result {
 	poor.Faults[0].Rounds[0].Timeline = poor.Faults[0].Rounds[0].Timeline[:1]
 	poor.Faults[1].Rounds = nil
 	return out
+}
+
+// far returns a comparison of nodes that are far apart.
+func far() *compare.Result {
+	r := planted.Result(planted.Two, planted.Options{Rates: []float64{300}, Rounds: 2})
+	r.Work.RTTus, r.Work.LossPercent, r.Work.SyncUS, r.Work.TLS, r.Work.Arrivals = 20_000, 0.5, 1500, true, compare.Random
+	for i := range r.Loads {
+		l := &r.Loads[i]
+		l.LeastWriteUS = 21_500
+		for j := range l.Rounds {
+			l.Rounds[j].Writes = &compare.Latency{P50us: 43_000, P99us: 64_500}
+		}
+	}
+	return r
+}
+
+func TestPageShowsTheConditions(t *testing.T) {
+	page, err := Page(far(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"a model on loopback, with a round trip of 20 ms between nodes and 0.5 % of packets lost; TLS between nodes",
+		"1.5 ms added to each sync", "Latency with arrivals at random", "Latency against the least possible", "43 ms, 2.00 times",
+	} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("%q is missing", want)
+		}
+	}
+	if page, err := Page(kinds()["two"], nil); err != nil || strings.Contains(string(page), "least possible") {
+		t.Errorf("a comparison on loopback has a least possible latency: %v", err)
+	}
 }
 
 // wrong returns a comparison in which the fastest engine lost writes.

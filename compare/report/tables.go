@@ -129,7 +129,7 @@ func (p *page) ofBest(l compare.Load) string {
 
 // ofRate returns the share of the offered rate that was reached.
 func ofRate(l compare.Load) string {
-	return figure.Percent(compare.Typical(l.Believed(func(r compare.Round) float64 { return r.PerSecond })) / l.Rate)
+	return figure.Percent(compare.Typical(l.Believed(l.Reached)))
 }
 
 // spread returns the number of rounds and the greatest deviation from their mean.

@@ -47,7 +47,7 @@ func NewCounter() *Counter {
 // Open describes the machine. Keep the name: the machine only gets snapshots that were
 // written under its name.
 func (c *Counter) Open(context.Context) (fsm.Opened, error) {
-	return fsm.Opened{Name: "counter", Version: "1", Commands: fsm.Draw(randomAdd)}, nil
+	return fsm.Opened{Name: "counter", Version: "1", Capabilities: fsm.Capabilities{QueriesIgnoreTime: true}, Commands: fsm.Draw(randomAdd)}, nil
 }
 
 // These errors are answers to the client. They must be the same on every replica.

@@ -24,7 +24,7 @@ const (
 	OpDestroy     Op = "destroy"     // ID
 	OpCleaned     Op = "cleaned"     // ID, Target: the node has removed its data of the destroyed group
 	OpUpgrade     Op = "upgrade"     // ID, Machine, At: the log position from which the group runs the machine
-	OpIncarnation Op = "incarnation" // ID, Incarnation, Nodes: the members left after a recovery
+	OpIncarnation Op = "incarnation" // ID, Incarnation, Nodes: the members left after a recovery; Spec and Eras: those of the survivors
 	OpPrefer      Op = "prefer"      // ID, Target or Zone: where the group's leader should be; with neither, anywhere
 	OpDrain       Op = "drain"       // Target, Cancel: the node gets no new replicas; with Cancel, it can get them again
 	OpForget      Op = "forget"      // Target: the node has left for good
@@ -36,6 +36,7 @@ const (
 	OpStage       Op = "stage"       // ID, Move, Stage
 	OpVote        Op = "vote"        // ID, Target, Cancel: an operator has promoted the replica; with Cancel, demoted it
 	OpQuota       Op = "quota"       // ID, Quota; QuotaAt, if the group has this quota already
+	OpSwitch      Op = "switch"      // ID, Incarnation, Eras, Stage: see switch.go
 )
 
 // Command is one command, as JSON.
@@ -61,6 +62,7 @@ type Command struct {
 	Stage       Stage              `json:"stage,omitempty"`
 	Quota       int64              `json:"quota,omitempty"`
 	QuotaAt     uint64             `json:"quota_at,omitempty"`
+	Eras        *service.Eras      `json:"eras,omitempty"`
 }
 
 // Encode returns the command's bytes for the log.
@@ -114,6 +116,10 @@ func (s *State) apply(data []byte) (any, error) {
 	case OpQuota:
 		if s.FeatureLevel() >= level.Quotas {
 			return nil, s.setQuota(c)
+		}
+	case OpSwitch:
+		if s.FeatureLevel() >= level.Eras {
+			return nil, s.applySwitch(c)
 		}
 	case OpLimit:
 		if s.FeatureLevel() >= level.GrantSettings {
@@ -258,6 +264,9 @@ func (s *State) placeOne(c Command) error {
 	} else if n.Draining {
 		return engine.ErrConflict.Because("node %q is being drained", n.Name)
 	}
+	if err := g.checkNoSwitch(); err != nil && !slices.Contains(g.Placed, c.Target) {
+		return err
+	}
 	g.Placed = service.SortedIDs(append(g.Placed, c.Target))
 	return nil
 }
@@ -348,6 +357,9 @@ func (s *State) bumpIncarnation(c Command) error {
 	g.Incarnation, g.Placed = c.Incarnation, service.SortedIDs(c.Nodes)
 	if s.FeatureLevel() >= level.Moves {
 		g.Move, g.Learners, g.Lost = nil, nil, max(0, owed-len(g.Placed))
+	}
+	if c.Eras != nil && c.Spec != nil && s.FeatureLevel() >= level.Eras { // the survivors' eras count, even if they are older
+		g.takeEras(c)
 	}
 	// Nodes placed after a recovery join the recovered group. They must not form a new group.
 	g.Founders = nil

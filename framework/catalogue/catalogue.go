@@ -51,7 +51,7 @@ func New(publish func(*State)) *Machine {
 
 // Open implements fsm.Machine.
 func (c *Machine) Open(context.Context) (fsm.Opened, error) {
-	return fsm.Opened{Name: OpenedName, Version: "1"}, nil
+	return fsm.Opened{Name: OpenedName, Version: "1", Capabilities: fsm.Capabilities{QueriesIgnoreTime: true}}, nil
 }
 
 // Apply implements fsm.Machine.

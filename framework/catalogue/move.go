@@ -69,6 +69,8 @@ func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
 		return nil
 	case g.Move != nil || !slices.Equal(g.Placed, placed):
 		return engine.ErrChangeInProgress.Because("another change of group %q came first", g.Name)
+	case g.Switch != nil:
+		return g.checkNoSwitch()
 	case m.From == "" && m.To == "":
 		return engine.ErrInvalid.Because("a move needs a node")
 	}

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/finetimer"
 )
 
 // DiskFaults injects disk faults below the engines of a node. An engine calls Store
@@ -73,7 +75,7 @@ func (f *DiskFaults) Sync() error {
 		if left <= 0 {
 			break
 		}
-		t := time.NewTimer(left)
+		t := finetimer.New(left)
 		select {
 		case <-t.C:
 		case <-s.changed:

@@ -140,6 +140,15 @@ type AsyncReader interface {
 	ReadIndexAsync(done func(Position, error))
 }
 
+// FollowerReader is an optional interface of an Engine. With it, a follower serves linearizable reads
+// from its own machine, and the host need not forward them to the leader.
+type FollowerReader interface {
+	// ReadIndexAtFollower is like AsyncReader.ReadIndexAsync, but works on any replica that follows a
+	// leader, and on the leader too. The position may be one that this replica has not announced yet.
+	// If the replica cannot get a position now, the error is ErrNotLeader, and the host asks the leader.
+	ReadIndexAtFollower(done func(Position, error))
+}
+
 // Host receives the reports of an engine. The framework's applier implements it, and so
 // do the hosts of package enginetest. No method blocks, and none calls the engine.
 type Host interface {
@@ -338,6 +347,13 @@ type Config struct {
 	// knows, the engine must not store or send anything that older releases cannot read.
 	// 0 means the newest.
 	Level int
+	// CreatedLevel is the cluster's feature level when the group was created. It is the same on all
+	// replicas and never changes, so a default on which they must agree may depend on it. 0 means 1.
+	CreatedLevel int
+	// ClusterLevel returns the cluster's present feature level, which may rise while the engine runs.
+	// The engines on all other nodes understand the messages of that level. It does not block. If it is
+	// nil, Level counts.
+	ClusterLevel func() int
 	// Options are the engine's own settings from the group's configuration. New returns
 	// an error for an unknown key or a bad value.
 	Options map[string]string

@@ -3,6 +3,7 @@ package enginekit
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
@@ -17,6 +18,26 @@ type Reads struct {
 	mu      sync.Mutex
 	refusal *engine.Error
 	next    *ReadRound
+	began   time.Time   // when TakeIfDue last returned a round
+	timer   *time.Timer // calls wake when the next round is due
+	timerAt time.Time   // when the timer fires; zero if it is not set
+}
+
+// ReadRoundsMax is the largest number of rounds that TakeIfDue lets overlap.
+const ReadRoundsMax = 128
+
+// ReadRoundGap returns the least time from the beginning of one quorum round to that of the next,
+// if so many rounds are under way.
+//
+// A read that waited for the round before its own would take one and a half round trips. So rounds
+// overlap. But each costs processor time on two nodes, so under load they keep a distance, and the
+// reads in between share a round. The distance grows with the number of rounds under way, and thus
+// with the square root of the round trip: 0.5 ms at a round trip of 2 ms, about 3 ms at 80 ms.
+func ReadRoundGap(underWay int) time.Duration {
+	if underWay == 0 {
+		return 0
+	}
+	return time.Duration(max(underWay, 4)) * 125 * time.Microsecond
 }
 
 // ReadRound is the answer that several callers of ReadIndex share.
@@ -93,6 +114,7 @@ func (q *Reads) Refuse(why *engine.Error) {
 	q.refusal = why
 	waiting := q.next
 	q.next = nil
+	q.stopTimer()
 	q.mu.Unlock()
 	if waiting != nil {
 		waiting.Finish(0, why)
@@ -107,6 +129,43 @@ func (q *Reads) Take() *ReadRound {
 	round := q.next
 	q.next = nil
 	return round
+}
+
+// TakeIfDue is Take for an engine whose rounds can overlap. The argument is the number of its rounds
+// that wait for a quorum. The result is also nil if the next round is not due yet (ReadRoundGap). The
+// engine is woken when it is due. It must also call TakeIfDue whenever one of its rounds has ended.
+func (q *Reads) TakeIfDue(underWay int) *ReadRound {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.next == nil || underWay >= ReadRoundsMax {
+		return nil
+	}
+	now := time.Now()
+	if due := q.began.Add(ReadRoundGap(underWay)); now.Before(due) {
+		q.setTimer(now, due)
+		return nil
+	}
+	q.stopTimer()
+	round := q.next
+	q.next, q.began = nil, now
+	return round
+}
+
+func (q *Reads) setTimer(now, at time.Time) {
+	switch {
+	case q.timer == nil:
+		q.timer = time.AfterFunc(at.Sub(now), q.wake)
+	case !at.Equal(q.timerAt):
+		q.timer.Reset(at.Sub(now))
+	}
+	q.timerAt = at
+}
+
+func (q *Reads) stopTimer() {
+	if !q.timerAt.IsZero() {
+		q.timer.Stop()
+		q.timerAt = time.Time{}
+	}
 }
 
 // Finish answers all callers of the round. The engine must call it exactly once.

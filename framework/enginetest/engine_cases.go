@@ -16,6 +16,9 @@ var engineCases = []engineCase{
 	{"EngineReadIndex", 3, engineReadIndex, nil},
 	{"EngineReadIndexRefused", 3, engineReadIndexRefused, nil},
 	{"EngineReadsSeeWrites", 3, engineReadsSeeWrites, nil},
+	{"EngineFollowerReads", 3, engineFollowerReads, nil},
+	{"EngineFollowerReadsCutOff", 3, engineFollowerReadsCutOff, nil},
+	{"EngineFollowerReadsDeposed", 5, engineFollowerReadsDeposed, nil},
 	{"EngineChanged", 3, engineChanged, nil},
 	{"EngineStatus", 3, engineStatus, nil},
 

@@ -73,8 +73,9 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 }
 
 func summary(s *catalogue.State, gs *service.GroupStatus) service.GroupSummary {
+	runs := gs.SettingsAt(gs.Term)
 	out := service.GroupSummary{
-		ID: gs.ID, Name: gs.Name, Engine: gs.Engine, Machine: gs.Machine, Durability: gs.Durability, Leader: s.NameOf(gs.Leader), Health: gs.Health,
+		ID: gs.ID, Name: gs.Name, Engine: runs.Engine, Machine: gs.Machine, Durability: runs.Durability, Leader: s.NameOf(gs.Leader), Health: gs.Health,
 		Usage: UsageOf(gs),
 	}
 	for i := range gs.Replicas {

@@ -25,6 +25,20 @@ func (rs Reports) Best() (best Report) {
 	return best
 }
 
+// Settled returns the group's present members. It returns false unless a leader has reported members
+// that are committed, and no replica knows of later ones: just after a change, followers and the former
+// leader can still have the members from before it.
+func (rs Reports) Settled() (engine.Membership, bool) {
+	leader := rs.Best()
+	settled := leader.Leads() && leader.Membership.Committed
+	for _, r := range rs {
+		if r.Incarnation == leader.Incarnation && r.Membership.Committed && r.Membership.ID > leader.Membership.ID {
+			settled = false
+		}
+	}
+	return leader.Membership, settled
+}
+
 // isBetter reports whether a is better than the other report. The leader's own report
 // is best, then any report that names a leader. Among equals, the newer term is better, then
 // the newer membership.

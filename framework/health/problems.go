@@ -39,6 +39,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 		e.add(service.Critical, "no-room", "", "the group takes only commands that free room, because %s", leader.NoRoom)
 	}
 	e.checkVoters(away)
+	e.checkSwitch(leader.SwitchFor)
 	e.checkDigests(leader)
 	e.checkQuota()
 	return e.found
@@ -91,6 +92,9 @@ func (e *examination) checkMember(r *service.ReplicaStatus) bool {
 		warn("unreachable", "node %s cannot be reached, and has a replica according to the catalogue")
 	case successor == "" && !slices.Contains(e.Placed, r.Node):
 		advise(warn("not-placed", "replica %s cannot be reached, and the catalogue gives that node no replica"), ": if that lasts, run '%s'", remove)
+	case e.System && e.state.Node(r.Node) == nil:
+		advise(warn("unreachable", "replica %s cannot be reached, and its node has not been seen since the cluster formed"),
+			": start it, or if it is gone for good, run '%s'", remove)
 	case successor == "":
 		warn("unreachable", "replica %s cannot be reached")
 	case e.state.NodeNamed(successor) == nil:
@@ -212,7 +216,7 @@ func (e *examination) checkQuorum() {
 	}
 	if e.Leader == "" {
 		e.add(service.Critical, "no-leader", "", "the group has no leader: it takes no commands now")
-		if e.Durability == "memory" && slices.ContainsFunc(e.Replicas, func(r service.ReplicaStatus) bool { return e.state.Successor(r.Node) != "" }) {
+		if e.SettingsAt(e.Term).Durability == "memory" && slices.ContainsFunc(e.Replicas, func(r service.ReplicaStatus) bool { return e.state.Successor(r.Node) != "" }) {
 			e.add(service.Critical, "memory-lost", "", "the group's log is in memory, and a replica that is gone cannot help to elect a leader: if none is elected, "+
 				"save the state of a replica that still runs (group snapshot save --stale) and restore it into a new group").Command = e.command("snapshot save", "FILE --stale")
 		}

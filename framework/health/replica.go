@@ -22,6 +22,8 @@ type Report struct {
 	Status      service.ReplicaStatus `json:"status"`
 	Incarnation uint32                `json:"incarnation"`
 	Membership  engine.Membership     `json:"membership"`
+	// SwitchFor is how long the replica has known of the switch of engines that is under way.
+	SwitchFor time.Duration `json:"switch_for,omitempty"`
 	// The other fields are set by a leader. Earlier releases send no Followers.
 	Peers     []engine.PeerProgress      `json:"peers,omitempty"`
 	Followers map[engine.NodeID]Follower `json:"followers,omitempty"`
@@ -66,7 +68,7 @@ func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, cat
 		c = service.CutOff
 	case s.Impaired:
 		c = service.Impaired
-	case behind:
+	case behind, follows && s.Era.Number < leader.Status.Era.Number: // it stores the new era's entries, but cannot execute them
 		c = service.Behind
 	case s.Machine.State == "slow":
 		c = service.MachineSlow

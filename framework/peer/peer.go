@@ -28,7 +28,7 @@ import (
 const (
 	peerMessageBytesMax = 2*service.CommandBytesMax + 1<<20
 	ChunkBytes          = 256 << 10
-	peerDialTimeout     = 3 * time.Second
+	peerDialTimeout     = 10 * time.Second // with the handshakes, which take four round trips; a node that does not answer at all fails sooner
 )
 
 // Server accepts the other nodes' connections.

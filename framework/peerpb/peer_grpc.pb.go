@@ -31,6 +31,10 @@ const (
 	Peer_Session_FullMethodName      = "/diarchy.peer.v1.Peer/Session"
 	Peer_Tail_FullMethodName         = "/diarchy.peer.v1.Peer/Tail"
 	Peer_WaitIndex_FullMethodName    = "/diarchy.peer.v1.Peer/WaitIndex"
+	Peer_Events_FullMethodName       = "/diarchy.peer.v1.Peer/Events"
+	Peer_AwaitCalls_FullMethodName   = "/diarchy.peer.v1.Peer/AwaitCalls"
+	Peer_GiveUp_FullMethodName       = "/diarchy.peer.v1.Peer/GiveUp"
+	Peer_KeepAlive_FullMethodName    = "/diarchy.peer.v1.Peer/KeepAlive"
 	Peer_Status_FullMethodName       = "/diarchy.peer.v1.Peer/Status"
 	Peer_Catalogue_FullMethodName    = "/diarchy.peer.v1.Peer/Catalogue"
 	Peer_Member_FullMethodName       = "/diarchy.peer.v1.Peer/Member"
@@ -66,6 +70,12 @@ type PeerClient interface {
 	Tail(ctx context.Context, in *TailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TailBatch], error)
 	// WaitIndex waits on this node's replica.
 	WaitIndex(ctx context.Context, in *WaitRequest, opts ...grpc.CallOption) (*WaitReply, error)
+	// Events and AwaitCalls wait on this node's replica. GiveUp and KeepAlive are for
+	// the leader. Older releases do not have these methods.
+	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (*EventsReply, error)
+	AwaitCalls(ctx context.Context, in *CallsRequest, opts ...grpc.CallOption) (*CallsReply, error)
+	GiveUp(ctx context.Context, in *CallsRequest, opts ...grpc.CallOption) (*CallsReply, error)
+	KeepAlive(ctx context.Context, in *SessionRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Status is what this node's replicas say of themselves.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
 	// Catalogue returns this node's view once it is newer than the one the
@@ -179,6 +189,46 @@ func (c *peerClient) WaitIndex(ctx context.Context, in *WaitRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(WaitReply)
 	err := c.cc.Invoke(ctx, Peer_WaitIndex_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (*EventsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EventsReply)
+	err := c.cc.Invoke(ctx, Peer_Events_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) AwaitCalls(ctx context.Context, in *CallsRequest, opts ...grpc.CallOption) (*CallsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CallsReply)
+	err := c.cc.Invoke(ctx, Peer_AwaitCalls_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) GiveUp(ctx context.Context, in *CallsRequest, opts ...grpc.CallOption) (*CallsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CallsReply)
+	err := c.cc.Invoke(ctx, Peer_GiveUp_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) KeepAlive(ctx context.Context, in *SessionRequest, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Peer_KeepAlive_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -365,6 +415,12 @@ type PeerServer interface {
 	Tail(*TailRequest, grpc.ServerStreamingServer[TailBatch]) error
 	// WaitIndex waits on this node's replica.
 	WaitIndex(context.Context, *WaitRequest) (*WaitReply, error)
+	// Events and AwaitCalls wait on this node's replica. GiveUp and KeepAlive are for
+	// the leader. Older releases do not have these methods.
+	Events(context.Context, *EventsRequest) (*EventsReply, error)
+	AwaitCalls(context.Context, *CallsRequest) (*CallsReply, error)
+	GiveUp(context.Context, *CallsRequest) (*CallsReply, error)
+	KeepAlive(context.Context, *SessionRequest) (*Empty, error)
 	// Status is what this node's replicas say of themselves.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
 	// Catalogue returns this node's view once it is newer than the one the
@@ -426,6 +482,18 @@ func (UnimplementedPeerServer) Tail(*TailRequest, grpc.ServerStreamingServer[Tai
 }
 func (UnimplementedPeerServer) WaitIndex(context.Context, *WaitRequest) (*WaitReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method WaitIndex not implemented")
+}
+func (UnimplementedPeerServer) Events(context.Context, *EventsRequest) (*EventsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Events not implemented")
+}
+func (UnimplementedPeerServer) AwaitCalls(context.Context, *CallsRequest) (*CallsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitCalls not implemented")
+}
+func (UnimplementedPeerServer) GiveUp(context.Context, *CallsRequest) (*CallsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GiveUp not implemented")
+}
+func (UnimplementedPeerServer) KeepAlive(context.Context, *SessionRequest) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method KeepAlive not implemented")
 }
 func (UnimplementedPeerServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
@@ -565,6 +633,78 @@ func _Peer_WaitIndex_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PeerServer).WaitIndex(ctx, req.(*WaitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_Events_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Events(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Events_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Events(ctx, req.(*EventsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_AwaitCalls_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CallsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).AwaitCalls(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_AwaitCalls_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).AwaitCalls(ctx, req.(*CallsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_GiveUp_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CallsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).GiveUp(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_GiveUp_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).GiveUp(ctx, req.(*CallsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_KeepAlive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SessionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).KeepAlive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_KeepAlive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).KeepAlive(ctx, req.(*SessionRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -814,6 +954,22 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WaitIndex",
 			Handler:    _Peer_WaitIndex_Handler,
+		},
+		{
+			MethodName: "Events",
+			Handler:    _Peer_Events_Handler,
+		},
+		{
+			MethodName: "AwaitCalls",
+			Handler:    _Peer_AwaitCalls_Handler,
+		},
+		{
+			MethodName: "GiveUp",
+			Handler:    _Peer_GiveUp_Handler,
+		},
+		{
+			MethodName: "KeepAlive",
+			Handler:    _Peer_KeepAlive_Handler,
 		},
 		{
 			MethodName: "Status",

@@ -54,6 +54,9 @@ func (g Group) CheckSteady() error {
 
 // checkFree returns an error unless a move can begin.
 func (g Group) checkFree() error {
+	if g.Switch != nil {
+		return engine.ErrChangeInProgress.Because("group %q has to finish its switch to %s first: %s", g.Name, g.Switch.Settings, g.Status.SwitchProgress())
+	}
 	if err := g.CheckSteady(); err != nil || g.Move == nil {
 		return err
 	}
@@ -184,8 +187,12 @@ func (g Group) Repair(lost, candidates []engine.NodeID) *catalogue.Move {
 }
 
 // LessBusyLeader returns a fit voter on a node that leads at least two groups fewer than the leader's,
-// or "". If a difference of one were enough, leaderships would move to and fro.
+// or "". If a difference of one were enough, leaderships would move to and fro. A switch of engines is
+// quickest if its leader stays.
 func (g Group) LessBusyLeader(leaderLeads int, leads func(engine.NodeID) int) engine.NodeID {
+	if g.Switch != nil {
+		return ""
+	}
 	for i := range g.Status.Replicas {
 		r := &g.Status.Replicas[i]
 		if r.Node != g.Status.Leader && g.isVoter(r.Node) && r.Condition == service.Fit && g.State.MayLead(g.Group, r.Node) && leads(r.Node)+2 <= leaderLeads {

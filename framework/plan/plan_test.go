@@ -226,3 +226,14 @@ func TestLessBusyLeader(t *testing.T) {
 		}
 	}
 }
+
+func TestNothingMovesDuringASwitch(t *testing.T) {
+	g := draw("Lvv")
+	g.Switch = &service.Switch{}
+	if _, err := g.Evacuate("c", ids("de"), false); !CanWait(err) {
+		t.Errorf("a drain: %v", err)
+	}
+	if m, to := g.Repair(ids("c"), ids("de")), g.LessBusyLeader(9, func(engine.NodeID) int { return 0 }); m != nil || to != "" {
+		t.Errorf("repair: %+v; balance: %q", m, to)
+	}
+}

@@ -46,6 +46,8 @@ type applier struct {
 	ignoreMachineData bool            // restore a durable machine from the snapshot, whatever it has stored
 	batch             batch
 	sinceSnapshot     struct{ entries, bytes int64 }
+	toldOf            map[string]bool // the capabilities that the log has named as missing
+	skipTick          bool            // the group has decided to skip the tick of the control entry in hand
 	noSnapshots       bool            // the machine does not support snapshots
 	quarantinedAt     engine.Position // position of the entry that quarantined this replica (see quarantine.go); 0 if it was not quarantined when last closed
 	snapshotAtOpen    engine.Position // position of the engine's snapshot when this replica opened
@@ -69,6 +71,8 @@ type shared struct {
 	ring      *ring
 	pending   *pending
 	tail      *tail
+	events    eventRing
+	calls     *callTable
 	home      home
 	staged    *staging
 	ctx       context.Context
@@ -79,7 +83,10 @@ type shared struct {
 	progress      appliedProgress
 	state         machineState
 	usage         usage
-	due           atomic.Int64  // the earliest deadline that the machine waits for; 0 for none
+	due           deadline
+	leases        leases
+	emits         atomic.Bool   // the machine has Capabilities.Events
+	timeless      atomic.Bool   // the machine has Capabilities.QueriesIgnoreTime
 	snapshotBytes atomic.Int64  // bytes written so far of the current snapshot; -1 for none
 	snapshotSlot  chan struct{} // holds one token while a snapshot is written
 	changed       func()
@@ -88,6 +95,7 @@ type shared struct {
 	machineDirs   dirStore
 	compared      atomic.Pointer[service.DigestReport]
 	quarantined   atomic.Bool
+	lacksState    atomic.Bool // the last start of a machine has failed with errNoState
 	renumbering   atomic.Bool // the group was recovered, and its numbers may not have jumped yet (see numbers.go)
 	queried       atomic.Bool // a client has read from this replica since the last call of gather
 	metrics       *groupMetrics
@@ -106,6 +114,8 @@ type replicatedState struct {
 	sessions *sessionTable
 	digests  digests
 	quota    quota
+	// newestEvent is the position of the last event, or a later one. Its history is not kept up.
+	newestEvent service.EventPosition
 	// incarnation is the newest incarnation for which no jump of the numbers is due. It is 0 below
 	// level.NumbersJump.
 	incarnation uint32
@@ -130,10 +140,12 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func(
 	s := &shared{
 		cfg: c, limits: c.Limits, log: c.Logger, origin: origin, openedAt: c.Now(),
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), tail: newTail(c.Queues.TailBytes),
+		events: eventRing{max: c.Queues.TailBytes}, calls: newCallTable(),
 		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}), snapshotSlot: make(chan struct{}, 1),
 		changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{home: h},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.due.earlier = make(chan struct{}, 1)
 	s.progress.awaited = s.ring.endGathering
 	s.snapshotBytes.Store(-1)
 	s.state.set(phaseStarting, nil)
@@ -348,6 +360,14 @@ const batchHalvings = 12 // enough to get down to one entry
 // repair the cause, and meanwhile the replica still stores and votes.
 func (a *applier) machineLost(err error) {
 	if a.ctx.Err() != nil {
+		return
+	}
+	if errors.Is(err, errNoState) { // the machine is not to blame, and TakeState ends the pause
+		a.lacksState.Store(true)
+		a.closeMachine()
+		a.reloadAt = time.Now().Add(leadEvery)
+		a.state.set(phaseStarting, nil)
+		a.ring.fallBehind()
 		return
 	}
 	if !a.runningSince.IsZero() && time.Since(a.runningSince) >= steadyAfter {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -109,6 +110,7 @@ func (a *applier) admit(h *header, data []byte) {
 	b, number := &a.batch, a.st.number+1
 	local := h.origin == a.origin && h.ref != 0
 	hasSession := h.session.ID != (service.SessionID{})
+	var caller fsm.Caller
 	if local || hasSession {
 		s := extend(&b.steps)
 		s.number, s.seq, s.result = number, h.session.Seq, len(b.entries)
@@ -122,10 +124,17 @@ func (a *applier) admit(h *header, data []byte) {
 			b.unexecuted += len(data) + service.EntryOverhead
 			return
 		}
+		if hasSession && a.st.level >= level.Callers {
+			s.session.caller = cmp.Or(s.session.caller, number)
+			caller = fsm.Caller{ID: s.session.caller, Name: s.session.name}
+		}
 	}
 	a.st.number = number
 	e := extend(&b.entries)
 	e.Index, e.Time, e.Data, e.Quota = number, a.st.time, data, a.st.quota.bytes
+	if a.opened.Capabilities.Callers {
+		e.Caller = caller
+	}
 	if a.opened.Capabilities.Durable {
 		b.weight += a.weigh(data)
 	}
@@ -154,9 +163,10 @@ func (a *applier) flush(to engine.Position) error {
 			return err
 		}
 	}
-	a.limitResults(n)
+	a.reviewResults(n)
 	if n > 0 && !isNew {
 		a.st.digests.Blind = true
+		a.missOutputs(to)
 	}
 	a.tail.add(b.entries)
 	a.tail.charge(b.unexecuted)
@@ -193,9 +203,7 @@ func (a *applier) callApply(to engine.Position) error {
 		a.noteDeath(to, err)
 		return lostIn(fmt.Sprintf("apply of commands %d to %d", b.entries[0].Index, b.entries[last].Index), err)
 	}
-	if a.opened.Capabilities.Ticks {
-		a.due.Store(b.results[last].Due)
-	}
+	a.noteDue(b.results[last].Due)
 	return nil
 }
 
@@ -210,7 +218,7 @@ func (a *applier) limitResult(r *fsm.Result) {
 	if r.Err == "" && a.cfg.CreatedLevel >= level.SaysExecuted {
 		executed = ": the command was executed, but its result is lost"
 	}
-	*r = fsm.Result{Due: r.Due, Err: fmt.Sprintf("result too large (%d > %d)%s", n, a.limits.ResultBytes, executed)}
+	*r = fsm.Result{Due: r.Due, Out: r.Out, Err: fmt.Sprintf("result too large (%d > %d)%s", n, a.limits.ResultBytes, executed)}
 }
 
 // finish records the results in their sessions and answers the local callers. It is called only

@@ -18,7 +18,7 @@ func TestNoBackupOfAReplicaThatHasNothing(t *testing.T) {
 		r := newRig(t, nil)
 		save := func(leader engine.NodeID) error {
 			synctest.Wait()
-			r.g.leaders.observe(&engine.Status{Leader: leader}, time.Now())
+			r.g.leaders.observe(&engine.Status{Leader: leader}, 0, time.Now())
 			_, err := r.g.BackupHere(t.Context(), io.Discard)
 			return err
 		}

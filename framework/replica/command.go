@@ -44,7 +44,7 @@ var (
 type control uint8
 
 const (
-	controlOpenSession    control = 1  // body: 16 bytes id, 1 byte flags (bit 0 ordered), 8 bytes owner unless it is zero
+	controlOpenSession    control = 1  // body: 16 bytes id, 1 byte flags (bit 0 ordered), 8 bytes owner unless it is zero; with bit 1 always the owner, uvarint timeout in ns, and the name
 	controlCloseSession   control = 2  // body: 16 bytes id, 8 bytes owner unless it is zero
 	controlTick           control = 3  // no body
 	controlRestore        control = 4  // body: 32 bytes payload hash, 16 bytes new history
@@ -58,6 +58,7 @@ const (
 	controlRestoreEmpty   control = 14 // like controlRestore, but refused if the group has executed a command; proposed only at level.RestoreEmpty or higher
 	controlRecovered      control = 15 // body: uvarint incarnation; see numbers.go; proposed only at level.NumbersJump or higher
 	controlQuota          control = 16 // body: see quota.append; proposed only at level.Quotas or higher
+	controlGiveUp         control = 17 // body: 16 bytes session id, uvarint number of the call, 8 bytes owner unless it is zero; proposed only at level.Callers or higher
 )
 
 // header precedes the command in every entry.

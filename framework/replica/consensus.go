@@ -8,17 +8,22 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // consensus is the group's replicated log, as the rest of the package sees it. It alone holds the
 // engine, and everything passes through it in both directions: the package's calls, and the engine's
 // reports, because it is the engine's Host. No other file knows what an engine is configured with, or
-// which optional functions it has. A test in internal/testkit/arch keeps it so.
+// which optional functions it has. The engine is an eras.Log, behind which the real one can be switched.
+// A test in internal/testkit/arch keeps it so.
 //
 // Its methods are safe for concurrent use. Where one has no comment, see engine.Engine.
 type consensus struct {
-	engine  engine.Engine
+	log     *eras.Log
+	shared  *shared
 	ring    *ring    // gets the committed entries
 	pending *pending // gets the outcomes of proposals
 	turns   *turns   // gets the proposals first
@@ -26,22 +31,40 @@ type consensus struct {
 
 // startConsensus starts the engine of a replica. The engine may report before this function returns.
 func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
-	c, cfg := &consensus{ring: s.ring, pending: s.pending}, s.cfg
+	c, cfg := &consensus{shared: s, ring: s.ring, pending: s.pending}, s.cfg
 	c.turns = &turns{
 		ctx: s.ctx, node: cmp.Or(cfg.Neighbours, NewNeighbours()), pending: s.pending, settled: make(chan struct{}, 1),
-		engine: func(batch []engine.Proposal) { c.engine.Propose(batch) },
+		engine: func(batch []engine.Proposal) { c.log.Propose(batch) },
 	}
 	var err error
-	c.engine, err = cfg.Engine.New(ctx, engine.Config{
-		Cluster: cfg.Cluster, Group: cfg.Identity, Self: cfg.Self, Dir: EngineDir(cfg.Dir), FS: cfg.FS, Bootstrap: cfg.Bootstrap, Streams: cfg.Streams, Host: c,
-		Durability: cfg.Durability, Gone: cfg.Gone, Withhold: s.quarantined.Load, Level: cfg.NodeLevel, Options: cfg.EngineOptions,
-		ShortOfMemory: cfg.shortOf(service.Memory), ShortOfDisk: cfg.shortOf(service.Disk),
-		Heartbeat: cfg.Heartbeat, Election: cfg.Election, StallAfter: cfg.StallAfter, DiskFaults: cfg.DiskFaults,
-		EntryBytesMax: cfg.Limits.EntryBytesMax(), QueueBytesMax: cfg.Queues.ProposalBytes, QueueMax: cfg.Queues.Proposals,
-		Logger: cfg.Logger, Metrics: cfg.Metrics, LogSynced: func(took time.Duration) { s.metrics.syncs.Observe(took.Seconds()) },
-	})
+	first := c.era(EraConfig{Era: cfg.Era, Driver: cfg.Engine, Durability: cfg.Durability, Options: cfg.EngineOptions, Bootstrap: cfg.Bootstrap})
+	first.MayEnd = cfg.Switching
+	c.log, err = eras.Open(ctx, c, cfg.Metrics, first)
 	return c, err
 }
+
+func (c *consensus) era(e EraConfig) eras.Era {
+	s, cfg := c.shared, c.shared.cfg
+	return eras.Era{Era: e.Era, InMemory: e.Durability == "memory", Start: func(ctx context.Context, h engine.Host, metrics prometheus.Registerer) (engine.Engine, error) {
+		if err := storage.MkdirAll(s.home.fs, EraDir(s.home.dir, e.ID), 0o700); err != nil {
+			return nil, err
+		}
+		return e.Driver.New(ctx, engine.Config{
+			Cluster: cfg.Cluster, Group: EraIdentity(cfg.Identity, e.ID), Self: cfg.Self, Dir: EraDir(cfg.Dir, e.ID), FS: cfg.FS, Bootstrap: e.Bootstrap, Streams: cfg.Streams, Host: h,
+			Durability: e.Durability, Gone: cfg.Gone, Withhold: s.quarantined.Load, Level: max(cfg.NodeLevel, e.Level), CreatedLevel: cmp.Or(e.Level, cfg.CreatedLevel), Options: e.Options,
+			ShortOfMemory: cfg.shortOf(service.Memory), ShortOfDisk: cfg.shortOf(service.Disk),
+			Heartbeat: cfg.Heartbeat, Election: cfg.Election, StallAfter: cfg.StallAfter, DiskFaults: cfg.DiskFaults, ClusterLevel: cfg.ClusterLevel,
+			EntryBytesMax: cfg.Limits.EntryBytesMax(), QueueBytesMax: cfg.Queues.ProposalBytes, QueueMax: cfg.Queues.Proposals,
+			Logger: cfg.Logger, Metrics: metrics, LogSynced: func(took time.Duration) { s.metrics.syncs.Observe(took.Seconds()) },
+		})
+	}}
+}
+
+// volatile reports whether the present engine has the durability "memory".
+func (c *consensus) volatile() bool { return c.log.InMemory() }
+
+// errNoState is the error of openSnapshot if only Group.TakeState can help.
+var errNoState = eras.ErrNoState
 
 // Announce implements engine.Host.
 func (c *consensus) Announce(entries []engine.Entry, through engine.Position) {
@@ -73,18 +96,26 @@ func (c *consensus) propose(batch []engine.Proposal) { c.turns.propose(batch) }
 // readIndex asks a quorum for the position of a linearizable read, and returns at once. It calls the
 // given function once, at the latest when ctx ends. The function must not block.
 func (c *consensus) readIndex(ctx context.Context, done func(engine.Position, error)) {
-	e, ok := c.engine.(engine.AsyncReader)
-	if !ok {
-		go func() { done(c.engine.ReadIndex(ctx)) }()
-		return
-	}
+	c.askWithin(ctx, false, done)
+}
+
+// readsAtFollowers reports whether readIndexAtFollower may succeed.
+func (c *consensus) readsAtFollowers() bool { return c.log.ReadsAtFollowers() }
+
+// readIndexAtFollower is like readIndex, but asks the leader.
+func (c *consensus) readIndexAtFollower(ctx context.Context, done func(engine.Position, error)) {
+	c.askWithin(ctx, true, done)
+}
+
+// askWithin passes on the engine's answer, or an error when ctx ends.
+func (c *consensus) askWithin(ctx context.Context, atFollower bool, done func(engine.Position, error)) {
 	var over atomic.Bool // the quorum has answered, or the context has ended
 	unwatch := context.AfterFunc(ctx, func() {
 		if !over.Swap(true) {
 			done(0, engine.ErrNoQuorum.Because("no majority of the group confirmed this leader: %v", ctx.Err()))
 		}
 	})
-	e.ReadIndexAsync(func(at engine.Position, err error) {
+	c.log.Read(ctx, atFollower, func(at engine.Position, err error) {
 		if !over.Swap(true) {
 			unwatch()
 			done(at, err)
@@ -94,18 +125,18 @@ func (c *consensus) readIndex(ctx context.Context, done func(engine.Position, er
 
 // awaitReadIndex is like readIndex, but waits for the answer.
 func (c *consensus) awaitReadIndex(ctx context.Context) (engine.Position, error) {
-	return c.engine.ReadIndex(ctx)
+	return c.log.ReadIndex(ctx)
 }
 
 func (c *consensus) entries(from engine.Position, maxBytes int) ([]engine.Entry, engine.Position, error) {
-	return c.engine.Entries(from, maxBytes)
+	return c.log.Entries(from, maxBytes)
 }
 
 // scan passes the committed entries from a position on to a function, until the function returns
 // false or the log cannot be read further. It returns the position at which a later scan goes on.
 func (c *consensus) scan(from engine.Position, visit func(*engine.Entry) bool) (next engine.Position, err error) {
 	for {
-		entries, through, err := c.engine.Entries(from, catchUpBytes)
+		entries, through, err := c.log.Entries(from, catchUpBytes)
 		if err != nil {
 			return from, err
 		}
@@ -122,23 +153,26 @@ func (c *consensus) scan(from engine.Position, visit func(*engine.Entry) bool) (
 }
 
 func (c *consensus) storeSnapshot(ctx context.Context, at engine.Position, payload io.WriterTo) error {
-	return c.engine.Snapshot(ctx, at, payload)
+	return c.log.Snapshot(ctx, at, payload)
 }
 
 func (c *consensus) openSnapshot() (engine.Position, io.ReadCloser, error) {
-	return c.engine.OpenSnapshot()
+	return c.log.OpenSnapshot()
 }
 
 func (c *consensus) change(ctx context.Context, change engine.Change, basedOn uint64) error {
-	return c.engine.Change(ctx, change, basedOn)
+	if frozen := c.shared.cfg.MembersFrozen; frozen != nil && frozen() {
+		return eras.ErrFrozen
+	}
+	return c.log.Change(ctx, change, basedOn)
 }
 
 func (c *consensus) transfer(ctx context.Context, to engine.NodeID) error {
-	return c.engine.Transfer(ctx, to)
+	return c.log.Transfer(ctx, to)
 }
 
-func (c *consensus) status() engine.Status { return c.engine.Status() }
+func (c *consensus) status() engine.Status { return c.log.Status() }
 
-func (c *consensus) changed() <-chan struct{} { return c.engine.Changed() }
+func (c *consensus) changed() <-chan struct{} { return c.log.Changed() }
 
-func (c *consensus) close(ctx context.Context) error { return c.engine.Close(ctx) }
+func (c *consensus) close(ctx context.Context) error { return c.log.Close(ctx) }

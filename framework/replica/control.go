@@ -18,7 +18,18 @@ var errUnknownControl = errors.New("unknown or malformed control entry")
 // once, because the machine may fail at the next entry.
 func (a *applier) applyControl(h *header, data []byte, at engine.Position) error {
 	a.st.time = max(a.st.time, h.time)
-	refusal, err := a.executeControl(h, data, at)
+	var refusal error
+	execute := func(skip bool) (err error) {
+		a.skipTick = skip
+		refusal, err = a.executeControl(h, data, at)
+		return err
+	}
+	var err error
+	if a.needsCare(at) { // a machine has died on this entry's tick
+		err = a.executeAlone(at, execute)
+	} else {
+		err = execute(false)
+	}
 	if err != nil {
 		return err
 	}
@@ -45,20 +56,13 @@ func (a *applier) answerControl(h *header, refusal error) {
 func (a *applier) executeControl(h *header, data []byte, at engine.Position) (refusal, err error) {
 	d := decoder{b: data}
 	switch kind := control(d.byte()); kind {
-	case controlOpenSession, controlCloseSession:
-		var id service.SessionID
-		copy(id[:], d.take(len(id)))
-		ordered := kind == controlOpenSession && d.byte()&1 == 1
-		owner := a.controlOwner(&d)
-		switch {
-		case d.bad:
-			return nil, unknownEntry(at, errUnknownControl)
-		case kind == controlOpenSession:
-			return a.st.sessions.open(id, service.SessionOptions{Ordered: ordered, Owner: owner}), nil
-		}
-		return a.st.sessions.close(id, owner), nil
+	case controlOpenSession, controlCloseSession, controlGiveUp:
+		return a.sessionControl(kind, &d, at)
 	case controlTick:
-		return nil, a.tick(at)
+		if !a.opened.Capabilities.Ticks {
+			return nil, nil
+		}
+		return nil, a.callTick(at)
 	case controlRestore, controlRestoreEmpty:
 		var hash [32]byte
 		var history engine.UUID
@@ -95,8 +99,7 @@ func (a *applier) executeControl(h *header, data []byte, at engine.Position) (re
 		if d.bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		a.recovered(uint32(incarnation), h.time, at)
-		return nil, nil
+		return nil, a.recovered(uint32(incarnation), h.time, at)
 	case controlDecision:
 		s := readDecision(&d)
 		if d.bad {
@@ -105,6 +108,12 @@ func (a *applier) executeControl(h *header, data []byte, at engine.Position) (re
 		return a.checkDecision(s, at)
 	}
 	return nil, unknownEntry(at, errUnknownControl)
+}
+
+// allRead reports whether all replicas can read the formats of a level. The cluster's level counts too,
+// because a new leader may not have executed its log yet.
+func (g *Group) allRead(l int) bool {
+	return int(g.a.level.Load()) >= l || g.cfg.ClusterLevel != nil && g.cfg.ClusterLevel() >= l
 }
 
 // nextLevel returns the controlRaiseLevel that raises the group to the cluster's feature level, or
@@ -148,29 +157,19 @@ func (a *applier) setLevel(l int) {
 	a.level.Store(int32(l))
 }
 
-// tick tells the machine the time. If an earlier machine died and this tick may have been the
-// cause (see needsCare), the tick is executed alone.
-func (a *applier) tick(at engine.Position) error {
-	if !a.needsCare(at) {
-		return a.callTick(at)
-	}
-	return a.executeAlone(at, func(skip bool) error {
-		if skip {
-			a.log.Warn("tick skipped", "before", a.st.number+1)
-			return nil
-		}
-		return a.callTick(at)
-	})
-}
-
-// callTick tells a machine with deadlines that time has passed. A durable machine that
+// callTick tells the machine that time has passed, and gives it the notices. A durable machine that
 // has stored the tick is not told again.
-func (a *applier) callTick(at engine.Position) error {
-	if !a.opened.Capabilities.Ticks || at <= a.machineStoredTo {
+func (a *applier) callTick(at engine.Position, notices ...fsm.Notice) error {
+	switch {
+	case a.skipTick:
+		a.log.Warn("tick skipped", "before", a.st.number+1)
+		return nil
+	case at <= a.machineStoredTo:
+		a.missOutputs(at)
 		return nil
 	}
 	var result [1]fsm.Result
-	fb := fsm.Batch{Time: a.st.time}
+	fb := fsm.Batch{Time: a.st.time, Notices: notices}
 	if a.opened.Capabilities.Durable {
 		fb.Host = a.hostBytes(at)
 	}
@@ -178,10 +177,11 @@ func (a *applier) callTick(at engine.Position) error {
 	err := a.machine.Apply(a.ctx, fb, result[:])
 	a.state.end()
 	if err != nil {
-		a.noteDeath(at, err)
+		a.noteDeath(at, err, notices...)
 		return lostIn("tick", err)
 	}
-	a.due.Store(result[0].Due)
+	a.noteDue(result[0].Due)
+	a.passOn(result[0].Out, service.EventPosition{Number: a.st.number, Tick: at}, a.st.time)
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 
 // How the group finds a machine that has diverged from the other replicas' machines.
 //
-// Every replica adds up a hash of each command's number, bytes and result. About once a
+// Every replica adds up a hash of each command's number, bytes and result, and of each output. About once a
 // second, a control entry marks a point. At each point, every replica keeps a digest: its
 // sum, combined with the machine's own digest of its state if the machine has one. The
 // leader collects the digests of a point from all replicas (compare.go) and proposes them
@@ -61,6 +61,20 @@ func (d *digests) add(entries []fsm.Entry, results []fsm.Result) {
 	for i := range entries {
 		d.Sum += commandDigest(&entries[i], &results[i])
 	}
+}
+
+// addOutput adds an event or an answer to the sum. The hash leaves a tick's position out, because
+// engines differ in their positions.
+func (d *digests) addOutput(at service.EventPosition, o *fsm.Output) {
+	if d.Blind {
+		return
+	}
+	h := fold(at.Number^0x2d358dccaa6c78a5, (uint64(at.Count)<<32^o.Call)^0x8bb84b93962eacc9)
+	h = fold(h^0x4b33a62ed433d4a3, xxhash.Sum64String(o.Topic)^0x4d5a2da51de1aa47)
+	if len(o.Data)+len(o.Err) > 0 {
+		h = fold(h^xxhash.Sum64(o.Data), xxhash.Sum64String(o.Err)^0x589965cc75374cc3)
+	}
+	d.Sum += h
 }
 
 // restart sets the sum back to 0 and drops all points. All replicas do so at the same

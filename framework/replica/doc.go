@@ -25,8 +25,10 @@
 // The other files: session.go recognises retries, payload.go and snapshots.go save the state,
 // reload.go restarts a lost machine, poison.go finds a command that crashes every machine,
 // halt.go stops the machine before that command, upgrade.go switches to another version of the
-// machine, room.go refuses commands while memory or disk is short, and
-// compare.go, diverge.go and quarantine.go find replicas that diverge.
+// machine, ticks.go moves the time on, room.go refuses commands while memory or disk is short, and
+// compare.go, diverge.go and quarantine.go find replicas that diverge. outputs.go passes a machine's
+// events and later answers to events.go and calls.go, where clients wait for them. callers.go tells the
+// machine when a session ends, and leases.go ends those that time out.
 //
 // # What the log decides
 //
@@ -39,6 +41,7 @@
 //     leadership to a replica with a better clock.
 //   - Whether a command is a retry. When the table of sessions is full, the owner with the most
 //     sessions loses its least recently used one. Its later commands are refused, never executed twice.
+//     A session with a timeout is never evicted.
 //   - A result that is longer than the group allows: it becomes an error, and the
 //     command's effect stays.
 //   - The quota that a command is executed with (quota.go).

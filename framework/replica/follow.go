@@ -9,9 +9,8 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// Tails, watches and blocking queries all wait for this replica's next command in the method
-// "awaitState". It also ends the wait if the command will not come: because the history has ended, or
-// because this replica no longer hears of the group's commands.
+// Whoever follows this replica's commands, events or calls waits in the method "await". It also ends
+// the wait if nothing will come, because this replica no longer hears of the group's commands.
 
 // strandedAfter is how long a replica may lack a leader or a machine before its subscribers
 // are told. An election or the restart of a machine is normally over sooner.
@@ -80,23 +79,35 @@ func (g *Group) awaitState(ctx context.Context, accepts func(service.Token) bool
 		if moved == nil {
 			return now, nil
 		}
+		if err := g.await(ctx, moved, nil); err != nil {
+			return now, err
+		}
+	}
+}
+
+// await waits for a signal on one of two channels, which the applier gives.
+func (g *Group) await(ctx context.Context, one, other <-chan struct{}) error {
+	for {
 		changed := g.Changed()
 		var due <-chan time.Time
 		if since, why := g.stranded(); why != nil {
 			rest := g.patience() - time.Since(since)
 			if rest <= 0 {
-				return now, why
+				return why
 			}
 			due = time.After(rest)
 		}
 		select {
-		case <-moved:
+		case <-one:
+			return nil
+		case <-other:
+			return nil
 		case <-changed:
 		case <-due:
 		case <-g.a.ctx.Done():
-			return now, engine.ErrStopped
+			return engine.ErrStopped
 		case <-ctx.Done():
-			return now, ctx.Err()
+			return ctx.Err()
 		}
 	}
 }

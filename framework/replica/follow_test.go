@@ -58,11 +58,11 @@ func TestSubscribersAreToldWithoutAnotherCommand(t *testing.T) {
 	later := payloadOf(t, 50)
 	restored, _ := restoredPayload(t, 3)
 	leaderless := func(r *rig, d time.Duration) {
-		r.g.leaders.observe(&engine.Status{}, time.Now())
+		r.g.leaders.observe(&engine.Status{}, 0, time.Now())
 		r.g.changes.Raise()
 		time.Sleep(d)
 		synctest.Wait()
-		r.g.leaders.observe(&engine.Status{Leader: "self"}, time.Now())
+		r.g.leaders.observe(&engine.Status{Leader: "self"}, 0, time.Now())
 		time.Sleep(time.Minute)
 	}
 	for name, c := range map[string]struct {

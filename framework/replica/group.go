@@ -37,6 +37,12 @@ type GroupConfig struct {
 	// Bootstrap lists the first members of a new group; nil for a replica that joins one.
 	Bootstrap []engine.Member
 	Engine    engine.Driver
+	// Era is the era that Bootstrap, Engine, Durability and EngineOptions are for; zero unless the group has
+	// switched its engine. Switching must be set if a switch from that era is under way.
+	Era       service.Era
+	Switching bool
+	// MembersFrozen reports whether a switch is under way now, even if its engine does not run. It may be nil.
+	MembersFrozen func() bool
 	// Durability is "disk" or "memory". Gone reports whether gossip counts a node as gone.
 	// Both are passed to the engine.
 	Durability string
@@ -111,7 +117,7 @@ type QueueLimits struct {
 	Proposals     int // commands proposed and not answered: 16,384
 	ProposalBytes int // total size of the proposed commands without an answer: 64 MiB
 	RingBytes     int // size of the committed entries that are not applied yet: 32 MiB
-	TailBytes     int // size of the applied commands that are kept for Tail, at most: 8 MiB
+	TailBytes     int // size of the applied commands that are kept for Tail, and of the kept events, each at most: 8 MiB
 }
 
 // Group is this node's replica of a group: an engine and a machine, joined by the
@@ -132,6 +138,8 @@ type Group struct {
 	// earlyPause counts down batches of reads. While it is above 0, the machine is not queried before
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64
+	following  followerReads
+	freshening freshening
 	// peerClocks is the warning to show if this leader's clock differs from the clocks of the
 	// other voters. The method "lead" sets it.
 	peerClocks atomic.Pointer[string]
@@ -167,7 +175,7 @@ func (c *GroupConfig) WithDefaults() {
 func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	c.WithDefaults()
 	h := newHome(&c)
-	if err := storage.MkdirAll(h.fs, EngineDir(h.dir), 0o700); err != nil {
+	if err := storage.MkdirAll(h.fs, h.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
 	if err := removeMachineDirs(h, trialDirPrefix); err != nil { // left by a crash
@@ -195,10 +203,11 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.loops.Add(2)
 	go func() { defer g.loops.Done(); g.relayChanges(loopCtx) }()
 	go func() { defer g.loops.Done(); g.lead(loopCtx) }()
+	g.loops.Go(func() { g.keepTime(loopCtx) })
 	return g, nil
 }
 
-// EngineDir returns the engine's directory, which is inside the replica's directory.
+// EngineDir returns the directory of a group's first engine, which is inside the replica's directory. See also EraDir.
 func EngineDir(dir string) string {
 	if dir == "" {
 		return ""
@@ -217,8 +226,9 @@ func (g *Group) relayChanges(ctx context.Context) {
 	for {
 		c := g.consensus.changed()
 		s := g.consensus.status()
-		g.leaders.observe(&s, time.Now())
+		g.leaders.observe(&s, g.Eras().Now.TermBase(), time.Now())
 		g.consensus.turns.setLeads(s.Role == engine.RoleLeader)
+		g.following.pays.Store(g.consensus.readsAtFollowers() && oneQuestionIsEnough(&s, g.cfg.Self))
 		g.changes.Raise()
 		select {
 		case <-c:

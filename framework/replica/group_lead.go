@@ -19,13 +19,12 @@ const (
 	quietEvery = 5 * time.Second
 )
 
-// lead does the leader's duties: ticks for machines with deadlines, comparisons of the
-// replicas, outcomes of upgrades, and handing leadership over when this replica should
-// not lead.
+// lead does the leader's duties: comparisons of the replicas, outcomes of upgrades, and handing
+// leadership over when this replica should not lead. Ticks have their own goroutine (ticks.go).
 func (g *Group) lead(ctx context.Context) {
 	timer := time.NewTimer(leadEvery)
 	defer timer.Stop()
-	var lastTick, lastCompared time.Time
+	var lastCompared time.Time
 	var next handOvers
 	var upgrade upgradeAttempt
 	var nudged nudges
@@ -42,12 +41,8 @@ func (g *Group) lead(ctx context.Context) {
 			g.catchUps.ofFollowers(&s)
 			g.renumber(ctx)
 			pause := leadEvery
-			switch {
-			case g.decideUpgrade(ctx, s, &upgrade):
+			if g.decideUpgrade(ctx, s, &upgrade) {
 				pause = upgradePollEvery
-			case time.Since(lastTick) >= tickEvery && g.tickDue():
-				lastTick = time.Now()
-				g.proposeControl(ctx, []byte{byte(controlTick)})
 			}
 			if time.Since(lastCompared) >= g.cfg.Limits.CompareEvery() {
 				if c := g.nextComparison(s); c != nil {
@@ -55,17 +50,17 @@ func (g *Group) lead(ctx context.Context) {
 					g.proposeControl(ctx, c.encode())
 				}
 			}
-			if raise := g.nextLevel(); raise != nil && g.a.state.healthy(tickEvery) {
+			if raise := g.nextLevel(); raise != nil && g.a.state.healthy(patienceOfLeader) {
 				g.proposeControl(ctx, raise)
 			}
-			if change := g.nextQuota(); change != nil && g.a.state.healthy(tickEvery) {
+			if change := g.nextQuota(); change != nil && g.a.state.healthy(patienceOfLeader) {
 				g.proposeControl(ctx, change)
 			}
 			g.considerHandOver(ctx, s, &next)
 			if g.nudge(ctx, &s, &nudged) || s.Last != last { // only a group that is not quiet learns soon that a shortage is over
 				last, since = s.Last, time.Now()
 			}
-			if pause == leadEvery && time.Since(since) > quietAfter && g.a.due.Load() == 0 && !g.a.renumbering.Load() && g.a.state.healthy(tickEvery) {
+			if pause == leadEvery && time.Since(since) > quietAfter && !g.a.renumbering.Load() && g.a.state.healthy(patienceOfLeader) {
 				pause = quietEvery
 			}
 			g.quiet.Store(pause == quietEvery)
@@ -103,24 +98,13 @@ func untilNext(d time.Duration) time.Duration {
 	return d - time.Duration(time.Now().UnixNano()%int64(d))
 }
 
-// tickEvery bounds ticks to one a second.
-const tickEvery = time.Second
+// patienceOfLeader is how long a leader waits for one of its own entries, or for a call into its machine.
+const patienceOfLeader = time.Second
 
-// tickDue reports whether a deadline of the machine has passed, by this leader's clock
-// or by the group's time.
-func (g *Group) tickDue() bool {
-	due := g.a.due.Load()
-	if due == 0 || !g.a.state.healthy(tickEvery) {
-		return false
-	}
-	_, _, groupTime, _ := g.a.progress.get()
-	return due <= max(g.cfg.Now().UnixNano(), groupTime)
-}
-
-// proposeControl proposes a control entry. An error is only logged, because method lead
+// proposeControl proposes a control entry. An error is only logged, because the caller
 // proposes the entry again later.
 func (g *Group) proposeControl(ctx context.Context, body []byte) {
-	ctx, cancel := context.WithTimeout(ctx, tickEvery)
+	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
 	defer cancel()
 	if _, err := g.control(ctx, body); err != nil {
 		g.cfg.Logger.Debug("control entry", "kind", body[0], "err", err)

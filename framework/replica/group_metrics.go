@@ -22,7 +22,9 @@ type groupMetrics struct {
 	full      prometheus.Counter
 	overQuota prometheus.Counter
 	syncs     prometheus.Histogram
-	all       []prometheus.Collector
+	// Linearizable reads that this replica has begun as a follower.
+	readsServed, readsPassedOn prometheus.Counter
+	all                        []prometheus.Collector
 }
 
 const proposalsHelp = "Commands proposed here, by outcome."
@@ -37,7 +39,12 @@ func newGroupMetrics() *groupMetrics {
 	losses := func(reason string) prometheus.Counter {
 		return count("machine_lost_total", "Machines lost: hung (no answer in time) or died (any other reason).", prometheus.Labels{"reason": reason})
 	}
+	followerReads := func(outcome string) prometheus.Counter {
+		return count("follower_reads_total", "Linearizable reads begun here as a follower: served, or left to the leader after all.", prometheus.Labels{"outcome": outcome})
+	}
 	m := &groupMetrics{
+		readsServed: followerReads("served"), readsPassedOn: followerReads("left_to_leader"),
+
 		latency:   latencyHistogram{desc: prometheus.NewDesc("diarchy_commit_latency_seconds", "Time from a command's proposal on this replica to its result.", nil, nil)},
 		outcomes:  map[engine.Happened]prometheus.Counter{engine.No: proposals("did_not_happen"), engine.Maybe: proposals("may_have_happened"), engine.Yes: proposals("result_gone")},
 		snapshots: count("snapshots_total", "Snapshots this replica has taken.", nil),
@@ -54,7 +61,8 @@ func newGroupMetrics() *groupMetrics {
 	done := prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "diarchy", Name: "proposals_total", Help: proposalsHelp, ConstLabels: prometheus.Labels{"outcome": "done"},
 	}, func() float64 { return float64(m.latency.total()) })
-	m.all = []prometheus.Collector{&m.latency, done, m.snapshots, m.hung, m.died, m.full, m.overQuota, m.syncs, m.outcomes[engine.No], m.outcomes[engine.Maybe], m.outcomes[engine.Yes]}
+	m.all = []prometheus.Collector{&m.latency, done, m.snapshots, m.hung, m.died, m.full, m.overQuota, m.syncs,
+		m.readsServed, m.readsPassedOn, m.outcomes[engine.No], m.outcomes[engine.Maybe], m.outcomes[engine.Yes]}
 	return m
 }
 

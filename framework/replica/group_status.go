@@ -42,6 +42,9 @@ func (g *Group) statusWith(es engine.Status) service.ReplicaStatus {
 	if h := g.a.halted.Load(); h != nil {
 		s.Machine.Halted = &h.HaltedCommand
 	}
+	if s.Machine.Err == "" && g.LacksState() {
+		s.Machine.Err = errNoState.Error()
+	}
 	s.Machine.Machine = cmp.Or(s.Machine.Machine, g.cfg.MachineName)
 	s.Suffrage = "none"
 	if m, ok := es.Membership.Find(g.cfg.Self); ok {
@@ -72,7 +75,7 @@ func (g *Group) statusWith(es engine.Status) service.ReplicaStatus {
 
 // disk is zero for a group that does not wait for the disk.
 func (g *Group) disk() service.DiskStatus {
-	if g.cfg.Disk == nil || g.cfg.Durability == "memory" {
+	if g.cfg.Disk == nil || g.consensus.volatile() {
 		return service.DiskStatus{}
 	}
 	return g.cfg.Disk()

@@ -108,24 +108,24 @@ func (a *applier) skip() {
 }
 
 // noteDeath records that the machine died while it executed the entries after a.at, up to the
-// given position.
-func (a *applier) noteDeath(to engine.Position, cause error) {
+// given position. The notices are those of a tick.
+func (a *applier) noteDeath(to engine.Position, cause error, notices ...fsm.Notice) {
 	if a.ctx.Err() == nil && a.poison.died(a.at, to) {
-		a.haltAt(to, cause)
+		a.haltAt(to, cause, notices)
 	}
 }
 
 // haltAt halts the machine before a command and saves the command for inspection. No
 // machine of the same version gets the command again, even after a restart of the node.
-func (a *applier) haltAt(at engine.Position, cause error) {
+func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) {
 	h := &halt{
 		HaltedCommand: service.HaltedCommand{Position: at, Number: a.st.number + 1, Tick: true, Cause: cause.Error()},
 		Incarnation:   a.cfg.Identity.Incarnation, Machine: a.opened.Version, Since: time.Now(),
-		Tried: a.poison.decisions[at].decided,
+		Tried: a.poison.decisions[at].decided, Notices: notices,
 	}
 	var err error
 	if entries := a.batch.entries; len(entries) > 0 {
-		h.Number, h.Tick, h.Bytes = entries[0].Index, false, int64(len(entries[0].Data))
+		h.Number, h.Tick, h.Bytes, h.Caller = entries[0].Index, false, int64(len(entries[0].Data)), entries[0].Caller
 		h.File, err = a.saveCommand(&entries[0])
 	}
 	if err = errors.Join(err, storage.WriteJSON(a.home.fs, a.home.path(haltFile), h)); err != nil {

@@ -30,8 +30,9 @@ type leaderships struct {
 }
 
 // observe must be called after each change of the engine's status. It records a change of leader
-// if the status names a new leader or a new term.
-func (l *leaderships) observe(s *engine.Status, now time.Time) {
+// if the status names a new leader or a new term. It gets the TermBase of the replica's era: a leader
+// that goes on leading on another engine is recorded, but not counted.
+func (l *leaderships) observe(s *engine.Status, termBase engine.Term, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s.Leader != "" {
@@ -52,12 +53,14 @@ func (l *leaderships) observe(s *engine.Status, now time.Time) {
 	if l.handOverReason != "" && s.Term > l.handOverTerm {
 		e.Handed, e.Why = true, l.handOverReason
 	}
+	if n := len(l.list); n == 0 || s.Leader != l.leader || l.list[n-1].Term >= termBase || s.Term < termBase {
+		l.count++
+	}
 	l.handOverReason, l.leader, l.lastContact = "", s.Leader, time.Time{}
 	if len(l.list) == leadershipsMax {
 		l.list = slices.Delete(l.list, 0, 1)
 	}
 	l.list = append(l.list, e)
-	l.count++
 }
 
 // noteHandOver records why this replica hands over leadership. After a failed hand-over,

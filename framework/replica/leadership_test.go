@@ -14,7 +14,7 @@ func TestLeaderships(t *testing.T) {
 	began := time.Unix(1000, 0)
 	at := func(ms int) time.Time { return began.Add(time.Duration(ms) * time.Millisecond) }
 	var l leaderships
-	see := func(now int, s engine.Status) { l.observe(&s, at(now)) }
+	see := func(now int, s engine.Status) { l.observe(&s, 0, at(now)) }
 	see(0, engine.Status{Term: 1})
 	see(10, engine.Status{Term: 1, Leader: "a", LeaderContact: at(10)})
 	see(20, engine.Status{Term: 1, Leader: "a", LeaderContact: at(20)}) // the leader is unchanged
@@ -44,5 +44,18 @@ func TestLeaderships(t *testing.T) {
 	}
 	if got := l.newest(); len(got) != leadershipsMax || got[leadershipsMax-1].Term != 10+3*leadershipsMax-1 {
 		t.Errorf("%d are kept, the newest of term %d", len(got), got[len(got)-1].Term)
+	}
+}
+
+func TestLeaderThatStaysThroughASwitchIsNotCounted(t *testing.T) {
+	var l leaderships
+	for i, x := range []struct {
+		term, base engine.Term
+		leader     engine.NodeID
+		count      uint64
+	}{{1, 0, "a", 1}, {101, 100, "a", 1}, {102, 100, "a", 2}, {201, 200, "b", 3}} {
+		if l.observe(&engine.Status{Term: x.term, Leader: x.leader}, x.base, time.Time{}); l.count != x.count || len(l.list) != i+1 {
+			t.Errorf("%+v: %d counted, %d recorded", x, l.count, len(l.list))
+		}
 	}
 }

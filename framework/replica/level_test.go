@@ -36,7 +36,7 @@ func TestGroupFollowsTheClustersLevel(t *testing.T) {
 	cluster.Store(level.Max)
 	r.until("the group reaches the cluster's level", func() bool { return r.g.Status().Level == level.Max })
 	r.mustAdd(2, service.Session{})
-	if f := r.snapshotFormat(); f != payloadLevelled {
+	if f := r.snapshotFormat(); f != payloadCallers {
 		t.Fatalf("snapshot format %d does not contain the level", f)
 	}
 	r.close()

@@ -49,10 +49,10 @@ func (g *Group) checkRenumbered() error {
 // renumber lets the leader of a recovered group take commands. After a failure, the method
 // "lead" calls it again.
 func (g *Group) renumber(ctx context.Context) {
-	if !g.a.renumbering.Load() || !g.a.state.healthy(tickEvery) {
+	if !g.a.renumbering.Load() || !g.a.state.healthy(patienceOfLeader) {
 		return
 	}
-	wait, cancel := context.WithTimeout(ctx, tickEvery)
+	wait, cancel := context.WithTimeout(ctx, patienceOfLeader)
 	defer cancel()
 	switch {
 	case g.awaitReadIndex(wait) != nil: // only the whole log tells the group's level
@@ -64,9 +64,9 @@ func (g *Group) renumber(ctx context.Context) {
 }
 
 // recovered executes a controlRecovered. Only the first entry for an incarnation counts.
-func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position) {
+func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position) error {
 	if incarnation <= a.st.incarnation {
-		return
+		return nil
 	}
 	before := a.st.number
 	a.st.number = numberAfterLoss(before, clock)
@@ -76,6 +76,7 @@ func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position)
 	if at > a.progress.position() {
 		a.log.Info("the group was recovered: its command numbers jump", "number", a.st.number)
 	}
+	return a.endAllSessions(at)
 }
 
 func (a *applier) setIncarnation(incarnation uint32) {

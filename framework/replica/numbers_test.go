@@ -118,7 +118,7 @@ func TestNumbersJumpOncePerRecovery(t *testing.T) {
 
 	c.restore(archiveOf(t, 10))
 	jumped = uint64(c.micros.Load())
-	if f := c.snapshotFormat(); f != payloadRecovered {
+	if f := c.snapshotFormat(); f != payloadCallers {
 		t.Fatalf("snapshot format %d", f)
 	}
 	c.restartIn(1 << 16)

@@ -3,8 +3,8 @@ package replica
 import (
 	"cmp"
 	"container/heap"
-	"context"
 	"encoding/binary"
+	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -24,43 +24,8 @@ var (
 	errOwnerUnknown = engine.ErrBusy.Because("the leader had not yet learned the group's feature level; retry")
 )
 
-// OpenSession registers a session. It may be repeated with the same id.
-func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service.SessionOptions) error {
-	if id == (service.SessionID{}) {
-		return engine.ErrInvalid.Because("a session needs an id of 128 random bits")
-	}
-	if err := g.checkRenumbered(); err != nil {
-		return err
-	}
-	// A new or quiet group follows the cluster's level late, and the session would have no owner.
-	if o.Owner != 0 && g.a.level.Load() < level.SessionOwners && g.namesOwners() {
-		if raise := g.nextLevel(); raise != nil {
-			if _, err := g.control(ctx, raise); err != nil {
-				return err
-			}
-		}
-	}
-	body := append(append([]byte{byte(controlOpenSession)}, id[:]...), boolByte(o.Ordered))
-	_, err := g.control(ctx, appendOwner(body, o.Owner))
-	return err
-}
-
-// CloseSession removes a session, whoever owns it.
-func (g *Group) CloseSession(ctx context.Context, id service.SessionID) error {
-	return g.CloseSessionAs(ctx, id, 0)
-}
-
-// CloseSessionAs removes a session, unless it belongs to another owner.
-func (g *Group) CloseSessionAs(ctx context.Context, id service.SessionID, owner service.Owner) error {
-	_, err := g.control(ctx, appendOwner(append([]byte{byte(controlCloseSession)}, id[:]...), owner))
-	return err
-}
-
-// namesOwners reports whether all replicas can read commands that name their owner. The cluster's
-// level counts too, because a new leader may not have executed its log yet.
-func (g *Group) namesOwners() bool {
-	return g.a.level.Load() >= level.SessionOwners || g.cfg.ClusterLevel != nil && g.cfg.ClusterLevel() >= level.SessionOwners
-}
+// namesOwners reports whether all replicas can read commands that name their owner.
+func (g *Group) namesOwners() bool { return g.allRead(level.SessionOwners) }
 
 func appendOwner(b []byte, o service.Owner) []byte {
 	if o == 0 {
@@ -69,7 +34,7 @@ func appendOwner(b []byte, o service.Owner) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(o))
 }
 
-// controlOwner reads the owner at the end of a controlOpenSession or controlCloseSession. Earlier
+// controlOwner reads the owner at the end of a control entry for a session. Earlier
 // releases ignore these bytes, so below the level this one does too.
 func (a *applier) controlOwner(d *decoder) service.Owner {
 	if a.st.level < level.SessionOwners || len(d.b) == 0 {
@@ -88,8 +53,10 @@ type holding struct {
 }
 
 // allows reports whether a sender may use these sessions.
-func (h *holding) allows(sender service.Owner) bool {
-	return h.owner == sender || h.owner == 0 || sender == 0
+func (h *holding) allows(sender service.Owner) bool { return ownerAllows(h.owner, sender) }
+
+func ownerAllows(owner, sender service.Owner) bool {
+	return owner == sender || owner == 0 || sender == 0
 }
 
 func (h *holding) push(s *session) {
@@ -132,6 +99,10 @@ func largestFirst(a, b *holding) int {
 type holdings struct {
 	byOwner map[service.Owner]*holding
 	heap    holdingHeap
+}
+
+func (hs *holdings) sorted() []*holding {
+	return slices.SortedFunc(slices.Values(hs.heap), largestFirst)
 }
 
 func (hs *holdings) add(s *session, owner service.Owner) {

@@ -76,7 +76,7 @@ func TestCommandWithoutASenderDoesNotReachAnOwnedSession(t *testing.T) {
 	c := service.Command{Session: service.Session{ID: service.SessionID{1}, Seq: 1, Owner: bob}}
 	var h header
 	_, err := decodeEntry(appendEntry(nil, 1, 2, 3, &c, false), &h)
-	if err := errors.Join(err, table.open(c.Session.ID, service.SessionOptions{Owner: ann})); err != nil {
+	if _, refusal := table.open(c.Session.ID, service.SessionOptions{Owner: ann}); errors.Join(err, refusal) != nil {
 		t.Fatal(err)
 	}
 	if _, v, err := table.admit(h.session, 1); v != refused || !errors.Is(err, engine.ErrBusy) {
@@ -106,7 +106,7 @@ func BenchmarkSessionCommand(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			table, owner := newSessionTable(service.Limits{}.WithDefaults()), ann*service.Owner(boolByte(withOwner))
 			for i := range byte(8) {
-				_ = table.open(service.SessionID{i + 1}, service.SessionOptions{Owner: owner})
+				_, _ = table.open(service.SessionID{i + 1}, service.SessionOptions{Owner: owner})
 			}
 			var h header
 			room := make([]byte, 0, 100)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/klauspost/compress/zstd"
@@ -25,7 +26,7 @@ import (
 //
 //	8 bytes   magic "DIARCHYP"
 //	2 bytes   format version, little-endian: 1, 2 with the group's feature level, 3 with its incarnation too,
-//	          4 with its quota too
+//	          4 with its quota too, 5 with its calls and the position of its newest event too
 //	chunks    4 bytes length, 4 bytes CRC-32C of the bytes, then the bytes
 //	end       4 bytes zero, 4 bytes CRC-32C over all chunk checksums
 //
@@ -40,6 +41,7 @@ const (
 	payloadLevelled  = 2
 	payloadRecovered = 3
 	payloadQuota     = 4
+	payloadCallers   = 5
 	chunkBytes       = 256 << 10
 	infoBytesMax     = 1 << 30
 )
@@ -54,8 +56,8 @@ var crcTable = crc32.MakeTable(crc32.Castagnoli)
 // payloadInfo is a group's replicated state, except for the machine's state.
 type payloadInfo struct {
 	level                          int    // written only from level 2 on
-	incarnation                    uint32 // see replicatedState; written only if it is not 0
-	quota                          quota  // written only if it has changed since the group was created
+	incarnation                    uint32 // see replicatedState; written only from level 3 on
+	quota                          quota  // written only from level 3 on; counts only if it has changed since the group was created
 	number                         uint64
 	time                           int64
 	history                        engine.UUID
@@ -64,6 +66,9 @@ type payloadInfo struct {
 	digest                         []byte // the encoded digests (digest.go)
 	sessions                       []byte
 	skipped, skippedAt, switchedAt []uint64 // see replicatedState
+	// These are written from level.Callers on.
+	newestEvent service.EventPosition // without its history
+	calls       []byte
 }
 
 func (p *payloadInfo) append(b []byte) []byte {
@@ -81,26 +86,23 @@ func (p *payloadInfo) append(b []byte) []byte {
 	if p.version() >= payloadLevelled {
 		b = binary.AppendUvarint(b, uint64(p.level))
 	}
-	if p.version() >= payloadRecovered {
-		b = binary.AppendUvarint(b, uint64(p.incarnation))
-	}
-	if p.version() >= payloadQuota {
-		b = p.quota.append(b)
+	if e := &p.newestEvent; p.version() >= payloadCallers {
+		b = p.quota.append(binary.AppendUvarint(b, uint64(p.incarnation)))
+		b = binary.AppendUvarint(binary.AppendUvarint(b, e.Number), uint64(e.Tick))
+		b = appendBytes(binary.AppendUvarint(b, uint64(e.Count)), p.calls)
 	}
 	return b
 }
 
-// version is the oldest format that can hold the description.
+// version is the format of the description's level. Formats 3 and 4 are only read.
 func (p *payloadInfo) version() uint16 {
 	switch {
 	case p.level < level.InSnapshots:
 		return payloadFirst
-	case p.quota.at != 0:
-		return payloadQuota
-	case p.incarnation == 0:
+	case p.level < level.Callers:
 		return payloadLevelled
 	}
-	return payloadRecovered
+	return payloadCallers
 }
 
 func (p *payloadInfo) read(b []byte, version uint16) error {
@@ -120,6 +122,10 @@ func (p *payloadInfo) read(b []byte, version uint16) error {
 	}
 	if version >= payloadQuota {
 		p.quota = d.quota()
+	}
+	if version >= payloadCallers {
+		p.newestEvent = service.EventPosition{Number: d.uvarint(), Tick: engine.Position(d.uvarint()), Count: uint32(d.uvarint())}
+		p.calls = bytes.Clone(d.bytes())
 	}
 	if d.bad || len(d.b) != 0 {
 		return &DamagedError{"the snapshot's description"}
@@ -303,8 +309,8 @@ func openPayload(r io.Reader) (*payloadReader, error) {
 		return nil, &DamagedError{"this is not a snapshot of a group"}
 	}
 	version := binary.LittleEndian.Uint16(head[len(payloadMagic):])
-	if version < payloadFirst || version > payloadQuota {
-		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, payloadQuota)
+	if version < payloadFirst || version > payloadCallers {
+		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, payloadCallers)
 	}
 	p := &payloadReader{chunks: &chunkReader{r: br}}
 	var err error

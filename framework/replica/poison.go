@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // A command can crash every machine that executes it. The applier finds that command and
@@ -200,6 +201,9 @@ type halt struct {
 	// Tried is the position of the decision that chose this version; 0 means none.
 	Tried engine.Position `json:"tried,omitempty"`
 	Since time.Time       `json:"since"`
+	// The command's caller, or the tick's notices. The log's entry does not tell them.
+	Caller  fsm.Caller   `json:"caller,omitzero"`
+	Notices []fsm.Notice `json:"notices,omitempty"`
 }
 
 func executedError(d decision) error {

@@ -49,16 +49,9 @@ func (a *applier) deliver(n int) error {
 		steps++
 	}
 	b.took = time.Since(b.began)
-	a.limitResults(n)
+	a.reviewResults(n)
 	a.finish(b.steps[b.doneSteps:steps], true)
 	a.st.digests.add(b.entries[b.doneResults:n], b.results[b.doneResults:n])
 	b.doneResults, b.doneSteps = n, steps
 	return nil
-}
-
-// limitResults calls limitResult for those of the first n results that were not delivered.
-func (a *applier) limitResults(n int) {
-	for i := a.batch.doneResults; i < n; i++ {
-		a.limitResult(&a.batch.results[i])
-	}
 }

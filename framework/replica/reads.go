@@ -57,7 +57,7 @@ func (b *readBatch) start() {
 	case b.g.closing.Load():
 		b.fail(engine.ErrStopped)
 	case level == service.Linearizable:
-		b.confirm()
+		b.confirmWithFreshTime()
 	case level == service.FromLeader:
 		b.askUnless(b.g.MustLead())
 	default:
@@ -83,6 +83,22 @@ func (b *readBatch) fail(err error) {
 	for i := range b.reads {
 		b.done(i, service.Answer{}, err)
 	}
+}
+
+// confirmWithFreshTime calls confirm when the group's time is new enough. It does not block.
+func (b *readBatch) confirmWithFreshTime() {
+	fresh := b.g.freshenTime()
+	if fresh == nil {
+		b.confirm()
+		return
+	}
+	go func() {
+		select {
+		case <-fresh:
+		case <-b.ctx.Done():
+		}
+		b.confirm()
+	}()
 }
 
 // confirm starts linearizable reads. Their answers are returned only after a quorum has confirmed

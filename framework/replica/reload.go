@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -29,7 +30,11 @@ func (a *applier) reload() error {
 		// their callers must get an error. Otherwise they would wait for ever.
 		a.pending.failAll(engine.ErrMaybe.Because("a snapshot from another replica took the command's place here: it may have happened"))
 	}
+	if at >= a.progress.position() { // otherwise the replica has been further, and still has these events
+		a.skipEvents()
+	}
 	a.at, a.noSnapshots = at, false
+	a.lacksState.Store(false)
 	a.clearHaltIfCovered()
 	a.sinceSnapshot.entries, a.sinceSnapshot.bytes = 0, 0
 	a.replayTo = max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt)
@@ -73,9 +78,7 @@ func (a *applier) open() error {
 	if a.opened, err = m.Open(a.machineDirs.give(a.ctx, a.machineDir)); err != nil {
 		return fmt.Errorf("open machine: %w", err)
 	}
-	if a.opened.Capabilities.Ticks {
-		a.due.Store(1) // make a tick due now: in its answer the machine reports its next deadline
-	}
+	a.noteCapabilities()
 	return nil
 }
 
@@ -139,7 +142,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 		return 0, fmt.Errorf("snapshot at %d: %w", at, err)
 	}
 	defer p.Close()
-	if err := a.adoptState(&p.info); err != nil {
+	if err := a.adoptState(&p.info, at); err != nil {
 		return 0, err
 	}
 	if err := a.open(); err != nil {
@@ -187,7 +190,7 @@ func (a *applier) machinePosition() (engine.Position, error) {
 }
 
 // adoptState takes over the replicated state from a snapshot.
-func (a *applier) adoptState(info *payloadInfo) error {
+func (a *applier) adoptState(info *payloadInfo, at engine.Position) error {
 	a.st.number, a.st.time, a.st.active = info.number, info.time, info.active
 	a.setLevel(max(a.st.level, info.level))
 	a.st.skippedAt, a.st.switchedAt = info.skippedAt, info.switchedAt
@@ -200,6 +203,14 @@ func (a *applier) adoptState(info *payloadInfo) error {
 	rest, err := a.st.sessions.readFrom(info.sessions)
 	if err == nil && len(rest) > 0 {
 		err = errBadSessions
+	}
+	if a.st.newestEvent = info.newestEvent; info.calls == nil { // an earlier format does not tell
+		a.st.newestEvent = service.EventPosition{Number: info.number, Tick: at, Count: service.AllOutputs}
+	}
+	if err == nil && a.isNew(at) {
+		a.leases.replace(a.st.sessions)
+		a.due.wake()
+		err = a.calls.replace(info.calls)
 	}
 	return errors.Join(err, a.st.digests.decode(info.digest))
 }

@@ -134,9 +134,12 @@ func (g *Group) tryHalted(ctx context.Context, m fsm.Machine, w *payloadWriter, 
 	if err != nil {
 		return err
 	}
-	b := fsm.Batch{Time: max(w.info.time, h.time), Host: w.host}
+	b := fsm.Batch{Time: max(w.info.time, h.time), Host: w.host, Notices: stop.Notices}
+	if len(b.Notices) > 0 {
+		b.Time++ // see the method "tell"
+	}
 	if !stop.Tick {
-		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data, Quota: w.info.quota.bytes}}
+		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data, Quota: w.info.quota.bytes, Caller: stop.Caller}}
 	}
 	if err := m.Apply(ctx, b, make([]fsm.Result, 1)); err != nil {
 		return fmt.Errorf("it dies on %s as well: %w", stop.What(), err)

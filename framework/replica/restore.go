@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -15,7 +16,8 @@ import (
 // CommitRestore commits a control entry and waits until this replica has restored the payload. A
 // replica that has not staged the payload fetches it when it applies the entry.
 func (g *Group) CommitRestore(ctx context.Context, hash [32]byte) error {
-	return g.commitRestore(ctx, controlRestore, hash)
+	_, err := g.RestoreStaged(ctx, hash, false)
+	return err
 }
 
 // CommitRestoreEmpty works like CommitRestore, but returns ErrConflict if the group has
@@ -23,20 +25,35 @@ func (g *Group) CommitRestore(ctx context.Context, hash [32]byte) error {
 // command is either committed before the restore, which is then refused, or executed
 // after it.
 func (g *Group) CommitRestoreEmpty(ctx context.Context, hash [32]byte) error {
-	if _, number, _, _ := g.a.progress.get(); number > 0 {
-		return hasData(number)
+	_, err := g.RestoreStaged(ctx, hash, true)
+	return err
+}
+
+// RestoreStaged is CommitRestore or CommitRestoreEmpty. It also returns the state with which the restored
+// history begins. The group's status cannot tell that, because commands or another restore may have followed.
+func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool) (service.Token, error) {
+	if _, number, _, _ := g.a.progress.get(); onlyEmpty && number > 0 {
+		return service.Token{}, hasData(number)
 	}
-	if g.a.level.Load() < level.RestoreEmpty {
-		return g.commitRestore(ctx, controlRestore, hash) // members with an older release do not know controlRestoreEmpty
+	kind := controlRestore
+	if onlyEmpty && g.a.level.Load() >= level.RestoreEmpty { // members with an older release do not know controlRestoreEmpty
+		kind = controlRestoreEmpty
 	}
-	return g.commitRestore(ctx, controlRestoreEmpty, hash)
+	if err := g.prepareRestore(ctx, hash); err != nil {
+		return service.Token{}, err
+	}
+	body := append([]byte{byte(kind)}, hash[:]...)
+	var history engine.UUID
+	_, _ = rand.Read(history[:]) // never fails
+	r, err := g.control(ctx, append(body, history[:]...))
+	return r.Token, err
 }
 
 func hasData(number uint64) error {
 	return engine.ErrConflict.Because("the group has data, up to command %d; nothing was changed", number)
 }
 
-func (g *Group) commitRestore(ctx context.Context, kind control, hash [32]byte) error {
+func (g *Group) prepareRestore(ctx context.Context, hash [32]byte) error {
 	// A quiet group follows the cluster's level seconds late. The level decides which backups it
 	// takes, and whether its numbers jump.
 	if raise := g.nextLevel(); raise != nil {
@@ -44,14 +61,7 @@ func (g *Group) commitRestore(ctx context.Context, kind control, hash [32]byte) 
 			return engine.ErrNoQuorum.Because("the group has not reached the cluster's feature level (%s); nothing was restored", err)
 		}
 	}
-	if err := g.checkStagedLevel(hash); err != nil {
-		return err
-	}
-	body := append([]byte{byte(kind)}, hash[:]...)
-	var history engine.UUID
-	_, _ = rand.Read(history[:]) // never fails
-	_, err := g.control(ctx, append(body, history[:]...))
-	return err
+	return g.checkStagedLevel(hash)
 }
 
 // checkStagedLevel refuses a payload that members with an older release could not read.
@@ -81,7 +91,13 @@ func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at en
 	if err := a.restoreStaged(hash, history, clock, at); err != nil {
 		return fmt.Errorf("restore of payload %x: %w", hash[:4], err)
 	}
-	first := at > a.progress.position()
+	first := a.isNew(at)
+	if a.st.newestEvent = service.AfterCommand(service.Token{Number: a.st.number}); first {
+		a.skipEvents()
+	}
+	if err := a.endAllSessions(at); err != nil {
+		return err
+	}
 	a.at = at
 	a.applyQuarantine(at)
 	a.publish()
@@ -130,6 +146,9 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 	}
 	if m, ok := a.machine.(interface{ KeepLevel(level int) }); ok { // only the catalogue's machine has this method
 		m.KeepLevel(a.st.level)
+	}
+	if a.st.level >= level.Callers && a.opened.Capabilities.Callers {
+		at-- // a durable machine has stored this entry only with the notice that follows
 	}
 	return a.restoreMachine(p, at)
 }

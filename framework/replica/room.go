@@ -162,7 +162,7 @@ func (g *Group) nudge(ctx context.Context, s *engine.Status, n *nudges) bool {
 	switch _, number, _, _ := g.a.progress.get(); {
 	case n.pause == 0 || number != n.number:
 		*n = nudges{number, time.Second, time.Now().Add(time.Second)}
-	case time.Now().After(n.next) && g.a.state.healthy(tickEvery):
+	case time.Now().After(n.next) && g.a.state.healthy(patienceOfLeader):
 		n.pause = min(2*n.pause, nudgePauseMax)
 		n.next = time.Now().Add(n.pause)
 		g.proposeControl(ctx, []byte{byte(controlTick)})
@@ -198,9 +198,10 @@ func (l *lastTry) due(at engine.Position, state, free int64, now time.Time) bool
 // so many free bytes. It may take a snapshot, so that the engine can shorten the log. Only one goroutine
 // may call it.
 func (g *Group) GiveUpRoom(ctx context.Context, free int64) {
-	memory, volatile := g.cfg.shortOf(service.Memory)(), g.cfg.Durability == "memory"
+	memory, volatile := g.cfg.shortOf(service.Memory)(), g.consensus.volatile()
 	if memory {
 		g.a.tail.trim(g.cfg.Queues.TailBytes / 8)
+		g.a.events.trim(g.cfg.Queues.TailBytes / 8)
 	}
 	if volatile && !memory || !volatile && !g.cfg.shortOf(service.Disk)() {
 		return

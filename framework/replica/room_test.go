@@ -25,14 +25,20 @@ func TestScreeningIsBounded(t *testing.T) {
 }
 
 func TestTailShrinksInAShortageOfMemory(t *testing.T) {
-	g := &Group{a: &shared{tail: newTail(1 << 20)}}
-	g.cfg.Queues.TailBytes = 1 << 20
-	g.cfg.Shortages = func() []service.Shortage { return []service.Shortage{{Room: service.Room{Resource: service.Memory}}} }
+	g := newRig(t, func(r *rig) {
+		r.cfg.Queues.TailBytes = 1 << 20
+		r.cfg.Shortages = func() []service.Shortage {
+			return []service.Shortage{{Node: r.cfg.Self, Room: service.Room{Resource: service.Memory}}}
+		}
+	}).g
+	<-g.a.loaded
 	for i := range uint64(8) {
 		g.a.tail.add([]fsm.Entry{{Index: i + 1, Data: make([]byte, 100<<10)}})
+		g.a.events.add(service.EventPosition{History: g.presentEvent().History, Number: i + 1}, 0, &fsm.Output{Data: make([]byte, 100<<10)})
 	}
-	if g.GiveUpRoom(t.Context(), 0); g.a.tail.bytes == 0 || g.a.tail.bytes > 128<<10 {
-		t.Errorf("the tail has %d bytes", g.a.tail.bytes)
+	g.GiveUpRoom(t.Context(), 0)
+	if tail, events := g.a.tail.bytes, g.a.events.bytes; min(tail, events) == 0 || max(tail, events) > 128<<10 {
+		t.Errorf("the tail has %d bytes, and the events %d", tail, events)
 	}
 }
 

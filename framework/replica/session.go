@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -23,13 +24,18 @@ import (
 type sessionTable struct {
 	limit, window, resultMax int
 	byID                     map[service.SessionID]*session
-	owners                   holdings
+	owners                   holdings // the sessions without a timeout, which can be evicted
+	timed                    holdings // the others
+	timedCount               int
 	unchecked                int // bytes of results since the last call of dropResults
 }
 
 type session struct {
 	id          service.SessionID
 	ordered     bool
+	caller      uint64 // fsm.Caller.ID; 0 until a command was executed at level.Callers or higher
+	name        string
+	timeout     time.Duration
 	acked       uint64 // the client has the answers to all commands below this seq
 	next        uint64 // one above the highest seq executed
 	records     []record
@@ -53,38 +59,57 @@ func newSessionTable(l service.Limits) *sessionTable {
 	return &sessionTable{
 		limit: l.Sessions, window: l.SessionWindow, resultMax: l.SessionResultBytes,
 		byID: map[service.SessionID]*session{}, owners: holdings{byOwner: map[service.Owner]*holding{}},
+		timed: holdings{byOwner: map[service.Owner]*holding{}},
 	}
 }
 
 // open registers a session. If the table is full, it evicts one: see holdings.victim. A session may be
-// opened again, but only with the same options. That does not change its owner.
-func (t *sessionTable) open(id service.SessionID, o service.SessionOptions) error {
-	if s := t.byID[id]; s != nil {
-		if !s.holding.allows(o.Owner) {
-			return errTaken
-		}
-		if s.ordered != o.Ordered {
-			return engine.ErrInvalid.Because("session %x is open already with ordered=%v", id[:4], s.ordered)
-		}
-		s.holding.touch(s)
-		return nil
-	}
-	if len(t.byID) >= t.limit {
-		t.remove(t.owners.victim(o.Owner))
-	}
-	t.add(&session{id: id, ordered: o.Ordered, acked: 1, next: 1}, o.Owner)
-	return nil
-}
-
-func (t *sessionTable) close(id service.SessionID, sender service.Owner) error {
+// opened again, but only with the same options. That does not change its owner or its name.
+func (t *sessionTable) open(id service.SessionID, o service.SessionOptions) (evicted *session, _ error) {
 	switch s := t.byID[id]; {
 	case s == nil:
+	case !s.holding.allows(o.Owner):
+		return nil, errTaken
+	case s.ordered != o.Ordered:
+		return nil, engine.ErrInvalid.Because("session %x is open already with ordered=%v", id[:4], s.ordered)
+	case s.timeout != o.Timeout:
+		return nil, engine.ErrInvalid.Because("session %x is open already with the timeout %s", id[:4], s.timeout)
+	default:
+		s.holding.touch(s)
+		return nil, nil
+	}
+	if o.Timeout != 0 && !t.hasRoomForTimed(o.Owner) {
+		return nil, engine.ErrBusy.Because("the group has %d sessions with a timeout, and no room for another of this caller: close some, or raise limits.sessions", t.timedCount)
+	}
+	if len(t.byID) >= t.limit {
+		evicted = t.owners.victim(o.Owner)
+		t.remove(evicted)
+	}
+	t.add(&session{id: id, ordered: o.Ordered, name: o.Name, timeout: o.Timeout, acked: 1, next: 1}, o.Owner)
+	return evicted, nil
+}
+
+// hasRoomForTimed reports whether an owner may open another session that cannot be evicted. A tenth of the
+// table is kept for the other kind, and each owner must leave a share of the rest to later owners.
+func (t *sessionTable) hasRoomForTimed(owner service.Owner) bool {
+	free, own := t.limit-max(t.limit/10, 1)-t.timedCount, 0
+	if h := t.timed.byOwner[owner]; h != nil && owner != 0 {
+		own = h.count
+	}
+	return own < 4*free
+}
+
+// close returns the session that it has removed, if any.
+func (t *sessionTable) close(id service.SessionID, sender service.Owner) (*session, error) {
+	s := t.byID[id]
+	switch {
+	case s == nil:
 	case !s.holding.allows(sender):
-		return errTaken
+		return nil, errTaken
 	default:
 		t.remove(s)
 	}
-	return nil
+	return s, nil
 }
 
 // verdict is whether a committed command is executed, and if not, why.
@@ -97,7 +122,7 @@ const (
 	skipped                  // the group decided to skip the command; never returned by sessionTable
 )
 
-var errNoSession = engine.ErrSessionExpired.Because("the session has expired: it was closed, or never opened, or made room for others (limits.sessions); " +
+var errNoSession = engine.ErrSessionExpired.Because("the session has expired: it was closed, has timed out, was never opened, or made room for others (limits.sessions); " +
 	"whether the command happened earlier is not known")
 
 // admit decides whether a committed command is executed. If so, it records the command
@@ -183,18 +208,29 @@ func (s *session) keep(seq uint64, value []byte, err string, resultMax int) {
 
 func (t *sessionTable) add(s *session, owner service.Owner) {
 	t.byID[s.id] = s
-	t.owners.add(s, owner)
+	if s.timeout == 0 {
+		t.owners.add(s, owner)
+		return
+	}
+	t.timed.add(s, owner)
+	t.timedCount++
 }
 
 func (t *sessionTable) remove(s *session) {
-	t.owners.remove(s)
 	delete(t.byID, s.id)
+	if s.timeout == 0 {
+		t.owners.remove(s)
+		return
+	}
+	t.timed.remove(s)
+	t.timedCount--
 }
 
 // The flags of a session in a snapshot.
 const (
 	sessionOrdered = 1
 	sessionOwned   = 2 // only from level.SessionOwners on
+	sessionCaller  = 4 // only from level.Callers on
 )
 
 // appendTo writes the number of sessions, then the list of each owner, the longest first. A snapshot
@@ -205,7 +241,7 @@ func (t *sessionTable) appendTo(b []byte, resultsMax int) []byte {
 	for _, s := range t.byID {
 		results += s.resultBytes
 	}
-	for _, h := range slices.SortedFunc(slices.Values(t.owners.heap), largestFirst) {
+	for _, h := range slices.Concat(t.owners.sorted(), t.timed.sorted()) {
 		for s := h.oldest; s != nil; s = s.after {
 			b = s.appendTo(b, results <= resultsMax)
 			results -= s.resultBytes
@@ -214,12 +250,15 @@ func (t *sessionTable) appendTo(b []byte, resultsMax int) []byte {
 	return b
 }
 
-// appendTo writes id, flags, the owner if there is one, acked, next, the number of records, and the
-// records. A record is seq, number, kept, and the result if it is kept.
+// appendTo writes id, flags, the owner if there is one, caller, timeout and name if one of them is set,
+// acked, next, the number of records, and the records. A record is seq, number, kept, and the result if it is kept.
 func (s *session) appendTo(b []byte, withResults bool) []byte {
 	b = append(b, s.id[:]...)
-	b = append(b, boolByte(s.ordered)*sessionOrdered|boolByte(s.holding.owner != 0)*sessionOwned)
-	b = appendOwner(b, s.holding.owner)
+	isCaller := s.caller != 0 || s.timeout != 0 || s.name != ""
+	b = append(b, boolByte(s.ordered)*sessionOrdered|boolByte(s.holding.owner != 0)*sessionOwned|boolByte(isCaller)*sessionCaller)
+	if b = appendOwner(b, s.holding.owner); isCaller {
+		b = appendBytes(binary.AppendUvarint(binary.AppendUvarint(b, s.caller), uint64(s.timeout)), []byte(s.name))
+	}
 	b = binary.AppendUvarint(b, s.acked)
 	b = binary.AppendUvarint(b, s.next)
 	b = binary.AppendUvarint(b, uint64(len(s.records)))
@@ -249,6 +288,9 @@ func (t *sessionTable) readFrom(b []byte) ([]byte, error) {
 		if s.ordered = flags&sessionOrdered != 0; flags&sessionOwned != 0 {
 			owner = service.Owner(d.uint64())
 		}
+		if flags&sessionCaller != 0 {
+			s.caller, s.timeout, s.name = d.uvarint(), time.Duration(d.uvarint()), string(d.bytes())
+		}
 		s.acked, s.next = d.uvarint(), d.uvarint()
 		for range d.count(3) {
 			r := record{seq: d.uvarint(), number: d.uvarint(), kept: d.byte() == 1}
@@ -271,96 +313,4 @@ func (t *sessionTable) readFrom(b []byte) ([]byte, error) {
 		return nil, errBadSessions
 	}
 	return d.b, nil
-}
-
-func boolByte(b bool) byte {
-	if b {
-		return 1
-	}
-	return 0
-}
-
-func appendBytes(b, p []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(p))), p...)
-}
-
-func appendNumbers(b []byte, ns []uint64) []byte {
-	b = binary.AppendUvarint(b, uint64(len(ns)))
-	for _, n := range ns {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
-}
-
-// decoder reads the framework's own encodings. After the first error, the field "bad" is
-// true and every read returns zero, so that one check at the end is enough.
-type decoder struct {
-	b   []byte
-	bad bool
-}
-
-func (d *decoder) fail() {
-	d.bad, d.b = true, nil
-}
-
-func (d *decoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.b)
-	if n <= 0 {
-		d.fail()
-		return 0
-	}
-	d.b = d.b[n:]
-	return v
-}
-
-func (d *decoder) take(n int) []byte {
-	if n < 0 || n > len(d.b) {
-		d.fail()
-		return nil
-	}
-	p := d.b[:n]
-	d.b = d.b[n:]
-	return p
-}
-
-func (d *decoder) byte() byte {
-	if p := d.take(1); p != nil {
-		return p[0]
-	}
-	return 0
-}
-
-func (d *decoder) uint64() uint64 {
-	if p := d.take(8); p != nil {
-		return binary.LittleEndian.Uint64(p)
-	}
-	return 0
-}
-
-func (d *decoder) bytes() []byte {
-	n := d.uvarint()
-	if n > uint64(len(d.b)) {
-		d.fail()
-		return nil
-	}
-	return d.take(int(n))
-}
-
-func (d *decoder) numbers() []uint64 {
-	var ns []uint64
-	for range d.count(1) {
-		ns = append(ns, d.uvarint())
-	}
-	return ns
-}
-
-// count reads the number of items that follow. The parameter "least" is the minimum length of
-// an item. If the remaining bytes are too few for that number of items, the input is damaged.
-func (d *decoder) count(least int) int {
-	n := d.uvarint()
-	if n > uint64(len(d.b)/least) {
-		d.fail()
-		return 0
-	}
-	return int(n)
 }

@@ -12,7 +12,7 @@ func TestSessionsTogetherKeepLimitedResults(t *testing.T) {
 		long := make([]byte, table.resultMax)
 		execute := func(n int, result []byte) *session {
 			id := service.SessionID{byte(n), byte(n >> 8)}
-			if err := table.open(id, service.SessionOptions{}); err != nil {
+			if _, err := table.open(id, service.SessionOptions{}); err != nil {
 				t.Fatal(err)
 			}
 			s, _, _ := table.admit(service.Session{ID: id, Seq: 1}, uint64(n))

@@ -70,7 +70,7 @@ func TestSessionTableAgainstAModel(t *testing.T) {
 				if s == nil {
 					model.add(id, sender)
 				}
-				if err := table.open(id, service.SessionOptions{Ordered: id[0] == 1, Owner: sender}); (err == nil) != (s == nil || allowed) {
+				if _, err := table.open(id, service.SessionOptions{Ordered: id[0] == 1, Owner: sender}); (err == nil) != (s == nil || allowed) {
 					t.Fatal(err)
 				}
 			case 3:
@@ -78,7 +78,7 @@ func TestSessionTableAgainstAModel(t *testing.T) {
 				if allowed {
 					model = model[:len(model)-1]
 				}
-				if err := table.close(id, sender); (err == nil) != (s == nil || allowed) {
+				if _, err := table.close(id, sender); (err == nil) != (s == nil || allowed) {
 					t.Fatal(err)
 				}
 			case 4:
@@ -162,7 +162,7 @@ func checkTable(t *rapid.T, table *sessionTable) {
 
 func FuzzSessionTable(f *testing.F) {
 	table := newSessionTable(smallLimits)
-	_ = table.open(service.SessionID{1}, service.SessionOptions{Owner: ann})
+	_, _ = table.open(service.SessionID{1}, service.SessionOptions{Owner: ann})
 	s, _, _ := table.admit(service.Session{ID: service.SessionID{1}, Seq: 1}, 1)
 	s.keep(1, []byte("x"), "y", 30)
 	f.Add(table.appendTo(nil, 1<<20))

@@ -233,6 +233,9 @@ const trialWait = 10 * time.Second
 // tryPayload restores a payload into a temporary machine. So a backup that cannot be
 // restored is refused before the group agrees on it.
 func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) error {
+	if how == onItsOwnMachine && s.lacksState.Load() {
+		return nil // there is no state to lose, and no machine to compare with
+	}
 	wait, cancel := context.WithTimeout(ctx, trialWait)
 	defer cancel()
 	select { // the machine's name is known only after its start

@@ -38,6 +38,7 @@ type sumShared struct {
 	dieAt       map[uint64]int          // how many times the machine dies, by command number
 	hang        map[string]*blockedCall // the blocked call of each method
 	ticks       bool
+	ignoresTime bool
 	ticked      []int64 // times of the ticks
 	due         func(e fsm.Entry) int64
 	overdue     bool // a deadline stays due after each tick
@@ -141,7 +142,7 @@ func (m *sumMachine) Open(ctx context.Context) (fsm.Opened, error) {
 	m.shared.mu.Lock()
 	defer m.shared.mu.Unlock()
 	return fsm.Opened{Name: "sum", Version: cmp.Or(m.shared.version, "1"), Host: m.shared.host, Lost: m.shared.lost,
-		Capabilities: fsm.Capabilities{Ticks: m.shared.ticks, Durable: m.shared.durable, Digest: m.shared.digest}}, nil
+		Capabilities: fsm.Capabilities{Ticks: m.shared.ticks, QueriesIgnoreTime: m.shared.ignoresTime, Durable: m.shared.durable, Digest: m.shared.digest}}, nil
 }
 
 func (m *sumMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {

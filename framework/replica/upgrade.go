@@ -301,10 +301,7 @@ func (a *applier) activate(s *successor) {
 	old, remove := a.state.replace(s.machine, s.opened), a.machineDirs.abandon(a.machineDir)
 	a.machineDir = s.dir
 	a.machine, a.opened, a.st.active, a.noSnapshots = s.machine, s.opened, s.active, false
-	a.due.Store(0)
-	if s.opened.Capabilities.Ticks {
-		a.due.Store(1) // make a tick due now: in its answer the machine reports its next deadline
-	}
+	a.noteCapabilities()
 	a.sinceSnapshot.entries = a.cfg.Snapshots.Entries // take a snapshot soon, so that the old machine is not needed any more
 	a.log.Info("another machine has taken over", "machine", s.active.name, "version", s.opened.Version, "number", a.st.number)
 	a.closing.Go(func() { a.closeHeld(old); remove() })

@@ -86,7 +86,7 @@ func (g *Group) decideUpgrade(ctx context.Context, s engine.Status, j *upgradeAt
 		g.askPeers(ctx, s, j)
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, tickEvery)
+	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
 	defer cancel()
 	if _, err := g.control(ctx, encodeUpgradeOutcome(up.At, ready >= need)); err != nil {
 		g.cfg.Logger.Debug("outcome of an upgrade", "err", err)

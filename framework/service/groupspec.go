@@ -230,6 +230,8 @@ type GroupInfo struct {
 	// is the quota that the group was created with.
 	QuotaAt    uint64 `json:"quota_at,omitempty"`
 	FirstQuota int64  `json:"first_quota,omitempty"`
+	// Eras is zero until the group first switches its engine.
+	Eras
 }
 
 // OriginalMachine is the machine that the group was created with.

@@ -118,6 +118,11 @@ type SessionOptions struct {
 	Ordered bool
 	// Owner is who opens the session. If the id belongs to another owner, the error is ErrDenied.
 	Owner Owner
+	// Name is the opener's name in the access rules, which the machine gets as fsm.Caller.Name.
+	Name string
+	// Timeout, if set, ends the session when Callers.KeepAlive has not been called for so long. Such a
+	// session is never evicted. If the group has no room for another one, the error is ErrBusy.
+	Timeout time.Duration
 }
 
 // Command is a client's write.

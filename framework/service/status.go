@@ -67,6 +67,8 @@ type ReplicaStatus struct {
 	Lag     int64         `json:"lag"`
 	LagAge  time.Duration `json:"lag_age"`
 	Machine MachineStatus `json:"machine"`
+	// Era is zero until the group first switches its engine.
+	Era EraStatus `json:"era,omitzero"`
 	// Usage is zero until the machine has started.
 	Usage Usage `json:"usage,omitzero"`
 	// Condition is the replica's health. CatchUp is how long it takes to store what the group has
@@ -188,6 +190,10 @@ type NodeInfo struct {
 	Groups     []string    `json:"groups"`
 	Self       bool        `json:"self,omitempty"`
 	Cluster    engine.UUID `json:"cluster"`
+	// Engines are the names of the node's engines; nil if it has not reported them.
+	Engines []string `json:"engines,omitempty"`
+	// Zone is the node's zone according to the catalogue. Only Service.Nodes sets it.
+	Zone string `json:"zone,omitempty"`
 	// Level is the highest feature level that the node's release works at. The value 0 stands
 	// for level 1, or for an unknown level. DataLevel is the feature level of the node's data:
 	// releases that only work at lower levels cannot start with the data. ManualUpgrade is true

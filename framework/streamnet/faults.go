@@ -3,7 +3,6 @@ package streamnet
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"net"
 	"os"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/finetimer"
 )
 
 // Direction is a direction of traffic between this node and another.
@@ -44,8 +44,9 @@ type LinkFault struct {
 	// Delay, plus a random part of Jitter, is added to the arrival of bytes. Their
 	// order is kept.
 	Delay, Jitter time.Duration
-	// Loss is the share, 0 to 1, of arriving pieces that are lost at first. A lost
-	// piece arrives later, like a TCP retransmission, and all later pieces wait for it.
+	// Loss is the share, 0 to 1, of arriving packets that are lost at first. As in TCP, a
+	// lost packet arrives one round trip after the next packet that gets through, or after a
+	// round trip and 200 ms if that is sooner. All later bytes wait for it.
 	Loss float64
 }
 
@@ -120,21 +121,6 @@ func (s *faultState) slowsArrivals() bool {
 	return s.Cut&FromNode != 0 || s.Delay > 0 || s.Jitter > 0 || s.Loss > 0
 }
 
-// drawDelay returns a random delay for bytes that arrive now.
-func (s *faultState) drawDelay() time.Duration {
-	late := s.Delay
-	if s.Jitter > 0 {
-		late += rand.N(s.Jitter + 1)
-	}
-	if s.Loss > 0 && rand.Float64() < s.Loss {
-		late += sentAgainAfter
-	}
-	return late
-}
-
-// sentAgainAfter is Linux TCP's shortest retransmission timeout.
-const sentAgainAfter = 200 * time.Millisecond
-
 // waitOpen waits until the link is open in both directions, so that a handshake can
 // pass.
 func (l *faultLink) waitOpen(ctx context.Context) error {
@@ -207,10 +193,10 @@ func (c *faultConn) startLate(first []byte, end error) {
 	_ = c.Conn.SetReadDeadline(time.Time{})
 	c.mu.Unlock()
 	if len(first) > 0 {
-		q.put(first, c.link.state.Load())
+		q.put(first, c.link.state.Load().LinkFault)
 	}
 	if end != nil {
-		q.finish(end)
+		q.finish(end, c.link.state.Load().LinkFault)
 		return
 	}
 	go c.pump(q)
@@ -229,10 +215,10 @@ func (c *faultConn) pump(q *lateQueue) {
 			}
 		}
 		if n > 0 {
-			q.put(buf[:n], c.link.state.Load())
+			q.put(buf[:n], c.link.state.Load().LinkFault)
 		}
 		if err != nil {
-			q.finish(err)
+			q.finish(err, c.link.state.Load().LinkFault)
 			return
 		}
 	}
@@ -264,7 +250,7 @@ func (c *faultConn) readLate(p []byte) (int, error) {
 func (c *faultConn) awaitLate(s *faultState, dueIn time.Duration) {
 	var due <-chan time.Time
 	if dueIn > 0 {
-		t := time.NewTimer(dueIn)
+		t := finetimer.New(dueIn)
 		defer t.Stop()
 		due = t.C
 	}
@@ -325,85 +311,6 @@ func (c *faultConn) SetReadDeadline(t time.Time) error {
 func (c *faultConn) SetWriteDeadline(t time.Time) error {
 	c.writeBy.set(t)
 	return c.Conn.SetWriteDeadline(t)
-}
-
-// lateBytesMax limits the bytes read ahead on a slow link. At the limit the other side's
-// writes block. So a link with a delay of 1 s carries at most 4 MiB per second.
-const lateBytesMax = 4 << 20
-
-// lateQueue holds the bytes that have arrived but are not due yet.
-type lateQueue struct {
-	arrived, taken chan struct{} // have capacity 1; notify that a piece was added or removed
-
-	mu     sync.Mutex
-	pieces []latePiece
-	bytes  int
-	last   time.Time
-	end    error // returned after the last piece
-}
-
-type latePiece struct {
-	data []byte
-	due  time.Time
-}
-
-func (q *lateQueue) hasRoom() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.bytes < lateBytesMax
-}
-
-func (q *lateQueue) put(p []byte, s *faultState) {
-	q.mu.Lock()
-	if due := time.Now().Add(s.drawDelay()); due.After(q.last) {
-		q.last = due
-	}
-	q.pieces = append(q.pieces, latePiece{data: append([]byte(nil), p...), due: q.last})
-	q.bytes += len(p)
-	q.mu.Unlock()
-	notify(q.arrived)
-}
-
-func (q *lateQueue) finish(err error) {
-	q.mu.Lock()
-	q.end = err
-	q.mu.Unlock()
-	notify(q.arrived)
-}
-
-// take copies the due bytes to p. If there are none, it returns the time until the next
-// bytes are due, or 0 if the queue is empty.
-func (q *lateQueue) take(p []byte) (n int, wait time.Duration, err error) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for n < len(p) && len(q.pieces) > 0 {
-		first := &q.pieces[0]
-		if wait = time.Until(first.due); wait > 0 {
-			break
-		}
-		k := copy(p[n:], first.data)
-		n, q.bytes = n+k, q.bytes-k
-		if first.data = first.data[k:]; len(first.data) == 0 {
-			q.pieces[0] = latePiece{}
-			q.pieces = q.pieces[1:]
-		}
-	}
-	if n > 0 {
-		notify(q.taken)
-		return n, 0, nil
-	}
-	if len(q.pieces) == 0 {
-		return 0, 0, q.end
-	}
-	return 0, max(wait, 0), nil
-}
-
-// notify sends to c without blocking.
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // alarm is a deadline that select can wait for.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -229,6 +230,63 @@ func TestPacketLoss(t *testing.T) {
 			if late < c.low || late > c.high {
 				t.Errorf("with a loss of %v %d of 200 were late", c.loss, late)
 			}
+		}
+	})
+}
+
+// A lost packet stalls the stream: until the sender's timeout, or for one round trip after
+// the next packet has revealed the loss.
+func TestLostPacketIsSentAgain(t *testing.T) {
+	const delay = 10 * time.Millisecond
+	for nextAfter, want := range map[time.Duration]time.Duration{
+		5 * time.Millisecond: 5*time.Millisecond + 3*delay,
+		time.Second:          200*time.Millisecond + 3*delay,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFaulty(t, newWorld(t, memnet.New(1)))
+			f.faults.Set("b", streamnet.LinkFault{Delay: delay, Loss: 1})
+			start := time.Now()
+			_, _ = f.connB.Write([]byte("lost"))
+			time.AfterFunc(nextAfter, func() {
+				f.faults.Set("b", streamnet.LinkFault{Delay: delay})
+				_, _ = f.connB.Write([]byte("next"))
+			})
+			receive(t, f.connA, "lost")
+			if d := time.Since(start); d != want {
+				t.Errorf("with the next packet after %v, the lost one came after %v, want %v", nextAfter, d, want)
+			}
+			receive(t, f.connA, "next")
+		})
+	}
+}
+
+// Loss is per packet, so a long message is late more often than a short one.
+func TestLongMessagesLoseMorePackets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFaulty(t, newWorld(t, memnet.New(1)))
+		f.faults.Set("b", streamnet.LinkFault{Delay: time.Millisecond, Loss: 0.05})
+		late, message := 0, strings.Repeat("x", 20*1448) // late with a chance of 64 %
+		for range 200 {
+			start := time.Now()
+			send(t, f.connB, f.connA, message)
+			if time.Since(start) > time.Millisecond {
+				late++
+			}
+		}
+		if late < 80 || late > 175 {
+			t.Errorf("%d of 200 were late", late)
+		}
+	})
+}
+
+func TestCloseIsDelayedToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFaulty(t, newWorld(t, memnet.New(1)))
+		f.faults.Delay("b", 40*time.Millisecond, 0)
+		start := time.Now()
+		_ = f.connB.Close()
+		if _, err := f.connA.Read(make([]byte, 1)); err != io.EOF || time.Since(start) != 40*time.Millisecond {
+			t.Errorf("%v after %v", err, time.Since(start))
 		}
 	})
 }

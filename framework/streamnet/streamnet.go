@@ -236,16 +236,8 @@ func (s *Net) dial(ctx context.Context, to engine.NodeID, plane engine.Plane, gr
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	if s.c.Faults != nil {
-		if s.c.Faults.link(to).waitOpen(ctx) != nil {
-			return nil, fmt.Errorf("dial node %s at %s: %w", to, addr, s.whyEnded(ctx))
-		}
-	}
-	raw, err := s.c.Dial(ctx, addr)
+	raw, err := s.connect(ctx, to, addr, plane != engine.PlaneRaft || group == engine.GroupIdentity{})
 	if err != nil {
-		if ctx.Err() != nil {
-			err = s.whyEnded(ctx)
-		}
 		return nil, fmt.Errorf("dial node %s at %s: %w", to, addr, err)
 	}
 	c, err := s.performHandshake(ctx, raw, to, plane, group)
@@ -258,6 +250,28 @@ func (s *Net) dial(ctx context.Context, to engine.NodeID, plane engine.Plane, gr
 		return nil, fmt.Errorf("dial node %s at %s: %w", to, addr, err)
 	}
 	return c, nil
+}
+
+// connectTimeout limits the wait for a node's first answer. TCP repeats its request ever more rarely, and
+// the node may return at another address, so a new attempt finds it sooner. A raft group's own connections
+// are exempt: raft pauses for longer after each failed attempt.
+const connectTimeout = 2 * time.Second
+
+// connect opens a connection, without the handshake.
+func (s *Net) connect(ctx context.Context, to engine.NodeID, addr string, limited bool) (net.Conn, error) {
+	if limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, connectTimeout)
+		defer cancel()
+	}
+	if s.c.Faults != nil && s.c.Faults.link(to).waitOpen(ctx) != nil {
+		return nil, s.whyEnded(ctx)
+	}
+	raw, err := s.c.Dial(ctx, addr)
+	if err != nil && ctx.Err() != nil {
+		err = s.whyEnded(ctx)
+	}
+	return raw, err
 }
 
 func (s *Net) performHandshake(ctx context.Context, raw net.Conn, to engine.NodeID, plane engine.Plane, group engine.GroupIdentity) (*streamConn, error) {

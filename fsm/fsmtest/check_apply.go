@@ -113,24 +113,40 @@ type observed struct {
 	now, then []byte
 }
 
+// standing holds the results of a machine's last Apply, and a copy made when it returned them.
+type standing struct {
+	batch string
+	now   []fsm.Result
+	then  []answer
+}
+
+func (s *standing) unchanged() error {
+	for i, now := range copied(s.now) {
+		if err := same(s.then[i], now, false); err != nil {
+			return fmt.Errorf("result %d of %s differs from what it was: %w", i+1, s.batch, err)
+		}
+	}
+	return nil
+}
+
+// replace is called when the next Apply has returned.
+func (s *standing) replace(batch string, results []fsm.Result) error {
+	err := s.unchanged()
+	*s = standing{batch, results, copied(results)}
+	return err
+}
+
 func checkResultsStand(r *rig) error {
 	s, err := r.start()
 	if err != nil {
 		return err
 	}
-	var results, answers []observed
+	s.standing = new(standing)
+	var answers []observed
 	queries := r.queries()
 	for i, b := range r.split(r.load(), usualBatch) {
-		filled, err := s.applyRaw(b)
-		if err != nil {
+		if _, err := s.apply(b); err != nil {
 			return err
-		}
-		if err := unchanged(results); err != nil {
-			return fmt.Errorf("after the next Apply: %w", err)
-		}
-		results = results[:0]
-		for i, f := range filled {
-			results = append(results, observed{fmt.Sprintf("the result of command %d", b[i].Index), f.Value, bytes.Clone(f.Value)})
 		}
 		a, _, err := s.ask(queries[i%len(queries)], s.index, s.time)
 		if err != nil {
@@ -140,7 +156,7 @@ func checkResultsStand(r *rig) error {
 		if _, err := s.snapshot(); err != nil {
 			return err
 		}
-		if err := unchanged(results); err != nil {
+		if err := s.standing.unchanged(); err != nil {
 			return fmt.Errorf("after a query and a snapshot: %w", err)
 		}
 	}

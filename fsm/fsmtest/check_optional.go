@@ -50,7 +50,7 @@ func checkTicks(r *rig) error {
 		return err
 	}
 	if !two[0].opened.Capabilities.Ticks {
-		return notApplicable("the machine does not support ticks")
+		return checkNothingDue(r, two[0])
 	}
 	commands := r.commands(streamCommands, r.o.Commands)
 	for len(commands) > 0 {
@@ -86,6 +86,20 @@ func checkTicks(r *rig) error {
 	return tickRestored(r, two[0])
 }
 
+// checkNothingDue is for a machine without ticks, whose deadlines would never come.
+func checkNothingDue(r *rig, s *subject) error {
+	answers, err := s.applyAll(r.split(r.load(), 1))
+	if err != nil {
+		return err
+	}
+	for i, a := range answers {
+		if a.due != 0 {
+			return fmt.Errorf("command %d sets a deadline (Result.Due), but the machine gets no ticks: its Open must return Capabilities.Ticks", i+1)
+		}
+	}
+	return notApplicable("the machine does not support ticks")
+}
+
 // tickBoth sends ticks to both machines until nothing is due within a second. It
 // returns the next due time.
 func tickBoth(two []*subject, due int64) (int64, error) {
@@ -95,18 +109,18 @@ func tickBoth(two []*subject, due int64) (int64, error) {
 			return due, nil
 		}
 		now := max(due, two[0].time)
-		dueA, err := two[0].tick(now)
+		a, err := two[0].tick(now)
 		if err != nil {
 			return 0, err
 		}
-		dueB, err := two[1].tick(now)
+		b, err := two[1].tick(now)
 		if err != nil {
 			return 0, err
 		}
-		if dueA != dueB {
-			return 0, fmt.Errorf("after a tick at %d one machine is due at %d, the other at %d", now, dueA, dueB)
+		if err := sameTick(a, b); err != nil {
+			return 0, fmt.Errorf("a tick at %d: %w", now, err)
 		}
-		due = dueA
+		due = a.due
 	}
 	return 0, fmt.Errorf("after %d ticks, each at the due time, the machine is still due at %d; the time is %d", most, due, two[0].time)
 }
@@ -134,8 +148,8 @@ func tickRestored(r *rig, s *subject) error {
 		if err != nil {
 			return err
 		}
-		if want != got {
-			return fmt.Errorf("a machine restored from a snapshot is due at %d, the original at %d", got, want)
+		if err := sameTick(want, got); err != nil {
+			return fmt.Errorf("a tick at %d to a machine and to one restored from its snapshot: %w", now, err)
 		}
 		if err := r.compareStates(s, copy); err != nil {
 			return fmt.Errorf("after ticks to a restored machine: %w", err)
@@ -219,7 +233,7 @@ func (r *rig) reopened(s *subject, dir string, host []byte) (*subject, error) {
 		return nil, err
 	}
 	if s != nil {
-		again.index, again.time = s.index, s.time
+		again.index, again.time, again.crowd = s.index, s.time, s.crowd
 	}
 	again.overwrites = true
 	if !bytes.Equal(again.opened.Host, host) {

@@ -22,30 +22,25 @@ type history struct {
 	index   uint64 // the value of Query.Index in all queries
 	time    int64
 	answers [][]answer // [commands applied][query]
+	// fired has the answers between the timers that are due at a command, and the command itself. Its first
+	// index is the number of earlier commands. It is empty for a machine without ticks.
+	fired [][]answer
 }
 
-// record applies entries one by one and sends every query after each of them.
+// record applies entries one by one and sends every query after each of them. It gives the entries callers.
 func (r *rig) record(entries []fsm.Entry) (*history, error) {
 	s, err := r.start()
 	if err != nil {
 		return nil, err
 	}
+	r.callersWithoutNotices(s, entries)
 	h := &history{queries: r.queries(), time: s.time}
 	for applied := 0; ; applied++ {
-		row := make([]answer, len(h.queries))
-		for i, q := range h.queries {
-			a, supported, err := s.ask(q, h.index, h.time)
-			if err != nil {
-				return nil, err
-			}
-			if !supported {
-				return nil, errNoQueries
-			}
-			row[i] = answer{value: bytes.Clone(a.value), err: a.err}
+		if err := h.askAll(s, &h.answers); err != nil {
+			return nil, err
 		}
-		h.answers = append(h.answers, row)
 		if applied == len(entries) {
-			return h, nil
+			return h, r.recordFired(h, entries, s.opened.Capabilities)
 		}
 		if _, err := s.apply(entries[applied : applied+1]); err != nil {
 			return nil, err
@@ -53,11 +48,51 @@ func (r *rig) record(entries []fsm.Entry) (*history, error) {
 	}
 }
 
+// recordFired fills h.fired. It lets the timers fire in a tick before each command.
+func (r *rig) recordFired(h *history, entries []fsm.Entry, has fsm.Capabilities) error {
+	if !has.Ticks {
+		return nil
+	}
+	s, err := r.start()
+	if err != nil {
+		return err
+	}
+	for i, e := range entries {
+		if _, err := s.tick(e.Time); err != nil {
+			return err
+		}
+		if err := h.askAll(s, &h.fired); err != nil {
+			return err
+		}
+		if _, err := s.apply(entries[i : i+1]); err != nil {
+			return err
+		}
+	}
+	return s.close()
+}
+
+// askAll sends every query, and appends the answers to the rows.
+func (h *history) askAll(s *subject, rows *[][]answer) error {
+	row := make([]answer, len(h.queries))
+	for i, q := range h.queries {
+		a, supported, err := s.ask(q, h.index, h.time)
+		if err != nil {
+			return err
+		}
+		if !supported {
+			return errNoQueries
+		}
+		row[i] = answer{value: bytes.Clone(a.value), err: a.err}
+	}
+	*rows = append(*rows, row)
+	return nil
+}
+
 // allows returns nil if a is the right answer to query i after lo commands, after hi commands, or
 // after a number of commands between them. Otherwise it returns an error.
 func (h *history) allows(i int, a answer, lo, hi int) error {
 	for n := lo; n <= hi; n++ {
-		if same(h.answers[n][i], a, false) == nil {
+		if same(h.answers[n][i], a, false) == nil || n < min(hi, len(h.fired)) && same(h.fired[n][i], a, false) == nil {
 			return nil
 		}
 	}

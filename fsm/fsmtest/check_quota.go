@@ -18,9 +18,13 @@ func checkQuota(r *rig) error {
 	if tight.opened.Size == nil {
 		return notApplicable("the machine does not count its size")
 	}
-	for _, e := range r.load() {
+	entries := r.load()
+	r.callersWithoutNotices(tight, entries)
+	for _, e := range entries {
 		// Each command takes two numbers: one for the try that may be refused.
-		e.Index *= 2
+		if e.Index *= 2; e.Caller.ID != 0 {
+			e.Caller.ID = 2*e.Caller.ID - 1
+		}
 		if err := tryWithoutRoom(tight, free, e); err != nil {
 			return fmt.Errorf("command %s: %w", shown(e.Data), err)
 		}
@@ -58,6 +62,9 @@ func tryWithoutRoom(tight, free *subject, e fsm.Entry) error {
 	want, err := free.apply([]fsm.Entry{e})
 	if err != nil {
 		return err
+	}
+	if refused { // timers have fired in the first try, and a refusal may have outputs of its own
+		got[0].out = want[0].out
 	}
 	if err := same(got[0], want[0], false); err != nil {
 		return fmt.Errorf("a quota has changed its result, and not to the error of Entry.CheckQuota: %w", err)

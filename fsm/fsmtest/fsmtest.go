@@ -12,8 +12,11 @@
 // fault. So provide commands that change the state, and run the tests with -race. To
 // test your machine's own answers, use [Start].
 //
+// A machine with Capabilities.Callers gets its commands from a few callers, and some without one. Between
+// the commands, callers end and give up calls. Options.Seed decides all this.
+//
 // Read fsmtest.go first, then the checks in the files check_*.go, one function each.
-// rig.go and subject.go contain what the checks share.
+// rig.go and subject.go contain what the checks share. replica.go and caller.go are for your own tests.
 package fsmtest
 
 import (
@@ -139,7 +142,8 @@ type Failure struct {
 func (f *Failure) Error() string { return f.Err.Error() }
 func (f *Failure) Unwrap() error { return f.Err }
 
-// A Divergence is a command with two different results.
+// A Divergence is a command with two different results. If notices came just before the command and
+// gave different results, One and Other are those.
 type Divergence struct {
 	Entry fsm.Entry
 	One   fsm.Result
@@ -148,7 +152,7 @@ type Divergence struct {
 }
 
 func (d *Divergence) Error() string {
-	return fmt.Sprintf("command %d, %s: %v", d.Entry.Index, shown(d.Entry.Data), d.err)
+	return fmt.Sprintf("%s: %v", shownCommand(d.Entry), d.err)
 }
 
 // Checks returns all checks, the basic ones first.
@@ -170,6 +174,8 @@ func Checks() []Check {
 		{"restore-read-fails", "Restore returns an error if its reader fails", checkRestoreReadFails},
 		{"digest", "Digest changes when the state changes, and only then", checkDigest},
 		{"ticks", "ticks are deterministic, and nothing stays due after a tick", checkTicks},
+		{"outputs", "events and later answers have their capabilities, and an answer goes to a waiting command, once", checkOutputs},
+		{"waiting-calls", "a snapshot holds the calls that wait", checkWaitingCalls},
 		{"durable", "a durable machine that is opened again is in the state that its newest Batch.Host names", checkDurable},
 		{"frees-room", "FreesRoom takes any bytes and changes nothing", checkFreesRoom},
 		{"quota", "equal states have equal sizes, and a command that would grow the state beyond the quota is refused and changes nothing", checkQuota},

@@ -3,6 +3,8 @@ package fsmtest
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,10 +40,52 @@ var planted = map[string][]string{
 	"close":                    {"query-after-close", "write-hangs-on-close"},
 }
 
+// plantedInLock is like planted, for the machine "lock".
+var plantedInLock = map[string][]string{
+	"deterministic": {"released-random", "ended-random"},
+	"results-stand": {"event-reused"},
+	"ticks":         {"tick-random"},
+	"outputs":       slices.Sorted(maps.Keys(mistakes)),
+	"waiting-calls": {"forgets-calls"},
+}
+
+func TestFaultsOfOutputsAreFound(t *testing.T) {
+	for _, c := range Checks() {
+		for _, fault := range plantedInLock[c.Name] {
+			err := c.Run(t.Context(), InProcess(func() fsm.Machine { return newLock(fault) }), Options{})
+			if err == nil || errors.Is(err, ErrNotApplicable) || !strings.Contains(err.Error(), mistakes[fault]) {
+				t.Errorf("%s does not find %s: %v", c.Name, fault, err)
+			}
+			t.Logf("%s: %v", fault, err)
+		}
+	}
+}
+
+func TestCorrectLockPasses(t *testing.T) {
+	for seed := range uint64(3) {
+		Run(t, InProcess(func() fsm.Machine { return newLock("") }), Options{Seed: seed + 1, LargeBytes: 100})
+	}
+}
+
+// fsm.Typed unlocks between the timers and the command, so a query can see that state.
+func TestQueryMaySeeFiredTimers(t *testing.T) {
+	r := &rig{ctx: t.Context(), factory: InProcess(func() fsm.Machine { return newLock("") }), o: Options{}.withDefaults(), disk: t.TempDir()}
+	h, err := r.record(r.entries(&subject{time: firstTime}, slices.Repeat([][]byte{[]byte("acquire"), nil, nil, nil, nil, nil, nil, nil}, 50)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for n, row := range h.fired {
+		if same(row[0], h.answers[n][0], false) != nil && same(row[0], h.answers[n+1][0], false) != nil && h.allows(0, row[0], n, n+1) == nil {
+			return
+		}
+	}
+	t.Error("no state between timers and their command is allowed")
+}
+
 func TestPlantedFaultsAreFound(t *testing.T) {
 	for _, c := range Checks() {
 		faults := planted[c.Name]
-		if len(faults) == 0 {
+		if len(faults)+len(plantedInLock[c.Name]) == 0 {
 			t.Errorf("no planted fault tests check %s", c.Name)
 		}
 		for _, fault := range faults {
@@ -63,7 +107,7 @@ func TestPlantedFaultsAreFound(t *testing.T) {
 func TestCorrectMachinePasses(t *testing.T) {
 	for _, c := range Checks() {
 		t.Run(c.Name, func(t *testing.T) {
-			if err := runSample(t, c, "", sampleOptions); err != nil {
+			if err := runSample(t, c, "", sampleOptions); err != nil && (planted[c.Name] != nil || !errors.Is(err, ErrNotApplicable)) {
 				t.Error(err)
 			}
 		})

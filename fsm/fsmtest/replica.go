@@ -1,7 +1,6 @@
 package fsmtest
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -9,8 +8,8 @@ import (
 )
 
 // A Replica runs one machine as a host would. It is for the tests that the machine's author
-// writes. It numbers commands from 1. Its time changes only when the test sets it. It is not
-// safe for concurrent use.
+// writes. It numbers commands from 1. Its time changes only when the test sets it, and by a
+// nanosecond for a notice about a [Caller]. It is not safe for concurrent use.
 type Replica struct {
 	// Index is the number of the last command; the next command gets Index+1. Time is the
 	// time that the next command or query gets. The test may advance it.
@@ -19,15 +18,28 @@ type Replica struct {
 	// Quota is the quota that the next command gets; 0 for none.
 	Quota int64
 
-	t testing.TB
-	m fsm.Machine
+	t        testing.TB
+	m        fsm.Machine
+	has      fsm.Capabilities
+	ledger   *ledger
+	applied  int64 // the time of the last batch
+	due      int64
+	*clients // a pointer, so that Replica stays comparable
 }
 
-// Start opens m and closes it at the end of the test. If Open or a later Apply returns an
-// error, the test fails at once.
+// clients is what the clients of a Replica know.
+type clients struct {
+	callers []*Caller
+	waiting map[uint64]*Call // by Index
+	events  []Event
+}
+
+// Start opens m and closes it at the end of the test. The test fails at once if Open or a later Apply
+// returns an error, or if a result has an event or an answer that could reach no client.
 func Start(t testing.TB, m fsm.Machine) *Replica {
 	t.Helper()
-	if _, err := m.Open(t.Context()); err != nil {
+	opened, err := m.Open(t.Context())
+	if err != nil {
 		t.Fatalf("open the machine: %v", err)
 	}
 	t.Cleanup(func() {
@@ -35,22 +47,97 @@ func Start(t testing.TB, m fsm.Machine) *Replica {
 			t.Errorf("close the machine: %v", err)
 		}
 	})
-	return &Replica{Time: time.Unix(0, firstTime).UTC(), t: t, m: m}
+	return &Replica{
+		Time: time.Unix(0, firstTime).UTC(), t: t, m: m, has: opened.Capabilities,
+		ledger: newLedger(opened.Capabilities), clients: &clients{waiting: map[uint64]*Call{}},
+	}
 }
 
-// Propose executes one command. The error is the machine's application error.
+// Propose executes one command without a session. The error is the machine's application error.
 func (r *Replica) Propose(command string) (answer string, err error) {
 	r.t.Helper()
+	return r.execute(command, fsm.Caller{}).Answer()
+}
+
+func (r *Replica) execute(command string, caller fsm.Caller) *Call {
+	r.t.Helper()
 	r.Index++
-	now, results := r.Time.UnixNano(), make([]fsm.Result, 1)
-	b := fsm.Batch{Time: now, Entries: []fsm.Entry{{Index: r.Index, Time: now, Data: []byte(command), Quota: r.Quota}}}
-	if err := r.m.Apply(r.t.Context(), b, results); err != nil {
+	e := fsm.Entry{Index: r.Index, Time: r.Time.UnixNano(), Data: []byte(command), Quota: r.Quota, Caller: caller}
+	result, err := r.apply(fsm.Batch{Time: e.Time, Entries: []fsm.Entry{e}})
+	if err != nil {
 		r.t.Fatalf("command %d, %q, lost the machine: %v", r.Index, command, err)
 	}
-	if results[0].Err != "" {
-		err = errors.New(results[0].Err)
+	call := &Call{Index: e.Index, r: r, caller: caller.ID, err: fsm.ErrLater}
+	if result.Err == fsm.Later {
+		r.waiting[e.Index] = call
+	} else {
+		call.settle(result.Value, result.Err)
 	}
-	return string(results[0].Value), err
+	r.deliver(result.Out)
+	return call
+}
+
+func (r *Replica) tick(notices ...fsm.Notice) {
+	r.t.Helper()
+	result, err := r.apply(fsm.Batch{Time: r.Time.UnixNano(), Notices: notices})
+	if err != nil {
+		r.t.Fatalf("%s at %s lost the machine: %v", shownTick(notices), r.Time, err)
+	}
+	r.deliver(result.Out)
+}
+
+// apply executes a batch that has one result.
+func (r *Replica) apply(b fsm.Batch) (fsm.Result, error) {
+	r.t.Helper()
+	results := make([]fsm.Result, 1)
+	if err := r.m.Apply(r.t.Context(), b, results); err != nil {
+		return fsm.Result{}, err
+	}
+	if err := r.ledger.add(b, results); err != nil {
+		r.t.Fatal(err)
+	}
+	r.applied, r.due = b.Time, results[0].Due
+	return results[0], nil
+}
+
+func (r *Replica) deliver(out []fsm.Output) {
+	for _, o := range out {
+		if o.Call == 0 {
+			r.events = append(r.events, Event{o.Topic[:min(len(o.Topic), fsm.TopicBytesMax)], string(o.Data)})
+		} else if call := r.waiting[o.Call]; call != nil {
+			call.settle(o.Data, o.Err)
+			delete(r.waiting, o.Call)
+		}
+	}
+}
+
+// An Event is an event as a client gets it.
+type Event struct{ Topic, Data string }
+
+// Events returns the events since its last call, in their order.
+func (r *Replica) Events() []Event {
+	events := r.events
+	r.events = nil
+	return events
+}
+
+// Advance lets time pass. The machine gets a tick at each of its deadlines on the way.
+func (r *Replica) Advance(d time.Duration) {
+	r.t.Helper()
+	const repeatsMax = 10000
+	end := r.Time.Add(d)
+	for repeats := 0; r.due != 0 && r.due <= end.UnixNano(); repeats++ {
+		switch {
+		case !r.has.Ticks:
+			r.t.Fatal("the machine has a deadline, but gets no ticks: its Open must return Capabilities.Ticks")
+		case r.due > r.Time.UnixNano():
+			r.Time, repeats = time.Unix(0, r.due).UTC(), 0
+		case repeats == repeatsMax:
+			r.t.Fatalf("after %d ticks at %s, the machine is still due", repeats, r.Time)
+		}
+		r.tick()
+	}
+	r.Time = end
 }
 
 // Query sends one query.

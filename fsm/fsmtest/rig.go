@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/crowd"
 )
 
 // A rig holds the machines and the commands of one check.
@@ -24,6 +25,7 @@ type rig struct {
 	given    atomic.Uint64 // number of the last command that any machine has received
 	disk     string        // contains a directory for each machine
 	dirs     int
+	noCrowd  bool // see callersWithoutNotices
 }
 
 // Each purpose has its own stream of random numbers.
@@ -65,6 +67,9 @@ func (r *rig) startIn(dir string) (*subject, error) {
 		s.opened, err = s.m.Open(fsm.WithDir(ctx, dir))
 		return err
 	})
+	if !r.noCrowd {
+		s.crowd = crowd.New(s.opened.Capabilities, r.o.Seed)
+	}
 	return s, err
 }
 

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"github.com/diarchy/diarchy/fsm"
 )
 
 // A state is everything that can be observed of a machine from outside. A field is nil
@@ -92,36 +90,6 @@ func (r *rig) compareStates(a, b *subject) error {
 	return r.sameState(stateA, stateB)
 }
 
-// SameResults compares the results of two machines for the same commands. It ignores
-// Due, which depends on the batches. Its error wraps a *Divergence.
-func SameResults(entries []fsm.Entry, a, b []fsm.Result) error {
-	return sameAnswers(entries, copied(a), copied(b), nil)
-}
-
-// sameAnswers compares results of the same commands. It compares Due only for the
-// entries at which both machines ended a batch: the function "due" returns true for
-// their indexes.
-func sameAnswers(entries []fsm.Entry, a, b []answer, due func(i int) bool) error {
-	for i := range entries {
-		if err := same(a[i], b[i], due != nil && due(i)); err != nil {
-			return &Divergence{Entry: entries[i], One: a[i].result(), Other: b[i].result(), err: err}
-		}
-	}
-	return nil
-}
-
-func same(a, b answer, due bool) error {
-	switch {
-	case a.err != b.err:
-		return fmt.Errorf("one answers with error %q, the other with %q", a.err, b.err)
-	case !bytes.Equal(a.value, b.value):
-		return fmt.Errorf("one answers %s, the other %s", shown(a.value), shown(b.value))
-	case due && a.due != b.due:
-		return fmt.Errorf("one machine is due at %d, the other at %d", a.due, b.due)
-	}
-	return nil
-}
-
 func firstDifference(a, b []byte) int {
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
@@ -129,13 +97,4 @@ func firstDifference(a, b []byte) int {
 		}
 	}
 	return min(len(a), len(b))
-}
-
-// shown quotes bytes for an error text and shortens long ones.
-func shown(b []byte) string {
-	const most = 120
-	if len(b) > most {
-		return fmt.Sprintf("%#q… (%d bytes)", b[:most], len(b))
-	}
-	return fmt.Sprintf("%#q", b)
 }

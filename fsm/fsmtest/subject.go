@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/crowd"
 )
 
 // A subject is one machine under test. Its methods call the machine as a host would.
@@ -17,21 +19,16 @@ type subject struct {
 	opened fsm.Opened
 	index  uint64 // index of the last command
 	time   int64  // the group's time
+	crowd  crowd.Crowd
 	closed bool
 
 	// overwrites makes applyBatch overwrite the host's bytes after each Apply. A
 	// machine that kept a reference to these bytes then shows a fault.
 	overwrites bool
+	// standing and ledger, if set, examine the results of each Apply.
+	standing *standing
+	ledger   *ledger
 }
-
-// An answer is a copy of a command's result or of a query's answer.
-type answer struct {
-	value []byte
-	err   string
-	due   int64
-}
-
-func (a answer) result() fsm.Result { return fsm.Result{Value: a.value, Err: a.err, Due: a.due} }
 
 // call calls one method with a timeout and turns a panic into an error.
 func (s *subject) call(name string, f func(context.Context) error) error {
@@ -58,13 +55,30 @@ func hostBytes(index uint64) []byte { return fmt.Appendf(nil, "host %d", index) 
 // restoredHost returns SnapshotInfo.Host for a snapshot at the given index.
 func restoredHost(index uint64) []byte { return fmt.Appendf(nil, "restored %d", index) }
 
-// apply applies one batch and returns a copy of the results.
+// apply applies entries, and returns a copy of the results. The entries are one batch, unless the crowd
+// puts notices between them.
 func (s *subject) apply(entries []fsm.Entry) ([]answer, error) {
-	results, err := s.applyRaw(entries)
-	if err != nil {
-		return nil, err
-	}
-	return copied(results), nil
+	var all []answer
+	var notices []fsm.Notice
+	var noticed []fsm.Output
+	err := s.crowd.Run(entries, s.time, func(b fsm.Batch) ([]fsm.Result, error) {
+		results, err := s.applyBatch(b)
+		if err != nil {
+			return nil, err
+		}
+		answers := copied(results)
+		if len(b.Entries) == 0 {
+			notices, noticed = b.Notices, answers[0].out
+			return results, nil
+		}
+		for i, e := range b.Entries {
+			answers[i].caller = e.Caller
+		}
+		answers[0].notices, answers[0].noticed = notices, noticed
+		all = append(all, answers...)
+		return results, nil
+	})
+	return all, err
 }
 
 func (s *subject) applyAll(batches [][]fsm.Entry) ([]answer, error) {
@@ -79,49 +93,61 @@ func (s *subject) applyAll(batches [][]fsm.Entry) ([]answer, error) {
 	return all, nil
 }
 
-// applyRaw applies one batch and returns the machine's own results.
-func (s *subject) applyRaw(entries []fsm.Entry) ([]fsm.Result, error) {
-	b := fsm.Batch{Entries: make([]fsm.Entry, len(entries))}
-	for i, e := range entries {
-		e.Data = bytes.Clone(e.Data)
-		b.Entries[i] = e
+// tick advances the group's time.
+func (s *subject) tick(time int64) (answer, error) {
+	results, err := s.applyBatch(fsm.Batch{Time: time})
+	if err != nil {
+		return answer{}, err
 	}
-	last := entries[len(entries)-1]
-	b.Time, b.Host = last.Time, hostBytes(last.Index)
-	results := make([]fsm.Result, len(entries))
-	if last.Index > s.rig.given.Load() { // no other goroutine can change the value in between, because a check never calls Apply concurrently
-		s.rig.given.Store(last.Index)
-	}
-	if err := s.applyBatch(b, results); err != nil {
-		return nil, fmt.Errorf("commands %d to %d: %w", entries[0].Index, last.Index, err)
-	}
-	s.index, s.time = last.Index, last.Time
-	return results, nil
+	return copied(results)[0], nil
 }
 
-// tick advances the group's time and returns the next due time.
-func (s *subject) tick(time int64) (due int64, err error) {
-	results := make([]fsm.Result, 1)
-	if err := s.applyBatch(fsm.Batch{Time: time, Host: hostBytes(s.index)}, results); err != nil {
-		return 0, fmt.Errorf("tick: %w", err)
+// applyBatch gives a copy of b to the machine, and returns the machine's own results.
+func (s *subject) applyBatch(b fsm.Batch) ([]fsm.Result, error) {
+	own := fsm.Batch{Entries: slices.Clone(b.Entries), Time: b.Time, Notices: slices.Clone(b.Notices)}
+	for i, e := range b.Entries {
+		own.Entries[i].Data = bytes.Clone(e.Data)
 	}
-	s.time = time
-	return results[0].Due, nil
+	last, what := s.index, shownTick(b.Notices)
+	if len(b.Entries) > 0 {
+		last = b.Entries[len(b.Entries)-1].Index
+		what = fmt.Sprintf("commands %d to %d", b.Entries[0].Index, last)
+	}
+	given := last
+	if own.Host = hostBytes(last); len(b.Notices) > 0 {
+		own.Host = append(own.Host, " and notices"...)
+		given++ // the crowd sends them because of the next command
+	}
+	if given > s.rig.given.Load() { // no other goroutine can change the value in between, because a check never calls Apply concurrently
+		s.rig.given.Store(given)
+	}
+	results := make([]fsm.Result, max(len(b.Entries), 1))
+	err := s.call("Apply", func(ctx context.Context) error { return s.m.Apply(ctx, own, results) })
+	if err == nil && s.overwrites {
+		err = overwriteBatch(own, results)
+	}
+	if err == nil && s.standing != nil {
+		err = s.standing.replace(what, results)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", what, err)
+	}
+	if s.index, s.time = last, b.Time; s.ledger != nil {
+		err = s.ledger.add(b, results)
+	}
+	return results, err
 }
 
-func (s *subject) applyBatch(b fsm.Batch, results []fsm.Result) error {
-	err := s.call("Apply", func(ctx context.Context) error { return s.m.Apply(ctx, b, results) })
-	if err != nil || !s.overwrites {
-		return err
-	}
+func overwriteBatch(b fsm.Batch, results []fsm.Result) error {
 	before := copied(results)
 	overwrite(b.Host)
+	clear(b.Notices)
 	for i := range b.Entries {
 		overwrite(b.Entries[i].Data)
 		b.Entries[i] = fsm.Entry{Index: 1 << 60, Time: -1}
 	}
-	for i, was := range before {
-		if err := same(was, copied(results[i : i+1])[0], false); err != nil {
+	for i, now := range copied(results) {
+		if err := same(before[i], now, false); err != nil {
 			return fmt.Errorf("result %d of the batch changed when the command's bytes were overwritten: %w", i+1, err)
 		}
 	}
@@ -132,14 +158,6 @@ func overwrite(b []byte) {
 	for i := range b {
 		b[i] = 0xa5
 	}
-}
-
-func copied(results []fsm.Result) []answer {
-	all := make([]answer, len(results))
-	for i, r := range results {
-		all[i] = answer{value: bytes.Clone(r.Value), err: r.Err, due: r.Due}
-	}
-	return all
 }
 
 // ask sends a query. It returns the same answer for all application errors, because the
@@ -216,7 +234,7 @@ func (s *subject) snapshot() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// restore restores a snapshot that another machine wrote at the given index and time.
+// restore restores a snapshot that another machine wrote at the given index and time, where it still is.
 func (s *subject) restore(snapshot []byte, from *subject, index uint64, time int64) error {
 	r := &reader{b: snapshot, most: 1000}
 	info := fsm.SnapshotInfo{
@@ -232,7 +250,7 @@ func (s *subject) restore(snapshot []byte, from *subject, index uint64, time int
 	if !r.ended {
 		return fmt.Errorf("restore did not read up to io.EOF: %d of %d bytes are left", len(r.b), len(snapshot))
 	}
-	s.index, s.time = index, time
+	s.index, s.time, s.crowd = index, time, from.crowd
 	return nil
 }
 

@@ -16,7 +16,7 @@ type Item struct {
 type Outcome struct {
 	Op Op
 	// OK depends on the command. put, cas, append, add: the item was written. delete,
-	// delete-if, get: the key existed. txn: the guards held.
+	// delete-if, get: the key existed. txn: the guards held. lock: it was granted.
 	OK bool
 	// Revision is the key's revision after the command, with these exceptions. Delete:
 	// the deleted item's revision. Conflict: the key's current revision, 0 if the key
@@ -30,9 +30,11 @@ type Outcome struct {
 	Results []Outcome
 }
 
-// Conflict reports whether a conditional command (cas, delete-if) failed because its
+// Conflict reports whether a conditional command (cas, delete-if, lock) failed because its
 // condition did not hold.
-func (o Outcome) Conflict() bool { return !o.OK && (o.Op == OpCAS || o.Op == OpDeleteIf) }
+func (o Outcome) Conflict() bool {
+	return !o.OK && (o.Op == OpCAS || o.Op == OpDeleteIf || o.Op == OpLock)
+}
 
 // DecodeOutcome decodes the answer to a command. The outcome shares memory with b.
 func DecodeOutcome(b []byte) (Outcome, error) {
@@ -88,7 +90,7 @@ func readOutcome(c *cursor, top bool) Outcome {
 			o.Item = readItem(c)
 		}
 		return o
-	case OpPut, OpDelete, OpCAS, OpDeleteIf:
+	case OpPut, OpDelete, OpCAS, OpDeleteIf, OpPutInSession, OpLock:
 		o.Revision = c.uvarint()
 	case OpAppend, OpAdd:
 		o.Revision = c.uvarint()
@@ -114,8 +116,8 @@ func readItem(c *cursor) Item {
 	return Item{Key: string(c.bytes()), Value: c.bytes(), Revision: c.uvarint(), Expires: c.varint()}
 }
 
-// appendOutcome encodes the answer to put, delete, cas or delete-if. The answers to append, add
-// and txn begin with the same fields.
+// appendOutcome encodes the answer to put, delete, cas, delete-if or lock. The answers to append,
+// add and txn begin with the same fields.
 func appendOutcome(dst []byte, op Op, ok bool, revision uint64) []byte {
 	dst = appendFlag(append(dst, byte(op)), ok)
 	return binary.AppendUvarint(dst, revision)

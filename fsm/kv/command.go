@@ -20,11 +20,15 @@ const (
 	OpTxn      Op = 8
 	OpList     Op = 9
 	OpWatch    Op = 10
+
+	OpPutInSession Op = 11
+	OpLock         Op = 12
 )
 
 var opNames = [...]string{
 	OpPut: "put", OpDelete: "delete", OpCAS: "cas", OpDeleteIf: "delete-if", OpAppend: "append",
 	OpAdd: "add", OpGet: "get", OpTxn: "txn", OpList: "list", OpWatch: "watch",
+	OpPutInSession: "put-in-session", OpLock: "lock",
 }
 
 func (o Op) String() string {
@@ -76,6 +80,31 @@ func Append(key string, value []byte) []byte {
 // not a number or the sum overflows.
 func Add(key string, delta int64) []byte {
 	return binary.AppendVarint(start(OpAdd, key, 0), delta)
+}
+
+// PutInSession is like [Put], but the item lives as long as the session that sends the command. The
+// session is treated like a ttl: a later put or cas replaces it, append and add keep it.
+//
+// PutInSession, Lock and TryLock need a session and feature level 4 (see [NeedsSession]), and cannot
+// be part of a [Txn].
+func PutInSession(key string, value []byte) []byte {
+	return appendBytes(start(OpPutInSession, key, len(value)), value)
+}
+
+// Lock acquires the lock at key. If it is held, even by the same session, the answer comes later
+// ([fsm.Later]), after the earlier waiters have had it. The Revision of the [Outcome] is the fencing
+// token, which rises with every grant of this lock.
+//
+// A held lock is an item with the given value, whose revision is the token. It cannot be written. It
+// passes on when the session ends, or when anybody deletes it: release it with [DeleteIf].
+func Lock(key string, value []byte) []byte { return lockCommand(key, value, true) }
+
+// TryLock is like [Lock], but does not wait. If the lock is held, the answer is an application error,
+// and its [Outcome] has Conflict true and the holder's token.
+func TryLock(key string, value []byte) []byte { return lockCommand(key, value, false) }
+
+func lockCommand(key string, value []byte, wait bool) []byte {
+	return appendBytes(appendFlag(start(OpLock, key, len(value)), wait), value)
 }
 
 // GetQuery reads key. Decode the answer with [DecodeItem]. The query can also be sent as a

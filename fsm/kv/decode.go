@@ -14,9 +14,10 @@ type request struct {
 	ttl      int64
 	delta    int64
 	revision uint64
+	wait     bool // for a lock
 
 	after    []byte
-	limit    int
+	limit    int // items of a list, bytes of the answer to a watch
 	keysOnly bool
 
 	position       Position // position, begin and listing are only for a watch
@@ -94,7 +95,11 @@ func (r *request) fields(c *cursor) {
 		if r.revision = c.uvarint(); r.revision == 0 {
 			c.fail("delete-if needs a revision above 0")
 		}
-	case OpAppend:
+	case OpLock:
+		r.readKey(c)
+		r.wait = c.flag()
+		r.readValue(c)
+	case OpAppend, OpPutInSession:
 		r.readKey(c)
 		r.readValue(c)
 	case OpAdd:
@@ -105,7 +110,9 @@ func (r *request) fields(c *cursor) {
 	case OpWatch:
 		r.readPrefix(c)
 		r.keysOnly, r.begin, r.listing = c.flag(), c.flag(), c.flag()
-		r.position = c.position()
+		if r.position = c.position(); len(c.b) > 0 {
+			r.limit = int(min(c.uvarint(), math.MaxInt32))
+		}
 	default:
 		c.fail(unknownCode(byte(r.op)))
 	}
@@ -220,7 +227,7 @@ func readOperation(c *cursor) request {
 		c.fail(r.op.String() + " cannot stand in a transaction: use a guard on the revision")
 	case OpTxn, OpList:
 		c.fail(r.op.String() + " cannot stand in a transaction")
-	default:
+	default: // also the codes that earlier releases do not know, because all replicas must give the same answer
 		c.fail(unknownCode(byte(r.op)))
 	}
 	return r

@@ -18,6 +18,9 @@
 // Keys have 1 to [MaxKeyBytes] bytes and no NUL. Values have up to [MaxValueBytes].
 // Towards the group's quota, an item counts with its key, its value and [ItemOverhead].
 //
+// An item can belong to a session instead of having an expiry ([PutInSession]). A lock is such an
+// item with a queue of waiters ([Lock], locks.go). Each waiter counts like an item.
+//
 // Each replica also keeps the newest changes, for watches (recent.go). These changes are not
 // part of the state.
 //
@@ -37,6 +40,8 @@
 //	8 txn        guards, then, else: each a uvarint count and that many elements
 //	9 list       prefix bytes, after bytes, limit uvarint, flags byte   (a query)
 //	10 watch     a query whose encoding only [Watch] needs to know
+//	11 put-in-session  key bytes, value bytes
+//	12 lock      key bytes, wait byte, value bytes
 //
 // A guard is a kind byte, a key, and the revision or value to compare with (see
 // [Guard]). The operations of a transaction are encoded as commands 1, 2, 5, 6 and 7.
@@ -44,6 +49,7 @@
 // An answer begins with the code of its command or query, followed by:
 //
 //	1 to 6       ok byte, revision uvarint; 5 and 6 add a varint (new length or number)
+//	11, 12       ok byte, revision uvarint
 //	7 get        ok byte; if 1, an item
 //	8 txn        ok byte, revision uvarint, count uvarint, that many answers
 //	9 list       more byte, count uvarint, that many items

@@ -9,13 +9,17 @@ import (
 // randomCommand returns a random command of any kind. There are only a few keys, so
 // that many commands succeed and build up a state.
 func randomCommand(r *rand.Rand) []byte {
-	switch r.IntN(10) {
+	switch r.IntN(12) {
 	case 0:
 		return CAS(randomKey(r), uint64(r.IntN(60)), randomValue(r), randomTTL(r))
 	case 1:
 		return DeleteIf(randomKey(r), uint64(1+r.IntN(60)))
 	case 2:
 		return randomTxn(r).Command()
+	case 3:
+		return PutInSession(randomKey(r), randomValue(r))
+	case 4: // few keys, so that calls wait
+		return lockCommand(fmt.Sprintf("c/%d", r.IntN(2)), randomValue(r), r.IntN(4) > 0)
 	default:
 		return randomOperation(r)
 	}

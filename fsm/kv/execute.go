@@ -11,8 +11,9 @@ import (
 
 // An execution holds the data of the current command. The next command reuses it.
 type execution struct {
-	index uint64
-	now   int64
+	index  uint64
+	now    int64
+	caller uint64
 
 	probe item // holds the key for look-ups
 	req   request
@@ -20,6 +21,10 @@ type execution struct {
 	// undo has the changes of the current command, if it may have to be undone.
 	undo     []change
 	undoable bool
+
+	queued  *item        // the waiter that the command has added
+	freed   []*item      // the locks that it has deleted
+	answers []fsm.Output // to the waiters that have got a lock
 }
 
 // A change has what is needed to undo one write: the key, and the item that the key had before,
@@ -32,21 +37,28 @@ type change struct {
 // execute executes one command and appends its answer to out. refusal is the command's
 // application error, or "". A refused command may have an answer too.
 func (m *Machine) execute(e *fsm.Entry, out []byte) (_ []byte, refusal string) {
-	m.sweep(e.Time, e.Index)
+	m.begin(e.Index, e.Time)
 	m.done = e.Index
 	x := &m.exec
-	x.index, x.now = e.Index, e.Time
-	if len(e.Data) > 0 && Op(e.Data[0]) == OpWatch { // give the same answer as earlier releases, which do not know this code
-		return out, "kv: " + unknownCode(byte(OpWatch))
+	x.caller = e.Caller.ID
+	if len(e.Data) > 0 {
+		// Give the same answer as earlier releases, which do not know these codes. No command has a
+		// caller while one of them may be a replica.
+		if op := Op(e.Data[0]); op == OpWatch || x.caller == 0 && (op == OpPutInSession || op == OpLock) {
+			return out, "kv: " + unknownCode(byte(op))
+		}
 	}
 	if fault := x.req.decode(e.Data, &x.txn, m.limits.value); fault != "" {
 		return out, "kv: " + fault
 	}
-	defer x.reset()
 	if e.Quota > 0 {
-		return m.withinQuota(e, out)
+		out, refusal = m.withinQuota(e, out)
+	} else {
+		out, refusal = m.perform(out)
 	}
-	return m.perform(out)
+	m.passOn()
+	x.reset()
+	return out, refusal
 }
 
 // perform executes the decoded command.
@@ -67,13 +79,22 @@ func (x *execution) reset() {
 	x.txn.reset()
 	clear(x.undo)
 	x.undo, x.undoable = x.undo[:0], false
+	x.queued, x.freed = nil, nil
 }
 
 // operate executes any command that is not a transaction.
 func (m *Machine) operate(r *request, out []byte) ([]byte, string) {
 	switch r.op {
-	case OpPut:
+	case OpPut, OpPutInSession, OpCAS, OpAppend, OpAdd:
+		if m.locked(r.key) {
+			return out, lockedRefusal(r.key)
+		}
+	}
+	switch r.op {
+	case OpPut, OpPutInSession:
 		return m.put(r, out)
+	case OpLock:
+		return m.lock(r, out)
 	case OpDelete:
 		return m.remove(r, out)
 	case OpCAS:
@@ -89,17 +110,17 @@ func (m *Machine) operate(r *request, out []byte) ([]byte, string) {
 	}
 }
 
-// sweep removes up to sweepMax expired items. The parameter "number" is the number of the
-// present command or, between two commands, of the next one.
-func (m *Machine) sweep(now int64, number uint64) {
-	m.now = now
+// begin starts a command or a tick: it removes up to sweepMax expired items. A tick has the number of
+// the next command.
+func (m *Machine) begin(number uint64, now int64) {
+	m.exec.index, m.exec.now, m.now = number, now, now
 	for range sweepMax {
 		it, ok := m.store.expiring.Min()
 		if !ok || !it.expired(now) {
 			return
 		}
 		m.store.remove(it)
-		m.recent.add(number, Expired, it)
+		m.note(Expired, it)
 	}
 }
 
@@ -111,7 +132,7 @@ func (m *Machine) find(key []byte) *item {
 
 func (m *Machine) write(it *item) {
 	old := m.store.set(it)
-	m.recent.add(m.exec.index, Written, it)
+	m.note(Written, it)
 	if m.exec.undoable {
 		m.exec.undo = append(m.exec.undo, change{key: it.key, old: old})
 	}
@@ -119,7 +140,10 @@ func (m *Machine) write(it *item) {
 
 func (m *Machine) erase(it *item) {
 	m.store.remove(it)
-	m.recent.add(m.exec.index, Deleted, it)
+	m.note(Deleted, it)
+	if it.owner.locks() {
+		m.exec.freed = append(m.exec.freed, it)
+	}
 	if m.exec.undoable {
 		m.exec.undo = append(m.exec.undo, change{key: it.key, old: it})
 	}
@@ -127,7 +151,11 @@ func (m *Machine) erase(it *item) {
 
 func (m *Machine) put(r *request, out []byte) ([]byte, string) {
 	x := &m.exec
-	m.write(newItem(r.key, r.value, x.index, expiry(x.now, r.ttl)))
+	var o owner
+	if r.op == OpPutInSession {
+		o = ownerOf(x.caller, false)
+	}
+	m.write(newItem(r.key, r.value, x.index, expiry(x.now, r.ttl), o))
 	return appendOutcome(out, r.op, true, x.index), ""
 }
 
@@ -176,7 +204,7 @@ func (m *Machine) extend(r *request, out []byte) ([]byte, string) {
 	x := &m.exec
 	old := m.find(r.key)
 	if old == nil {
-		m.write(newItem(r.key, r.value, x.index, 0))
+		m.write(newItem(r.key, r.value, x.index, 0, 0))
 		return appendNumber(out, OpAppend, x.index, int64(len(r.value))), ""
 	}
 	if n := len(old.value) + len(r.value); n > m.limits.value {
@@ -199,7 +227,7 @@ func (m *Machine) extend(r *request, out []byte) ([]byte, string) {
 // After an undone transaction, an item may be extended a second time. This overwrites only the
 // undone item, which nobody reads any more.
 func (it *item) extended(more []byte, revision uint64) *item {
-	next := &item{key: it.key, value: it.value, revision: revision, expires: it.expires}
+	next := &item{key: it.key, value: it.value, revision: revision, expires: it.expires, owner: it.owner}
 	if need := len(it.value) + len(more); need > cap(it.value) {
 		// Copy the key as well. The old key and the old value share an array. If the new
 		// item used the old key, that array could not be freed.
@@ -216,19 +244,20 @@ func (it *item) extended(more []byte, revision uint64) *item {
 func (m *Machine) add(r *request, out []byte) ([]byte, string) {
 	x := &m.exec
 	var n, expires int64
+	var o owner
 	if old := m.find(r.key); old != nil {
 		var ok bool
 		if n, ok = counter(old.value); !ok {
 			return out, fmt.Sprintf("kv: add to %s: its value is no number", shown(r.key))
 		}
-		expires = old.expires
+		expires, o = old.expires, old.owner
 	}
 	if r.delta > 0 && n > math.MaxInt64-r.delta || r.delta < 0 && n < math.MinInt64-r.delta {
 		return out, fmt.Sprintf("kv: add to %s: %d and %d is out of range", shown(r.key), n, r.delta)
 	}
 	n += r.delta
 	var text [20]byte
-	m.write(newItem(r.key, strconv.AppendInt(text[:0], n, 10), x.index, expires))
+	m.write(newItem(r.key, strconv.AppendInt(text[:0], n, 10), x.index, expires, o))
 	return appendNumber(out, OpAdd, x.index, n), ""
 }
 

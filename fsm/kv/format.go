@@ -43,6 +43,10 @@ func formatOutcome(o Outcome) string {
 		return fmt.Sprintf("%s (revision %d%s)", plain(string(o.Item.Value)), o.Item.Revision, formatExpiry(o.Item.Expires))
 	case o.Op == OpGet || o.Op == OpDelete && !o.OK:
 		return "no such key"
+	case o.Op == OpLock && o.OK:
+		return fmt.Sprintf("locked (token %d)", o.Revision)
+	case o.Op == OpLock:
+		return fmt.Sprintf("conflict: held with token %d", o.Revision)
 	case o.Conflict() && o.Revision == 0:
 		return "conflict: no such key"
 	case o.Conflict():

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -13,7 +14,8 @@ const (
 	Version = "1"
 )
 
-// Machine is the key-value machine. It supports digests, ticks and a quota.
+// Machine is the key-value machine. It supports digests, ticks, callers and a quota. Each change of an
+// item is an event, with the key as its topic and no data.
 //
 // Apply holds mu for a whole batch, and queries hold it for reading. A snapshot is a
 // copy-on-write clone of the tree, so capturing a large state takes no longer than
@@ -51,7 +53,7 @@ func (m *Machine) Open(context.Context) (fsm.Opened, error) {
 	return fsm.Opened{
 		Name:         Name,
 		Version:      Version,
-		Capabilities: fsm.Capabilities{Digest: true, Ticks: true},
+		Capabilities: fsm.Capabilities{Digest: true, Ticks: true, QueriesIgnoreTime: true, Events: true, Callers: true},
 		Size:         m.size,
 		Commands:     fsm.Draw(randomCommand),
 		Queries:      fsm.Draw(randomQuery),
@@ -65,22 +67,27 @@ func (m *Machine) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) er
 	defer m.mu.Unlock()
 	defer m.trimRecent(recentBytesMax)
 	if len(b.Entries) == 0 {
-		m.sweep(b.Time, m.done+1)
-		results[0] = fsm.Result{Due: m.store.due()}
+		changes := len(m.recent.changes)
+		m.begin(m.done+1, b.Time)
+		m.notice(b.Notices)
+		results[0] = fsm.Result{Due: m.store.due(), Out: m.appendOutputs(nil, changes)}
 		return nil
 	}
-	// Usually one allocation holds the answers of the whole batch. It is never reused, so the host
-	// may keep them.
+	// Usually one allocation holds the answers of the whole batch, and one its outputs. They are never
+	// reused, so the host may keep them.
 	const usualAnswerBytes, sharedBytesMax = 16, 64 << 10
 	out := make([]byte, 0, usualAnswerBytes*len(b.Entries))
+	room := make([]fsm.Output, 0, len(b.Entries))
 	for i := range b.Entries {
 		if len(out) > sharedBytesMax {
 			out = nil // to grow, it would copy the earlier answers, whose results keep the old array
 		}
-		start := len(out)
+		start, changes := len(out), len(m.recent.changes)
 		var refusal string
 		out, refusal = m.execute(&b.Entries[i], out)
-		results[i] = fsm.Result{Value: out[start:len(out):len(out)], Err: refusal}
+		outputs := m.appendOutputs(room, changes)
+		results[i] = fsm.Result{Value: out[start:len(out):len(out)], Err: refusal, Out: slices.Clip(outputs)}
+		room = outputs[len(outputs):]
 	}
 	m.now = max(m.now, b.Time)
 	results[len(results)-1].Due = m.store.due()

@@ -346,14 +346,14 @@ func TestRestoreRejectsInvalidSnapshots(t *testing.T) {
 	good := written(t, m)
 	swapped := bytes.ReplaceAll(bytes.Clone(good), []byte{1, 'a', 1, '1'}, []byte{1, 'c', 1, '1'})
 	newer := bytes.Clone(good)
-	newer[3]++
+	newer[3] = 3
 	for name, x := range map[string]struct {
 		b    []byte
 		want string
 	}{
 		"empty":               {nil, "unexpected EOF"},
 		"of something else":   {[]byte("PK\x03\x04 and so on"), "does not begin as one of kv"},
-		"newer format":        {newer, "format is version 2, this is version 1"},
+		"newer format":        {newer, "format is version 3, this is version 2"},
 		"something behind it": {append(bytes.Clone(good), 0), "something follows its end"},
 		"keys out of order":   {swapped, `not in order at "b"`},
 		"huge length":         {[]byte("dkv\x01\x01\xff\xff\xff\xff\x0f"), "where at most 4096 can be"},

@@ -2,8 +2,12 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"sort"
+	"unsafe"
+
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // recent keeps the newest changes of a machine's items, for watches. It is not part of the
@@ -17,16 +21,19 @@ type recent struct {
 	bytes   int
 	// The newest changes that were dropped. A watch can continue only from a position that
 	// includes these changes. From an earlier position, it would miss some of them.
-	dropped        uint64 // the number of the newest dropped write or deletion
-	droppedExpiry  uint64 // the number of the newest dropped expiry
-	droppedExpires int64  // the latest expiry time of the dropped expired items
+	dropped        uint64 // the number of the newest dropped change without a time
+	droppedExpiry  uint64 // the number of the newest dropped change with a time
+	droppedExpires int64  // the latest of those times
 }
 
 // changed is one change. It has the key's new item, or the removed item.
 type changed struct {
 	*item
-	number uint64 // the command's number; an expiry between two commands has the next command's number
-	kind   ChangeKind
+	number uint64 // the command's number; a change in a tick has the next command's number
+	// at orders the changes that no command has asked for, and is 0 for the others. It is the item's
+	// expiry, or the time of the tick with the notice, which is later than that of any earlier Position.
+	at   int64
+	kind ChangeKind
 }
 
 // recentBytesMax limits the changes that one machine keeps. All machines of a process share a
@@ -35,9 +42,28 @@ const recentBytesMax = 8 << 20
 
 const changedOverhead = 96
 
-func (r *recent) add(number uint64, kind ChangeKind, it *item) {
-	r.changes = append(r.changes, changed{it, number, kind})
-	r.bytes += len(it.key) + len(it.value) + changedOverhead
+// note records a change that the present command or tick has made.
+func (m *Machine) note(kind ChangeKind, it *item) {
+	c := changed{item: it, number: m.exec.index, kind: kind}
+	switch {
+	case kind == Expired:
+		// Drop the value. A watch can skip the commands that do not concern it, but not the expiries
+		// since the last command, so many of those must fit.
+		c.at, c.item = it.expires, &item{key: bytes.Clone(it.key), revision: it.revision, expires: it.expires}
+	case c.number > m.done:
+		c.at = m.exec.now
+	}
+	m.recent.changes = append(m.recent.changes, c)
+	m.recent.bytes += len(c.key) + len(c.value) + changedOverhead
+}
+
+// appendEvents appends an event for each change after the first "count". Its topic is the key. No
+// change is dropped during a batch, so all replicas append the same.
+func (r *recent) appendEvents(out []fsm.Output, count int) []fsm.Output {
+	for _, c := range r.changes[count:] {
+		out = append(out, fsm.Event(unsafe.String(&c.key[0], len(c.key)), nil)) // a key is immutable and not empty
+	}
+	return out
 }
 
 // cut removes the changes of a transaction that was undone.
@@ -59,8 +85,8 @@ func (m *Machine) trimRecent(bytesMax int) {
 func (r *recent) trim(bytesMax int) {
 	for r.bytes > bytesMax {
 		c := &r.changes[r.first]
-		if c.kind == Expired {
-			r.droppedExpiry, r.droppedExpires = c.number, max(r.droppedExpires, c.expires)
+		if c.at != 0 {
+			r.droppedExpiry, r.droppedExpires = c.number, max(r.droppedExpires, c.at)
 		} else {
 			r.dropped = c.number
 		}
@@ -91,11 +117,13 @@ func (r *recent) after(number uint64) []changed {
 // position returns the position that includes everything up to now.
 func (m *Machine) position() Position {
 	p := Position{Number: m.done, expired: m.now}
-	if due := m.store.due(); due != 0 {
-		p.expired = min(m.now, due-1) // some items have expired, but are not removed yet: sweep removes at most sweepMax at once
+	due := m.store.due()
+	if due == 0 || due > m.now {
+		return p
 	}
+	p.expired = due - 1 // some items have expired, but are not removed yet: see sweepMax
 	for _, c := range m.recent.after(m.done) {
-		if c.kind == Expired && c.expires > p.expired {
+		if c.at > p.expired {
 			p.skip++
 		}
 	}
@@ -106,7 +134,7 @@ func (m *Machine) position() Position {
 // watch still reads the items that existed at its start, the answer also has the next of these
 // items.
 func (m *Machine) watch(r *request, index uint64) []byte {
-	w := watched{at: r.position, listing: r.listing, room: m.limits.answer - watchedHeadMax}
+	w := watched{at: r.position, listing: r.listing, room: min(cmp.Or(r.limit, m.limits.answer), m.limits.answer) - watchedHeadMax}
 	switch {
 	case r.begin:
 		w.at = m.position()
@@ -118,7 +146,8 @@ func (m *Machine) watch(r *request, index uint64) []byte {
 	if w.gone = !m.recent.covers(&w.at); w.gone {
 		return appendWatched(&w)
 	}
-	if w.more = !m.changesAfter(&w, r); !w.more {
+	ahead := m.changesAfter(&w, r)
+	if !w.more && (!ahead || r.listing) { // the existing items are those of this replica's position
 		w.at = m.position()
 		w.more = r.listing && !m.existing(&w, r)
 		w.listing = w.more
@@ -127,19 +156,20 @@ func (m *Machine) watch(r *request, index uint64) []byte {
 	return appendWatched(&w)
 }
 
-// changesAfter adds the changes after w.at. It returns false if there is no room for all.
-func (m *Machine) changesAfter(w *watched, r *request) bool {
+// changesAfter adds the changes after w.at, and sets w.more if there is no room for all. It reports whether
+// the watch is ahead: it has seen a tick that this replica has not executed yet.
+func (m *Machine) changesAfter(w *watched, r *request) (ahead bool) {
 	changes, seen := m.recent.after(w.at.Number), uint64(0)
 	for i := range changes {
 		c := &changes[i]
-		if c.kind == Expired && c.expires <= w.at.expired {
+		if c.at != 0 && c.at <= w.at.expired {
 			continue
 		}
 		if seen++; seen <= w.at.skip {
 			continue
 		}
 		wanted := bytes.HasPrefix(c.key, r.key) && (!r.listing || bytes.Compare(c.key, r.after) <= 0)
-		if wanted && !w.add(c, r.keysOnly) {
+		if w.more = wanted && !w.add(c, r.keysOnly); w.more {
 			return false
 		}
 		w.at.skip = seen
@@ -150,7 +180,7 @@ func (m *Machine) changesAfter(w *watched, r *request) bool {
 			w.changes[len(w.changes)-1].Position = w.at
 		}
 	}
-	return true
+	return w.at.Number == m.done && (seen < w.at.skip || m.position().expired < w.at.expired)
 }
 
 // The method "existing" adds the items whose keys come after r.after, as they are now. It
@@ -164,7 +194,7 @@ func (m *Machine) existing(w *watched, r *request) (all bool) {
 		if it.expired(w.at.expired) || len(r.after) > 0 && bytes.Equal(it.key, r.after) {
 			return true
 		}
-		all = w.add(&changed{it, it.revision, Existing}, r.keysOnly)
+		all = w.add(&changed{item: it, kind: Existing}, r.keysOnly)
 		return all
 	})
 	return all

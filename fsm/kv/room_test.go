@@ -17,6 +17,7 @@ func TestFreesRoom(t *testing.T) {
 		false: {
 			kv.GetQuery("k"), kv.Txn{}.Command(), kv.Txn{Then: [][]byte{kv.GetQuery("k")}}.Command(), guarded(2000),
 			put, kv.CAS("k", 1, nil, 0), kv.Append("k", nil), kv.Add("k", -1), kv.ListQuery(kv.List{}), nil, del[:2],
+			kv.Lock("k", nil), kv.PutInSession("k", nil),
 			kv.Txn{Then: [][]byte{del, put}}.Command(), kv.Txn{Then: [][]byte{del}, Else: [][]byte{put}}.Command(),
 		},
 	} {

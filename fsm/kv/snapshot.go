@@ -20,27 +20,49 @@ import (
 // damage; the checks in this file protect only the machine's invariants.
 var snapshotMagic = [...]byte{'d', 'k', 'v', 1}
 
-type snapshot struct{ tree *btree.BTreeG[*item] }
+// snapshotWithOwners is the version of a snapshot in which something has an owner, which takes feature
+// level 4. Each item is followed by its owner as a uvarint. After the items come the waiters, in the
+// same form.
+const snapshotWithOwners = 2
+
+type snapshot struct {
+	version byte
+	trees   []*btree.BTreeG[*item]
+}
 
 // Snapshot implements [fsm.Machine].
 func (m *Machine) Snapshot(context.Context) (fsm.Snapshot, error) {
 	// Clone also modifies the live tree, so queries must be locked out.
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return &snapshot{tree: m.store.byKey.Clone()}, nil
+	s := &snapshot{version: snapshotMagic[3], trees: []*btree.BTreeG[*item]{m.store.byKey.Clone()}}
+	if m.store.byOwner.Len() > 0 {
+		s.version, s.trees = snapshotWithOwners, append(s.trees, m.store.waiting.Clone())
+	}
+	return s, nil
 }
 
 // WriteTo implements [fsm.Snapshot].
 func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 	out := bufio.NewWriterSize(w, 64<<10)
-	scratch := binary.AppendUvarint(snapshotMagic[:], uint64(s.tree.Len()))
-	n, _ := out.Write(scratch)
-	s.tree.Ascend(func(it *item) bool {
-		scratch = appendItem(scratch[:0], it, it.value)
-		k, err := out.Write(scratch)
+	n := 0
+	write := func(b []byte) bool {
+		k, err := out.Write(b)
 		n += k
 		return err == nil
-	})
+	}
+	scratch := append(snapshotMagic[:3:3], s.version)
+	write(scratch)
+	for _, tree := range s.trees {
+		write(binary.AppendUvarint(scratch[:0], uint64(tree.Len())))
+		tree.Ascend(func(it *item) bool {
+			scratch = appendItem(scratch[:0], it, it.value)
+			if s.version == snapshotWithOwners {
+				scratch = binary.AppendUvarint(scratch, uint64(it.owner))
+			}
+			return write(scratch)
+		})
+	}
 	err := out.Flush() // also returns an earlier error of Write
 	return int64(n - out.Buffered()), err
 }
@@ -78,35 +100,60 @@ func readStore(ctx context.Context, r *bufio.Reader) (store, error) {
 	if !bytes.Equal(magic[:3], snapshotMagic[:3]) {
 		return s, invalid("snapshot: it does not begin as one of kv")
 	}
-	if magic[3] != snapshotMagic[3] {
-		return s, invalid("snapshot: its format is version %d, this is version %d", magic[3], snapshotMagic[3])
+	owners := magic[3] == snapshotWithOwners
+	if magic[3] != snapshotMagic[3] && !owners {
+		return s, invalid("snapshot: its format is version %d, this is version %d", magic[3], snapshotWithOwners)
 	}
-	count, err := binary.ReadUvarint(r)
-	if err != nil {
-		return s, unexpectedEOF(err)
-	}
-	var last []byte
-	for i := range count {
-		if i%1024 == 0 && ctx.Err() != nil {
-			return s, ctx.Err()
+	err := readItems(ctx, r, owners, func(last, it *item) error {
+		if last != nil && bytes.Compare(last.key, it.key) >= 0 {
+			return invalid("snapshot: its keys are not in order at %s", shown(it.key))
 		}
-		it, err := readSnapshotItem(r)
-		if err != nil {
-			return s, err
-		}
-		if i > 0 && bytes.Compare(last, it.key) >= 0 {
-			return s, invalid("snapshot: its keys are not in order at %s", shown(it.key))
-		}
-		last = it.key
 		s.set(it)
+		return nil
+	})
+	if err == nil && owners {
+		err = readItems(ctx, r, owners, func(last, it *item) error {
+			held, ok := s.byKey.Get(it)
+			if !ok || !held.owner.locks() || !it.owner.locks() || held.revision >= it.revision || last != nil && !lessWaiting(last, it) {
+				return invalid("snapshot: a waiter for %s is out of place", shown(it.key))
+			}
+			s.enqueue(it)
+			return nil
+		})
+	}
+	if err != nil {
+		return s, err
 	}
 	return s, expectEnd(r)
+}
+
+// readItems reads a count and that many items. It calls add with each item and the one before it.
+func readItems(ctx context.Context, r *bufio.Reader, owners bool, add func(last, it *item) error) error {
+	count, err := binary.ReadUvarint(r)
+	if err != nil {
+		return unexpectedEOF(err)
+	}
+	var last *item
+	for i := range count {
+		if i%1024 == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		it, err := readSnapshotItem(r, owners)
+		if err == nil {
+			err = add(last, it)
+		}
+		if err != nil {
+			return err
+		}
+		last = it
+	}
+	return nil
 }
 
 // storedValueMax is higher than any group's limit on values.
 const storedValueMax = 64 << 20
 
-func readSnapshotItem(r *bufio.Reader) (*item, error) {
+func readSnapshotItem(r *bufio.Reader, owners bool) (*item, error) {
 	key, err := readSized(r, MaxKeyBytes)
 	if err != nil {
 		return nil, err
@@ -127,6 +174,15 @@ func readSnapshotItem(r *bufio.Reader) (*item, error) {
 		return nil, unexpectedEOF(err)
 	}
 	it := &item{key: key, value: value, revision: revision, expires: expires}
+	if owners {
+		o, err := binary.ReadUvarint(r)
+		if err != nil {
+			return nil, unexpectedEOF(err)
+		}
+		if it.owner = owner(o); o != 0 && (it.owner.caller() == 0 || expires != 0) {
+			return nil, invalid("snapshot: %s has an invalid owner", shown(key))
+		}
+	}
 	it.sum = it.hash()
 	return it, nil
 }

@@ -16,21 +16,22 @@ type item struct {
 	value    []byte
 	revision uint64
 	expires  int64 // Unix nanoseconds, 0 for never
+	owner    owner
 	sum      uint64
 }
 
 // newItem copies key and value into one allocation.
-func newItem(key, value []byte, revision uint64, expires int64) *item {
+func newItem(key, value []byte, revision uint64, expires int64, o owner) *item {
 	buf := make([]byte, len(key)+len(value))
 	copy(buf, key)
 	copy(buf[len(key):], value)
-	it := &item{key: buf[:len(key):len(key)], value: buf[len(key):], revision: revision, expires: expires}
+	it := &item{key: buf[:len(key):len(key)], value: buf[len(key):], revision: revision, expires: expires, owner: o}
 	it.sum = it.hash()
 	return it
 }
 
-// hash returns a hash of the key, value, revision and expiry. It includes the length of the
-// key, so that key "ab" with value "c" differs from key "a" with value "bc".
+// hash returns a hash of the key, value, revision, expiry and owner. It includes the length of
+// the key, so that key "ab" with value "c" differs from key "a" with value "bc".
 func (it *item) hash() uint64 {
 	var head [24]byte
 	binary.LittleEndian.PutUint64(head[0:], uint64(len(it.key)))
@@ -40,6 +41,9 @@ func (it *item) hash() uint64 {
 	d.Reset()
 	// A Digest's Write never fails.
 	_, _ = d.Write(head[:])
+	if it.owner != 0 { // other items have the hash that they have in releases without owners
+		_, _ = d.Write(binary.LittleEndian.AppendUint64(head[:0], uint64(it.owner)))
+	}
 	_, _ = d.Write(it.key)
 	_, _ = d.Write(it.value)
 	return d.Sum64()
@@ -48,11 +52,14 @@ func (it *item) hash() uint64 {
 func (it *item) expired(now int64) bool { return it.expires != 0 && it.expires <= now }
 
 // A store is the machine's whole state. Invariants: the tree "expiring" holds exactly those
-// items of byKey that have an expiry. sum is the sum of all items' hashes, so it depends only
-// on the state, not on the commands that led to it. size is the sum of all items' sizes.
+// items of byKey that have an expiry, and byOwner those of byKey and waiting that have an owner. sum
+// is the sum of the hashes of all items and waiters, so it depends only on the state, not on the
+// commands that led to it. size is the sum of their sizes.
 type store struct {
 	byKey    *btree.BTreeG[*item]
 	expiring *btree.BTreeG[*item]
+	waiting  *btree.BTreeG[*item] // the waiters for locks (owners.go)
+	byOwner  *btree.BTreeG[*item]
 	sum      uint64
 	size     int64
 }
@@ -70,6 +77,8 @@ func newStore() store {
 			}
 			return bytes.Compare(a.key, b.key) < 0
 		}),
+		waiting: btree.NewG(treeDegree, lessWaiting),
+		byOwner: btree.NewG(treeDegree, lessByOwner),
 	}
 }
 
@@ -84,12 +93,20 @@ func (s *store) live(probe *item, now int64) *item {
 func (s *store) set(it *item) *item {
 	old, _ := s.byKey.ReplaceOrInsert(it)
 	s.unlink(old)
+	s.link(it)
+	return old
+}
+
+// link adds a new item to the indexes, the hash and the size.
+func (s *store) link(it *item) {
 	s.sum += it.sum
 	s.size += it.size()
 	if it.expires != 0 {
 		s.expiring.ReplaceOrInsert(it)
 	}
-	return old
+	if it.owner != 0 {
+		s.byOwner.ReplaceOrInsert(it)
+	}
 }
 
 // remove removes the item with probe's key and returns it.
@@ -99,7 +116,7 @@ func (s *store) remove(probe *item) *item {
 	return old
 }
 
-// unlink removes a replaced item from the tree "expiring" and subtracts its hash and its size.
+// unlink undoes link.
 func (s *store) unlink(old *item) {
 	if old == nil {
 		return
@@ -108,6 +125,9 @@ func (s *store) unlink(old *item) {
 	s.size -= old.size()
 	if old.expires != 0 {
 		s.expiring.Delete(old)
+	}
+	if old.owner != 0 {
+		s.byOwner.Delete(old)
 	}
 }
 

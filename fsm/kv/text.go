@@ -9,12 +9,13 @@ import (
 
 // CommandUsage describes the text form of commands, for ParseCommand. A word that
 // contains spaces, semicolons or unprintable bytes must be quoted like a Go string.
-const CommandUsage = `put KEY VALUE [ttl=30s]
+const CommandUsage = `put KEY VALUE [ttl=30s | session]     session: KEY ends with the sender's session
 delete KEY [rev=N]
 cas KEY REVISION VALUE [ttl=30s]      revision 0: KEY must not exist
 append KEY VALUE
 add KEY NUMBER
 get KEY
+lock KEY VALUE [try]                  held until KEY is deleted or the session ends
 txn [if GUARD; …] then COMMAND; … [else COMMAND; …]
     guards: exists KEY, absent KEY, rev KEY N, value KEY VALUE
     commands: put, delete KEY, append, add, get`
@@ -195,11 +196,23 @@ func (p *parser) end() error {
 }
 
 // command parses one command. If conditional is false, the command is in a transaction, where
-// cas and the option rev= are invalid.
+// cas, lock and the options rev= and session are invalid.
 func (p *parser) command(conditional bool) []byte {
 	switch verb := p.word("a command"); verb {
 	case "put":
-		return Put(p.word("a key"), []byte(p.word("a value")), p.ttl())
+		key, value := p.word("a key"), []byte(p.word("a value"))
+		if !p.skip("session") {
+			return Put(key, value, p.ttl())
+		}
+		if !conditional {
+			p.fail("a put with session cannot stand in a transaction")
+		}
+		return PutInSession(key, value)
+	case "lock":
+		if !conditional {
+			p.fail("lock cannot stand in a transaction")
+		}
+		return lockCommand(p.word("a key"), []byte(p.word("a value")), !p.skip("try"))
 	case "delete":
 		key := p.word("a key")
 		if rev, ok := p.option("rev"); ok && conditional {

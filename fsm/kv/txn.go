@@ -81,6 +81,9 @@ func (g *Guard) holds(it *item) bool {
 // undoAll reverts the writes of the current command, newest first.
 func (m *Machine) undoAll() {
 	x := &m.exec
+	if x.queued != nil {
+		m.store.dequeue(x.queued)
+	}
 	for i := len(x.undo) - 1; i >= 0; i-- {
 		if old := x.undo[i].old; old != nil {
 			m.store.set(old)

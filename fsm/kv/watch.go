@@ -21,6 +21,7 @@ type Watch struct {
 	after    string // the watch has yielded the existing items up to this key
 	caughtUp bool
 	due      int64 // when the next item expires, 0 for never
+	limit    int   // for the size of an answer, 0 for the group's
 }
 
 // NewWatch returns a watch that begins with the items that exist.
@@ -32,6 +33,34 @@ func NewWatch(prefix string, keysOnly bool) *Watch {
 // stands for the present: the watch then yields only future changes.
 func ContinueWatch(prefix string, keysOnly bool, after Position) *Watch {
 	return &Watch{prefix: prefix, keysOnly: keysOnly, begin: after == Position{}, at: after}
+}
+
+// CopyWatch returns a watch that goes on like another one, given that one's Query and Position.
+func CopyWatch(query []byte, at Position) (*Watch, error) {
+	var r request
+	if fault := r.decode(query, nil, 0); fault != "" {
+		return nil, invalid("%s", fault)
+	} else if r.op != OpWatch {
+		return nil, invalid("the query is %v, not watch", r.op)
+	}
+	r.position.history = at.history
+	return &Watch{prefix: string(r.key), after: string(r.after), keysOnly: r.keysOnly, at: r.position, begin: r.begin, listing: r.listing}, nil
+}
+
+// Prefix returns the beginning of the watched keys.
+func (w *Watch) Prefix() string { return w.prefix }
+
+// Limit asks for answers of at most the given size, or of one change if that is longer. 0 stands for
+// the group's limit. Machines of earlier releases refuse a query with a limit.
+func (w *Watch) Limit(bytes int) { w.limit = max(bytes, 0) }
+
+// Skip tells the watch that none of its keys has changed from its position up to the command with the
+// given number. The machine's events show that. A watch that skips goes on although the machine no
+// longer keeps those changes.
+func (w *Watch) Skip(number uint64) {
+	if number > w.at.Number {
+		w.at.Number, w.at.skip = number, 0
+	}
 }
 
 // ChangeKind says what happened to an item.
@@ -74,7 +103,8 @@ type Position struct {
 	// Number is the number of the last command before this point. If only this field is set,
 	// the point comes directly after that command, whatever the group's history is.
 	Number uint64
-	// expired: all items that expire up to this time were removed before this point.
+	// expired: all items that expire up to this time were removed before this point, and so were those
+	// of the sessions that ended up to then.
 	expired int64
 	// skip is the number of changes between two points: the point that Number and expired
 	// describe, and this Position.
@@ -130,7 +160,10 @@ func ParsePosition(text string) (Position, error) {
 func (w *Watch) Query() []byte {
 	b := appendString(start(OpWatch, w.prefix, len(w.after)), w.after)
 	b = appendFlag(appendFlag(appendFlag(b, w.keysOnly), w.begin), w.listing)
-	return w.at.append(b)
+	if b = w.at.append(b); w.limit > 0 {
+		b = binary.AppendUvarint(b, uint64(w.limit))
+	}
+	return b
 }
 
 func (p *Position) append(b []byte) []byte {
@@ -157,7 +190,8 @@ func (w *Watch) Position() Position {
 func (w *Watch) Due() int64 { return w.due }
 
 // CaughtUp reports whether the last answer had everything up to the replica's state. If so,
-// wait before you send the next query: until the group's next command, or until Due.
+// wait before you send the next query: for an event of a watched key. If the machine is of an earlier
+// release, and has no events, wait until the group's next command, or until Due.
 func (w *Watch) CaughtUp() bool { return w.caughtUp }
 
 // Errors of Watch.Answer. After either of them, begin a new watch with NewWatch, which yields

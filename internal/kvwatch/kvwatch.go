@@ -11,22 +11,23 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
-// ErrNoWatch means that a replica runs an earlier release, which does not know watches. Such a
-// replica answers the query with an error that contains unknownQuery.
+// ErrNoWatch means that a replica runs an earlier release, which does not know watches.
 var ErrNoWatch = errors.New("a replica of an earlier release cannot watch: upgrade all nodes")
 
-const unknownQuery = "unknown command code 0x0a"
+// Parts of the errors of machines that do not know watches, and of those that do not know kv.Watch.Limit.
+const unknownQuery, unknownLimit = "unknown command code 0x0a", "something follows its end"
 
 // A Source is a group that Run reads.
 type Source interface {
 	// Ask sends a query to a replica whose state is not older than the previous answer. If the
-	// argument "fresh" is true, the replica must also have executed all commands that were
-	// acknowledged before this call. The result "history" identifies the group's history, which
+	// argument "fresh" is true, the replica must also have executed all that was committed
+	// before this call. The result "history" identifies the group's history, which
 	// changes when a backup is restored.
 	Ask(ctx context.Context, query []byte, fresh bool) (answer []byte, history [16]byte, err error)
-	// Wait returns when the group has executed a command since the previous answer of Ask, or
-	// when ctx ends.
-	Wait(ctx context.Context) error
+	// Wait returns when a watched key may have changed, or when ctx ends. It may let the watch skip
+	// commands. Ticks have no number, so Ask may reach a replica that lacks one. If Wait will not
+	// wake for that tick again, it returns true, and Run confirms the changes with a fresh answer.
+	Wait(ctx context.Context, w *kv.Watch) (confirm bool, err error)
 }
 
 // StartsAfter returns the number of the command that a Source's first answer must include, for a
@@ -40,28 +41,31 @@ func StartsAfter(p kv.Position) uint64 {
 	return 0
 }
 
-// ProgressEvery is how often Run reports progress, even if nothing has changed.
+// ProgressEvery is how often Run reports progress, even if nothing has changed. It does so earlier if
+// it has an answer anyway.
 const ProgressEvery = 15 * time.Second
 
-// When an item should have expired, Run asks the group for changes. If the group's clock is
-// behind this process's clock, the item still exists. Then Run asks again after a pause between
-// dueWaitMin and dueWaitMax.
-const dueWaitMin, dueWaitMax = 20 * time.Millisecond, time.Second
+// freshEvery is how often Run asks for a fresh answer, so that a replica that makes no progress does not
+// hold the watch up for ever. Each such answer costs a round among the replicas.
+const freshEvery = time.Minute
 
-// Run passes the changes to the given function, until this function or the source returns an
+// A Step is one answer to the query of a watch.
+type Step struct {
+	Answer  []byte
+	History [16]byte
+	// Changes are those in Answer, and then a kv.Progress if Progress is true.
+	Changes  []kv.Change
+	Progress bool
+}
+
+// Run passes each answer to the given function, until this function or the source returns an
 // error, or ctx ends. While the function runs, Run reads no further changes. So a slow function
 // costs no memory, but if it falls too far behind, Run returns kv.ErrCompacted.
-func Run(ctx context.Context, w *kv.Watch, s Source, each func([]kv.Change) error) error {
-	fresh, next, pause := true, time.Time{}, dueWaitMin
+func Run(ctx context.Context, w *kv.Watch, s Source, each func(Step) error) error {
+	fresh, confirm := true, false
+	var next, nextFresh time.Time // of a progress, and of a fresh answer
 	for {
-		b, history, err := s.Ask(ctx, w.Query(), fresh)
-		if err != nil && strings.Contains(err.Error(), unknownQuery) {
-			return ErrNoWatch
-		}
-		var changes []kv.Change
-		if err == nil {
-			changes, err = w.Answer(b, history)
-		}
+		step, err := ask(ctx, w, s, fresh)
 		if !fresh && (errors.Is(err, kv.ErrCompacted) || errors.Is(err, kv.ErrOtherHistory)) {
 			// This replica may have started from a snapshot and lack older changes, or may not have
 			// reached a restore yet: ask the leader.
@@ -70,42 +74,66 @@ func Run(ctx context.Context, w *kv.Watch, s Source, each func([]kv.Change) erro
 		} else if err != nil {
 			return err
 		}
-		if pause = min(2*pause, dueWaitMax); len(changes) > 0 {
-			pause = dueWaitMin
+		if fresh {
+			nextFresh = time.Now().Add(freshEvery)
 		}
-		if w.CaughtUp() && fresh {
-			changes = append(changes, kv.Change{Kind: kv.Progress, Position: w.Position()})
+		if step.Progress = w.CaughtUp() && time.Until(next) < ProgressEvery/2; step.Progress {
+			step.Changes = append(step.Changes, kv.Change{Kind: kv.Progress, Position: w.Position()})
 			next = time.Now().Add(ProgressEvery)
 		}
-		if len(changes) > 0 {
-			if err := each(changes); err != nil {
-				return err
-			}
+		if err := each(step); err != nil {
+			return err
 		}
-		if w.CaughtUp() {
-			if err := wait(ctx, s, w.Due(), next, pause); err != nil {
-				return err
-			}
-			fresh = !time.Now().Before(next)
+		if fresh = w.CaughtUp() && confirm && !fresh; fresh || !w.CaughtUp() {
+			continue
 		}
+		if confirm, err = wait(ctx, w, s, next); err != nil {
+			return err
+		}
+		fresh = time.Now().After(nextFresh)
 	}
 }
 
-// wait returns when the group has executed a command, and at the latest at the time "until". The
-// next item expires at the time "due" (0: never), and wait also returns then. If "due" is over or
-// nearer than the given pause, wait returns after the pause instead.
-func wait(ctx context.Context, s Source, due int64, until time.Time, pause time.Duration) error {
-	if due != 0 {
-		until = time.Unix(0, min(until.UnixNano(), max(due, time.Now().Add(pause).UnixNano())))
+func ask(ctx context.Context, w *kv.Watch, s Source, fresh bool) (step Step, err error) {
+	step.Answer, step.History, err = s.Ask(ctx, w.Query(), fresh)
+	if err != nil && strings.Contains(err.Error(), unknownLimit) {
+		w.Limit(0)
+		step.Answer, step.History, err = s.Ask(ctx, w.Query(), fresh)
 	}
+	switch {
+	case err == nil:
+		step.Changes, err = w.Answer(step.Answer, step.History)
+	case strings.Contains(err.Error(), unknownQuery):
+		err = ErrNoWatch
+	}
+	return step, err
+}
+
+// wait calls Source.Wait, and ends it at the given time, which is no error.
+func wait(ctx context.Context, w *kv.Watch, s Source, until time.Time) (confirm bool, err error) {
 	limited, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
-	err := s.Wait(limited)
-	if ctx.Err() != nil {
-		return ctx.Err()
+	if confirm, err = s.Wait(limited, w); limited.Err() != nil {
+		err = ctx.Err()
 	}
-	if limited.Err() != nil {
-		return nil
+	return confirm, err
+}
+
+// If the group's clock is behind this process's clock, an item still exists when it should have
+// expired. Then the pauses of Poll grow from duePauseMin to duePauseMax.
+const duePauseMin, duePauseMax = 20 * time.Millisecond, time.Second
+
+// Poll is Source.Wait without events, for machines and nodes of earlier releases. It returns with the
+// given function, which waits for the group's next command, or when any item is due to expire.
+func Poll(ctx context.Context, w *kv.Watch, nextCommand func(context.Context) error) error {
+	if w.Due() == 0 {
+		return nextCommand(ctx)
 	}
-	return err
+	left := time.Until(time.Unix(0, w.Due()))
+	limited, cancel := context.WithTimeout(ctx, max(left, duePauseMin, min(-left, duePauseMax)))
+	defer cancel()
+	if err := nextCommand(limited); limited.Err() == nil {
+		return err
+	}
+	return nil
 }

@@ -53,7 +53,7 @@ func (g *group) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [16]byte
 	return b, [16]byte{1}, err
 }
 
-func (g *group) Wait(context.Context) error { return nil }
+func (g *group) Wait(context.Context, *kv.Watch) (bool, error) { return false, nil }
 
 // TestNewReplicaLacksChanges: if a new replica lacks some changes, the watch gets them from the
 // leader.
@@ -61,8 +61,8 @@ func TestNewReplicaLacksChanges(t *testing.T) {
 	g := &group{t: t, leader: kv.New()}
 	g.put("old")
 	done, seen := errors.New("done"), ""
-	err := Run(t.Context(), kv.NewWatch("", false), g, func(changes []kv.Change) error {
-		for _, c := range changes {
+	err := Run(t.Context(), kv.NewWatch("", false), g, func(s Step) error {
+		for _, c := range s.Changes {
 			if seen += c.Item.Key + " "; c.Item.Key == "new" {
 				return done
 			}
@@ -79,7 +79,7 @@ func TestNewReplicaLacksChanges(t *testing.T) {
 func TestReplicaOfEarlierRelease(t *testing.T) {
 	g := &group{t: t, leader: kv.New(), err: errors.New("query: kv: invalid: unknown command code 0x0a")}
 	g.put("a")
-	err := Run(t.Context(), kv.NewWatch("", false), g, func([]kv.Change) error { return nil })
+	err := Run(t.Context(), kv.NewWatch("", false), g, func(Step) error { return nil })
 	if !errors.Is(err, ErrNoWatch) {
 		t.Error(err)
 	}
@@ -89,11 +89,45 @@ func TestReplicaOfEarlierRelease(t *testing.T) {
 func TestReplicaLacksTheRestore(t *testing.T) {
 	g := &group{t: t, leader: kv.New(), err: kv.ErrOtherHistory}
 	done := errors.New("done")
-	err := Run(t.Context(), kv.NewWatch("", false), g, func(changes []kv.Change) error {
-		if changes[0].Kind == kv.Written {
+	err := Run(t.Context(), kv.NewWatch("", false), g, func(s Step) error {
+		if s.Changes[0].Kind == kv.Written {
 			return done
 		}
 		g.put("new")
+		return nil
+	})
+	if !errors.Is(err, done) {
+		t.Error(err)
+	}
+}
+
+// lagging is a group whose other replica has not executed a tick, for which Wait wakes only once.
+type lagging struct {
+	*group
+	woken bool
+}
+
+func (l *lagging) Wait(ctx context.Context, _ *kv.Watch) (bool, error) {
+	if l.woken {
+		return false, errors.New("the watch waits, and has missed the expiry")
+	}
+	l.woken = true
+	return true, l.leader.Apply(ctx, fsm.Batch{Time: 2}, make([]fsm.Result, 1))
+}
+
+func TestReplicaLacksATick(t *testing.T) {
+	g := &group{t: t, leader: kv.New(), other: kv.New(), index: 1}
+	for _, m := range []*kv.Machine{g.leader, g.other} {
+		b := fsm.Batch{Time: 1, Entries: []fsm.Entry{{Index: 1, Time: 1, Data: kv.Put("k", nil, 1)}}}
+		if err := m.Apply(t.Context(), b, make([]fsm.Result, 1)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	done := errors.New("done")
+	err := Run(t.Context(), kv.NewWatch("", false), &lagging{group: g}, func(s Step) error {
+		if len(s.Changes) > 0 && s.Changes[0].Kind == kv.Expired {
+			return done
+		}
 		return nil
 	})
 	if !errors.Is(err, done) {

@@ -14,7 +14,7 @@ import "fmt"
 // The lowest and the highest level that this release supports.
 const (
 	Min = 1 // the formats of commit 1c9bfe5, from before there were levels
-	Max = 3
+	Max = 4
 )
 
 // The level to which each new format or behaviour belongs. Code that uses such a format or
@@ -64,6 +64,16 @@ const (
 	SessionOwners = 3
 	// GrantSettings: a grant may have a rate limit, and the name of another owner for its sessions.
 	GrantSettings = 3
+
+	// BackupReads: a backup of a group on vsr may ask its primary for the position of a read.
+	BackupReads = 4
+	// LongPipeline: groups on vsr that were created at this level or a higher one have more batches in flight.
+	LongPipeline = 4
+	// Callers: sessions have a number, a name and perhaps a timeout, machines get notices and may answer
+	// later, and snapshots and digests cover calls and events.
+	Callers = 4
+	// Eras: a group can switch its engine. The catalogue and group.json have its eras, and logs have seals.
+	Eras = 4
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -8,6 +8,7 @@ package portion
 
 import (
 	"context"
+	"slices"
 
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -51,7 +52,7 @@ func Apply(ctx context.Context, m fsm.Machine, b fsm.Batch, results []fsm.Result
 	for from := 0; ; {
 		to := from + firstCall(brief, b.Entries[from:], resultBytes)
 		if to == len(b.Entries) {
-			return m.Apply(ctx, fsm.Batch{Entries: b.Entries[from:], Time: b.Time, Host: b.Host}, results[from:])
+			return m.Apply(ctx, fsm.Batch{Entries: b.Entries[from:], Time: b.Time, Host: b.Host, Notices: b.Notices}, results[from:])
 		}
 		if err := m.Apply(ctx, fsm.Batch{Entries: b.Entries[from:to:to], Time: b.Entries[to-1].Time}, results[from:to:to]); err != nil {
 			return err
@@ -75,7 +76,7 @@ func firstCall(brief fsm.Brief, entries []fsm.Entry, resultBytes int) int {
 	return len(entries)
 }
 
-// detach copies the values. The machine may reuse their memory in later calls, and a short value may be
+// detach copies the values and outputs. The machine may reuse their memory in later calls, and a short value may be
 // part of a large array.
 func detach(results []fsm.Result) {
 	bytes := 0
@@ -87,7 +88,29 @@ func detach(results []fsm.Result) {
 		start := len(own)
 		own = append(own, results[i].Value...)
 		results[i].Value = own[start:len(own):len(own)]
+		if len(results[i].Out) > 0 {
+			results[i].Out = detachOutputs(results[i].Out)
+		}
 	}
+}
+
+// detachOutputs returns a copy, because the slice itself is the machine's too.
+func detachOutputs(out []fsm.Output) []fsm.Output {
+	out = slices.Clone(out)
+	for i := range out {
+		out[i].Data = slices.Clone(out[i].Data)
+	}
+	return out
+}
+
+// size returns how much memory a result holds.
+func size(r *fsm.Result) int {
+	const outputBytes = 64 // of the struct
+	n := len(r.Value) + len(r.Err)
+	for i := range r.Out {
+		n += outputBytes + len(r.Out[i].Topic) + len(r.Out[i].Data) + len(r.Out[i].Err)
+	}
+	return n
 }
 
 // Held counts the results of a batch that are written, but not delivered.
@@ -101,7 +124,7 @@ type Held struct {
 // Add notes that the first n results are written. At HeldBytes it delivers and clears them.
 func (h *Held) Add(n int) error {
 	for ; h.written < n; h.written++ {
-		h.bytes += len(h.Results[h.written].Value) + len(h.Results[h.written].Err)
+		h.bytes += size(&h.Results[h.written])
 	}
 	if h.bytes < HeldBytes {
 		return nil

@@ -29,6 +29,7 @@ func batchOf(n int) fsm.Batch {
 func TestResultsOutliveLaterCalls(t *testing.T) {
 	const n = 100
 	var memory [n]byte
+	var out [n]fsm.Output
 	results := make([]fsm.Result, n)
 	err := Apply(t.Context(), machine{apply: func(b fsm.Batch, results []fsm.Result) error {
 		if last := b.Entries[len(b.Entries)-1]; len(results) != len(b.Entries) || (b.Time == last.Time) == (last.Index == n-1) {
@@ -37,12 +38,27 @@ func TestResultsOutliveLaterCalls(t *testing.T) {
 		for i, e := range b.Entries {
 			memory[i] = byte(e.Index)
 			results[i].Value = memory[i : i+1]
+			out[i] = fsm.Answer(e.Index, results[i].Value, "")
+			results[i].Out = out[i : i+1]
 		}
 		return nil
 	}}, batchOf(n), results, 0, nil)
 	for i, r := range results {
 		if err != nil || len(r.Value) != 1 || r.Value[0] != byte(i) {
 			t.Fatalf("result %d is %v, %v", i, r.Value, err)
+		}
+		if o := r.Out[0]; o.Call != uint64(i) || o.Data[0] != byte(i) {
+			t.Fatalf("result %d has the output %v", i, o)
+		}
+	}
+}
+
+func TestOutputsCountAsHeld(t *testing.T) {
+	for name, out := range map[string][]fsm.Output{"long": {{Data: make([]byte, HeldBytes)}}, "many": make([]fsm.Output, HeldBytes/64)} {
+		delivered := 0
+		held := Held{Results: []fsm.Result{{Out: out}}, Deliver: func(n int) error { delivered = n; return nil }}
+		if err := held.Add(1); err != nil || delivered != 1 {
+			t.Errorf("%s: %d results were delivered, %v", name, delivered, err)
 		}
 	}
 }

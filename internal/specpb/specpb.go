@@ -41,3 +41,23 @@ func Message(s service.GroupSpec) *pb.GroupSpec {
 	}
 	return m
 }
+
+// Eras returns a group's spec and what the message has about its eras.
+func Eras(m *pb.GroupInfo) *service.GroupInfo {
+	era := service.Era{Number: int(m.GetEra()), Terms: engine.Term(m.GetTermBase())}
+	g := &service.GroupInfo{GroupSpec: Spec(m.GetSpec()), Eras: service.Eras{Era: era, CalledOff: m.GetCalledOff()}}
+	if w := m.GetSwitch(); w != nil {
+		g.Switch = &service.Switch{To: service.Era{Number: int(w.Era), ID: w.Id, Terms: engine.Term(w.TermBase)}, Settings: Settings(w.To), Decided: w.Decided}
+	}
+	return g
+}
+
+// Settings returns the settings of an engine in a message, which may be nil.
+func Settings(m *pb.EngineSettings) service.EngineSettings {
+	return service.EngineSettings{Engine: m.GetEngine(), Durability: m.GetDurability(), Options: m.GetOptions()}
+}
+
+// SettingsMessage returns a message with the given settings of an engine.
+func SettingsMessage(s service.EngineSettings) *pb.EngineSettings {
+	return &pb.EngineSettings{Engine: s.Engine, Durability: s.Durability, Options: s.Options}
+}

@@ -34,13 +34,17 @@ const (
 
 const (
 	// ChunkBytes is the largest size of a message that is part of a batch, a snapshot
-	// or a restore. A message with a single larger entry or result may exceed it.
+	// or a restore. A message with a single larger entry, result or output may exceed it.
 	ChunkBytes = 1 << 20
 
 	// ResultBytesMax is the largest size of a result (value and error together) and of
 	// an answer to a query. It is not configurable: a larger result becomes an
 	// application error, which must be equal on all replicas.
 	ResultBytesMax = 4 << 20
+
+	// OutputsBytesMax is the largest size of all outputs of one result, where each counts 64 bytes
+	// besides its topic, data and error. The host holds them at once, so it ends a plugin that sends more.
+	OutputsBytesMax = 256 << 20
 
 	// EntryBytesMax is the largest size of a command or query.
 	EntryBytesMax = 64 << 20

@@ -24,6 +24,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type Notice_Kind int32
+
+const (
+	Notice_UNSPECIFIED  Notice_Kind = 0
+	Notice_CALLER_ENDED Notice_Kind = 1
+	// The client chooses the call, so check that it is this caller's.
+	Notice_CALL_GIVEN_UP     Notice_Kind = 2
+	Notice_ALL_CALLERS_ENDED Notice_Kind = 3
+)
+
+// Enum value maps for Notice_Kind.
+var (
+	Notice_Kind_name = map[int32]string{
+		0: "UNSPECIFIED",
+		1: "CALLER_ENDED",
+		2: "CALL_GIVEN_UP",
+		3: "ALL_CALLERS_ENDED",
+	}
+	Notice_Kind_value = map[string]int32{
+		"UNSPECIFIED":       0,
+		"CALLER_ENDED":      1,
+		"CALL_GIVEN_UP":     2,
+		"ALL_CALLERS_ENDED": 3,
+	}
+)
+
+func (x Notice_Kind) Enum() *Notice_Kind {
+	p := new(Notice_Kind)
+	*p = x
+	return p
+}
+
+func (x Notice_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Notice_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_plugins_fsmpb_fsm_proto_enumTypes[0].Descriptor()
+}
+
+func (Notice_Kind) Type() protoreflect.EnumType {
+	return &file_plugins_fsmpb_fsm_proto_enumTypes[0]
+}
+
+func (x Notice_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Notice_Kind.Descriptor instead.
+func (Notice_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{5, 0}
+}
+
 // Failure is an error that the machine returned. The gRPC status is only for errors of
 // the transport.
 type Failure struct {
@@ -89,7 +142,13 @@ type Capabilities struct {
 	Queries  bool `protobuf:"varint,5,opt,name=queries,proto3" json:"queries,omitempty"`
 	// quota: the machine enforces Entry.quota, and reports the size of its state in each
 	// field state_bytes.
-	Quota         bool `protobuf:"varint,6,opt,name=quota,proto3" json:"quota,omitempty"`
+	Quota bool `protobuf:"varint,6,opt,name=quota,proto3" json:"quota,omitempty"`
+	// queries_ignore_time: queries need no recent time, so the host commits none for them.
+	QueriesIgnoreTime bool `protobuf:"varint,7,opt,name=queries_ignore_time,json=queriesIgnoreTime,proto3" json:"queries_ignore_time,omitempty"`
+	// events: the machine may send outputs that are events.
+	Events bool `protobuf:"varint,8,opt,name=events,proto3" json:"events,omitempty"`
+	// callers: the machine gets callers and notices, and may answer commands later.
+	Callers       bool `protobuf:"varint,9,opt,name=callers,proto3" json:"callers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -162,6 +221,27 @@ func (x *Capabilities) GetQueries() bool {
 func (x *Capabilities) GetQuota() bool {
 	if x != nil {
 		return x.Quota
+	}
+	return false
+}
+
+func (x *Capabilities) GetQueriesIgnoreTime() bool {
+	if x != nil {
+		return x.QueriesIgnoreTime
+	}
+	return false
+}
+
+func (x *Capabilities) GetEvents() bool {
+	if x != nil {
+		return x.Events
+	}
+	return false
+}
+
+func (x *Capabilities) GetCallers() bool {
+	if x != nil {
+		return x.Callers
 	}
 	return false
 }
@@ -341,7 +421,11 @@ type Entry struct {
 	Time  int64                  `protobuf:"fixed64,2,opt,name=time,proto3" json:"time,omitempty"`
 	Data  []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	// quota limits the size of the state, in bytes; 0 for none.
-	Quota         int64 `protobuf:"varint,4,opt,name=quota,proto3" json:"quota,omitempty"`
+	Quota int64 `protobuf:"varint,4,opt,name=quota,proto3" json:"quota,omitempty"`
+	// caller is the index of the first command of the session that sent this one; 0 for
+	// none. caller_name is its name in the access rules. Both need capabilities.callers.
+	Caller        uint64 `protobuf:"varint,5,opt,name=caller,proto3" json:"caller,omitempty"`
+	CallerName    []byte `protobuf:"bytes,6,opt,name=caller_name,json=callerName,proto3" json:"caller_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -404,6 +488,83 @@ func (x *Entry) GetQuota() int64 {
 	return 0
 }
 
+func (x *Entry) GetCaller() uint64 {
+	if x != nil {
+		return x.Caller
+	}
+	return 0
+}
+
+func (x *Entry) GetCallerName() []byte {
+	if x != nil {
+		return x.CallerName
+	}
+	return nil
+}
+
+// Notice tells a machine with capabilities.callers that a client no longer waits, or is
+// gone. The machine ignores kinds, callers and calls that it does not know.
+type Notice struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Kind   Notice_Kind            `protobuf:"varint,1,opt,name=kind,proto3,enum=diarchy.plugin.v1.Notice_Kind" json:"kind,omitempty"`
+	Caller uint64                 `protobuf:"varint,2,opt,name=caller,proto3" json:"caller,omitempty"`
+	// call is the index of a command.
+	Call          uint64 `protobuf:"varint,3,opt,name=call,proto3" json:"call,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Notice) Reset() {
+	*x = Notice{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Notice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Notice) ProtoMessage() {}
+
+func (x *Notice) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Notice.ProtoReflect.Descriptor instead.
+func (*Notice) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Notice) GetKind() Notice_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Notice_UNSPECIFIED
+}
+
+func (x *Notice) GetCaller() uint64 {
+	if x != nil {
+		return x.Caller
+	}
+	return 0
+}
+
+func (x *Notice) GetCall() uint64 {
+	if x != nil {
+		return x.Call
+	}
+	return 0
+}
+
 // ApplyRequest is a batch or a part of one. A batch of more than 1 MiB is sent in
 // several messages, in order.
 type ApplyRequest struct {
@@ -411,18 +572,20 @@ type ApplyRequest struct {
 	// batch numbers the batches of the stream: 1, 2, 3, ...
 	Batch   uint64   `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"`
 	Entries []*Entry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
-	// last: the batch is complete and must be executed. Only this part contains time and
-	// host.
-	Last          bool   `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
-	Time          int64  `protobuf:"fixed64,4,opt,name=time,proto3" json:"time,omitempty"`
-	Host          []byte `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
+	// last: the batch is complete and must be executed. Only this part contains time,
+	// host and notices.
+	Last bool   `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	Time int64  `protobuf:"fixed64,4,opt,name=time,proto3" json:"time,omitempty"`
+	Host []byte `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
+	// notices come only in a batch without entries.
+	Notices       []*Notice `protobuf:"bytes,6,rep,name=notices,proto3" json:"notices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[5]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -434,7 +597,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[5]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -447,7 +610,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{5}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ApplyRequest) GetBatch() uint64 {
@@ -485,6 +648,13 @@ func (x *ApplyRequest) GetHost() []byte {
 	return nil
 }
 
+func (x *ApplyRequest) GetNotices() []*Notice {
+	if x != nil {
+		return x.Notices
+	}
+	return nil
+}
+
 type Result struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Value []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
@@ -497,7 +667,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[6]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +679,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[6]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +692,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{6}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Result) GetValue() []byte {
@@ -546,6 +716,97 @@ func (x *Result) GetDue() int64 {
 	return 0
 }
 
+// Output is an event, or the answer to an earlier command. It belongs to a result, but
+// is not inside it, because a result can have more outputs than fit into a message.
+type Output struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// result is the place of that result in the batch, from 0.
+	Result uint32 `protobuf:"varint,1,opt,name=result,proto3" json:"result,omitempty"`
+	// call is the index of the command that an answer is for, and 0 for an event.
+	Call  uint64 `protobuf:"varint,2,opt,name=call,proto3" json:"call,omitempty"`
+	Topic []byte `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
+	Data  []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	// err is an answer's application error.
+	Err []byte `protobuf:"bytes,5,opt,name=err,proto3" json:"err,omitempty"`
+	// continues: this is no output of its own. Its data and err are appended to those of
+	// the result's previous output, which was too long for one message.
+	Continues     bool `protobuf:"varint,6,opt,name=continues,proto3" json:"continues,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Output) Reset() {
+	*x = Output{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Output) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Output) ProtoMessage() {}
+
+func (x *Output) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Output.ProtoReflect.Descriptor instead.
+func (*Output) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Output) GetResult() uint32 {
+	if x != nil {
+		return x.Result
+	}
+	return 0
+}
+
+func (x *Output) GetCall() uint64 {
+	if x != nil {
+		return x.Call
+	}
+	return 0
+}
+
+func (x *Output) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *Output) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *Output) GetErr() []byte {
+	if x != nil {
+		return x.Err
+	}
+	return nil
+}
+
+func (x *Output) GetContinues() bool {
+	if x != nil {
+		return x.Continues
+	}
+	return false
+}
+
 // ApplyReply contains the results of a batch, in order: one for each entry, or one if
 // the batch has no entries. They may be sent in several messages.
 type ApplyReply struct {
@@ -556,14 +817,17 @@ type ApplyReply struct {
 	// failure: the machine is lost, and this is the last message on the stream.
 	Failure *Failure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
 	// state_bytes is the size of the state after the batch. Only the last message has it.
-	StateBytes    int64 `protobuf:"varint,5,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
+	StateBytes int64 `protobuf:"varint,5,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
+	// outputs are in their order. Each is in the same message as its result, or in an
+	// earlier one.
+	Outputs       []*Output `protobuf:"bytes,6,rep,name=outputs,proto3" json:"outputs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ApplyReply) Reset() {
 	*x = ApplyReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[7]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -575,7 +839,7 @@ func (x *ApplyReply) String() string {
 func (*ApplyReply) ProtoMessage() {}
 
 func (x *ApplyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[7]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -588,7 +852,7 @@ func (x *ApplyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyReply.ProtoReflect.Descriptor instead.
 func (*ApplyReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{7}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ApplyReply) GetBatch() uint64 {
@@ -626,6 +890,13 @@ func (x *ApplyReply) GetStateBytes() int64 {
 	return 0
 }
 
+func (x *ApplyReply) GetOutputs() []*Output {
+	if x != nil {
+		return x.Outputs
+	}
+	return nil
+}
+
 type QueryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
@@ -643,7 +914,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[8]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -655,7 +926,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[8]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -668,7 +939,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{8}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *QueryRequest) GetData() []byte {
@@ -717,7 +988,7 @@ type QueryReply struct {
 
 func (x *QueryReply) Reset() {
 	*x = QueryReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[9]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +1000,7 @@ func (x *QueryReply) String() string {
 func (*QueryReply) ProtoMessage() {}
 
 func (x *QueryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[9]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +1013,7 @@ func (x *QueryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReply.ProtoReflect.Descriptor instead.
 func (*QueryReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{9}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *QueryReply) GetValue() []byte {
@@ -774,7 +1045,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[10]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -786,7 +1057,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[10]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -799,7 +1070,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{10}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{12}
 }
 
 type SnapshotReply struct {
@@ -818,7 +1089,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[11]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +1101,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[11]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +1114,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{11}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotReply) GetCaptured() bool {
@@ -896,7 +1167,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[12]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +1179,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[12]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +1192,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{12}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotInfo) GetIndex() uint64 {
@@ -983,7 +1254,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[13]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1266,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[13]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1279,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{13}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RestoreRequest) GetInfo() *SnapshotInfo {
@@ -1056,7 +1327,7 @@ type RestoreReply struct {
 
 func (x *RestoreReply) Reset() {
 	*x = RestoreReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[14]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1339,7 @@ func (x *RestoreReply) String() string {
 func (*RestoreReply) ProtoMessage() {}
 
 func (x *RestoreReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[14]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1352,7 @@ func (x *RestoreReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreReply.ProtoReflect.Descriptor instead.
 func (*RestoreReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{14}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RestoreReply) GetFailure() *Failure {
@@ -1106,7 +1377,7 @@ type DigestRequest struct {
 
 func (x *DigestRequest) Reset() {
 	*x = DigestRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1389,7 @@ func (x *DigestRequest) String() string {
 func (*DigestRequest) ProtoMessage() {}
 
 func (x *DigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1402,7 @@ func (x *DigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
 func (*DigestRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
 }
 
 type DigestReply struct {
@@ -1144,7 +1415,7 @@ type DigestReply struct {
 
 func (x *DigestReply) Reset() {
 	*x = DigestReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1427,7 @@ func (x *DigestReply) String() string {
 func (*DigestReply) ProtoMessage() {}
 
 func (x *DigestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1440,7 @@ func (x *DigestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestReply.ProtoReflect.Descriptor instead.
 func (*DigestReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DigestReply) GetDigest() []byte {
@@ -1195,7 +1466,7 @@ type FreesRoomRequest struct {
 
 func (x *FreesRoomRequest) Reset() {
 	*x = FreesRoomRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1478,7 @@ func (x *FreesRoomRequest) String() string {
 func (*FreesRoomRequest) ProtoMessage() {}
 
 func (x *FreesRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1491,7 @@ func (x *FreesRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreesRoomRequest.ProtoReflect.Descriptor instead.
 func (*FreesRoomRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FreesRoomRequest) GetCommand() []byte {
@@ -1240,7 +1511,7 @@ type FreesRoomReply struct {
 
 func (x *FreesRoomReply) Reset() {
 	*x = FreesRoomReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1523,7 @@ func (x *FreesRoomReply) String() string {
 func (*FreesRoomReply) ProtoMessage() {}
 
 func (x *FreesRoomReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1536,7 @@ func (x *FreesRoomReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreesRoomReply.ProtoReflect.Descriptor instead.
 func (*FreesRoomReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FreesRoomReply) GetFrees() bool {
@@ -1288,7 +1559,7 @@ type ExamplesRequest struct {
 
 func (x *ExamplesRequest) Reset() {
 	*x = ExamplesRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1300,7 +1571,7 @@ func (x *ExamplesRequest) String() string {
 func (*ExamplesRequest) ProtoMessage() {}
 
 func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1313,7 +1584,7 @@ func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesRequest.ProtoReflect.Descriptor instead.
 func (*ExamplesRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ExamplesRequest) GetQueries() bool {
@@ -1349,7 +1620,7 @@ type ExamplesReply struct {
 
 func (x *ExamplesReply) Reset() {
 	*x = ExamplesReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1632,7 @@ func (x *ExamplesReply) String() string {
 func (*ExamplesReply) ProtoMessage() {}
 
 func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1645,7 @@ func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesReply.ProtoReflect.Descriptor instead.
 func (*ExamplesReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExamplesReply) GetExamples() [][]byte {
@@ -1399,7 +1670,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1682,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1695,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 type CloseReply struct {
@@ -1436,7 +1707,7 @@ type CloseReply struct {
 
 func (x *CloseReply) Reset() {
 	*x = CloseReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1448,7 +1719,7 @@ func (x *CloseReply) String() string {
 func (*CloseReply) ProtoMessage() {}
 
 func (x *CloseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1461,7 +1732,7 @@ func (x *CloseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseReply.ProtoReflect.Descriptor instead.
 func (*CloseReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CloseReply) GetFailure() *Failure {
@@ -1479,7 +1750,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1762,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1775,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 type AttendReply struct {
@@ -1515,7 +1786,7 @@ type AttendReply struct {
 
 func (x *AttendReply) Reset() {
 	*x = AttendReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1527,7 +1798,7 @@ func (x *AttendReply) String() string {
 func (*AttendReply) ProtoMessage() {}
 
 func (x *AttendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1540,7 +1811,7 @@ func (x *AttendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendReply.ProtoReflect.Descriptor instead.
 func (*AttendReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 var File_plugins_fsmpb_fsm_proto protoreflect.FileDescriptor
@@ -1550,14 +1821,17 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x17plugins/fsmpb/fsm.proto\x12\x11diarchy.plugin.v1\"E\n" +
 	"\aFailure\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\bR\vunsupported\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xa2\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\x84\x02\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
 	"\x05ticks\x18\x03 \x01(\bR\x05ticks\x12\x1a\n" +
 	"\bcommands\x18\x04 \x01(\bR\bcommands\x12\x18\n" +
 	"\aqueries\x18\x05 \x01(\bR\aqueries\x12\x14\n" +
-	"\x05quota\x18\x06 \x01(\bR\x05quota\"g\n" +
+	"\x05quota\x18\x06 \x01(\bR\x05quota\x12.\n" +
+	"\x13queries_ignore_time\x18\a \x01(\bR\x11queriesIgnoreTime\x12\x16\n" +
+	"\x06events\x18\b \x01(\bR\x06events\x12\x18\n" +
+	"\acallers\x18\t \x01(\bR\acallers\"g\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
@@ -1571,22 +1845,42 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x04lane\x18\x06 \x01(\bR\x04lane\x12!\n" +
 	"\flane_queries\x18\a \x01(\bR\vlaneQueries\x12\x1f\n" +
 	"\vstate_bytes\x18\b \x01(\x03R\n" +
-	"stateBytes\"[\n" +
+	"stateBytes\"\x94\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x10R\x04time\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05quota\x18\x04 \x01(\x03R\x05quota\"\x94\x01\n" +
+	"\x05quota\x18\x04 \x01(\x03R\x05quota\x12\x16\n" +
+	"\x06caller\x18\x05 \x01(\x04R\x06caller\x12\x1f\n" +
+	"\vcaller_name\x18\x06 \x01(\fR\n" +
+	"callerName\"\xbd\x01\n" +
+	"\x06Notice\x122\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1e.diarchy.plugin.v1.Notice.KindR\x04kind\x12\x16\n" +
+	"\x06caller\x18\x02 \x01(\x04R\x06caller\x12\x12\n" +
+	"\x04call\x18\x03 \x01(\x04R\x04call\"S\n" +
+	"\x04Kind\x12\x0f\n" +
+	"\vUNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fCALLER_ENDED\x10\x01\x12\x11\n" +
+	"\rCALL_GIVEN_UP\x10\x02\x12\x15\n" +
+	"\x11ALL_CALLERS_ENDED\x10\x03\"\xc9\x01\n" +
 	"\fApplyRequest\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x122\n" +
 	"\aentries\x18\x02 \x03(\v2\x18.diarchy.plugin.v1.EntryR\aentries\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04last\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x10R\x04time\x12\x12\n" +
-	"\x04host\x18\x05 \x01(\fR\x04host\"B\n" +
+	"\x04host\x18\x05 \x01(\fR\x04host\x123\n" +
+	"\anotices\x18\x06 \x03(\v2\x19.diarchy.plugin.v1.NoticeR\anotices\"B\n" +
 	"\x06Result\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x10\n" +
 	"\x03err\x18\x02 \x01(\fR\x03err\x12\x10\n" +
-	"\x03due\x18\x03 \x01(\x10R\x03due\"\xc2\x01\n" +
+	"\x03due\x18\x03 \x01(\x10R\x03due\"\x8e\x01\n" +
+	"\x06Output\x12\x16\n" +
+	"\x06result\x18\x01 \x01(\rR\x06result\x12\x12\n" +
+	"\x04call\x18\x02 \x01(\x04R\x04call\x12\x14\n" +
+	"\x05topic\x18\x03 \x01(\fR\x05topic\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\x12\x10\n" +
+	"\x03err\x18\x05 \x01(\fR\x03err\x12\x1c\n" +
+	"\tcontinues\x18\x06 \x01(\bR\tcontinues\"\xf7\x01\n" +
 	"\n" +
 	"ApplyReply\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x123\n" +
@@ -1594,7 +1888,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x04last\x18\x03 \x01(\bR\x04last\x124\n" +
 	"\afailure\x18\x04 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\x12\x1f\n" +
 	"\vstate_bytes\x18\x05 \x01(\x03R\n" +
-	"stateBytes\"t\n" +
+	"stateBytes\x123\n" +
+	"\aoutputs\x18\x06 \x03(\v2\x19.diarchy.plugin.v1.OutputR\aoutputs\"t\n" +
 	"\fQueryRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
@@ -1675,72 +1970,79 @@ func file_plugins_fsmpb_fsm_proto_rawDescGZIP() []byte {
 	return file_plugins_fsmpb_fsm_proto_rawDescData
 }
 
-var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_plugins_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_plugins_fsmpb_fsm_proto_goTypes = []any{
-	(*Failure)(nil),          // 0: diarchy.plugin.v1.Failure
-	(*Capabilities)(nil),     // 1: diarchy.plugin.v1.Capabilities
-	(*OpenRequest)(nil),      // 2: diarchy.plugin.v1.OpenRequest
-	(*OpenReply)(nil),        // 3: diarchy.plugin.v1.OpenReply
-	(*Entry)(nil),            // 4: diarchy.plugin.v1.Entry
-	(*ApplyRequest)(nil),     // 5: diarchy.plugin.v1.ApplyRequest
-	(*Result)(nil),           // 6: diarchy.plugin.v1.Result
-	(*ApplyReply)(nil),       // 7: diarchy.plugin.v1.ApplyReply
-	(*QueryRequest)(nil),     // 8: diarchy.plugin.v1.QueryRequest
-	(*QueryReply)(nil),       // 9: diarchy.plugin.v1.QueryReply
-	(*SnapshotRequest)(nil),  // 10: diarchy.plugin.v1.SnapshotRequest
-	(*SnapshotReply)(nil),    // 11: diarchy.plugin.v1.SnapshotReply
-	(*SnapshotInfo)(nil),     // 12: diarchy.plugin.v1.SnapshotInfo
-	(*RestoreRequest)(nil),   // 13: diarchy.plugin.v1.RestoreRequest
-	(*RestoreReply)(nil),     // 14: diarchy.plugin.v1.RestoreReply
-	(*DigestRequest)(nil),    // 15: diarchy.plugin.v1.DigestRequest
-	(*DigestReply)(nil),      // 16: diarchy.plugin.v1.DigestReply
-	(*FreesRoomRequest)(nil), // 17: diarchy.plugin.v1.FreesRoomRequest
-	(*FreesRoomReply)(nil),   // 18: diarchy.plugin.v1.FreesRoomReply
-	(*ExamplesRequest)(nil),  // 19: diarchy.plugin.v1.ExamplesRequest
-	(*ExamplesReply)(nil),    // 20: diarchy.plugin.v1.ExamplesReply
-	(*CloseRequest)(nil),     // 21: diarchy.plugin.v1.CloseRequest
-	(*CloseReply)(nil),       // 22: diarchy.plugin.v1.CloseReply
-	(*AttendRequest)(nil),    // 23: diarchy.plugin.v1.AttendRequest
-	(*AttendReply)(nil),      // 24: diarchy.plugin.v1.AttendReply
+	(Notice_Kind)(0),         // 0: diarchy.plugin.v1.Notice.Kind
+	(*Failure)(nil),          // 1: diarchy.plugin.v1.Failure
+	(*Capabilities)(nil),     // 2: diarchy.plugin.v1.Capabilities
+	(*OpenRequest)(nil),      // 3: diarchy.plugin.v1.OpenRequest
+	(*OpenReply)(nil),        // 4: diarchy.plugin.v1.OpenReply
+	(*Entry)(nil),            // 5: diarchy.plugin.v1.Entry
+	(*Notice)(nil),           // 6: diarchy.plugin.v1.Notice
+	(*ApplyRequest)(nil),     // 7: diarchy.plugin.v1.ApplyRequest
+	(*Result)(nil),           // 8: diarchy.plugin.v1.Result
+	(*Output)(nil),           // 9: diarchy.plugin.v1.Output
+	(*ApplyReply)(nil),       // 10: diarchy.plugin.v1.ApplyReply
+	(*QueryRequest)(nil),     // 11: diarchy.plugin.v1.QueryRequest
+	(*QueryReply)(nil),       // 12: diarchy.plugin.v1.QueryReply
+	(*SnapshotRequest)(nil),  // 13: diarchy.plugin.v1.SnapshotRequest
+	(*SnapshotReply)(nil),    // 14: diarchy.plugin.v1.SnapshotReply
+	(*SnapshotInfo)(nil),     // 15: diarchy.plugin.v1.SnapshotInfo
+	(*RestoreRequest)(nil),   // 16: diarchy.plugin.v1.RestoreRequest
+	(*RestoreReply)(nil),     // 17: diarchy.plugin.v1.RestoreReply
+	(*DigestRequest)(nil),    // 18: diarchy.plugin.v1.DigestRequest
+	(*DigestReply)(nil),      // 19: diarchy.plugin.v1.DigestReply
+	(*FreesRoomRequest)(nil), // 20: diarchy.plugin.v1.FreesRoomRequest
+	(*FreesRoomReply)(nil),   // 21: diarchy.plugin.v1.FreesRoomReply
+	(*ExamplesRequest)(nil),  // 22: diarchy.plugin.v1.ExamplesRequest
+	(*ExamplesReply)(nil),    // 23: diarchy.plugin.v1.ExamplesReply
+	(*CloseRequest)(nil),     // 24: diarchy.plugin.v1.CloseRequest
+	(*CloseReply)(nil),       // 25: diarchy.plugin.v1.CloseReply
+	(*AttendRequest)(nil),    // 26: diarchy.plugin.v1.AttendRequest
+	(*AttendReply)(nil),      // 27: diarchy.plugin.v1.AttendReply
 }
 var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
-	1,  // 0: diarchy.plugin.v1.OpenReply.capabilities:type_name -> diarchy.plugin.v1.Capabilities
-	0,  // 1: diarchy.plugin.v1.OpenReply.failure:type_name -> diarchy.plugin.v1.Failure
-	4,  // 2: diarchy.plugin.v1.ApplyRequest.entries:type_name -> diarchy.plugin.v1.Entry
-	6,  // 3: diarchy.plugin.v1.ApplyReply.results:type_name -> diarchy.plugin.v1.Result
-	0,  // 4: diarchy.plugin.v1.ApplyReply.failure:type_name -> diarchy.plugin.v1.Failure
-	0,  // 5: diarchy.plugin.v1.QueryReply.failure:type_name -> diarchy.plugin.v1.Failure
-	0,  // 6: diarchy.plugin.v1.SnapshotReply.failure:type_name -> diarchy.plugin.v1.Failure
-	12, // 7: diarchy.plugin.v1.RestoreRequest.info:type_name -> diarchy.plugin.v1.SnapshotInfo
-	0,  // 8: diarchy.plugin.v1.RestoreReply.failure:type_name -> diarchy.plugin.v1.Failure
-	0,  // 9: diarchy.plugin.v1.DigestReply.failure:type_name -> diarchy.plugin.v1.Failure
-	0,  // 10: diarchy.plugin.v1.ExamplesReply.failure:type_name -> diarchy.plugin.v1.Failure
-	0,  // 11: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
-	2,  // 12: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
-	5,  // 13: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
-	8,  // 14: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
-	10, // 15: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
-	13, // 16: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
-	15, // 17: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
-	17, // 18: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
-	19, // 19: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
-	21, // 20: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
-	23, // 21: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
-	3,  // 22: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
-	7,  // 23: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
-	9,  // 24: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
-	11, // 25: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
-	14, // 26: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
-	16, // 27: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
-	18, // 28: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
-	20, // 29: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
-	22, // 30: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
-	24, // 31: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
-	22, // [22:32] is the sub-list for method output_type
-	12, // [12:22] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	2,  // 0: diarchy.plugin.v1.OpenReply.capabilities:type_name -> diarchy.plugin.v1.Capabilities
+	1,  // 1: diarchy.plugin.v1.OpenReply.failure:type_name -> diarchy.plugin.v1.Failure
+	0,  // 2: diarchy.plugin.v1.Notice.kind:type_name -> diarchy.plugin.v1.Notice.Kind
+	5,  // 3: diarchy.plugin.v1.ApplyRequest.entries:type_name -> diarchy.plugin.v1.Entry
+	6,  // 4: diarchy.plugin.v1.ApplyRequest.notices:type_name -> diarchy.plugin.v1.Notice
+	8,  // 5: diarchy.plugin.v1.ApplyReply.results:type_name -> diarchy.plugin.v1.Result
+	1,  // 6: diarchy.plugin.v1.ApplyReply.failure:type_name -> diarchy.plugin.v1.Failure
+	9,  // 7: diarchy.plugin.v1.ApplyReply.outputs:type_name -> diarchy.plugin.v1.Output
+	1,  // 8: diarchy.plugin.v1.QueryReply.failure:type_name -> diarchy.plugin.v1.Failure
+	1,  // 9: diarchy.plugin.v1.SnapshotReply.failure:type_name -> diarchy.plugin.v1.Failure
+	15, // 10: diarchy.plugin.v1.RestoreRequest.info:type_name -> diarchy.plugin.v1.SnapshotInfo
+	1,  // 11: diarchy.plugin.v1.RestoreReply.failure:type_name -> diarchy.plugin.v1.Failure
+	1,  // 12: diarchy.plugin.v1.DigestReply.failure:type_name -> diarchy.plugin.v1.Failure
+	1,  // 13: diarchy.plugin.v1.ExamplesReply.failure:type_name -> diarchy.plugin.v1.Failure
+	1,  // 14: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
+	3,  // 15: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
+	7,  // 16: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
+	11, // 17: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
+	13, // 18: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
+	16, // 19: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
+	18, // 20: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
+	20, // 21: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
+	22, // 22: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
+	24, // 23: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
+	26, // 24: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
+	4,  // 25: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
+	10, // 26: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
+	12, // 27: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
+	14, // 28: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
+	17, // 29: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
+	19, // 30: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
+	21, // 31: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
+	23, // 32: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
+	25, // 33: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
+	27, // 34: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
+	25, // [25:35] is the sub-list for method output_type
+	15, // [15:25] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_plugins_fsmpb_fsm_proto_init() }
@@ -1753,13 +2055,14 @@ func file_plugins_fsmpb_fsm_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_fsmpb_fsm_proto_rawDesc), len(file_plugins_fsmpb_fsm_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   25,
+			NumEnums:      1,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_plugins_fsmpb_fsm_proto_goTypes,
 		DependencyIndexes: file_plugins_fsmpb_fsm_proto_depIdxs,
+		EnumInfos:         file_plugins_fsmpb_fsm_proto_enumTypes,
 		MessageInfos:      file_plugins_fsmpb_fsm_proto_msgTypes,
 	}.Build()
 	File_plugins_fsmpb_fsm_proto = out.File

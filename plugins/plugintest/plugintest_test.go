@@ -1,7 +1,10 @@
 package plugintest_test
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -57,6 +60,40 @@ func TestFreesRoomOverTheProtocol(t *testing.T) {
 		asks := m.(fsm.RoomFreer)
 		if del, put := asks.FreesRoom(t.Context(), kv.Delete("k")), asks.FreesRoom(t.Context(), kv.Put("k", nil, 0)); del != marks || put {
 			t.Errorf("the machine marks commands: %v; a delete frees room: %v, a put: %v", marks, del, put)
+		}
+	}
+}
+
+// teller tells in events what it learns about callers.
+type teller struct{ fsm.Base }
+
+func (teller) Open(context.Context) (fsm.Opened, error) {
+	return fsm.Opened{Capabilities: fsm.Capabilities{Events: true, Callers: true}}, nil
+}
+
+func (teller) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) error {
+	for i, e := range b.Entries {
+		results[i].Out = []fsm.Output{fsm.Event(fmt.Sprint(e.Caller), nil)}
+	}
+	for _, n := range b.Notices {
+		results[0].Out = append(results[0].Out, fsm.Event(fmt.Sprint(n), nil))
+	}
+	return nil
+}
+
+func TestCallersAndOutputsOverTheProtocol(t *testing.T) {
+	m := plugintest.New(t, teller{})
+	if o, err := m.Open(t.Context()); err != nil || o.Capabilities != (fsm.Capabilities{Events: true, Callers: true}) {
+		t.Fatal(o, err)
+	}
+	for want, b := range map[string]fsm.Batch{
+		"{7 \xff}": {Entries: []fsm.Entry{{Caller: fsm.Caller{ID: 7, Name: "\xff"}}}},
+		"{2 7 9}":  {Notices: slices.Repeat([]fsm.Notice{{Kind: fsm.CallGivenUp, Caller: 7, Call: 9}}, 100_000)},
+	} {
+		results := make([]fsm.Result, 1)
+		err := m.Apply(t.Context(), b, results)
+		if out := results[0].Out; err != nil || len(out) != len(b.Entries)+len(b.Notices) || out[len(out)-1].Topic != want {
+			t.Errorf("%q: %d outputs, %v", want, len(out), err)
 		}
 	}
 }

@@ -79,7 +79,7 @@ const causesTimeout = 20 * time.Second
 // two entries, and these are mostly iterated in the same order.
 func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte) []cause {
 	switch {
-	case strings.HasPrefix(c.name, "snapshot-"), strings.HasPrefix(c.name, "restore-"), c.name == "crash":
+	case strings.HasPrefix(c.name, "snapshot-"), strings.HasPrefix(c.name, "restore-"), c.name == "crash", c.name == waitingCalls:
 		return []cause{unsaved} // without a snapshot, the same commands give equal answers, so the snapshot must be incomplete
 	case c.name == "clock":
 		return []cause{theClock}

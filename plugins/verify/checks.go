@@ -30,6 +30,7 @@ const (
 	usualCommands = 200
 	deterministic = "deterministic"
 	randomBytes   = "random-bytes"
+	waitingCalls  = "waiting-calls"
 )
 
 // effort sets the number of commands for some of fsmtest's checks; all other checks use
@@ -40,6 +41,8 @@ var effort = map[string]struct{ most, rounds int }{
 	randomBytes:             {1000, 1},
 	"snapshot-beside-apply": {3000, 3},
 	"restore-replaces":      {3000, 3},
+	"outputs":               {3000, 1},
+	waitingCalls:            {3000, 1},
 	"sizes":                 {4, 1}, // the check makes a large command from each command
 }
 
@@ -161,7 +164,7 @@ func checkCrash(ctx context.Context, v *verifier, list [][]byte) (string, error)
 			return v.processes.revive(ctx, reference, len(list), v.o.Seed)
 		}
 		m, err := v.processes.start(ctx, placeA)
-		reference = &recorder{Machine: m}
+		reference = &recorder{Machine: m, results: map[string][]fsm.Result{}}
 		return reference, err
 	}
 	return "", contract(deterministic).Run(ctx, factory, v.options(list))

@@ -14,7 +14,7 @@ import (
 	"github.com/diarchy/diarchy/plugins/verify"
 )
 
-// tally is a durable machine that counts commands.
+// tally is a durable machine that counts commands, and ticks with notices.
 type tally struct {
 	fsm.Base
 	forgetful bool // does not store Batch.Host with the count
@@ -33,7 +33,7 @@ func (m *tally) Open(ctx context.Context) (fsm.Opened, error) {
 	} else if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return fsm.Opened{Name: "tally", Version: "1", Host: m.held.Host, Capabilities: fsm.Capabilities{Durable: true}}, err
+	return fsm.Opened{Name: "tally", Version: "1", Host: m.held.Host, Capabilities: fsm.Capabilities{Durable: true, Callers: true}}, err
 }
 
 func (m *tally) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) error {

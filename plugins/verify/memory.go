@@ -34,15 +34,11 @@ func checkMemory(ctx context.Context, v *verifier, list [][]byte) (string, error
 	if len(list) < memoryCommands {
 		return "", fmt.Errorf("%w: it takes %d commands to tell", fsmtest.ErrNotApplicable, memoryCommands)
 	}
-	m, err := v.processes.start(ctx, frugal)
+	m, err := v.processes.startOpened(ctx, frugal)
 	if err != nil {
 		return "", err
 	}
 	defer m.Close()
-	opened, err := v.processes.open(ctx, m)
-	if err != nil {
-		return "", err
-	}
 	var sizes []size
 	looks := []int{len(list) / 2, len(list) * 3 / 4, len(list)}
 	done := 0
@@ -50,7 +46,7 @@ func checkMemory(ctx context.Context, v *verifier, list [][]byte) (string, error
 		if done += len(results); done < looks[len(sizes)] {
 			return nil
 		}
-		s, err := sizeOf(ctx, m, opened.Process.PID)
+		s, err := sizeOf(ctx, m, m.opened.Process.PID)
 		sizes = append(sizes, s)
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/crowd"
 	"github.com/diarchy/diarchy/plugins"
 )
 
@@ -33,6 +34,7 @@ type processes struct {
 	host    *plugins.Host
 	factory fsm.Factory
 	sha256  string
+	seed    uint64
 	// disk contains a directory for each machine's data. dirs contains the working
 	// directories of the processes.
 	disk, dirs string
@@ -55,7 +57,7 @@ func newProcesses(o Options, inSource []string) (*processes, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &processes{disk: filepath.Join(o.RunDir, "disk"), dirs: filepath.Join(o.RunDir, "dirs"), sha256: sum}
+	p := &processes{disk: filepath.Join(o.RunDir, "disk"), dirs: filepath.Join(o.RunDir, "dirs"), sha256: sum, seed: o.Seed}
 	for _, a := range aspects(inSource) {
 		_, unknown := time.LoadLocation("Pacific/Kiritimati")
 		switch key := a.setBy(o.Plugin.Env); {
@@ -188,16 +190,24 @@ func (p *processes) open(ctx context.Context, m fsm.Machine) (fsm.Opened, error)
 	return m.Open(fsm.WithDir(ctx, dir))
 }
 
+// An openedMachine is a machine with its description, and with the clients that send its commands.
+type openedMachine struct {
+	fsm.Machine
+	opened fsm.Opened
+	crowd  crowd.Crowd
+}
+
 // startOpened starts a process and opens its machine.
-func (p *processes) startOpened(ctx context.Context, where place) (fsm.Machine, error) {
+func (p *processes) startOpened(ctx context.Context, where place) (openedMachine, error) {
 	m, err := p.start(ctx, where)
 	if err != nil {
-		return nil, err
+		return openedMachine{}, err
 	}
-	if _, err := p.open(ctx, m); err != nil {
-		return nil, errors.Join(err, m.Close())
+	opened, err := p.open(ctx, m)
+	if err != nil {
+		return openedMachine{}, errors.Join(fmt.Errorf("open the machine: %w", err), m.Close())
 	}
-	return m, nil
+	return openedMachine{m, opened, crowd.New(opened.Capabilities, p.seed)}, nil
 }
 
 // kill ends a process as the kernel does when memory is exhausted.

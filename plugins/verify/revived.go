@@ -70,7 +70,10 @@ func (r *revived) Open(ctx context.Context) (fsm.Opened, error) {
 
 // Apply implements fsm.Machine.
 func (r *revived) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
-	reached := b.Entries[len(b.Entries)-1].Index
+	var reached uint64 // stays 0 in a tick
+	if len(b.Entries) > 0 {
+		reached = b.Entries[len(b.Entries)-1].Index
+	}
 	stored := false // b is on the machine's disk, but its answers were lost with the process
 	if due(&r.kills, reached) {
 		var err error
@@ -79,7 +82,7 @@ func (r *revived) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 		}
 	}
 	if stored {
-		copy(results, copiedResults(r.reference.last))
+		copy(results, copiedResults(r.reference.results[string(b.Host)]))
 	} else if err := r.Machine.Apply(ctx, b, results); err != nil {
 		return err
 	}
@@ -107,7 +110,7 @@ func (r *revived) crash(ctx context.Context, b fsm.Batch) (stored bool, err erro
 	killed := make(chan error, 1)
 	go func() { killed <- kill(r.pid) }()
 	// The batch may succeed or fail, depending on when the process ends.
-	_ = r.Machine.Apply(ctx, b, make([]fsm.Result, len(b.Entries)))
+	_ = r.Machine.Apply(ctx, b, resultsFor(b))
 	if err := <-killed; err != nil {
 		return false, fmt.Errorf("kill the process: %w", err)
 	}
@@ -152,16 +155,16 @@ func (r *revived) reached(host []byte) (int, error) {
 	return i + 1, nil
 }
 
-// A recorder stores the results of its last batch.
+// A recorder stores the results of its batches.
 type recorder struct {
 	fsm.Machine
-	last []fsm.Result
+	results map[string][]fsm.Result // by Batch.Host
 }
 
 // Apply implements fsm.Machine.
 func (w *recorder) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
 	err := w.Machine.Apply(ctx, b, results)
-	w.last = copiedResults(results)
+	w.results[string(b.Host)] = copiedResults(results)
 	return err
 }
 
@@ -182,7 +185,7 @@ func (r *revived) replay(ctx context.Context, from int) error {
 		if i < from {
 			continue
 		}
-		results := make([]fsm.Result, len(b.Entries))
+		results := resultsFor(b)
 		if err := r.Machine.Apply(ctx, copied(b), results); err != nil {
 			return fmt.Errorf("replay after a kill: %w", err)
 		}
@@ -213,7 +216,7 @@ func (r *revived) snapshot(ctx context.Context, index uint64, time int64) error 
 
 // copied returns a copy of b. The caller reuses b's memory after Apply.
 func copied(b fsm.Batch) fsm.Batch {
-	b.Host = bytes.Clone(b.Host)
+	b.Host, b.Notices = bytes.Clone(b.Host), slices.Clone(b.Notices)
 	b.Entries = slices.Clone(b.Entries)
 	for i := range b.Entries {
 		b.Entries[i].Data = bytes.Clone(b.Entries[i].Data)
@@ -225,6 +228,10 @@ func copiedResults(results []fsm.Result) []fsm.Result {
 	results = slices.Clone(results)
 	for i := range results {
 		results[i].Value = bytes.Clone(results[i].Value)
+		results[i].Out = slices.Clone(results[i].Out)
+		for k, o := range results[i].Out {
+			results[i].Out[k].Data = bytes.Clone(o.Data)
+		}
 	}
 	return results
 }

@@ -30,15 +30,12 @@ const (
 // survey runs the machine for the first time. It finds out the machine's name,
 // generates commands, and measures how many of them the machine accepts and how fast.
 func (v *verifier) survey(ctx context.Context) error {
-	m, err := v.processes.start(ctx, plain)
+	m, err := v.processes.startOpened(ctx, plain)
 	if err != nil {
 		return err
 	}
 	defer m.Close()
-	opened, err := v.processes.open(ctx, m)
-	if err != nil {
-		return fmt.Errorf("open the machine: %w", err)
-	}
+	opened := m.opened
 	v.report = Report{
 		Name: opened.Name, Version: opened.Version, SHA256: v.processes.sha256, Seed: v.o.Seed,
 	}
@@ -92,12 +89,12 @@ func (v *verifier) draw(ctx context.Context, opened fsm.Opened) (err error) {
 
 // measure counts how many commands the machine accepts, and how fast. It stops if the
 // machine is lost; the checks will report the loss.
-func (v *verifier) measure(ctx context.Context, m fsm.Machine) {
+func (v *verifier) measure(ctx context.Context, m openedMachine) {
 	began := time.Now()
 	refusals := map[string]int{}
 	_ = feed(ctx, m, v.commands, func(results []fsm.Result) error {
 		for _, r := range results {
-			if r.Err == "" {
+			if r.Err == "" || r.Err == fsm.Later {
 				v.report.Accepted++
 			} else {
 				v.report.Refused++
@@ -117,33 +114,41 @@ func (v *verifier) measure(ctx context.Context, m fsm.Machine) {
 }
 
 // feed lets a new machine execute commands in batches, and passes the results of each batch
-// to the given function.
-func feed(ctx context.Context, m fsm.Machine, commands [][]byte, after func([]fsm.Result) error) error {
-	show := func(_ []fsm.Entry, results []fsm.Result) error { return after(results) }
+// to the given function. The function does not get the results of ticks.
+func feed(ctx context.Context, m openedMachine, commands [][]byte, after func([]fsm.Result) error) error {
 	date := func(i int) time.Time { return time.Unix(commandsFrom, int64(i)*int64(time.Millisecond)) }
-	return feedDated(ctx, m, date, commands, show)
+	return feedDated(ctx, m, date, commands, func(entries []fsm.Entry, results []fsm.Result) error {
+		if len(entries) == 0 {
+			return nil
+		}
+		return after(results)
+	})
 }
 
-// feedDated is like feed, but the function "date" returns the time of each command.
-func feedDated(ctx context.Context, m fsm.Machine, date func(i int) time.Time, commands [][]byte, after func([]fsm.Entry, []fsm.Result) error) error {
-	for done := 0; done < len(commands); {
-		n := min(surveyBatch, len(commands)-done)
-		b := fsm.Batch{Entries: make([]fsm.Entry, n)}
-		for i := range b.Entries {
-			b.Time = date(done + i).UnixNano()
-			b.Entries[i] = fsm.Entry{Index: uint64(done + i + 1), Time: b.Time, Data: commands[done+i]}
-		}
-		results := make([]fsm.Result, n)
+// feedDated is like feed, but the function "date" returns the time of each command, and the function
+// "after" also gets the ticks that carry notices.
+func feedDated(ctx context.Context, m openedMachine, date func(i int) time.Time, commands [][]byte, after func([]fsm.Entry, []fsm.Result) error) error {
+	apply := func(b fsm.Batch) ([]fsm.Result, error) {
+		results := resultsFor(b)
 		if err := applyInTime(ctx, m, b, results); err != nil {
+			return nil, err
+		}
+		return results, after(b.Entries, results)
+	}
+	for done := 0; done < len(commands); done += surveyBatch {
+		entries := make([]fsm.Entry, min(surveyBatch, len(commands)-done))
+		for i := range entries {
+			entries[i] = fsm.Entry{Index: uint64(done + i + 1), Time: date(done + i).UnixNano(), Data: commands[done+i]}
+		}
+		if err := m.crowd.Run(entries, date(max(done-1, 0)).UnixNano(), apply); err != nil {
 			return err
 		}
-		if err := after(b.Entries, results); err != nil {
-			return err
-		}
-		done += n
 	}
 	return nil
 }
+
+// resultsFor returns room for the results of a batch. A tick has one.
+func resultsFor(b fsm.Batch) []fsm.Result { return make([]fsm.Result, max(len(b.Entries), 1)) }
 
 func applyInTime(ctx context.Context, m fsm.Machine, b fsm.Batch, results []fsm.Result) error {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)

@@ -22,6 +22,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
 	"github.com/diarchy/diarchy/plugins"
 )
@@ -89,7 +90,7 @@ type Report struct {
 	Seed    uint64 `json:"seed"`
 
 	// Source describes where the commands came from. Accepted counts the commands that gave a
-	// result, and Refused counts the commands that gave an application error.
+	// result or began to wait, and Refused counts the commands that gave an application error.
 	Source   string `json:"source"`
 	Commands int    `json:"commands"`
 	Accepted int    `json:"accepted"`
@@ -158,9 +159,26 @@ type Divergence struct {
 
 // An Answer is a result in the form that was compared.
 type Answer struct {
-	Value Text   `json:"value"`
+	Value Text     `json:"value"`
+	Err   string   `json:"error,omitempty"`
+	Due   int64    `json:"due,omitempty"`
+	Out   []Output `json:"out,omitempty"`
+}
+
+// An Output is an event, or the answer to the earlier command with the number Call.
+type Output struct {
+	Call  uint64 `json:"call,omitempty"`
+	Topic Text   `json:"topic,omitempty"`
+	Data  Text   `json:"data"`
 	Err   string `json:"error,omitempty"`
-	Due   int64  `json:"due,omitempty"`
+}
+
+func answerOf(r fsm.Result) Answer {
+	a := Answer{Value: r.Value, Err: r.Err, Due: r.Due}
+	for _, o := range r.Out {
+		a.Out = append(a.Out, Output{o.Call, Text(o.Topic), o.Data, o.Err})
+	}
+	return a
 }
 
 // Run checks a plugin. An error means that there is no verdict: the plugin does not
@@ -277,8 +295,7 @@ func (v *verifier) explain(ctx context.Context, c check, list [][]byte, err erro
 	if d := new(fsmtest.Divergence); errors.As(err, &d) {
 		out.Divergence = &Divergence{
 			Number: d.Entry.Index, Command: d.Entry.Data,
-			One:   Answer{d.One.Value, d.One.Err, d.One.Due},
-			Other: Answer{d.Other.Value, d.Other.Err, d.Other.Due},
+			One: answerOf(d.One), Other: answerOf(d.Other),
 		}
 	}
 }

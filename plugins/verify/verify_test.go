@@ -5,6 +5,7 @@ package verify_test
 import (
 	"context"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -77,11 +78,16 @@ var meant = map[string]struct{ check, command, cause string }{
 	"expires":  {"deterministic", "where ", "the clock"},
 	"leftover": {"deterministic", "where ", "files of the host"},
 	"outlives": {"restore-replaces", "", "state that no snapshot has"},
+
+	"barrier-events":  {"deterministic", "open", "chance"},
+	"barrier-notices": {"deterministic", "join ", "chance"},
+	"barrier-forgets": {"waiting-calls", "wait", "state that no snapshot has"},
+	"barrier-silent":  {"outputs", "join ", ""},
 }
 
 func TestEveryPlantedFaultIsFound(t *testing.T) {
 	for _, name := range planted.Names() {
-		if name == planted.Sound || name == planted.Surroundings { // surroundings_test.go tests planted.Surroundings
+		if name == planted.Sound || name == planted.Barrier || name == planted.Surroundings { // surroundings_test.go tests planted.Surroundings
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +112,7 @@ func TestEveryPlantedFaultIsFound(t *testing.T) {
 			if want.cause != "" && !slices.ContainsFunc(c.Causes, func(c verify.Cause) bool { return c.Name == want.cause }) {
 				t.Errorf("the causes are %+v, expected %s", c.Causes, want.cause)
 			}
-			if want.check == "deterministic" && (c.Divergence == nil || string(c.Divergence.One.Value) == string(c.Divergence.Other.Value)) {
+			if want.check == "deterministic" && (c.Divergence == nil || reflect.DeepEqual(c.Divergence.One, c.Divergence.Other)) {
 				t.Errorf("no two different answers: %+v", c.Divergence)
 			}
 		})
@@ -127,6 +133,7 @@ func TestCorrectMachinesPass(t *testing.T) {
 		want verify.Verdict
 	}{
 		{"planted", served.Env(planted.Sound), only, verify.Passed},
+		{"barrier", served.Env(planted.Barrier), []string{"outputs", "waiting-calls"}, verify.Passed},
 		{"kv", []string{roleKey + "=kv"}, nil, verify.Fit},
 	} {
 		t.Run(x.name, func(t *testing.T) {

@@ -16,6 +16,8 @@ import (
 type groupView struct {
 	Name, Engine, Class, Machine string
 	Leader, Term                 string
+	Eras                         string // explains its era, or its switch
+	Switching                    bool
 	Usage                        string // its size, if it has a quota
 	Memory                       bool   // durability "memory": nothing is stored on disk
 	Keys                         bool   // its keys can be browsed
@@ -87,7 +89,10 @@ func (p *Page) groupView(v *view, s *service.GroupSummary, g *groupState, a *axi
 		out.Leader = v.name(g.status.Leader)
 	}
 	if g.status.Term != 0 {
-		out.Term = p.cfg.TermText(s.Engine, g.status.Term)
+		out.Term = g.status.TermText(g.status.Term, p.cfg.TermText)
+	}
+	if out.Eras = g.status.ErasText(g.status.SwitchProgress()); g.status.Switch != nil {
+		out.Engine, out.Switching = g.status.Engine+" → "+g.status.Switch.Settings.Engine, true
 	}
 	out.replicas(v, g)
 	out.speed(v, g, a)
@@ -178,8 +183,11 @@ func (out *groupView) speed(v *view, g *groupState, a *axis) {
 		if c.Before == "" || !c.At.After(a.from) {
 			continue
 		}
-		x := int(a.x(began))
-		out.Breaks = append(out.Breaks, breakView{x, max(2, int(a.x(c.At))-x), fmt.Sprintf("%s took over from %s", v.name(c.Leader), v.name(c.Before))})
+		x, text := int(a.x(began)), fmt.Sprintf("%s took over from %s", v.name(c.Leader), v.name(c.Before))
+		if c.Before == c.Leader {
+			text = v.cause(&c.Leadership)
+		}
+		out.Breaks = append(out.Breaks, breakView{x, max(2, int(a.x(c.At))-x), text})
 	}
 	least, most := math.Inf(1), 0.0
 	for _, r := range rs {

@@ -61,8 +61,17 @@ type Config struct {
 }
 
 // Scene is the argument of Config.Panel. Leads maps a node's name to the groups that the node
-// leads.
-type Scene struct{ Leads map[string][]Label }
+// leads. Groups are all groups but the internal one.
+type Scene struct {
+	Leads  map[string][]Label
+	Groups []SceneGroup
+}
+
+// SceneGroup is a group with the engine that it runs on.
+type SceneGroup struct {
+	Label
+	Engine string
+}
 
 // Label is a group's name and the CSS class with its engine's colour.
 type Label struct{ Group, Class string }

@@ -154,8 +154,13 @@ func (v *view) learnNames(k *clusterState, groups []*groupState) {
 		v.colour[e] = fmt.Sprintf("engine-%d", i%colours)
 	}
 	for i := range k.health.Groups {
-		if g := &k.health.Groups[i]; g.Leader != "" && g.Name != service.SystemGroup {
-			v.scene.Leads[g.Leader] = append(v.scene.Leads[g.Leader], Label{g.Name, v.colour[g.Engine]})
+		g := &k.health.Groups[i]
+		if g.Name == service.SystemGroup {
+			continue
+		}
+		label := Label{g.Name, v.colour[g.Engine]}
+		if v.scene.Groups = append(v.scene.Groups, SceneGroup{label, g.Engine}); g.Leader != "" {
+			v.scene.Leads[g.Leader] = append(v.scene.Leads[g.Leader], label)
 		}
 	}
 }
@@ -263,6 +268,8 @@ func (v *view) cause(l *service.Leadership) string {
 	switch {
 	case l.Before == "":
 		return "first known leader"
+	case l.Why != "" && l.Before == l.Leader:
+		return l.Why
 	case l.Why != "":
 		return v.name(l.Before) + " handed over: " + l.Why
 	case l.Handed:

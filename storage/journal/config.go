@@ -37,6 +37,9 @@ type Config struct {
 	// does the journal reserve room for the largest batches. The owner must call Admits before
 	// it accepts a batch. 0: the room is always reserved.
 	SmallBatch int
+	// ReservedBatches is for how many batches the journal reserves room. 0: PipelineMax. If it is less,
+	// the owner must call Admits too.
+	ReservedBatches int
 
 	SegmentBytes int64         // size limit of a log file; 0: 64 MiB. The limit is raised if the largest batch needs more
 	SegmentFirst int64         // size of the first log file; the files get larger as the log grows; 0: SegmentBytes

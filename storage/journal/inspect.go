@@ -17,9 +17,13 @@ import (
 // them. It changes nothing and takes no lock, so if the directory is in use, a write in
 // progress may be printed as torn. Damage is printed; an error means that the directory
 // cannot be read at all.
-func Inspect(fsys FS, dir string, w io.Writer) error {
+func Inspect(fsys FS, dir string, w io.Writer) error { return InspectWith(fsys, dir, w, nil) }
+
+// InspectWith is Inspect for a caller that can read the entries. Below each intact record it prints what
+// the function "note" returns, unless that is "".
+func InspectWith(fsys FS, dir string, w io.Writer, note func(*vsr.Entry) string) error {
 	out := bufio.NewWriter(w)
-	v := &inspection{c: Config{FS: fsys, Dir: dir}, out: out}
+	v := &inspection{c: Config{FS: fsys, Dir: dir}, out: out, note: note}
 	err := v.all()
 	if flushed := out.Flush(); err == nil {
 		err = flushed
@@ -34,6 +38,7 @@ type inspection struct {
 	c        Config // names the replica, if it is known
 	known    bool
 	out      *bufio.Writer
+	note     func(*vsr.Entry) string // may be nil
 	boot     boot
 	bootLost bool // the boot file cannot be read
 }
@@ -211,7 +216,7 @@ func (v *inspection) log(bases []uint64) {
 		v.boot.first = v.lastGap(bases)
 	}
 	s := newScan(v.seed(), vsr.Seed(v.c.Cluster, v.c.Group), &v.boot)
-	s.visit, s.bootLost = v.piece, v.bootLost
+	s.visit, s.note, s.bootLost = v.piece, v.note, v.bootLost
 	for _, base := range bases {
 		if err := v.segment(s, base); err != nil {
 			v.printf("segment %016x: %v", base, err)
@@ -287,6 +292,9 @@ func (v *inspection) piece(c class, it *item, d *damage) {
 	h := &it.header
 	v.printf("  %10d %s record %d: op %d view %s kind %s checksum %016x parent %016x first %d count %d body %d bytes",
 		it.pos, kind, it.before.seq, h.Op, h.View, h.Kind, uint64(h.Checksum), uint64(h.Parent), h.First, h.Count, it.size)
+	if it.note != "" {
+		v.printf("  %10s %s", "", it.note)
+	}
 }
 
 func (v *inspection) damage(d *damage) {

@@ -38,6 +38,7 @@ type scan struct {
 	damaged  []damage
 	bootLost bool                        // the boot file cannot be read; only Inspect sets bootLost and visit
 	visit    func(class, *item, *damage) // called for each mark and record
+	note     func(*vsr.Entry) string     // set only by InspectWith
 
 	good   int
 	strays int // intact marks and records whose record numbers do not fit their positions
@@ -72,6 +73,7 @@ type item struct {
 	bodyOK   bool
 	body     []byte // kept only for changes of membership, which the protocol core needs at start
 	size     uint32
+	note     string // the result of scan.note
 }
 
 // damage is a record that cannot be read.
@@ -170,6 +172,9 @@ func (s *scan) readRecord(b []byte, p *prefix) item {
 	body := b[frameHead : prefixSize+int(p.length)]
 	if it.bodyOK = vsr.BodySum(body) == h.BodyChecksum; it.bodyOK && (h.Kind == vsr.KindConfig || h.Kind == vsr.KindLearners) {
 		it.body = bytes.Clone(body)
+	}
+	if it.bodyOK && s.note != nil {
+		it.note = s.note(&vsr.Entry{Header: h, Body: body})
 	}
 	return it
 }

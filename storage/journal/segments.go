@@ -78,8 +78,8 @@ var memberBytesMax = 288 << 10
 // the largest batches, segments that are too small for such a batch do not count.
 const readyMax = 8
 
-// enoughReady reports whether the prepared segments have room for a full pipeline of small batches,
-// or of the largest ones if "large" is true.
+// enoughReady reports whether the prepared segments have room for Config.ReservedBatches small batches,
+// or as many of the largest ones if "large" is true.
 func (c *Config) enoughReady(ready []*segment, large bool) bool {
 	if c.Plain {
 		return len(ready) > 0
@@ -95,7 +95,7 @@ func (c *Config) enoughReady(ready []*segment, large bool) bool {
 			bytes += g.size
 		}
 	}
-	return bytes > uint64(c.PipelineMax)*batch || count >= readyMax
+	return bytes > uint64(cmp.Or(c.ReservedBatches, c.PipelineMax))*batch || count >= readyMax
 }
 
 // openSegments opens the segments from the given position on. It also returns the names

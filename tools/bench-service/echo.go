@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 )
 
 // An echo server is a process that sends back what it receives. It shows how long the network and
@@ -167,8 +168,6 @@ func echoClient(ctx context.Context, name, addr string, pids []int, stop func())
 		_, err := io.ReadFull(c, b)
 		return err
 	}
-	return &service{
-		name: name, pids: pids, put: send, stop: stop,
-		get: func(ctx context.Context, key string) error { return send(ctx, key, nil) },
-	}
+	get := func(ctx context.Context, key string) error { return send(ctx, key, nil) }
+	return &service{name: name, Store: store.Store{Put: send, Get: get}, pids: pids, stop: stop}
 }

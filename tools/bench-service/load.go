@@ -5,24 +5,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/diarchy/diarchy/internal/lab/cputime"
+	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 	"golang.org/x/sync/errgroup"
 )
 
-const (
-	keys       = 10_000 // the number of keys that the load uses
-	fillWithin = time.Minute
-)
+const keys = 10_000 // the number of keys that the load uses
 
 // round has the sums of a service's turns in one round.
 type round struct {
@@ -47,49 +43,16 @@ func (r round) perOperation(cpu time.Duration) float64 {
 	return float64(cpu.Microseconds()) / float64(r.latencies.TotalCount())
 }
 
-var value = make([]byte, 256)
-
-func key(i int64) string { return fmt.Sprintf("key-%06d", i%keys) }
-
-// fill writes every key once, so that each read finds its key.
-func (s *service) fill(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, fillWithin) // clients retry until their context ends
-	defer cancel()
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(512)
-	for i := range int64(keys) {
-		g.Go(func() error { return s.put(ctx, key(i), value) })
-	}
-	return g.Wait()
-}
-
-// pace says when operations begin. One of its fields is set.
-type pace struct {
-	clients int // each waits for its answer before it sends its next request
-	rate    int // so many a second, at random times
-}
-
-func (p pace) String() string {
-	if p.rate > 0 {
-		return fmt.Sprintf("%d a second", p.rate)
-	}
-	return fmt.Sprintf("%d clients", p.clients)
-}
-
 // measure runs one turn, and adds the results to a round.
-func (s *service) measure(ctx context.Context, load string, p pace, length time.Duration, into *round) error {
+func (s *service) measure(ctx context.Context, load string, clients int, length time.Duration, into *round) error {
 	ctx, cancel := context.WithTimeout(ctx, length+30*time.Second)
 	defer cancel()
 	operate := func(ctx context.Context) error {
-		k := key(s.nextKey.Add(1))
+		k := store.Key(s.nextKey.Add(1) % keys)
 		if load == "put" {
-			return s.put(ctx, k, value)
+			return s.Put(ctx, k, store.Value)
 		}
-		return s.get(ctx, k)
-	}
-	drive := p.closedLoop
-	if p.rate > 0 {
-		drive = p.openLoop
+		return s.Get(ctx, k)
 	}
 	servers, err := cpuOf(s.pids)
 	own, err2 := cputime.Used()
@@ -97,7 +60,7 @@ func (s *service) measure(ctx context.Context, load string, p pace, length time.
 		return err
 	}
 	begin := time.Now()
-	hists, failed := drive(ctx, begin.Add(length), operate)
+	hists, failed := closedLoop(ctx, clients, begin.Add(length), operate)
 	elapsed := time.Since(begin)
 	serversAfter, err := cpuOf(s.pids)
 	ownAfter, err2 := cputime.Used()
@@ -117,8 +80,8 @@ func (s *service) measure(ctx context.Context, load string, p pace, length time.
 }
 
 // closedLoop returns the latencies of each client.
-func (p pace) closedLoop(ctx context.Context, end time.Time, operate func(context.Context) error) ([]*hdrhistogram.Histogram, error) {
-	hists := make([]*hdrhistogram.Histogram, p.clients)
+func closedLoop(ctx context.Context, clients int, end time.Time, operate func(context.Context) error) ([]*hdrhistogram.Histogram, error) {
+	hists := make([]*hdrhistogram.Histogram, clients)
 	g, ctx := errgroup.WithContext(ctx)
 	for c := range hists {
 		hists[c] = newLatencies()
@@ -135,27 +98,6 @@ func (p pace) closedLoop(ctx context.Context, end time.Time, operate func(contex
 		})
 	}
 	return hists, g.Wait()
-}
-
-// openLoop begins each operation in a goroutine of its own, with exponentially distributed pauses.
-func (p pace) openLoop(ctx context.Context, end time.Time, operate func(context.Context) error) ([]*hdrhistogram.Histogram, error) {
-	var mu sync.Mutex
-	hist := newLatencies()
-	g, ctx := errgroup.WithContext(ctx)
-	for next := time.Now(); next.Before(end) && ctx.Err() == nil; {
-		time.Sleep(time.Until(next))
-		g.Go(func() error {
-			begin := time.Now()
-			err := operate(ctx)
-			took := time.Since(begin)
-			mu.Lock()
-			defer mu.Unlock()
-			_ = hist.RecordValue(took.Microseconds())
-			return err
-		})
-		next = next.Add(time.Duration(rand.ExpFloat64() * float64(time.Second) / float64(p.rate)))
-	}
-	return []*hdrhistogram.Histogram{hist}, g.Wait()
 }
 
 // cpuOf returns the CPU time that the processes and their children have used.
@@ -189,8 +131,8 @@ func cpuOf(pids []int) (sum time.Duration, err error) {
 // report prints each service's median results over all rounds. It also divides the service's
 // throughput in each round by the throughput of the first service in the same round, and prints
 // the median and the range of these ratios.
-func report(services []*service, rounds [][]round, load string, p pace) {
-	fmt.Printf("\n%s, %s\n%-22s %9s %9s %9s %12s %12s  %s\n", load, p,
+func report(services []*service, rounds [][]round, load string, clients int) {
+	fmt.Printf("\n%s, %d clients\n%-22s %9s %9s %9s %12s %12s  %s\n", load, clients,
 		"", "op/s", "p50 ms", "p99 ms", "servers µs", "client µs", "op/s compared with "+services[0].name)
 	for k, s := range services {
 		of := func(f func(round) float64) float64 { return median(mapped(rounds[k], f)) }

@@ -4,8 +4,9 @@
 // the comparison.
 //
 // The load is puts of 256 bytes on 10,000 keys, and linearizable reads of them. Each service has its
-// default settings and its own Go client, which talks to the leader without TLS. With -rtt, the nodes
-// are far from each other, and the client is still beside the leader.
+// default settings and its own Go client, which talks to the leader without TLS. watch.go has the
+// loads that wait: watches and locks. The command in the directory far
+// measures nodes that are far from each other.
 package main
 
 import (
@@ -19,15 +20,18 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 )
 
 // service is a running cluster with a client.
 type service struct {
 	name string
-	put  func(ctx context.Context, key string, value []byte) error
-	get  func(ctx context.Context, key string) error // linearizable
-	pids []int                                       // the servers; plugins are their children
+	store.Store
+	pids []int // the servers; plugins are their children
 	stop func()
+	// waiter makes a further client, which talks to the leader. It is nil for what is no key-value service.
+	waiter func() (store.Waiter, error)
 
 	nextKey atomic.Int64 // counts the operations, so that short turns also use all keys
 }
@@ -36,9 +40,8 @@ type options struct {
 	diarchy, etcd  string
 	engines, loads string
 	clients        string
-	rate           int
-	rtt            time.Duration
 	followers      bool
+	builtin        bool
 	echo           bool
 	rounds         int
 	length         time.Duration
@@ -50,10 +53,9 @@ func main() {
 	flag.StringVar(&o.diarchy, "diarchy", "", "path of the program diarchy; to compare builds, several paths separated by commas")
 	flag.StringVar(&o.etcd, "etcd", "", "path of the program etcd; if empty, the first of Diarchy's groups is the reference")
 	flag.StringVar(&o.engines, "engines", "vsr,raft", "Diarchy's engines")
-	flag.StringVar(&o.loads, "loads", "put,get", "loads: put (256 bytes each) and get (linearizable reads)")
+	flag.StringVar(&o.loads, "loads", "put,get", "loads: put (256 bytes each), get (linearizable reads), idle (puts beside idle watchers), fanout (a change for many watchers) and lock")
+	flag.BoolVar(&o.builtin, "builtin", false, "run Diarchy's machine in the nodes, and not in plugins")
 	flag.StringVar(&o.clients, "clients", "1,64,512", "numbers of clients")
-	flag.IntVar(&o.rate, "rate", 0, "instead of -clients: so many operations a second begin at random times, however long others take")
-	flag.DurationVar(&o.rtt, "rtt", 0, "add this time to each round trip between nodes")
 	flag.BoolVar(&o.followers, "followers", false, "also measure clients that can reach only followers")
 	flag.BoolVar(&o.echo, "echo", false, "also measure servers that only send back what they receive, directly and after asking two more processes")
 	echoAddr := flag.String("serve-echo", "", "run such a server on the first of these addresses, and nothing else")
@@ -85,7 +87,7 @@ func main() {
 
 func run(ctx context.Context, o options) (err error) {
 	loads := strings.Split(o.loads, ",")
-	paces, err := o.check(loads)
+	counts, err := o.check(loads)
 	if err != nil {
 		return err
 	}
@@ -102,13 +104,18 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	for _, s := range services {
-		if err := s.fill(ctx); err != nil {
+		if err := s.Fill(ctx, keys, func() []byte { return store.Value }); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
 	for _, load := range loads {
-		for _, p := range paces {
-			if err := compare(ctx, o, services, load, p); err != nil {
+		for _, clients := range counts {
+			if measure := waitingLoads[load]; measure != nil {
+				err = measure(ctx, o, services, clients)
+			} else {
+				err = compare(ctx, o, services, load, clients)
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -116,11 +123,14 @@ func run(ctx context.Context, o options) (err error) {
 	return nil
 }
 
-// check returns the paces to measure, or an error if a flag is wrong.
-func (o options) check(loads []string) (paces []pace, err error) {
+// check returns the numbers of clients to measure, or an error if a flag is wrong.
+func (o options) check(loads []string) (counts []int, err error) {
 	for _, load := range loads {
-		if load != "put" && load != "get" {
-			return nil, fmt.Errorf("-loads: %q is neither put nor get", load)
+		switch waits := waitingLoads[load] != nil; {
+		case !waits && load != "put" && load != "get":
+			return nil, fmt.Errorf("-loads: %q is none of put, get, idle, fanout and lock", load)
+		case waits && (o.echo || o.followers):
+			return nil, fmt.Errorf("-loads: %s goes with neither -echo nor -followers", load)
 		}
 	}
 	for _, text := range strings.Split(o.clients, ",") {
@@ -128,18 +138,12 @@ func (o options) check(loads []string) (paces []pace, err error) {
 		if err != nil || n < 1 {
 			return nil, fmt.Errorf("-clients: %q is not a positive number", text)
 		}
-		paces = append(paces, pace{clients: n})
+		counts = append(counts, n)
 	}
 	if o.diarchy == "" || o.rounds < 1 || o.length <= 0 {
 		return nil, errors.New("-diarchy must be set, and -rounds and -length must be positive")
 	}
-	if o.rate < 0 || o.rtt < 0 || o.rtt > 0 && o.echo {
-		return nil, errors.New("-rate and -rtt must not be negative, and the servers of -echo have no -rtt")
-	}
-	if o.rate > 0 {
-		return []pace{{rate: o.rate}}, nil
-	}
-	return paces, nil
+	return counts, nil
 }
 
 // start starts the services. On error it returns those that run.
@@ -173,9 +177,8 @@ func start(ctx context.Context, o options, dir string) (out []*service, err erro
 const turnMax = 250 * time.Millisecond
 
 // compare measures the services in short turns, in alternating order: A B B A.
-func compare(ctx context.Context, o options, services []*service, load string, p pace) error {
-	turn := max(turnMax, 50*o.rtt) // a turn begins with empty queues, which must be a small part of it
-	turns := int((o.length + turn - 1) / turn)
+func compare(ctx context.Context, o options, services []*service, load string, clients int) error {
+	turns := int((o.length + turnMax - 1) / turnMax)
 	rounds := make([][]round, len(services))
 	for k := range rounds {
 		rounds[k] = make([]round, o.rounds)
@@ -185,12 +188,12 @@ func compare(ctx context.Context, o options, services []*service, load string, p
 			if i%2 == 1 {
 				k = len(services) - 1 - k
 			}
-			err := services[k].measure(ctx, load, p, o.length/time.Duration(turns), &rounds[k][i/turns])
+			err := services[k].measure(ctx, load, clients, o.length/time.Duration(turns), &rounds[k][i/turns])
 			if err != nil {
 				return fmt.Errorf("%s: %w", services[k].name, err)
 			}
 		}
 	}
-	report(services, rounds, load, p)
+	report(services, rounds, load, clients)
 	return nil
 }

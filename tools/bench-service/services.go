@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -31,8 +32,8 @@ func startEtcd(ctx context.Context, o options, dir string) (s *service, err erro
 		}
 	}()
 	s = &service{name: "etcd"}
-	var peers, advertised, endpoints, members []string
-	for i := range 3 {
+	var peers, endpoints []string
+	for range 3 {
 		for _, urls := range []*[]string{&peers, &endpoints} {
 			port, err := dev.Port(0, taken)
 			if err != nil {
@@ -40,12 +41,6 @@ func startEtcd(ctx context.Context, o options, dir string) (s *service, err erro
 			}
 			*urls = append(*urls, "http://"+dev.Loopback(port))
 		}
-		far, err := delayed(strings.TrimPrefix(peers[i], "http://"), o.rtt)
-		if err != nil {
-			return nil, err
-		}
-		advertised = append(advertised, "http://"+far)
-		members = append(members, fmt.Sprintf("e%d=%s", i, advertised[i]))
 	}
 	for i := range 3 {
 		name := fmt.Sprintf("e%d", i)
@@ -54,12 +49,8 @@ func startEtcd(ctx context.Context, o options, dir string) (s *service, err erro
 			return nil, err
 		}
 		defer log.Close()
-		p, err := tree.Start(dev.Spec{Name: name, Path: o.etcd, Log: log, Args: []string{
-			"--name", name, "--data-dir", filepath.Join(dir, name), "--log-level", "warn",
-			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", advertised[i],
-			"--listen-client-urls", endpoints[i], "--advertise-client-urls", endpoints[i],
-			"--initial-cluster", strings.Join(members, ","),
-		}})
+		args := store.EtcdArgs(i, filepath.Join(dir, name), peers, endpoints)
+		p, err := tree.Start(dev.Spec{Name: name, Path: o.etcd, Log: log, Args: args})
 		if err != nil {
 			return nil, err
 		}
@@ -73,18 +64,9 @@ func startEtcd(ctx context.Context, o options, dir string) (s *service, err erro
 	if err != nil {
 		return nil, err
 	}
-	s.put = func(ctx context.Context, key string, value []byte) error {
-		_, err := c.Put(ctx, key, string(value))
-		return err
-	}
-	s.get = func(ctx context.Context, key string) error {
-		a, err := c.Get(ctx, key)
-		if err == nil && len(a.Kvs) != 1 {
-			err = fmt.Errorf("no key %s", key)
-		}
-		return err
-	}
+	s.Store = store.Etcd(c)
 	s.stop = func() { c.Close(); tree.Kill() }
+	s.waiter = func() (store.Waiter, error) { return store.EtcdWaiter(leader) }
 	return s, nil
 }
 
@@ -117,9 +99,12 @@ func startDiarchy(ctx context.Context, o options, binary, dir string, i int) (ou
 		return nil, err
 	}
 	blocks := fmt.Sprintf("plugin \"kv\" {\n  path = %s\n  sha256 = %q\n  args = [\"plugin-serve\", \"kv\"]\n}\n", dev.Quote(binary), sum)
-	engines := strings.Split(o.engines, ",")
+	engines, machine := strings.Split(o.engines, ","), "plugin:kv"
+	if o.builtin {
+		machine = "builtin:kv"
+	}
 	for _, e := range engines {
-		blocks += fmt.Sprintf("group %[1]q {\n  engine = %[1]q\n  machine = \"plugin:kv\"\n  replicas = 3\n}\n", e)
+		blocks += fmt.Sprintf("group %[1]q {\n  engine = %[1]q\n  machine = %[2]q\n  replicas = 3\n}\n", e, machine)
 	}
 	cl, err := dev.NewCluster(dev.ClusterConfig{Binary: binary, Dir: dir, Nodes: 3, Blocks: blocks, AnyPorts: true, OwnTimeouts: true})
 	if err != nil {
@@ -130,9 +115,6 @@ func startDiarchy(ctx context.Context, o options, binary, dir string, i int) (ou
 			cl.Kill()
 		}
 	}()
-	if err := delayPeers(cl, o.rtt); err != nil {
-		return nil, err
-	}
 	if err := cl.Start(ctx); err != nil {
 		return nil, err
 	}
@@ -153,6 +135,7 @@ func startDiarchy(ctx context.Context, o options, binary, dir string, i int) (ou
 		if err != nil {
 			return nil, err
 		}
+		s.waiter = func() (store.Waiter, error) { return store.DiarchyWaiter(leader.ClientAddr(), e) }
 		out = append(out, s)
 		if !o.followers {
 			continue
@@ -165,22 +148,6 @@ func startDiarchy(ctx context.Context, o options, binary, dir string, i int) (ou
 	closeFirst := out[0].stop // the function "run" stops out[0] after all others
 	out[0].stop = func() { closeFirst(); cl.Kill() }
 	return out, nil
-}
-
-// delayPeers makes the nodes reach each other with a delay. Gossip has none.
-func delayPeers(cl *dev.Cluster, rtt time.Duration) error {
-	for _, n := range cl.Nodes {
-		far, err := delayed(dev.Loopback(n.Peer), rtt)
-		if err != nil {
-			return err
-		}
-		path := filepath.Join(n.Dir, "far.hcl")
-		if err := os.WriteFile(path, fmt.Appendf(nil, "peer { advertise = %q }\n", far), 0o600); err != nil {
-			return err
-		}
-		n.AddConfig(path)
-	}
-	return nil
 }
 
 var errBlocked = errors.New("not reachable, so that the clients use a follower")
@@ -207,18 +174,5 @@ func connect(cl *dev.Cluster, name, group, blocked string) (*service, error) {
 
 // kvService uses a group that runs the key-value machine.
 func kvService(name string, c *client.Client, group string, pids []int) *service {
-	s, kv := &service{name: name, pids: pids}, c.Group(group).KV()
-	s.put = func(ctx context.Context, key string, value []byte) error {
-		_, err := kv.Put(ctx, key, value, 0)
-		return err
-	}
-	s.get = func(ctx context.Context, key string) error {
-		_, found, _, err := kv.Get(ctx, key, client.ReadOptions{})
-		if err == nil && !found {
-			err = fmt.Errorf("no key %s", key)
-		}
-		return err
-	}
-	s.stop = func() { c.Close() }
-	return s
+	return &service{name: name, Store: store.Diarchy(c.Group(group)), pids: pids, stop: func() { c.Close() }}
 }

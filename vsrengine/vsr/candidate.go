@@ -482,6 +482,7 @@ func (r *Replica) broadcastStartView() {
 	r.prim.startViewSent = true
 	r.prim.stalledSince = r.now
 	for i := range r.peers {
+		r.peers[i].answeredAt = r.now // nobody could answer while the view's record was being written
 		r.sendStartView(r.peers[i].ID, Nonce{})
 	}
 	r.prim.heartbeatAt = r.now

@@ -23,15 +23,16 @@ func (r *Replica) isPinned(p *peer) bool {
 
 // pinSnapshot keeps a snapshot and the log after it for a peer.
 func (r *Replica) pinSnapshot(p *peer, s *Snapshot) {
-	if p != nil {
-		p.pin = pin{on: true, after: s.Header.Op, snapshot: s.Size}
+	if p.pin.after != s.Header.Op {
+		p.chunks = train{}
 	}
+	p.pin, p.entries = pin{on: true, after: s.Header.Op, snapshot: s.Size}, train{}
 }
 
 // unpinIfCaughtUp is called when a peer has reported what it holds.
 func (r *Replica) unpinIfCaughtUp(p *peer) {
 	if p.pin.through != 0 && p.firm >= p.pin.through || p.firm >= r.commit {
-		p.pin, p.answerSize = pin{}, answerSize{}
+		p.pin, p.answerSize, p.entries = pin{}, answerSize{}, train{}
 	}
 }
 
@@ -110,7 +111,7 @@ const answerTimeouts = 64
 // answerWait returns how long to wait for entries or a chunk, after so many repetitions of the request.
 // On a slow link an answer takes longer than ResendTicks, and each repetition brings another copy.
 func (r *Replica) answerWait(repeated uint64) uint64 {
-	return max(uint64(r.cfg.ResendTicks)<<min(repeated, 4), r.answerTicks)
+	return max(uint64(r.cfg.ResendTicks)<<min(repeated, 4), r.answerTicks) + 2*r.backup.roundTrip
 }
 
 // entriesWait is answerWait for missing entries. It grows less, because no answer may also mean that

@@ -22,6 +22,8 @@ type Config struct {
 	HeartbeatTicks  int // interval of the primary's heartbeats
 	SuspectTicksMin int // bounds of the adaptive timeout after which a backup suspects the primary
 	SuspectTicksMax int
+	LossTicks       int // how long lost packets may stall a connection, besides three round trips; silence counts only after that (patience.go). 0: the other timeouts alone decide
+	BlurTicks       int // how much longer than such a stall the silence may seem to a backup (patience.go)
 	RestTicks       int // longest time that an idle group goes without ticks and heartbeats (see Rest); 0: idle groups keep both, which is necessary if the owner cannot tell when another node falls silent
 	ResendTicks     int // interval at which a message without an answer is sent again
 	ViewChangeTicks int // timeout of one view change; doubled after each failed one
@@ -70,6 +72,7 @@ func (c *Config) check() error {
 		{"ResendTicks", c.ResendTicks}, {"ViewChangeTicks", c.ViewChangeTicks}, {"SyncTicksMax", c.SyncTicksMax},
 		{"StallTicksMax", c.StallTicksMax}, {"RepairBytesMax", c.RepairBytesMax}, {"ChunkBytes", c.ChunkBytes},
 		{"ReadsMax", c.ReadsMax}, {"LagOpsMax", c.LagOpsMax}, {"PinBytes", c.PinBytes + 1}, {"ApplyMax", c.ApplyMax},
+		{"LossTicks", c.LossTicks + 1}, {"BlurTicks", c.BlurTicks + 1},
 	} {
 		if x.n <= 0 {
 			return fmt.Errorf("vsr: configuration: %s is out of range", x.name)

@@ -40,6 +40,9 @@ const (
 	DefectNackTooFew                // an op is cut because one replica lacks it
 	DefectSessionless               // the simulator's state machine saves snapshots without its sessions
 	DefectOldAnswer                 // D12: a read also counts the answers to the previous heartbeat
+	DefectAnyReadOp                 // D27: a backup does not compare the nonce of a ReadOp
+	DefectCountedNonce              // D27: the nonces of a backup's questions begin anew at each start
+	DefectAnyTwo                    // D27: a primary answers every member alone, even if the two are too few
 	defectCount
 )
 
@@ -51,7 +54,7 @@ var defectNames = [defectCount]string{
 	"SlotByView", "OldStartView", "NackDamaged", "FreshRead", "HeldPromise", "CompletionByOp", "LogViewEarly",
 	"InstallDropsTail", "ExactTargets", "DeadExecute", "SelfRecovery", "NewVoterNack", "InstallRewritesLog",
 	"AbdicatedStartView", "NackBesideDamage", "EpochWithoutQuorum", "OldEpochVote", "UncertainStartView", "SkipFsync", "AckBeforeQuorum",
-	"NackTooFew", "Sessionless", "OldAnswer",
+	"NackTooFew", "Sessionless", "OldAnswer", "AnyReadOp", "CountedNonce", "AnyTwo",
 }
 
 func (d Defect) String() string {

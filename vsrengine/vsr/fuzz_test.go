@@ -81,7 +81,7 @@ func (s *bytesSource) snapshot() *vsr.Snapshot {
 // fields that its kind does not use may be set.
 func (s *bytesSource) message() vsr.Message {
 	m := vsr.Message{
-		Kind: vsr.Kind(s.next(28)), From: vsr.ID(s.next(5)), To: 2, View: s.view(), Target: s.view(), Op: s.op(), Commit: s.op(),
+		Kind: vsr.Kind(s.next(30)), From: vsr.ID(s.next(5)), To: 2, View: s.view(), Target: s.view(), Op: s.op(), Commit: s.op(),
 		Checksum: vsr.Checksum(s.next(6)), Seq: uint64(s.op()), Nonce: vsr.Nonce{Hi: 2, Lo: uint64(s.next(4))},
 	}
 	parts := s.next(32)
@@ -141,7 +141,8 @@ func FuzzStep(f *testing.F) {
 			case 1:
 				r.Propose(vsr.Batch{Kind: vsr.KindUser, Count: 1, Body: []byte{1}})
 			case 2:
-				_ = r.ReadIndex(uint64(s.next(9)))
+				token := uint64(s.next(9))
+				_, _ = r.ReadIndex(token), r.ReadIndexAtBackup(token)
 			default:
 				m := s.message()
 				r.Step(&m)

@@ -13,6 +13,7 @@ var handlers = [phaseCount][kindCount]handler{
 		GetState: onGetState, NewState: onNewState, GetEntries: onGetEntries, Entries: onEntries,
 		GetSnapshot: onGetSnapshot, SnapshotOffer: onSnapshotOffer, GetChunk: onGetChunk, Chunk: onChunk,
 		Recovery: onRecovery, GetProof: onGetProof, Proof: onProof, EpochAhead: onEpochAhead,
+		GetReadOp: onGetReadOp, ReadOp: onReadOp,
 	},
 	ViewChange: {
 		Prepare: onLaterView, Commit: onLaterView,
@@ -49,7 +50,7 @@ var anyEpoch = [kindCount]bool{
 func (r *Replica) dispatch(m *Message) {
 	p := r.peer(m.From)
 	if p != nil {
-		p.heardAt = r.now
+		p.heardAt, p.doubted = r.now, false
 		r.rememberPromise(p, m)
 	}
 	if r.phase != Retired && r.phase != Halted && !r.sameEpoch(m) {

@@ -49,7 +49,7 @@ func (r *Replica) tickTransfer() {
 		return
 	}
 	r.transferIfCaughtUp()
-	if t.to != 0 && r.now >= t.since+uint64(r.cfg.ViewChangeTicks) {
+	if p := r.peer(t.to); p == nil || r.now >= t.since+uint64(r.cfg.ViewChangeTicks)+2*p.roundTrip.ticks {
 		*t = transfer{}
 	}
 }

@@ -13,6 +13,7 @@ func (r *Replica) tickNormal() {
 		r.tickLearner()
 	}
 	if r.phase == Normal {
+		r.tickQuestions()
 		r.tickRepair()
 		r.tickFetch()
 	}
@@ -22,7 +23,7 @@ func (r *Replica) tickNormal() {
 // gets other input. The caller may make these calls later, all at once, but before it passes
 // any other input.
 func (r *Replica) QuietTicks() int {
-	if r.rest.on || !r.isIdle() || r.reads.seq != 0 {
+	if r.rest.on || !r.isIdle() || r.reads.len() > 0 {
 		return 0
 	}
 	due := r.backup.heardAt + r.backup.suspectAfter
@@ -33,7 +34,7 @@ func (r *Replica) QuietTicks() int {
 				return 0
 			}
 			if r.peers[i].Role == Voter {
-				due = min(due, r.peers[i].answeredAt+uint64(r.cfg.ViewChangeTicks))
+				due = min(due, r.peers[i].answeredAt+r.contactTicks(&r.peers[i]))
 			}
 		}
 	}
@@ -69,7 +70,7 @@ func (r *Replica) checkQuorumContact() {
 	n := 1
 	for i := range r.peers {
 		p := &r.peers[i]
-		if p.Role == Voter && r.now < p.answeredAt+uint64(r.cfg.ViewChangeTicks) {
+		if p.Role == Voter && r.now < p.answeredAt+r.contactTicks(p) {
 			n++
 		}
 	}
@@ -88,11 +89,13 @@ func (r *Replica) checkQuorumContact() {
 func (r *Replica) sendHeartbeat() {
 	r.prim.heartbeatAt = r.now
 	r.prim.heartbeatSeq++
-	r.reads.all = true
 	m := r.heartbeat()
 	r.offerRest(&m)
 	for i := range r.peers {
-		r.send(r.peers[i].ID, m)
+		p := &r.peers[i]
+		p.roundTrip.sent(m.Seq, r.now)
+		m.Target = View(r.toldRoundTrip(p))
+		r.send(p.ID, m)
 	}
 	r.restIfAgreed() // onCommitOK calls this too, but no CommitOK comes if no other member is alive
 }
@@ -117,6 +120,9 @@ func (r *Replica) tellIfLarge(commands Position) {
 func onCommit(r *Replica, m *Message, _ *peer) {
 	if !r.fromPrimary(m) {
 		return
+	}
+	if m.Target != 0 {
+		r.backup.roundTrip = min(uint64(m.Target), roundTripMax)
 	}
 	r.heardPrimary()
 	r.backup.primaryHead = max(r.backup.primaryHead, m.Op)
@@ -146,10 +152,11 @@ func onCommitOK(r *Replica, m *Message, p *peer) {
 		return
 	}
 	p.answeredAt, p.hasAnswered, p.farBehind = r.now, true, m.Op != 0
+	p.roundTrip.answered(m.Seq, r.now)
 	if m.Seq > p.heartbeatSeq {
 		r.prim.answers++
 		p.heartbeatSeq, p.answer = m.Seq, r.prim.answers
-		r.finishRound()
+		r.finishRounds()
 	}
 	if p.agreedTo = 0; m.Checksum != 0 {
 		p.agreedTo = m.Seq
@@ -172,10 +179,13 @@ func (r *Replica) heardPrimary() {
 
 // suspectTicks returns the ticks of silence after which a backup suspects the primary:
 // eight times the usual time between the primary's messages, within the configured
-// bounds. Jitter makes it unlikely that two backups suspect at the same time.
+// bounds, or the patience if that is longer. Jitter spreads the suspicions. It counts towards
+// Config.BlurTicks, so that a failed primary is not given both.
 func (r *Replica) suspectTicks() uint64 {
 	limit := min(max(r.backup.gapTicks, uint64(r.cfg.SuspectTicksMin)), uint64(r.cfg.SuspectTicksMax))
-	return limit + r.jitter(limit/4+1)
+	patience := r.patience(r.backup.roundTrip)
+	limit = max(limit, patience)
+	return max(limit+r.jitter(limit/4+1), patience+uint64(r.cfg.BlurTicks))
 }
 
 func (r *Replica) tickBackup() {
@@ -186,9 +196,12 @@ func (r *Replica) tickBackup() {
 
 // Doubt tells the replica that its owner has lost contact with a member, for example
 // because a connection has ended. If the member is this replica's primary, the timeout is
-// shortened until the primary is heard again. A view change still needs a quorum of
-// suspicions.
+// shortened until the primary is heard again. If it is or becomes a candidate before it is
+// heard again, this replica has no patience with it. A view change still needs a quorum of suspicions.
 func (r *Replica) Doubt(id ID) {
+	if p := r.peer(id); p != nil {
+		p.doubted = true
+	}
 	if r.phase != Normal || r.role != Voter || id == r.id || id != r.primary() {
 		return
 	}
@@ -216,7 +229,7 @@ func (r *Replica) resendPrepares() {
 		if p.acked < r.commit && p.heartbeatSeq <= p.preparedSeq {
 			p.resendAt = r.now // commits do not wait for it, and the Prepare may still be on a slow link: the heartbeat behind it has no answer yet
 		}
-		if p.acked >= r.log.head || !r.wantsPrepares(p) || r.now >= p.heardAt+uint64(r.cfg.SuspectTicksMax) || r.now < p.resendAt+uint64(r.cfg.ResendTicks)<<min(p.resends, 3) {
+		if p.acked >= r.log.head || !r.wantsPrepares(p) || r.now >= p.heardAt+uint64(r.cfg.SuspectTicksMax) || r.now < p.resendAt+p.roundTrip.ticks+uint64(r.cfg.ResendTicks)<<min(p.resends, 3) {
 			continue
 		}
 		p.resendAt, p.preparedSeq = r.now, r.prim.heartbeatSeq

@@ -177,11 +177,7 @@ func onGetChunk(r *Replica, m *Message, p *peer) {
 	for i := range r.snapshots {
 		s := &r.snapshots[i]
 		if s.Header.Op == m.Snapshot.Header.Op && s.Sum == m.Snapshot.Sum && m.Seq < s.Size {
-			r.pinSnapshot(p, s)
-			if p != nil && (m.View != r.view || !p.hasAnswered) {
-				p.farBehind = true // it needs the snapshot before it can enter this view
-			}
-			r.send(m.From, Message{Kind: Chunk, View: r.view, Op: s.Header.Op, Seq: m.Seq, Snapshot: m.Snapshot})
+			r.sendChunks(m, p, s)
 			return
 		}
 	}
@@ -189,12 +185,32 @@ func onGetChunk(r *Replica, m *Message, p *peer) {
 	r.offerSnapshot(m.From)
 }
 
+func (r *Replica) sendChunks(m *Message, p *peer, s *Snapshot) {
+	send := func(offset uint64, _ bool) uint64 {
+		if offset < s.Size {
+			r.send(m.From, Message{Kind: Chunk, View: r.view, Op: s.Header.Op, Seq: offset, Snapshot: m.Snapshot})
+		}
+		return min(offset+r.cfg.ChunkSize(offset), s.Size)
+	}
+	if p == nil {
+		send(m.Seq, false)
+		return
+	}
+	r.pinSnapshot(p, s)
+	if m.View != r.view || !p.hasAnswered {
+		p.farBehind = true // it needs the snapshot before it can enter this view
+	}
+	p.chunks.answer(m.Seq, r.now, r.toldRoundTrip(p), send)
+}
+
 func onChunk(r *Replica, m *Message, _ *peer) {
 	f := &r.fetch
 	if f.snapshot == nil || f.seal != 0 || f.snapshot.Header.Op != m.Snapshot.Header.Op ||
 		f.snapshot.Sum != m.Snapshot.Sum || m.Seq != f.offset || len(m.Data) == 0 || f.offset+uint64(len(m.Data)) > f.snapshot.Size {
 		r.drop(NoteUnwanted)
-		r.answeredTwice()
+		if f.snapshot == nil || m.Seq <= f.offset { // a later chunk follows a lost one
+			r.answeredTwice()
+		}
 		return
 	}
 	if f.unanswered == 0 {

@@ -33,13 +33,15 @@ const (
 	GetProof              // primary to a learner: do you durably hold every op up to Op, which has this Checksum?
 	Proof                 // learner: yes, I hold them
 	EpochAhead            // your epoch has ended; the current configuration is Members
+	GetReadOp             // backup: which op must a read see that has arrived before this message was sent?
+	ReadOp                // primary: the read with this Nonce must see the ops up to Commit, which are committed
 	kindCount
 )
 
 var kindNames = [kindCount]string{
 	"Invalid", "Prepare", "PrepareOK", "Commit", "CommitOK", "StartViewChange", "DoViewChange", "Notice", "StartView",
 	"GetView", "Progress", "HandOver", "GetState", "NewState", "GetEntries", "Entries", "GetSnapshot", "SnapshotOffer",
-	"GetChunk", "Chunk", "Recovery", "RecoveryResponse", "GetProof", "Proof", "EpochAhead",
+	"GetChunk", "Chunk", "Recovery", "RecoveryResponse", "GetProof", "Proof", "EpochAhead", "GetReadOp", "ReadOp",
 }
 
 func (k Kind) String() string {
@@ -58,7 +60,7 @@ type Message struct {
 	Kind     Kind
 	From, To ID
 	View     View
-	Target   View // HandOver, GetView: the view to move to
+	Target   View // HandOver, GetView: the view to move to. Commit: not a view, but the round trip to the receiver in ticks; 0 if not told
 	Op       Op
 	Commit   Op
 	Checksum Checksum

@@ -25,6 +25,7 @@ type primary struct {
 type backup struct {
 	heardAt         uint64
 	gapTicks        uint64 // smoothed time between messages of the primary, times 8
+	roundTrip       uint64 // to the primary, in ticks, as the last primary that measured it has told
 	suspectAfter    uint64 // ticks of silence after which this backup suspects the primary
 	primaryHead     Op     // the head of the primary's log
 	ackedOp         Op     // last op acknowledged in this view

@@ -87,7 +87,7 @@ type Snapshot struct {
 	Sum     Checksum // checksum of the payload
 }
 
-// Read is the result of a ReadIndex. If Err is nil, the state machine can answer the read
+// Read is the result of ReadIndex or ReadIndexAtBackup. If Err is nil, the state machine can answer the read
 // linearizably once it has applied Op. If Err is not nil, the read did not happen and may be
 // retried on any replica.
 type Read struct {

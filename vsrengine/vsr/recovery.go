@@ -41,7 +41,7 @@ func (r *Replica) tickRecovering() {
 	switch {
 	case r.fetch.snapshot != nil:
 		rc.since = r.now // a new nonce would discard what was received; tickFetch ends a transfer without progress
-	case r.now >= rc.since+uint64(2*r.cfg.ViewChangeTicks)+2*r.answerTicks+r.jitter(uint64(r.cfg.ViewChangeTicks)):
+	case r.now >= rc.since+uint64(2*r.cfg.ViewChangeTicks)+r.patience(0)+2*r.answerTicks+r.jitter(uint64(r.cfg.ViewChangeTicks)):
 		r.startRecovery()
 	case !rc.chosen && r.now >= r.lastSentAt+uint64(r.cfg.ResendTicks):
 		r.sendRecovery()

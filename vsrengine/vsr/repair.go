@@ -54,20 +54,40 @@ func onGetState(r *Replica, m *Message, p *peer) {
 		r.drop(NoteNotMember)
 		return
 	}
-	entries := r.entriesFrom(m.Op+1, r.answerBytes(p, m.Op))
-	if len(entries) == 0 && m.Op < r.log.head && r.snapshotOp() > m.Op {
+	if len(r.entriesFrom(m.Op+1, 0)) > 0 {
+		r.sendState(p, m.Op)
+	} else if m.Op < r.log.head && r.snapshotOp() > m.Op {
 		r.offerSnapshot(m.From)
-		return
 	}
-	if n := len(entries); n > 0 {
-		if !p.pin.on || p.pin.after != m.Op {
-			p.pin = pin{on: true, after: m.Op, snapshot: p.pin.snapshot}
+}
+
+// sendState sends a peer the entries after the last op that it has.
+func (r *Replica) sendState(p *peer, has Op) {
+	if !p.pin.on || p.pin.after != has {
+		through := p.pin.through
+		if has >= through || !p.entries.endsAt(uint64(has)) {
+			through = 0
 		}
-		if entries[n-1].Op == r.log.head {
-			p.pin.through = r.log.head
-		}
-		r.send(m.From, Message{Kind: NewState, View: r.view, Op: r.log.head, Commit: r.commit, Entries: entries})
+		p.pin = pin{on: true, after: has, through: through, snapshot: p.pin.snapshot}
 	}
+	p.entries.answer(uint64(has), r.now, r.toldRoundTrip(p), func(position uint64, again bool) uint64 {
+		after, bytes := Op(position), 0
+		if after > has && after == p.pin.through {
+			return position // later ops come in Prepares
+		}
+		if !again {
+			bytes = r.answerBytes(p, after)
+		}
+		entries := r.entriesFrom(after+1, bytes)
+		end := after + Op(len(entries))
+		if end > after {
+			r.send(p.ID, Message{Kind: NewState, View: r.view, Op: r.log.head, Commit: r.commit, Entries: entries})
+		}
+		if end == r.log.head {
+			p.pin.through = end
+		}
+		return uint64(end)
+	})
 }
 
 // entriesFrom returns the entries from the given op on, as many as fit into one answer.
@@ -115,7 +135,7 @@ func onNewState(r *Replica, m *Message, _ *peer) {
 		if r.fetch.seal == 0 {
 			r.fetch = fetch{} // the primary has the entries: a snapshot was asked for only because they were slow to come
 		}
-	} else if !r.cannotStore() {
+	} else if !r.cannotStore() && (len(m.Entries) == 0 || m.Entries[0].Op <= before) { // a later piece follows a lost one
 		r.answeredTwice()
 	}
 	r.advance()

@@ -92,25 +92,28 @@ type Replica struct {
 // peer is another member, and its last known state.
 type peer struct {
 	Member
-	heardAt       uint64 // tick of its last message of any kind
-	answeredAt    uint64 // tick of its last answer to this view's primary, or of the view's beginning
-	hasAnswered   bool   // it has answered this view's primary
-	acked         Op     // highest op it acknowledged in this view
-	applied       Op     // highest op it reported as applied
-	firm          Op     // highest value of Replica.firm that it reported in this view: see advanceFirm
-	heartbeatSeq  uint64 // the last heartbeat it answered in this view
-	answer        uint64 // number of that answer: the answers of all peers are numbered in the order of their arrival
-	agreedTo      uint64 // the last heartbeat in which it accepted, in this view, that heartbeats pause while the group is idle: see rest.go
-	resendAt      uint64
-	preparedSeq   uint64 // the last heartbeat before the last Prepare that it was sent
-	resends       uint   // resends since it last acknowledged a higher op
-	suspectTarget View   // the view that it wants to move to
-	suspectedAt   uint64
-	log           *Log // the log in its DoViewChange message for this view
-	pin           pin
-	answerSize    answerSize
-	farBehind     bool // it drops Prepares, as far as this replica knows: see wantsPrepares
-	witness       Witness
+	heardAt         uint64 // tick of its last message of any kind
+	answeredAt      uint64 // tick of its last answer to this view's primary, or of the view's beginning
+	hasAnswered     bool   // it has answered this view's primary
+	acked           Op     // highest op it acknowledged in this view
+	applied         Op     // highest op it reported as applied
+	firm            Op     // highest value of Replica.firm that it reported in this view: see advanceFirm
+	heartbeatSeq    uint64 // the last heartbeat it answered in this view
+	answer          uint64 // number of that answer: the answers of all peers are numbered in the order of their arrival
+	agreedTo        uint64 // the last heartbeat in which it accepted, in this view, that heartbeats pause while the group is idle: see rest.go
+	resendAt        uint64
+	preparedSeq     uint64 // the last heartbeat before the last Prepare that it was sent
+	resends         uint   // resends since it last acknowledged a higher op
+	suspectTarget   View   // the view that it wants to move to
+	suspectedAt     uint64
+	log             *Log // the log in its DoViewChange message for this view
+	pin             pin
+	answerSize      answerSize
+	entries, chunks train
+	farBehind       bool // it drops Prepares, as far as this replica knows: see wantsPrepares
+	doubted         bool // Doubt has named it since its last message
+	roundTrip       roundTrip
+	witness         Witness
 }
 
 // Take returns the actions due since the last Take. The result is valid until the next

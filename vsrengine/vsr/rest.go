@@ -39,7 +39,7 @@ type rest struct {
 //   - Rested before every other input,
 //   - Rested when these ticks have passed,
 //   - Rested when a node that the replica relies on (RestsWith) has been silent for
-//     SuspectTicksMin.
+//     Config.SilentTicks.
 //
 // Whether the replica rests or not, the owner calls StopRestingWith when a member may have stopped
 // or restarted.
@@ -106,7 +106,7 @@ func (r *Replica) primaryRested(silent func(ID) uint64) {
 		}
 		last := r.now - min(silent(p.ID), r.now)
 		p.heardAt, p.answeredAt = max(p.heardAt, last), max(p.answeredAt, last)
-		if r.now >= p.answeredAt+uint64(r.cfg.SuspectTicksMin) {
+		if r.now >= p.answeredAt+uint64(r.cfg.SilentTicks()) {
 			p.agreedTo = 0
 		}
 	}
@@ -197,7 +197,7 @@ func (r *Replica) isIdle() bool {
 // mayRest reports whether this replica itself is ready to rest. The other members must agree,
 // too.
 func (r *Replica) mayRest() bool {
-	return r.cfg.RestTicks > 0 && r.isIdle() && r.applied == r.commit && !r.backup.suspecting && len(r.reads.waiting)+len(r.reads.inRound) == 0
+	return r.cfg.RestTicks > 0 && r.isIdle() && r.applied == r.commit && !r.backup.suspecting && r.reads.len() == 0
 }
 
 // offerRest adds the offer of a rest to a heartbeat, if the group is idle.

@@ -107,7 +107,7 @@ func (c *cluster) start(n *replica) {
 	cfg.ID = n.id
 	n.boots++
 	n.machine, n.notes = nil, [vsr.NoteCount]uint64{}
-	core, err := vsr.New(cfg, n.disk.state(vsr.Nonce{Hi: uint64(n.id), Lo: n.boots}))
+	core, err := vsr.New(cfg, n.disk.state(vsr.Nonce{Hi: uint64(n.id), Lo: n.boots << 32}))
 	if err != nil {
 		c.printf(showState, "%s does not start: %s", n, errText(err))
 		return

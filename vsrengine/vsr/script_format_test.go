@@ -129,7 +129,9 @@ func (ns names) snapshot(s *vsr.Snapshot) string {
 func (ns names) message(m *vsr.Message) string {
 	out := []string{m.Kind.String(), "view=" + m.View.String()}
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	if m.Target != 0 {
+	if m.Target != 0 && m.Kind == vsr.Commit {
+		add("round_trip=%d", uint64(m.Target))
+	} else if m.Target != 0 {
 		add("to_view=%s", m.Target)
 	}
 	if m.Checksum != 0 && m.Op > 0 {

@@ -325,16 +325,24 @@ func verbPropose(c *cluster, d *datadriven.TestData) error {
 	return nil
 }
 
+// verbRead asks a primary for reads. With the argument "local" it asks a backup.
 func verbRead(c *cluster, d *datadriven.TestData) error {
 	n, err := c.subject(d)
 	if err != nil {
 		return err
 	}
+	ask := n.core.ReadIndex
+	if d.HasArg("local") {
+		ask = n.core.ReadIndexAtBackup
+	}
 	for _, name := range words(d)[1:] {
+		if name == "local" {
+			continue
+		}
 		c.tokens = append(c.tokens, name)
 		token := uint64(len(c.tokens))
 		c.props.asked(token)
-		if err := n.core.ReadIndex(token); err != nil {
+		if err := ask(token); err != nil {
 			c.printf(showApply, "%s refuses read %s: %s", n, name, errText(err))
 			c.answered[name] = true
 		}

@@ -184,6 +184,7 @@ func (r *Replica) leaveView() {
 			p.acked = 0
 		}
 		p.answeredAt, p.resendAt, p.resends, p.preparedSeq, p.answerSize = r.now, r.now, 0, 0, answerSize{}
+		p.roundTrip.seq, p.entries = 0, train{}
 	}
 	r.prim, r.rest = primary{stalledSince: r.now}, rest{}
 	r.vc = viewChange{failedViews: r.vc.failedViews, forfeits: r.vc.forfeits, declined: r.vc.declined}
@@ -331,7 +332,7 @@ func (r *Replica) tickViewChange() {
 		r.backup.askedAt = r.now
 		r.sendHandOver()
 	}
-	if r.now >= r.vc.since+r.vc.timeoutTicks {
+	if r.now >= r.vc.since+r.candidateTicks() {
 		r.suspect()
 	}
 	r.tickFetch()

@@ -23,6 +23,7 @@ type pendingRead struct {
 	floor   vsr.Op // the oldest state that the read may return
 	op      vsr.Op // the read index
 	decided bool
+	local   bool // the node was asked as a backup
 }
 
 // retryTurns is the number of consecutive actions without an acknowledgement after which a client
@@ -64,6 +65,7 @@ func (w *world) clientTurn(i int) {
 	}
 	if w.dWork.chance(w.o.Reads) {
 		w.startRead(n)
+		w.startBackupRead(w.nodes[w.dBackup.pick(len(w.nodes))])
 		return
 	}
 	if x, ok := w.nextCommand(i, c); ok && len(n.queue) < 256 {
@@ -178,6 +180,21 @@ func (w *world) startRead(n *node) {
 	w.perform(n)
 }
 
+// startBackupRead asks any node for a read from its own state.
+func (w *world) startBackupRead(n *node) {
+	if !w.reachable(n) {
+		return
+	}
+	w.reads++
+	w.counts.BackupReadsAsked++
+	if n.r.ReadIndexAtBackup(w.reads) != nil {
+		w.counts.BackupReadsRefused++
+		return
+	}
+	n.pendingReads = append(n.pendingReads, pendingRead{token: w.reads, floor: w.check.floor(), local: true})
+	w.perform(n)
+}
+
 func (w *world) readsDecided(n *node, reads []vsr.Read) {
 	if len(reads) == 0 {
 		return
@@ -188,8 +205,12 @@ func (w *world) readsDecided(n *node, reads []vsr.Read) {
 				continue
 			}
 			if d.Err != nil {
+				if n.pendingReads[i].local {
+					w.counts.BackupReadsRefused++
+				} else {
+					w.counts.ReadsRefused++
+				}
 				n.pendingReads = append(n.pendingReads[:i], n.pendingReads[i+1:]...)
-				w.counts.ReadsRefused++
 			} else {
 				n.pendingReads[i].op, n.pendingReads[i].decided = d.Op, true
 			}
@@ -210,7 +231,11 @@ func (w *world) answerReads(n *node) {
 			kept = append(kept, r)
 			continue
 		}
-		w.counts.Answered++
+		if r.local {
+			w.counts.BackupAnswered++
+		} else {
+			w.counts.Answered++
+		}
 		w.note(Event{Kind: Answered, Replica: n.id, Op: n.machine.op})
 		w.check.read(n.id, r.floor, n.machine.op)
 	}

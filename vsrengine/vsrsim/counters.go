@@ -47,6 +47,7 @@ type Counters struct {
 	Wiped, Replaced, Retired                                uint64
 	Proposed, Committed, Executed, Repeated, Acked          uint64
 	ReadsAsked, ReadsRefused, Answered                      uint64
+	BackupReadsAsked, BackupReadsRefused, BackupAnswered    uint64
 	LeftOut, LiveTicks, Excused                             uint64
 }
 

@@ -39,7 +39,7 @@ var lanes = []lane{
 	{name: "snapshots", odds: 0.05, on: []string{"snapshots", "cuts", "crash", "snapshot rot"}, off: []string{"memory"}, shape: tinyLog,
 		needs: []string{"Snapshots", "Installs", "Trims", "Chunks", "SnapshotsRotten"}},
 	{name: "reads", odds: 0.05, on: []string{"cuts", "pause", "oneway"}, off: []string{"memory"}, shape: manyReads,
-		needs: []string{"Answered", "ReadsRefused", "Pauses", "ViewsEntered"}},
+		needs: []string{"Answered", "ReadsRefused", "BackupAnswered", "BackupReadsRefused", "Pauses", "ViewsEntered"}},
 	{name: "rest", odds: 0.05, on: []string{"cuts", "oneway", "crash", "pause"}, off: []string{"memory"}, shape: fewRequests,
 		needs: []string{"RestTicks", "RestsEnded", "Crashes", "Partitions", "ViewsEntered", "Acked"}},
 	{name: "handover", odds: 0.05, on: []string{"transfer", "slow disk", "crash"}, off: []string{"memory"}, shape: atLeastThree,

@@ -156,6 +156,11 @@ func (w *world) converged() bool {
 		if !n.up || int(n.machine.op) != len(w.check.history) || n.where.Phase != vsr.Normal {
 			return false
 		}
+		for _, r := range n.pendingReads {
+			if r.local {
+				return false // every read at a backup gets a result
+			}
+		}
 	}
 	return true
 }

@@ -250,6 +250,7 @@ func (w *world) resume(n *node) {
 	w.perform(n)
 	if !w.clientsStopped && w.o.Reads > 0 {
 		w.startRead(n) // before the process learns what happened meanwhile
+		w.startBackupRead(n)
 	}
 	if t := n.flushedTicket; t != 0 {
 		n.flushedTicket = 0

@@ -53,7 +53,7 @@ func (w *world) config(n *node) vsr.Config {
 		Jitter: w.dNode.word(), HeartbeatTicks: o.Heartbeat, SuspectTicksMin: o.SuspectMin, SuspectTicksMax: o.SuspectMax,
 		ResendTicks: o.Resend, ViewChangeTicks: o.ViewChange, SyncTicksMax: o.SyncTicks, StallTicksMax: o.StallTicks,
 		RepairBytesMax: o.RepairBytes, ChunkBytes: o.ChunkBytes, ReadsMax: o.ReadsMax, RestTicks: o.Rest, LagOpsMax: o.LagOps, PinBytes: o.PinOps * 128, ApplyMax: o.ApplyMax,
-		LargeCommit: o.LargeCommit, Defect: o.Defect,
+		LossTicks: o.Patience, LargeCommit: o.LargeCommit, Defect: o.Defect,
 	}
 }
 
@@ -121,7 +121,8 @@ func (w *world) stop(n *node, keep int) {
 
 // perform carries out a replica's outputs until there are none.
 func (w *world) perform(n *node) {
-	for range 1000 + len(w.check.history) { // at worst, each output holds one entry
+	// At worst, each output holds one entry. The history grows meanwhile if no replica has applied them yet.
+	for i := 0; i < 1000+len(w.check.history); i++ {
 		out := n.r.Take()
 		if isEmpty(out) {
 			w.observeStatus(n)

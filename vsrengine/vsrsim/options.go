@@ -21,6 +21,7 @@ type Options struct {
 	Pipeline, BatchMax                        int // BatchMax is in commands
 	Heartbeat, SuspectMin, SuspectMax         int // ticks
 	Resend, ViewChange, SyncTicks, StallTicks int
+	Patience                                  int // vsr.Config.LossTicks
 	ChunkBytes, RepairBytes, LagOps, PinOps   int
 	ReadsMax, ApplyMax, LargeCommit           int
 	Rest, Beat                                int  // ticks; an idle group sends no heartbeats for up to Rest (0: it always sends them), but a beat every Beat; see vsr/rest.go
@@ -117,6 +118,9 @@ func Draw(seed uint64, lane Lane) Options {
 	o.ApplyMax = 1 << newRNG(seed, string(lane)+" portions").within(0, 8)
 	if d := newRNG(seed, string(lane)+" rest"); lane == "rest" || d.pick(2) == 0 {
 		o.Rest, o.Beat = d.within(10, 600), d.within(1, max(1, o.SuspectMin/3))
+	}
+	if d := newRNG(seed, string(lane)+" patience"); d.pick(4) == 0 {
+		o.Patience = d.within(1, o.SuspectMax)
 	}
 	l := lane.spec()
 	for i := range axes {

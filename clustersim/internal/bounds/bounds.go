@@ -19,6 +19,7 @@ const (
 	OpenFiles   = "open files are bounded"
 	Queues      = "queues run empty"
 	Files       = "files are bounded"
+	OneEra      = "a group ends in one era"
 	Stops       = "a node stops when it is told to"
 	LeavesNone  = "a node that has stopped leaves nothing"
 )
@@ -41,7 +42,7 @@ type measure struct {
 }
 
 var measures = []measure{
-	{Goroutines, goroutines}, {Connections, connections}, {OpenFiles, openFiles}, {Queues, queues}, {Files, files},
+	{Goroutines, goroutines}, {Connections, connections}, {OpenFiles, openFiles}, {Queues, queues}, {Files, files}, {OneEra, otherEras},
 }
 
 // look has what is the same for all nodes.

@@ -1,7 +1,8 @@
 // Package clients has the users of a simulated cluster, and the checks of what they are told.
 //
-// Users write and read (user.go), and followers tail, watch and wait (follow.go), all through the Go
-// client. Each answer is compared with the ledger as soon as it arrives (judge.go).
+// Users write and read (user.go), and followers tail, watch and wait (follow.go, events.go). Others
+// contend for a lock (locks.go), or put and take jobs (jobs.go). All use the Go client.
+// Each answer is compared with the ledger as soon as it arrives (judge.go).
 package clients
 
 import (
@@ -9,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -46,6 +48,7 @@ type group struct {
 	name      string
 	users     sync.WaitGroup
 	followers []*follower
+	hasJobs   bool
 }
 
 // mix is what the clients of one run are like.
@@ -123,7 +126,29 @@ func (c *Clients) use(name string) *group {
 		g.followers = append(g.followers, f)
 		c.running.Go(func() { f.run(ways[way]) })
 	}
+	c.useSessions(g, plan.Rand(c.w.Plan.Seed, "callers of "+name))
 	return g
+}
+
+// useSessions starts the users whose sessions have a timeout. Most groups have none, so that they can rest.
+func (c *Clients) useSessions(g *group, r *rand.Rand) {
+	crowded := slices.ContainsFunc(c.w.Plan.Setup.Groups, func(p plan.Group) bool { return p.Name == g.name && p.Sessions != 0 })
+	if crowded && c.w.Plan.Setup.Tokens { // they would leave too little room for the check in rivals.lost
+		return
+	}
+	if r.IntN(3) == 0 {
+		lock := &contest{}
+		for range plan.Between(r, 2, 3) {
+			u := c.newUser(g.name, r)
+			g.users.Go(func() { u.contend(lock) })
+		}
+	}
+	if g.hasJobs = r.IntN(3) == 0; g.hasJobs {
+		g.users.Go(c.newUser(g.name, r).produce)
+		for range plan.Between(r, 1, 2) {
+			c.running.Go(c.newUser(g.name, r).work)
+		}
+	}
 }
 
 func (c *Clients) newUser(group string, r *rand.Rand) *user {
@@ -179,6 +204,9 @@ func (c *Clients) finish(g *group) {
 				_, _ = u.write(ctx, u.put(watchedKey, 0), u.group.Propose)
 			}
 		}
+	}
+	if g.hasJobs && err == nil && c.w.Plan.Setup.Level == 0 { // a cluster may stay at a level without callers
+		c.awaitJobs(ctx, g.name, last.History)
 	}
 }
 

@@ -16,11 +16,11 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
-// follower follows a group's history in one of four ways. After an error, and sometimes without
+// follower follows a group's history in one of five ways. After an error, and sometimes without
 // one, it goes on where it was, if it can.
 type follower struct {
 	*user
-	position string // of a watch of a prefix
+	position string // of a watch of a prefix, or of events
 
 	// Only the follower's goroutine changes these, and it holds user.mu then.
 	call   *call
@@ -46,7 +46,7 @@ func (f *follower) hasReached(last client.Token, since time.Time) bool {
 }
 
 // ways are the ways to follow. Each returns after an error, or when the follower has had enough.
-var ways = []func(*follower) error{(*follower).tail, (*follower).tail, (*follower).watchPrefix, (*follower).watchKey, (*follower).wait}
+var ways = []func(*follower) error{(*follower).tail, (*follower).tail, (*follower).watchPrefix, (*follower).watchKey, (*follower).wait, (*follower).events}
 
 func (f *follower) run(follow func(*follower) error) {
 	for f.life.Err() == nil {

@@ -55,7 +55,7 @@ const (
 
 // Counters returns the names of this package's counters.
 func Counters() []string {
-	names := []string{countDuplicate, countLate, countStranger, countCrowded, countReplaced, countOlder}
+	names := []string{countDuplicate, countLate, countStranger, countCrowded, countReplaced, countOlder, countGranted, countLockLost, countAnswered, countRetried}
 	for _, code := range counted {
 		names = append(names, countError+code)
 	}

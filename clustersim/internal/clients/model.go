@@ -91,6 +91,9 @@ func (m model) stateAt(e *ledger.Entry) state {
 		s, _ = s.execute(w, e)
 	} else if w := strangePut(e.Command); w != nil {
 		s, _ = s.execute(w, e)
+	} else if uses, err := kv.Uses(e.Command); err == nil && kv.Op(e.Command[0]) == kv.OpDelete {
+		s = maps.Clone(s) // the operator deletes its own key, which makes room under the quota
+		delete(s, uses[0].Key)
 	}
 	m.states[e] = s
 	return s

@@ -45,11 +45,17 @@ type user struct {
 
 type proposer func(context.Context, []byte) (client.Result, error)
 
+// pause waits for the user's next turn, and reports whether there is one.
+func (u *user) pause() bool {
+	if !world.Sleep(u.busy, plan.Between(u.r, 0, 2*u.mix.pause)) {
+		return false
+	}
+	now := time.Now()
+	return !now.After(u.mix.quietFrom) || world.Sleep(u.busy, u.mix.quietUntil.Sub(now))
+}
+
 func (u *user) run() {
-	for world.Sleep(u.busy, plan.Between(u.r, 0, 2*u.mix.pause)) {
-		if now := time.Now(); now.After(u.mix.quietFrom) && !world.Sleep(u.busy, u.mix.quietUntil.Sub(now)) {
-			return
-		}
+	for u.pause() {
 		n := 1
 		if u.r.IntN(u.mix.burstIn) == 0 {
 			n = plan.Between(u.r, 2, 20)

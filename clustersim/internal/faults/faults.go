@@ -9,9 +9,11 @@ import (
 )
 
 // Kinds returns the faults of one run.
-func Kinds() []world.Kind { return slices.Concat(crashes(), disks(), damage(), links(), clocks()) }
+func Kinds() []world.Kind {
+	return slices.Concat(crashes(), disks(), damage(), links(), clocks(), switches())
+}
 
 // Counters returns the names of what the faults count.
 func Counters() []string {
-	return slices.Concat(crashCounters(), diskCounters(), damageCounters(), linkCounters(), clockCounters())
+	return slices.Concat(crashCounters(), diskCounters(), damageCounters(), linkCounters(), clockCounters(), switchCounters())
 }

@@ -28,7 +28,8 @@ func examineImages(ctx context.Context, w *world.World, r *rand.Rand) {
 				s, runs := c.Replica(g.Name)
 				c.Judge(s.Warning + "\n" + s.Err + " group=" + g.Name)
 				// A new replica warns until it is current, because it cannot know whether it has lost a log.
-				if key := [2]string{c.Name, g.Name}; runs && s.First > max(1, examined[key]) && c.Disk.Intact() && s.Warning == "" {
+				// In a later era even a whole log begins late, and a replica without a snapshot has just joined.
+				if key := [2]string{c.Name, g.Name}; runs && s.First > max(1, examined[key]) && s.Snapshot != 0 && c.Disk.Intact() && s.Warning == "" {
 					examined[key] = s.First
 					examineImage(ctx, w, r, c, g.Name, s.Node)
 				}

@@ -1,11 +1,13 @@
 package faults
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
@@ -31,6 +33,7 @@ type straggler struct {
 	group     string
 	bandwidth int
 	committed engine.Position // at the previous look
+	written   atomic.Int64    // bytes that the steady writer has sent
 }
 
 // lastingSlowLink lets a follower fall behind, and gives it a link of which the steady writer needs at
@@ -77,6 +80,7 @@ func (s *straggler) write(ctx context.Context, items, each int) {
 		if i < items {
 			size = itemBytes
 		}
+		s.written.Add(int64(size))
 		limited, cancel := context.WithTimeout(ctx, time.Second)
 		_, _ = cl.Group(s.group).KV().Put(limited, fmt.Sprint("slow/", min(i, items)), make([]byte, size), 0)
 		cancel()
@@ -141,14 +145,14 @@ func (s *straggler) hasCaughtUp() bool {
 	return false
 }
 
-// stored returns the size of all snapshots on the node that has most.
+// stored returns the size of all snapshots on the node that has most. Without any, the log has all that was written.
 func (s *straggler) stored() (most int) {
 	for _, c := range s.w.Computers {
 		if p, _ := c.Running(); p != nil {
 			most = max(most, int(p.Metrics()["diarchy_snapshot_size_bytes"]))
 		}
 	}
-	return most
+	return cmp.Or(most, int(s.written.Load()))
 }
 
 const caughtUp = "a replica catches up over a slow link"

@@ -48,6 +48,9 @@ type Entry struct {
 
 func (e *Entry) String() string { return fmt.Sprintf("#%d (number %d)", e.serial, e.Number) }
 
+// Result is the machine's result. Do not change it.
+func (e *Entry) Result() fsm.Result { return e.result }
+
 // Follows reports whether e comes after the other entry, on one path.
 func (e *Entry) Follows(other *Entry) bool {
 	return e.depth > other.depth && e.ancestor(other.depth) == other
@@ -148,9 +151,13 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 			if !bytes.Equal(e.result.Value, result.Value) || e.result.Err != result.Err {
 				l.fail(Agree, "%s has the result %q %q for %s, another replica had %q %q", m, result.Value, result.Err, e, e.result.Value, e.result.Err)
 			}
+			if got, want := fmt.Sprint(result.Out), fmt.Sprint(e.result.Out); got != want {
+				l.fail(Agree, "%s has the outputs %s for %s, another replica had %s", m, got, e, want)
+			}
 			return e
 		}
 	}
+	result.Out = slices.Clone(result.Out)
 	e := &Entry{
 		Parent: m.at, Number: c.Index, Time: c.Time, Command: bytes.Clone(c.Data), Quota: c.Quota,
 		serial: len(l.entries), depth: m.at.depth + 1, version: m.version, result: result,

@@ -22,9 +22,10 @@ const (
 var versions = map[string]string{OldMachine: "1", NewMachine: "2"}
 
 // Machine is the key-value machine, which tells the ledger all that it is given. Its snapshots
-// begin with the serial number of their entry.
+// begin with the serial number of their entry, and the states of its sides.
 type Machine struct {
 	*kv.Machine
+	sides                sides
 	l                    *Ledger
 	node, group, version string
 	alive                func() bool
@@ -44,8 +45,8 @@ func (l *Ledger) Factory(node string, alive func() bool, group, name string) (fs
 	return func(context.Context) (fsm.Machine, error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		root := l.entries[0]
-		return &Machine{Machine: kv.New(), l: l, node: node, group: group, version: versions[name], alive: alive, at: root, traced: root}, nil
+		root, main := l.entries[0], kv.New()
+		return &Machine{Machine: main, sides: newSides(main), l: l, node: node, group: group, version: versions[name], alive: alive, at: root, traced: root}, nil
 	}, nil
 }
 
@@ -78,7 +79,7 @@ func (m *Machine) WitnessHistory(group engine.GroupIdentity, id engine.UUID) {
 
 // Apply implements fsm.Machine.
 func (m *Machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
-	if err := m.Machine.Apply(ctx, b, results); err != nil || len(b.Entries) == 0 {
+	if err := m.sides.apply(ctx, b, results); err != nil || len(b.Entries) == 0 {
 		return err
 	}
 	digest, err := m.Digest(ctx)
@@ -100,6 +101,11 @@ func (m *Machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 	return err
 }
 
+// Query implements fsm.Machine.
+func (m *Machine) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
+	return m.sides.machines[sideOf(q.Data)].Query(ctx, q)
+}
+
 // Flush writes into the trace how far each machine has come. The ledger does that about once a
 // second.
 func (l *Ledger) Flush() {
@@ -118,32 +124,44 @@ func (l *Ledger) flush() {
 
 // Snapshot implements fsm.Machine.
 func (m *Machine) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
+	sides, err := m.sides.save(ctx)
+	if err != nil {
+		return nil, err
+	}
 	s, err := m.Machine.Snapshot(ctx)
 	m.l.mu.Lock()
 	defer m.l.mu.Unlock()
-	return snapshot{s, uint64(m.at.serial)}, err
+	return snapshot{s, append(head(uint64(m.at.serial), len(sides)), sides...)}, err
 }
 
 type snapshot struct {
 	fsm.Snapshot
-	serial uint64
+	head []byte
+}
+
+func head(serial uint64, sideBytes int) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, serial), uint64(sideBytes))
 }
 
 func (s snapshot) WriteTo(w io.Writer) (int64, error) {
-	if err := binary.Write(w, binary.BigEndian, s.serial); err != nil {
+	if _, err := w.Write(s.head); err != nil {
 		return 0, err
 	}
 	n, err := s.Snapshot.WriteTo(w)
-	return n + 8, err
+	return n + int64(len(s.head)), err
 }
 
 // Restore implements fsm.Machine.
 func (m *Machine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader) error {
-	var serial uint64
-	if err := binary.Read(r, binary.BigEndian, &serial); err != nil {
+	var first struct{ Serial, SideBytes uint64 }
+	if err := binary.Read(r, binary.BigEndian, &first); err != nil {
 		return err
 	}
+	serial := first.Serial
 	info.Version, info.Size = kv.Version, -1
+	if err := m.sides.restore(ctx, info, io.LimitReader(r, int64(first.SideBytes))); err != nil {
+		return err
+	}
 	if err := m.Machine.Restore(ctx, info, r); err != nil {
 		return err
 	}

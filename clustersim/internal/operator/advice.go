@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -165,14 +166,15 @@ func (o *Operator) judge(cl *client.Client, claim string, asked time.Time, node 
 	}
 }
 
-// behindSince returns the time of the oldest command that a replica has not applied. The replica's own time
-// can be much older, if the group was idle.
+// behindSince returns the time of the oldest command that a replica has certainly not stored. It can confirm
+// a write whatever its machine has applied, and its own time can be much older if the group was idle.
+// The ledger does not know the commands of the system group, so its replicas never count as behind.
 func (o *Operator) behindSince(r *pb.ReplicaStatus) int64 {
 	history, _ := engine.ParseUUID(r.GetHistory())
-	if path := o.w.Ledger.From(history, r.GetNumber()); len(path) > 1 {
+	if path := o.w.Ledger.From(history, r.GetNumber()+max(r.GetLast(), r.GetApplied())-r.GetApplied()); len(path) > 1 {
 		return path[1].Time
 	}
-	return r.GetTime()
+	return math.MaxInt64
 }
 
 // overlooked looks for voters that were visibly unfit before a node stopped, and still are. If

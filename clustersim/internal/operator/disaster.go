@@ -25,6 +25,7 @@ const (
 	groupRecovered  = "a group is recovered"
 	systemRecovered = "the system group is recovered"
 	survivorDamaged = "a survivor reports damage"
+	oneSurvivor     = "a switch leaves a recovery only one survivor"
 	recoveryCut     = "a power cut during a recovery"
 )
 
@@ -157,6 +158,12 @@ func (o *Operator) strike(r *rand.Rand, recoveries []*recovery, lost, survivors 
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	release := plan.OneOf(r, survivors...).Disk.Slow(plan.Spread(r, time.Millisecond, time.Second))
+	for _, rec := range recoveries {
+		if own := plan.Rand(r.Uint64(), "switch"); o.maySwitchInDisaster(rec.group) && own.IntN(3) != 0 {
+			rec.switching = true
+			writing.Go(func() { o.switchBeforeLoss(ctx, own, rec.group) })
+		}
+	}
 	for range 20 {
 		time.Sleep(50 * time.Millisecond)
 		for _, rec := range recoveries {

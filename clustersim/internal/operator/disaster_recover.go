@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -34,8 +35,9 @@ type recovery struct {
 	w         *world.World
 	group, id string
 	survivors []*world.Computer
+	switching bool // a switch of engines was asked for shortly before the loss
 
-	seen []service.ReplicaStatus // shortly before the loss; they tell which command a position has
+	seen []service.ReplicaStatus // shortly before the loss; they tell which command a position has; their terms are the engines'
 	// said has each survivor's last word. A power cut since the one before may have taken entries that were not synced.
 	said map[*world.Computer]holding
 	best holding
@@ -43,18 +45,50 @@ type recovery struct {
 
 // holding is the end of the log that a survivor says it can contribute.
 type holding struct {
-	term     engine.Term
+	era      int
+	term     engine.Term // of the era's engine
 	position engine.Position
 }
 
-var holdsLine = regexp.MustCompile(`holds +entries up to position (\d+) of term (\d+)`)
+var holdsLine = regexp.MustCompile(`holds +(?:in era (\d+) \S+ )?entries up to position (\d+) of term (\d+)`)
+
+func (h holding) exceeds(o holding) bool {
+	return cmp.Or(h.compareTerms(o), cmp.Compare(h.position, o.position)) > 0
+}
+
+func (h holding) compareTerms(o holding) int {
+	return cmp.Or(cmp.Compare(h.era, o.era), cmp.Compare(h.term, o.term))
+}
 
 func (rec *recovery) watch() {
 	for _, c := range rec.survivors {
-		if s, ok := c.Replica(rec.group); ok && s.Machine.State == "running" {
+		s, ok := c.Replica(rec.group)
+		if base, known := termBase(c, rec.group, s.Era.ID); ok && known && s.Term >= base && s.Machine.State == "running" {
+			s.Term -= base
 			rec.seen = append(rec.seen, s)
 		}
 	}
+}
+
+// termBase returns what a group adds to the terms of an era's engine, if the computer's node knows that era.
+func termBase(c *world.Computer, group string, era uint64) (base engine.Term, known bool) {
+	_, node := c.Running()
+	if node == nil || era == 0 {
+		return 0, node != nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
+	defer cancel()
+	groups, _ := node.Groups(ctx) // a node always lists what it knows
+	for _, g := range groups {
+		switch {
+		case g.Name != group:
+		case g.Era.ID == era:
+			return g.Era.TermBase(), true
+		case g.Switch != nil && g.Switch.To.ID == era:
+			return g.Switch.To.TermBase(), true
+		}
+	}
+	return 0, false
 }
 
 // run recovers the group on its stopped survivors.
@@ -63,6 +97,9 @@ func (rec *recovery) run(ctx context.Context, r *rand.Rand) {
 	rec.said = map[*world.Computer]holding{}
 	if r.IntN(2) == 0 {
 		rec.damage(r, plan.OneOf(r, rec.survivors...))
+	}
+	if rec.switching {
+		rec.chooseSurvivor(ctx)
 	}
 	for _, c := range slices.Clone(rec.survivors) {
 		report, err := rec.command(ctx, c, true)
@@ -85,13 +122,34 @@ func (rec *recovery) run(ctx context.Context, r *rand.Rand) {
 		if _, err := rec.command(ctx, c, false); err != nil {
 			rec.w.Fail(RecoverWorks, "%s on %s: %v", rec.group, c.Name, err)
 		}
-		if h := rec.said[c]; h.term > rec.best.term || h.term == rec.best.term && h.position > rec.best.position {
+		if h := rec.said[c]; h.exceeds(rec.best) {
 			rec.best = h
 		}
 		if r.IntN(2) == 0 {
 			c.PowerCut()
 		}
 	}
+}
+
+// chooseSurvivor keeps only the one that holds the most, if a dry run says that no more can go on.
+func (rec *recovery) chooseSurvivor(ctx context.Context) {
+	all := rec.survivors
+	if !slices.ContainsFunc(all, func(c *world.Computer) bool {
+		_, err := rec.command(ctx, c, true)
+		return err != nil && strings.Contains(err.Error(), "only one survivor")
+	}) {
+		return
+	}
+	rec.w.Count(oneSurvivor)
+	best := all[0]
+	clear(rec.said)
+	for _, c := range all {
+		rec.survivors = []*world.Computer{c}
+		if _, err := rec.command(ctx, c, true); err == nil && rec.said[c].exceeds(rec.said[best]) {
+			best = c
+		}
+	}
+	rec.survivors = []*world.Computer{best}
 }
 
 // damage makes one of the last commands in a survivor's log rot.
@@ -136,10 +194,11 @@ func (rec *recovery) command(ctx context.Context, c *world.Computer, dryRun bool
 	}
 	err = framework.RecoverGroup(ctx, conf)
 	report, _, _ = strings.Cut(out.String(), "\nmembers ")
-	if said := holdsLine.FindStringSubmatch(report); said != nil {
-		position, _ := strconv.ParseUint(said[1], 10, 64)
-		term, _ := strconv.ParseUint(said[2], 10, 64)
-		rec.said[c] = holding{engine.Term(term), engine.Position(position)}
+	for _, said := range holdsLine.FindAllStringSubmatch(report, -1) { // the last era counts
+		era, _ := strconv.Atoi(said[1])
+		position, _ := strconv.ParseUint(said[2], 10, 64)
+		term, _ := strconv.ParseUint(said[3], 10, 64)
+		rec.said[c] = holding{era, engine.Term(term), engine.Position(position)}
 	}
 	rec.w.Say("operator", "diarchy group recover %s --peers %v --dry-run=%t, on %s: error %v\n%s", rec.group, conf.Peers, dryRun, c.Name, err, report)
 	return report, err
@@ -176,7 +235,8 @@ func (o *Operator) checkRecovery(ctx context.Context, r *rand.Rand, rec *recover
 	l := o.w.Ledger
 	for _, s := range slices.Backward(rec.seen) {
 		// A log that ends in a term has all that was committed up to that term.
-		if e := l.At(s.History, s.Number); s.Term <= rec.best.term && s.Applied <= rec.best.position && e != nil && !l.Has(now, e) {
+		covered := holding{era: s.Era.Number, term: s.Term}.compareTerms(rec.best) <= 0
+		if e := l.At(s.History, s.Number); covered && s.Applied <= rec.best.position && e != nil && !l.Has(now, e) {
 			o.w.Fail(RecoverKeeps, "a survivor of %s was said to hold position %d of term %d, but the group lacks %s, which was executed by position %d",
 				rec.group, rec.best.position, rec.best.term, e, s.Applied)
 		}

@@ -19,6 +19,8 @@ type moves struct {
 	given map[vote]time.Time
 	// open has the commands that have begun, and have neither succeeded nor been refused.
 	open map[*command]bool
+	// moving has the commands that may have given a node a vote.
+	moving map[string]bool
 	// drained has the nodes that may be marked as draining.
 	drained map[string]bool
 }
@@ -26,14 +28,26 @@ type moves struct {
 // allGroups stands for the groups of a drain.
 const allGroups = ""
 
-type vote struct{ group, node string }
+// A vote is what a command gives up. The command can do so twice, if it is repeated after another has
+// moved a vote to its node.
+type vote struct {
+	group, node string
+	after       int // so many other commands
+}
 
 // move notes when a command that changes the members of a group is open, and whose votes it gives up.
 func (o *Operator) move(c command, group string, givesUp ...string) command {
 	return command{c.line, func(ctx context.Context, cl *client.Client) error {
 		o.mu.Lock()
+		if len(givesUp) == 0 || group == allGroups {
+			o.moving[c.line] = true
+		}
+		others := len(o.moving)
+		if o.moving[c.line] {
+			others--
+		}
 		for _, node := range givesUp {
-			o.given[vote{group, node}] = time.Time{}
+			o.given[vote{group, node, others}] = time.Time{}
 		}
 		o.open[&c] = true
 		o.mu.Unlock()
@@ -48,11 +62,17 @@ func (o *Operator) move(c command, group string, givesUp ...string) command {
 }
 
 // regain notes that a vote has come back, unless another command may take it away.
-func (o *Operator) regain(v vote) {
+func (o *Operator) regain(group, node string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, given := o.given[v]; given && len(o.open) == 0 {
-		o.given[v] = time.Now()
+	newest := vote{after: -1}
+	for v, back := range o.given {
+		if v.group == group && v.node == node && back.IsZero() && v.after > newest.after {
+			newest = v
+		}
+	}
+	if newest.after >= 0 && len(o.open) == 0 {
+		o.given[newest] = time.Now()
 	}
 }
 
@@ -63,7 +83,7 @@ func (o *Operator) checkVoters(s *pb.GroupStatusResponse) {
 		return
 	}
 	should := int(s.GetInfo().GetSpec().GetReplicas())
-	if s.GetInfo().GetSpec().GetEngine() == "vsr" {
+	if s.GetInfo().GetSpec().GetEngine() == "vsr" || s.GetInfo().GetEra() > 0 {
 		should = min(should, vsr.VotersMax-1) // a replacement has no room for one more
 	}
 	if s.GetInfo().GetSystem() {
@@ -138,7 +158,7 @@ func (o *Operator) changeMembers(ctx context.Context, r *rand.Rand) {
 			return
 		}
 		if o.w.Count("group " + verbs[op]); op == promote {
-			o.regain(vote{nameOf(s), node})
+			o.regain(nameOf(s), node)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 const (
@@ -72,6 +73,9 @@ func (m *mending) look() error {
 	ctx := context.Background()
 	var err error
 	if m.seen, err = statuses(ctx, cl); err != nil || len(m.seen) == 0 {
+		if m.lost != nil && time.Since(m.began) > replacedWithin { // no other node may have seen the catalogue
+			m.startLost([]string{service.SystemGroup})
+		}
 		return errors.Join(fmt.Errorf("the status of the groups: %v", err), m.repeatUnfinished())
 	}
 	m.renewInMemory()
@@ -81,7 +85,7 @@ func (m *mending) look() error {
 	wrong := []error{m.nodesAgree()}
 	for _, s := range m.seen {
 		m.checkVoters(s)
-		wrong = append(wrong, m.isWell(s), m.makeRoom(s))
+		wrong = append(wrong, m.isWell(s), m.makeRoom(s), m.hasSwitched(s))
 		if time.Since(m.began) > outage && strings.Contains(strings.Join(s.GetProblems(), " "), "have not been compared") {
 			_ = write(ctx, cl, s.GetInfo(), pause) // after a rebuild, an idle group may have no point that all its replicas know
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ func (o *Operator) makeMistake(ctx context.Context, r *rand.Rand) {
 	cl := o.client(r)
 	defer cl.Close()
 	all, err := statuses(ctx, cl)
-	if err != nil || len(all) == 0 {
+	if err != nil || len(all) == 0 || slices.ContainsFunc(all, func(s *pb.GroupStatusResponse) bool { return s.GetInfo().GetSwitch() != nil }) {
 		return
 	}
 	c := plan.OneOf(r, o.mistakes(r, plan.OneOf(r, all...))...)
@@ -45,6 +46,7 @@ func (o *Operator) mistakes(r *rand.Rand, s *pb.GroupStatusResponse) []command {
 	}, "group %s %s %s --based-on %d", verbs[op], name, node, 1<<60)
 	return []command{
 		stale, stale, stale,
+		o.switchCommand(name, plan.OneOf(r, client.SwitchOptions{Engine: "none"}, client.SwitchOptions{Durability: "paper"}, client.SwitchOptions{Engine: "raft", Cancel: true})),
 		o.create(plan.Group{Name: "large", Engine: "raft", Replicas: len(o.w.Computers) + 1}),
 		commandf(func(ctx context.Context, cl *client.Client) error { return cl.DestroyGroup(ctx, name, "other") }, "group destroy %s --confirm other", name),
 		commandf(func(ctx context.Context, cl *client.Client) error {
@@ -69,7 +71,7 @@ func arrangement(all []*pb.GroupStatusResponse) string {
 		for _, r := range s.GetReplicas() {
 			fmt.Fprintf(&b, " %s (%s)", r.GetName(), r.GetSuffrage())
 		}
-		b.WriteString("\n")
+		fmt.Fprintf(&b, "; era %d on %s %v, switch %v\n", g.GetEra(), g.GetSpec().GetEngine(), g.GetSpec().GetOptions(), g.GetSwitch())
 	}
 	return b.String()
 }

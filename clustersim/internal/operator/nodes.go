@@ -158,10 +158,7 @@ func (m *mending) settleLostNode() error {
 	case waits:
 		m.w.Fail("a node that is gone is replaced", "%v still have a replica on %s", movable, m.lost.Name)
 	case len(hopeless) > 0:
-		m.w.Say("operator", "%v need %s, which can be started after all", hopeless, m.lost.Name)
-		m.w.Count("a lost node is needed again")
-		m.lost.Enable()
-		m.lost = nil
+		m.startLost(hopeless)
 	case !slices.ContainsFunc(m.seen, func(s *pb.GroupStatusResponse) bool { return leaderOf(s) == nil }):
 		return errors.Join(fmt.Errorf("%v had a replica on a node that is gone", left), m.attempt(m.drain(m.lost.Name, true)))
 	}
@@ -172,4 +169,11 @@ func (m *mending) settleLostNode() error {
 func needs(s *pb.GroupStatusResponse, node string) bool {
 	all := len(voters(s))
 	return all == 0 || all <= 2 && replicaOn(s, node).GetSuffrage() == "voter"
+}
+
+func (m *mending) startLost(neededBy []string) {
+	m.w.Say("operator", "%v need %s, which can be started after all", neededBy, m.lost.Name)
+	m.w.Count("a lost node is needed again")
+	m.lost.Enable()
+	m.lost = nil
 }

@@ -37,13 +37,17 @@ type Operator struct {
 	added      int                   // spare computers
 	departed   []engine.NodeID       // drained, and started again
 	lost       *world.Computer       // switched off for good, with its disk intact
+	asked      map[[2]string]int     // by group and engine, the switches that were not refused
 	disaster   func(context.Context) // strikes when the cluster has come back
 	moves
 }
 
 // New returns an operator. The world is nil if only the names of the kinds are needed.
 func New(w *world.World) *Operator {
-	return &Operator{w: w, moves: moves{given: map[vote]time.Time{}, open: map[*command]bool{}, drained: map[string]bool{}}}
+	return &Operator{
+		w: w, asked: map[[2]string]int{},
+		moves: moves{given: map[vote]time.Time{}, open: map[*command]bool{}, moving: map[string]bool{}, drained: map[string]bool{}},
+	}
 }
 
 // A command is one call of the program diarchy.

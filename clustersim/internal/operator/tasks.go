@@ -16,6 +16,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("create a group", 6, 2, 5*ms, 10*s, o.createGroup),
 		task("destroy a group", 6, 2, 5*ms, 10*s, o.destroyGroup),
 		task("upgrade a machine", 5, 3, 10*ms, 10*s, o.upgradeMachine),
+		task("switch engines", 1, 3, 1*s, 30*s, o.switchEngine),
 		task("raise the feature level", 2, 1, 10*ms, 10*s, o.raiseLevel),
 		task("transfer a leadership", 4, 5, 10*ms, 10*s, o.onReplica(o.transfer)),
 		task("place a leader", 8, 2, 10*ms, 10*s, o.onReplica(o.placeLeader)),
@@ -57,7 +58,8 @@ func Counters() []string {
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused", shortageTried,
 		groupSaved, groupRestored, restoreUncertain, clusterRestored,
-		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, memoryCreated, memoryLost,
+		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, memoryCreated, memoryLost,
+		switchBegun, switchFinished, switchRefused, switchCalledOff, switchTooLate, switchSeen,
 	}
 }
 

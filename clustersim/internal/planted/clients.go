@@ -60,6 +60,21 @@ func faultyInputs() []world.Kind {
 				results[0].Value = value
 			}
 		}),
+		applying("events get lost", nil, func(b fsm.Batch, results []fsm.Result) {
+			if b.Entries[0].Index%5 == 0 {
+				results[0].Out = nil
+			}
+		}),
+		applying("locks are never held", nil, func(b fsm.Batch, results []fsm.Result) {
+			if results[0].Err == fsm.Later && b.Entries[0].Data[0] != '{' {
+				_ = kv.New().Apply(context.Background(), fsm.Batch{Entries: b.Entries[:1]}, results[:1])
+			}
+		}),
+		applying("answers get lost", nil, func(b fsm.Batch, results []fsm.Result) {
+			if b.Entries[0].Data[0] == '{' {
+				results[0].Out = nil
+			}
+		}),
 		applying("the tail has other commands", nil, func(b fsm.Batch, _ []fsm.Result) { b.Entries[0].Data = nil }),
 	}
 }
@@ -103,7 +118,7 @@ func (m *faultyMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Re
 
 func (m *faultyMachine) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
 	right, err := m.Machine.Query(ctx, q)
-	if kv.Op(q.Data[0]) == m.query {
+	if len(q.Data) > 0 && kv.Op(q.Data[0]) == m.query {
 		return m.answer(ctx, q, right)
 	}
 	return right, err

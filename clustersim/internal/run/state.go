@@ -53,6 +53,9 @@ func writeNode(w *world.World, c *world.Computer) {
 func replicaState(s service.ReplicaStatus) string {
 	text := fmt.Sprintf("%s, %s, term %d, leader %q; log %d-%d, snapshot %d, committed %d, applied %d, command %d; machine %s",
 		s.Role, s.Suffrage, s.Term, s.Leader, s.First, s.Last, s.Snapshot, s.Commit, s.Applied, s.Number, s.Machine.State)
+	if s.Era != (service.EraStatus{}) {
+		text += fmt.Sprintf("; era %+v", s.Era)
+	}
 	for _, problem := range []string{s.Err, s.Warning, s.Machine.Err} {
 		if problem != "" {
 			text += "; " + problem

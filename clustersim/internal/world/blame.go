@@ -19,7 +19,7 @@ var (
 	damage = regexp.MustCompile(`(record|snapshot|log|log store|\.json) is damaged|damaged (on this disk|entr|file is)|are damaged|an entry cannot be read|` +
 		`damaged: |(/\S+ is gone)|is missing from|disk was (wiped|rolled back)|or was wiped|as wiped|is an old copy|copy of this replica's disk`)
 	// quotation matches a line that may pass on what another node has said.
-	quotation = regexp.MustCompile(` (member|peer|replica)=|fetch from `)
+	quotation = regexp.MustCompile(` (member|peer|replica)=|fetch from |the new replica \S+ has stopped`)
 	// contradiction matches a replica that has a committed entry that its leader lacks.
 	contradiction = regexp.MustCompile(`contradicts this replica|lacks a committed entry|A disk that was rolled back`)
 	// misbehaviour matches a verdict on a machine. The simulated machines are deterministic and never die.

@@ -67,6 +67,7 @@ func (p *Process) Alive() bool { return !p.dead.Load() }
 func (p *Process) run(ctx context.Context) {
 	c := p.Computer
 	p.label()
+	c.countStartInSwitch()
 	a, err := agent.Start(ctx, agent.Options{
 		Config: c.config(), Program: agent.Program{Engines: c.w.Drivers}, Log: (*processLog)(p),
 		Simulated: &agent.Simulated{Listen: p.net.Listen, Adjust: p.adjust, BudgetBytes: c.w.Plan.Setup.BudgetBytes(), AdminToken: c.w.AdminToken()},

@@ -36,6 +36,10 @@ var rareLines = map[string]string{
 	"an upgrade's outcome is asked for again":   "outcome of an upgrade is unknown",
 	"gossip refutes the death of its node":      "Refuting a dead message",
 	"a connection ends by TCP's timers":         "connection timed out",
+	"a leader calls a switch off":               "the switch of engines is called off",
+	"a replica misses a seal":                   "has missed the end of an era",
+	"a replica in a new era fetches a state":    "taking another member's state",
+	"a step of a switch fails":                  "a step of the switch of engines has failed",
 }
 
 // rareMetrics are rare paths that log nothing, each with the counter that shows it.
@@ -51,7 +55,7 @@ var rareMetrics = map[string]string{
 
 // Counters returns the names of the rare paths.
 func Counters() []string {
-	return slices.AppendSeq(slices.Collect(maps.Keys(rareLines)), maps.Keys(rareMetrics))
+	return slices.Concat(slices.Collect(maps.Keys(rareLines)), slices.Collect(maps.Keys(rareMetrics)), []string{voidEntries, startInSwitch})
 }
 
 // countRareLine counts the rare paths that a line of the log shows.

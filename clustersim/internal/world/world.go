@@ -39,6 +39,8 @@ type World struct {
 	Steps  Steps
 	// Machines is the nodes' framework.NodeConfig.Machines. A planted fault may wrap it before a node starts.
 	Machines func(p *Process, group, machine string) (fsm.Factory, error)
+	// InSwitch is nil, or is set before a node starts. The operator calls it beside a switch of engines.
+	InSwitch SwitchFault
 
 	rebuilt  sync.Map // the names of groups
 	mu       sync.Mutex
@@ -57,10 +59,10 @@ type Kind struct {
 // New returns a world whose computers run nothing yet.
 func New(p plan.Plan, t *trace.Writer, drivers map[string]engine.Driver, engines []plan.Engine) *World {
 	w := &World{
-		Plan: p, Trace: t, Net: memnet.New(p.Seed), Drivers: drivers, Engines: engines,
+		Plan: p, Trace: t, Net: memnet.New(p.Seed), Engines: engines,
 		counters: map[string]int{}, failed: make(chan struct{}),
 	}
-	w.Ledger = ledger.New(t, w.Fail)
+	w.Drivers, w.Ledger = w.watchSeals(drivers), ledger.New(t, w.Fail)
 	w.Machines = func(p *Process, group, machine string) (fsm.Factory, error) {
 		return w.Ledger.Factory(p.Computer.Name, p.Alive, group, machine)
 	}

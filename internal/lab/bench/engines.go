@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/testnet"
 )
 
@@ -264,7 +265,7 @@ func (r *member) start() error {
 	host := newHost(r.calls, r.c.Work)
 	engine, err := r.c.Driver.New(context.Background(), engine.Config{
 		Cluster: testnet.Cluster, Group: benchGroup, Self: r.id, Dir: r.dir, Bootstrap: r.members, Streams: streams, Host: host,
-		Durability: r.c.Durability, Options: r.c.Options, EntryBytesMax: EntryBytesMax, QueueBytesMax: 1 << 30,
+		CreatedLevel: level.Max, Durability: r.c.Durability, Options: r.c.Options, EntryBytesMax: EntryBytesMax, QueueBytesMax: 1 << 30,
 	})
 	if err != nil {
 		host.stop()

@@ -64,8 +64,16 @@ type step struct {
 var phases = [][]step{
 	{{"write", (*subject).writeFirst}},
 	{{"read", (*subject).readAll}},
-	{{"kill the leader", (*subject).killLeader}, {"write without it", (*subject).writeWithoutLeader}, {"restart it", (*subject).restart}},
+	{
+		{"take a lock, set a timer", (*subject).beginWaiting},
+		{"kill the leader", (*subject).killLeader},
+		{"write without it", (*subject).writeWithoutLeader},
+		{"await the timer", (*subject).awaitExpiry},
+		{"pass the lock on", (*subject).passLock},
+		{"restart it", (*subject).restart},
+	},
 	{{"kill a plugin", (*subject).killPlugin}},
+	{{"switch the engine and back", (*subject).switchAndBack}},
 	{{"write again", (*subject).writeLater}},
 	{{"read everything", (*subject).readAll}},
 	{{"compare", (*subject).compare}},
@@ -97,6 +105,7 @@ func (c *check) start(ctx context.Context) error {
 	}
 	led := []string{}
 	for i, g := range c.r.Groups {
+		g.Engine = engineOf(statuses[i])
 		s := &subject{c: c, group: g, want: map[string]string{}}
 		if s.store, err = openStore(c.r.cluster, g.Name, c.r.Break); err != nil {
 			return err

@@ -2,6 +2,7 @@ package dev
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -48,6 +49,8 @@ type ClusterConfig struct {
 	OwnTimeouts bool
 	// Faults allows Cut, SlowDisk and other methods to inject faults into the nodes.
 	Faults bool
+	// TLS is for connections to the nodes' client ports. Set it if the blocks turn on TLS.
+	TLS *tls.Config
 }
 
 // Cluster is a set of nodes on this machine, each in its own process.
@@ -314,11 +317,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 func (n *Node) ready(ctx context.Context, last error) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.ClientAddr()+"/readyz", nil)
-	if err != nil {
-		return err
-	}
-	answer, err := http.DefaultClient.Do(req)
+	answer, err := n.Get(ctx, "/readyz")
 	if err != nil {
 		return last
 	}

@@ -88,14 +88,16 @@ func (cl *Cluster) SlowNetwork(delay, jitter time.Duration, loss float64) error 
 	return cl.changeFaults(func(h *faultState) { h.delay, h.jitter, h.loss = delay, jitter, loss })
 }
 
-// SlowDisk makes each disk sync of the node's engines take longer by d.
+// SlowDisk makes each disk sync of the node's engines take longer by d. It replaces the
+// disk's other faults.
 func (cl *Cluster) SlowDisk(a *Node, d time.Duration) error {
 	return cl.changeFaults(func(h *faultState) { h.disks[a] = DiskFault{Slow: d} })
 }
 
-// FullDisk makes the node's engines fail to write anything new, as on a full disk.
+// FullDisk makes the node's engines fail to write anything new, as on a full disk. A slow
+// disk stays slow.
 func (cl *Cluster) FullDisk(a *Node) error {
-	return cl.changeFaults(func(h *faultState) { h.disks[a] = DiskFault{Full: true} })
+	return cl.changeFaults(func(h *faultState) { h.disks[a] = DiskFault{Slow: h.disks[a].Slow, Full: true} })
 }
 
 // HealDisk removes the faults of a node's disk. If a fault has stopped an engine, the

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/lifeline"
 )
 
 const (
@@ -36,7 +37,7 @@ type load struct {
 }
 
 func startLoad(ctx context.Context, cl *Cluster, groups []Group, commands [][]byte) (*load, error) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(lifeline.Impatient(ctx))
 	l := &load{cancel: cancel}
 	for _, g := range groups {
 		s, err := openStore(cl, g.Name, "")

@@ -2,6 +2,7 @@ package dev
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net/http"
 	"slices"
@@ -14,17 +15,37 @@ import (
 
 // RPC returns a client that sends all requests to this node, and never to another node.
 func (n *Node) RPC() pb.DiarchyClient {
-	n.rpcOnce.Do(func() { n.rpc, n.http = Dial(n.ClientAddr()) })
+	n.rpcOnce.Do(func() { n.rpc, n.http = dial(n.ClientAddr(), n.cluster.c.TLS) })
 	return n.rpc
+}
+
+// Get requests a path, such as /metrics, from the node's client port.
+func (n *Node) Get(ctx context.Context, path string) (*http.Response, error) {
+	client, base := http.DefaultClient, "http://"
+	if n.cluster.c.TLS != nil {
+		n.RPC() // makes the transport
+		client, base = &http.Client{Transport: n.http}, "https://"
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+n.ClientAddr()+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	return client.Do(req)
 }
 
 // Dial returns a client for the node at an address, and the transport that holds its
 // connections.
-func Dial(addr string) (pb.DiarchyClient, *http.Transport) {
-	p := new(http.Protocols)
-	p.SetUnencryptedHTTP2(true)
-	transport := &http.Transport{Protocols: p}
-	return pb.NewDiarchyClient(&http.Client{Transport: transport}, "http://"+addr, connect.WithGRPC()), transport
+func Dial(addr string) (pb.DiarchyClient, *http.Transport) { return dial(addr, nil) }
+
+func dial(addr string, secure *tls.Config) (pb.DiarchyClient, *http.Transport) {
+	p, base := new(http.Protocols), "http://"
+	p.SetUnencryptedHTTP2(secure == nil)
+	if secure != nil {
+		p.SetHTTP2(true)
+		base = "https://"
+	}
+	transport := &http.Transport{Protocols: p, TLSClientConfig: secure.Clone()}
+	return pb.NewDiarchyClient(&http.Client{Transport: transport}, base+addr, connect.WithGRPC()), transport
 }
 
 // Status returns a group's status from any running node.

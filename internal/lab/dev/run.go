@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"runtime"
@@ -18,7 +19,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
-// Group is one of the run's groups.
+// Group is one of the run's groups, with the engine on which it is created.
 type Group struct{ Name, Engine string }
 
 // Run is one run of `diarchy dev`.
@@ -37,6 +38,8 @@ type Run struct {
 	Groups  []Group
 	Machine string
 	Plugin  func(broken bool) string
+	// Engines are the names of the program's engines, between which groups can switch.
+	Engines []string
 	// Examples returns commands and queries that the user's machine accepts. It is nil for
 	// the bundled machine.
 	Examples func(context.Context) (commands, queries [][]byte, err error)
@@ -209,16 +212,29 @@ func (r *Run) blocks(i int) string {
 	text := r.Plugin(r.Break == breakCorrupt && i == r.Nodes-1)
 	for _, g := range r.Groups {
 		text += fmt.Sprintf("\ngroup %s {\n  engine   = %s\n  machine  = %s\n  replicas = %d\n%s}\n",
-			Quote(g.Name), Quote(g.Engine), Quote("plugin:"+r.Machine), r.Nodes, ownTiming[g.Engine])
+			Quote(g.Name), Quote(g.Engine), Quote("plugin:"+r.Machine), r.Nodes, timingLine(g.Engine))
 	}
 	return text
 }
 
 // ownTiming has, by engine, the group options that replace the node's timing settings. Engines
 // that use the node's settings are not in the map.
-var ownTiming = map[string]string{
-	"vsr": "  options  = { heartbeat = \"20ms\", suspect_after = \"100ms\" } # VSR's defaults, because the timing block is for raft here\n",
+var ownTiming = map[string]map[string]string{"vsr": {"heartbeat": "20ms", "suspect_after": "100ms"}}
+
+// timingLine returns an engine's ownTiming as a line of a group's block.
+func timingLine(engine string) string {
+	var options []string
+	for _, key := range slices.Sorted(maps.Keys(ownTiming[engine])) {
+		options = append(options, key+" = "+Quote(ownTiming[engine][key]))
+	}
+	if len(options) == 0 {
+		return ""
+	}
+	return "  options  = { " + strings.Join(options, ", ") + " } # for one computer, because the timing block is for raft here\n"
 }
+
+// engineOf returns what a group runs on now. One in a kept directory may have switched.
+func engineOf(s *pb.GroupStatusResponse) string { return s.GetInfo().GetSpec().GetEngine() }
 
 // start starts the cluster and waits until all replicas of every group are running. It
 // returns the status of each group.
@@ -259,8 +275,8 @@ func (r *Run) introduce(ctx context.Context, statuses []*pb.GroupStatusResponse,
 		found = "One node runs"
 	}
 	on := []string{}
-	for _, g := range r.Groups {
-		on = append(on, g.Name+" on "+g.Engine)
+	for i, g := range r.Groups {
+		on = append(on, g.Name+" on "+engineOf(statuses[i]))
 	}
 	fmt.Fprintf(r.Out, "\n%s and host %s;\neach replica's state machine runs in its own process\n\n", found, strings.Join(on, ", "))
 	w := tabwriter.NewWriter(r.Out, 0, 4, 2, ' ', 0)
@@ -272,7 +288,7 @@ func (r *Run) introduce(ctx context.Context, statuses []*pb.GroupStatusResponse,
 	fmt.Fprintln(w, "\nGROUP\tENGINE\tNODE\tROLE\tPLUGIN PID")
 	for i, g := range r.Groups {
 		for _, n := range r.cluster.Nodes {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", g.Name, g.Engine, n.Name, roleOf(statuses[i], n), r.pluginOf(ctx, n, g))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", g.Name, engineOf(statuses[i]), n.Name, roleOf(statuses[i], n), r.pluginOf(ctx, n, g))
 		}
 	}
 	_ = w.Flush()

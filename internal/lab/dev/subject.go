@@ -22,6 +22,7 @@ type subject struct {
 	version int
 	victim  *Node
 	failAt  time.Time
+	pending pending
 	// figures has the measurements. Every subject has the same measurements, in the same
 	// order.
 	figures []figure

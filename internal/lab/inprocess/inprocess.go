@@ -33,6 +33,9 @@ type Config struct {
 	Network Network
 	// NoGossip tells the nodes only each other's addresses, and not which nodes are alive.
 	NoGossip bool
+	// TLS has the settings for each node's connections to other nodes, by the node's name. A
+	// node without an entry uses no TLS.
+	TLS map[string]*streamnet.TLS
 }
 
 // Network is a network in which each node is a host with the node's name.
@@ -105,7 +108,7 @@ func (c *Cluster) Start(ctx context.Context, conf framework.NodeConfig, faults *
 	var opened atomic.Pointer[framework.Node] // handshakes begin before OpenNode returns
 	m.Streams, err = streamnet.New(streamnet.Config{
 		Self: conf.ID, Name: conf.Name, Listener: l, Dial: c.c.Network.Dialer(conf.Name), Resolve: c.resolve,
-		Metrics: conf.Metrics, Faults: faults,
+		Metrics: conf.Metrics, Faults: faults, TLS: c.c.TLS[conf.Name],
 		Cluster: func() (id engine.UUID) {
 			if n := opened.Load(); n != nil {
 				id = n.Cluster()

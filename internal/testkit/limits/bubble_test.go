@@ -27,14 +27,16 @@ type node struct {
 	disk *memfs.FS
 }
 
-func startNode(r *row, machine func() fsm.Machine) *node {
+func startNode(r *row, machine func() fsm.Machine) *node { return startNodeWith(r, machine, 0) }
+
+func startNodeWith(r *row, machine func() fsm.Machine, budgetBytes int) *node {
 	rig, disk := noderig.New(r.T), memfs.New()
 	m := rig.Serve(framework.NodeConfig{
 		Name: "n1", FS: disk, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
 		Machines: func(string, string) (fsm.Factory, error) {
 			return func(context.Context) (fsm.Machine, error) { return machine(), nil }, nil
 		},
-	}, server.Config{AdminToken: adminToken})
+	}, server.Config{AdminToken: adminToken, BudgetBytes: budgetBytes})
 	rig.Form()
 	_, err := m.Node.Ensure(r.Context(), service.GroupSpec{Name: "kv", Engine: "vsr", Replicas: 1})
 	r.works("create the group", err)

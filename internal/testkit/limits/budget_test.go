@@ -48,7 +48,7 @@ var budgetCases = map[string]limitCase{
 		}()
 		r.Cleanup(func() { <-done })
 		eventually.True(r, "the refusal of those past the limit", func() bool { return int(refused.Load()) >= conns*perConn-most })
-		r.works("a write on another connection", a.put("k", nil))
+		r.works("a write on another connection", a.put("small", nil))
 		<-done
 		r.within("open requests", int(served.Load()), share*9/10, most)
 	}},

@@ -32,7 +32,7 @@ type limitCase struct {
 // cases returns all cases, by the first column of their rows.
 func cases() map[string]limitCase {
 	all := map[string]limitCase{}
-	for _, part := range []map[string]limitCase{sizeCases, kvCases, sessionCases, roomCases, budgetCases, loadCases, followCases, timeCases, clusterCases} {
+	for _, part := range []map[string]limitCase{sizeCases, kvCases, sessionCases, roomCases, budgetCases, loadCases, followCases, waitingCases, timeCases, clusterCases} {
 		maps.Copy(all, part)
 	}
 	return all

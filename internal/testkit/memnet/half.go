@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -12,7 +13,7 @@ import (
 
 const (
 	// bufferBytesMax is how much data one direction of a connection buffers before writes
-	// block.
+	// block, unless the link has another Window.
 	bufferBytesMax = 64 << 10
 	// segmentBytesMax is the largest segment. A longer write is split into segments, which
 	// may have different delays.
@@ -23,7 +24,7 @@ const (
 )
 
 // half is one direction of a connection: a bounded queue of segments, each with a delivery
-// time. Invariants: size is the total number of queued and unsent bytes and at most bufferBytesMax;
+// time. Invariants: size is the total number of queued and unsent bytes and at most the link's Window;
 // delivery times do not decrease.
 type half struct {
 	link, back *link  // link from the writer's host to the reader's host, and the link back
@@ -169,7 +170,7 @@ func (h *half) write(p []byte) (int, error) {
 		case len(p) == 0:
 			return 0, nil
 		}
-		if room := min(bufferBytesMax-h.size, segmentBytesMax, len(p)-n); room > 0 {
+		if room := min(cmp.Or(h.link.state.Load().Window, bufferBytesMax)-h.size, segmentBytesMax, len(p)-n); room > 0 {
 			h.put(p[n : n+room])
 			n += room
 			h.cond.Broadcast()

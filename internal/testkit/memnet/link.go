@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -29,6 +30,10 @@ type Quality struct {
 	Loss, Duplicate, Reorder float64
 	// ReorderBy is 1 ms if zero.
 	ReorderBy time.Duration
+	// RetransmitAfter is a stream's first retransmission timeout; 200 ms if zero.
+	RetransmitAfter time.Duration
+	// Window is how many bytes a stream can have on their way; 64 KiB if zero.
+	Window int
 	// Bandwidth is in bytes a second; zero is no limit.
 	Bandwidth int
 	// Break is the probability that a write is a connection's last. The writer sees it succeed. The
@@ -99,7 +104,7 @@ func (l *link) lateness(rng *rand.Rand) time.Duration {
 		return 0
 	}
 	d := q.inFlight(rng)
-	again := retransmitAfter
+	again := cmp.Or(q.RetransmitAfter, retransmitAfter)
 	for i := 0; i < retransmitsMax && q.Loss > 0 && rng.Float64() < q.Loss; i++ {
 		d += again
 		again *= 2

@@ -59,6 +59,17 @@ func (c *Cluster) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	return c.net.Dialer("client")(ctx, addr)
 }
 
+// SetRoundTrip puts two hosts at a distance. A host is a node's name, or "client".
+func (c *Cluster) SetRoundTrip(a, b string, d time.Duration) {
+	c.net.SetQuality(a, b, memnet.Quality{Delay: d / 2})
+	c.net.SetQuality(b, a, memnet.Quality{Delay: d / 2})
+}
+
+// Cut blocks everything between some hosts and some others, until the result is called.
+func (c *Cluster) Cut(some, others []string) (heal func()) {
+	return c.net.Inject(memnet.Fault{From: some, To: others, Cut: true})
+}
+
 // Serve starts a node with a client port at Info.ClientAddr. It sets port.Service.
 func (c *Cluster) Serve(conf framework.NodeConfig, port server.Config) *inprocess.Member {
 	c.t.Helper()

@@ -45,7 +45,7 @@ type state struct {
 
 func emptyState() state { return state{Values: map[string]string{}} }
 
-// Open implements fsm.Machine. All machines of this package have the same name.
+// Open implements fsm.Machine. The name is the same with every fault.
 func (m *machine) Open(context.Context) (fsm.Opened, error) {
 	return fsm.Opened{
 		Name: "planted", Version: "1", Capabilities: fsm.Capabilities{Digest: true},

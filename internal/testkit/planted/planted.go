@@ -1,12 +1,13 @@
 // Package planted has state machines that must not be replicated. Each of them has one typical
 // fault, except the machine Surroundings, which has many. The package also has a correct machine.
 // Tests use these machines to check the code that must find such faults. Apart from the faults,
-// all machines are the same. So a test can run one faulty replica in a group with correct replicas.
+// all machines but the barriers (barrier.go) are the same. So a test can run one faulty replica in a
+// group with correct replicas.
 //
 //	planted.New("clock")     // the machine
 //	planted.Command(random)  // a random command of a workload
 //
-// The workload reveals every fault, except "panics" and those of Surroundings.
+// The workload reveals every fault, except "panics" and those of Surroundings and the barriers.
 //
 // Read machine.go first, which lists the commands. Package served is for tests that run a
 // machine in its own process.
@@ -17,6 +18,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -27,6 +29,9 @@ const (
 	// Surroundings is the name of a machine with many faults. For each fault there is a
 	// command that reveals it.
 	Surroundings = "surroundings"
+	// Barrier is the name of a correct machine with events and callers. It has its own commands, and so have
+	// the faulty machines whose names begin with this one.
+	Barrier = "barrier"
 )
 
 // faults has a description of each machine's fault, by the machine's name.
@@ -44,6 +49,12 @@ var faults = map[string]string{
 	"leftover":   "'where' answers how often it was asked, counted in a file that the next process finds",
 	"outlives":   "'where' answers how often it was asked, counted outside of the machine and its snapshots",
 	Surroundings: "'where KEY WHAT' answers by what is around the process: one of Around",
+
+	Barrier:           "nothing",
+	"barrier-events":  "'open' emits its events in the order of a map",
+	"barrier-notices": "a caller's end emits events in the order of a map",
+	"barrier-forgets": "a snapshot leaves out the waiting calls",
+	"barrier-silent":  "it emits events without that capability",
 }
 
 // Names returns the machines' names, sorted.
@@ -53,6 +64,9 @@ func Names() []string { return slices.Sorted(maps.Keys(faults)) }
 func New(name string) fsm.Machine {
 	if _, ok := faults[name]; !ok {
 		panic(fmt.Sprintf("planted: no machine %q; there are %v", name, Names()))
+	}
+	if strings.HasPrefix(name, Barrier) {
+		return newBarrier(name)
 	}
 	return &machine{fault: name, state: emptyState()}
 }

@@ -16,6 +16,7 @@ var broken = map[string]string{
 	"clock": "deterministic", "maporder": "deterministic", "random": "deterministic",
 	"forgets": "restore-replaces", "leaks": "restore-replaces", "panics": "random-bytes",
 	"leftover": "deterministic", "outlives": "deterministic",
+	"barrier-events": "deterministic", "barrier-notices": "deterministic", "barrier-forgets": "waiting-calls", "barrier-silent": "outputs",
 }
 
 func TestEachMachineHasItsFault(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 // released has the feature levels that a release already uses, each with its number of lines in
 // levels.txt. No line may be added for these levels, because that release could not read the new
 // format.
-var released = map[int]int{1: 133, 2: 51}
+var released = map[int]int{1: 133, 2: 51, 3: 43}
 
 // TestEveryFormatHasALevel compares levels.txt with all formats that nodes of different
 // releases share: those of logs, snapshots, the catalogue, and messages between nodes.
@@ -77,6 +77,11 @@ func sharedFormats(t *testing.T) (out []string) {
 		{"snapshot format", "framework/replica/payload.go", "payloadLevelled"},
 		{"snapshot format", "framework/replica/payload.go", "payloadRecovered"},
 		{"snapshot format", "framework/replica/payload.go", "payloadQuota"},
+		{"snapshot format", "framework/replica/payload.go", "payloadCallers"},
+		{"session flag", "framework/replica/session.go", "sessionCaller"},
+		{"kv snapshot format", "fsm/kv/snapshot.go", "snapshotWithOwners"},
+		{"kv command", "fsm/kv/command.go", "OpPutInSession"},
+		{"kv command", "fsm/kv/command.go", "OpLock"},
 		{"durable machine format", "framework/replica/control.go", "hostFormat"},
 		{"handshake version", "framework/streamnet/handshake.go", "handshakeVersion"},
 		{"shared heartbeat version", "raftengine/internal/idle/heartbeat.go", "heartbeatVersion"},

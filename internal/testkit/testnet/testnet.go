@@ -21,6 +21,9 @@ type Network struct {
 	// Wrap, if set, wraps every connection that a node opens over the in-memory network.
 	Wrap func(net.Conn) net.Conn
 
+	// TLS, if set, returns the TLS settings of a node.
+	TLS func(engine.NodeID) *streamnet.TLS
+
 	memory *memnet.Network // nil for TCP
 
 	mu        sync.Mutex
@@ -35,6 +38,9 @@ func InMemory(q memnet.Quality) *Network {
 	n.memory.SetQualityAll(q)
 	return n
 }
+
+// Memory returns the in-memory network, whose hosts are named like the nodes. It is nil for TCP.
+func (n *Network) Memory() *memnet.Network { return n.memory }
 
 // OverTCP returns a network over this machine's loopback interface.
 func OverTCP() *Network { return &Network{addresses: map[engine.NodeID]string{}} }
@@ -87,8 +93,12 @@ func (n *Network) Connect(id engine.NodeID, faults *streamnet.Faults) (*streamne
 		return nil, err
 	}
 	n.SetAddress(id, l.Addr().String())
-	return streamnet.New(streamnet.Config{
+	c := streamnet.Config{
 		Self: id, Name: string(id), Cluster: func() engine.UUID { return Cluster },
 		Listener: l, Dial: dial, Resolve: n.Resolve, Faults: faults,
-	})
+	}
+	if n.TLS != nil {
+		c.TLS = n.TLS(id)
+	}
+	return streamnet.New(c)
 }

@@ -131,6 +131,10 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 			Digest:  r.GetCapabilities().GetDigest(),
 			Durable: r.GetCapabilities().GetDurable(),
 			Ticks:   r.GetCapabilities().GetTicks(),
+			Events:  r.GetCapabilities().GetEvents(),
+			Callers: r.GetCapabilities().GetCallers(),
+
+			QueriesIgnoreTime: r.GetCapabilities().GetQueriesIgnoreTime(),
 		},
 	}, nil
 }
@@ -218,6 +222,7 @@ func (c *Client) Begin(b fsm.Batch) error {
 		c.out.bytes += n
 	}
 	c.out.entries, c.out.last, c.out.time, c.out.host = b.Entries[first:], true, b.Time, b.Host
+	c.out.notices = b.Notices
 	err := c.send()
 	c.out = batchOut{}
 	return err
@@ -239,6 +244,7 @@ func (c *Client) Finish(results []fsm.Result) error { return c.finish(results, n
 func (c *Client) finish(results []fsm.Result, deliver portion.Deliver) error {
 	held := portion.Held{Results: results, Deliver: deliver}
 	c.done++
+	clear(results)
 	c.in = resultsIn{results: results}
 	for !c.in.last {
 		err := c.apply.RecvMsg(&c.in)

@@ -7,10 +7,11 @@
 // carries the same messages with less overhead. Queries use gRPC calls or a lane of their own
 // (queries.go, queries_server.go).
 //
-// Read client.go and server.go together. codec.go and frame.go encode and decode
-// batches and results by hand, directly from and to the types of package fsm, because
+// Read client.go and server.go together. codec.go, frame.go, notice.go and output.go encode
+// and decode batches and results by hand, directly from and to the types of package fsm, because
 // generated code would allocate memory for each command. The encoding is that of
-// plugins/fsmpb/fsm.proto, and the tests compare it with generated code.
+// plugins/fsmpb/fsm.proto, and the tests compare it with generated code. replier.go divides
+// results into messages.
 package wire
 
 import (

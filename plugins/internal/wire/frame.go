@@ -21,17 +21,21 @@ const (
 	requestLast    = 3<<3 | tagVarint
 	requestTime    = 4<<3 | tagFixed64
 	requestHost    = 5<<3 | tagBytes
+	requestNotices = 6<<3 | tagBytes
 
-	entryIndex = 1<<3 | tagVarint
-	entryTime  = 2<<3 | tagFixed64
-	entryData  = 3<<3 | tagBytes
-	entryQuota = 4<<3 | tagVarint
+	entryIndex      = 1<<3 | tagVarint
+	entryTime       = 2<<3 | tagFixed64
+	entryData       = 3<<3 | tagBytes
+	entryQuota      = 4<<3 | tagVarint
+	entryCaller     = 5<<3 | tagVarint
+	entryCallerName = 6<<3 | tagBytes
 
 	replyBatch   = 1<<3 | tagVarint
 	replyResults = 2<<3 | tagBytes
 	replyLast    = 3<<3 | tagVarint
 	replyFailure = 4<<3 | tagBytes
 	replyState   = 5<<3 | tagVarint
+	replyOutputs = 6<<3 | tagBytes
 
 	resultValue = 1<<3 | tagBytes
 	resultErr   = 2<<3 | tagBytes
@@ -47,6 +51,7 @@ type batchOut struct {
 	last    bool
 	time    int64
 	host    []byte
+	notices []fsm.Notice
 	bytes   int // size of the entries, encoded as fields
 }
 
@@ -54,6 +59,9 @@ func (f *batchOut) size() int {
 	n := f.bytes + sizeVarintField(f.batch)
 	if f.last {
 		n += 2 + sizeFixedField(f.time) + sizeBytesField(len(f.host))
+		for _, notice := range f.notices {
+			n += sizeItem(sizeNotice(notice))
+		}
 	}
 	return n
 }
@@ -68,17 +76,23 @@ func (f *batchOut) appendTo(b []byte) []byte {
 		b = appendFixedField(b, entryTime, e.Time)
 		b = appendBytesField(b, entryData, e.Data)
 		b = appendVarintField(b, entryQuota, uint64(e.Quota))
+		b = appendVarintField(b, entryCaller, e.Caller.ID)
+		b = appendBytesField(b, entryCallerName, e.Caller.Name)
 	}
 	if f.last {
 		b = append(b, requestLast, 1)
 		b = appendFixedField(b, requestTime, f.time)
 		b = appendBytesField(b, requestHost, f.host)
+		for _, notice := range f.notices {
+			b = appendNotice(b, notice)
+		}
 	}
 	return b
 }
 
 func sizeEntry(e *fsm.Entry) int {
-	return sizeVarintField(e.Index) + sizeFixedField(e.Time) + sizeBytesField(len(e.Data)) + sizeVarintField(uint64(e.Quota))
+	return sizeVarintField(e.Index) + sizeFixedField(e.Time) + sizeBytesField(len(e.Data)) + sizeVarintField(uint64(e.Quota)) +
+		sizeVarintField(e.Caller.ID) + sizeBytesField(len(e.Caller.Name))
 }
 
 // resultsOut encodes an ApplyReply.
@@ -88,7 +102,8 @@ type resultsOut struct {
 	last    bool
 	failure []byte // an encoded Failure
 	state   int64  // size of the machine's state
-	bytes   int    // size of the results, encoded as fields
+	outputs []output
+	bytes   int // size of the results and outputs, encoded as fields
 }
 
 func (f *resultsOut) size() int {
@@ -113,7 +128,11 @@ func (f *resultsOut) appendTo(b []byte) []byte {
 		b = append(b, replyLast, 1)
 	}
 	b = appendBytesField(b, replyFailure, f.failure)
-	return appendVarintField(b, replyState, uint64(f.state))
+	b = appendVarintField(b, replyState, uint64(f.state))
+	for i := range f.outputs {
+		b = f.outputs[i].appendTo(b)
+	}
+	return b
 }
 
 func sizeResult(r *fsm.Result) int {
@@ -176,6 +195,7 @@ type batchIn struct {
 	last    bool
 	time    int64
 	host    []byte
+	notices []fsm.Notice
 	held    []mem.Buffer
 }
 
@@ -196,25 +216,28 @@ func (f *batchIn) fill(data mem.BufferSlice) error {
 		case requestBatch:
 			f.batch = v.num
 		case requestEntries:
-			e, err := decodeEntry(v.bytes)
-			f.entries = append(f.entries, e)
-			return err
+			f.entries = append(f.entries, fsm.Entry{})
+			return decodeEntry(v.bytes, &f.entries[len(f.entries)-1])
 		case requestLast:
 			f.last = v.num != 0
 		case requestTime:
 			f.time = int64(v.num)
 		case requestHost:
 			f.host = v.bytes
+		case requestNotices:
+			notice, err := decodeNotice(v.bytes)
+			f.notices = append(f.notices, notice)
+			return err
 		}
 		return nil
 	})
 }
 
-func decodeEntry(b []byte) (e fsm.Entry, err error) {
+func decodeEntry(b []byte, e *fsm.Entry) error {
 	for len(b) > 0 {
 		tag, v, n := consume(b)
 		if n < 0 {
-			return e, errMalformed
+			return errMalformed
 		}
 		b = b[n:]
 		switch tag {
@@ -226,12 +249,16 @@ func decodeEntry(b []byte) (e fsm.Entry, err error) {
 			e.Data = v.bytes
 		case entryQuota:
 			e.Quota = int64(v.num)
+		case entryCaller:
+			e.Caller.ID = v.num
+		case entryCallerName:
+			e.Caller.Name = string(v.bytes)
 		}
 	}
-	return e, nil
+	return nil
 }
 
-// resultsIn decodes the ApplyReplies of one batch into results. The host may keep the
+// resultsIn decodes the ApplyReplies of one batch into results, which must be empty. The host may keep the
 // values, because their memory is never reused.
 type resultsIn struct {
 	batch   uint64
@@ -240,11 +267,16 @@ type resultsIn struct {
 	last    bool
 	failure *fsmpb.Failure
 	state   int64
+	spare   []fsm.Output // room for the first outputs of further results
+	// The result of the newest output, and the size of its outputs so far.
+	outputsOf    uint64
+	outputsBytes int
 }
 
 var errTooMany = errors.New("more results than commands")
 
 func (f *resultsIn) fill(data mem.BufferSlice) error {
+	complete := f.filled
 	return eachField(data.Materialize(), func(tag byte, v value) error {
 		switch tag {
 		case replyBatch:
@@ -255,6 +287,8 @@ func (f *resultsIn) fill(data mem.BufferSlice) error {
 			}
 			f.filled++
 			return decodeResult(v.bytes, &f.results[f.filled-1])
+		case replyOutputs:
+			return f.addOutput(v.bytes, complete)
 		case replyLast:
 			f.last = v.num != 0
 		case replyState:
@@ -268,7 +302,6 @@ func (f *resultsIn) fill(data mem.BufferSlice) error {
 }
 
 func decodeResult(b []byte, r *fsm.Result) error {
-	*r = fsm.Result{}
 	for len(b) > 0 {
 		tag, v, n := consume(b)
 		if n < 0 {

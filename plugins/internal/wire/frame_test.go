@@ -3,6 +3,7 @@ package wire
 import (
 	"bytes"
 	"reflect"
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc/mem"
@@ -16,10 +17,21 @@ import (
 var (
 	anyBytes = rapid.SliceOfN(rapid.Byte(), 0, 300)
 	anyEntry = rapid.Custom(func(t *rapid.T) fsm.Entry {
-		return fsm.Entry{Index: rapid.Uint64().Draw(t, "index"), Time: rapid.Int64().Draw(t, "time"), Data: anyBytes.Draw(t, "data")}
+		return fsm.Entry{
+			Index: rapid.Uint64().Draw(t, "index"), Time: rapid.Int64().Draw(t, "time"), Data: anyBytes.Draw(t, "data"),
+			Caller: fsm.Caller{ID: rapid.Uint64().Draw(t, "caller"), Name: string(anyBytes.Draw(t, "name"))},
+		}
+	})
+	anyOutput = rapid.Custom(func(t *rapid.T) fsm.Output {
+		return fsm.Output{
+			Call: rapid.Uint64().Draw(t, "call"), Topic: string(anyBytes.Draw(t, "topic")), Data: anyBytes.Draw(t, "data"), Err: string(anyBytes.Draw(t, "err")),
+		}
 	})
 	anyResult = rapid.Custom(func(t *rapid.T) fsm.Result {
-		return fsm.Result{Value: anyBytes.Draw(t, "value"), Err: string(anyBytes.Draw(t, "err")), Due: rapid.Int64().Draw(t, "due")}
+		return fsm.Result{
+			Value: anyBytes.Draw(t, "value"), Err: string(anyBytes.Draw(t, "err")), Due: rapid.Int64().Draw(t, "due"),
+			Out: rapid.SliceOfN(anyOutput, 0, 3).Draw(t, "out"),
+		}
 	})
 )
 
@@ -46,15 +58,20 @@ func TestBatchEncodingMatchesGeneratedCode(t *testing.T) {
 		entries := rapid.SliceOfN(anyEntry, 0, 20).Draw(t, "entries")
 		out := &batchOut{
 			batch: rapid.Uint64().Draw(t, "batch"), entries: entries, last: rapid.Bool().Draw(t, "last"),
-			time: rapid.Int64().Draw(t, "time"), host: anyBytes.Draw(t, "host"),
+			time: rapid.Int64().Draw(t, "time"), host: anyBytes.Draw(t, "host"), notices: rapid.Make[[]fsm.Notice]().Draw(t, "notices"),
 		}
 		want := &fsmpb.ApplyRequest{Batch: out.batch, Last: out.last}
 		for i := range entries {
 			out.bytes += sizeItem(sizeEntry(&entries[i]))
-			want.Entries = append(want.Entries, &fsmpb.Entry{Index: entries[i].Index, Time: entries[i].Time, Data: entries[i].Data})
+			want.Entries = append(want.Entries, &fsmpb.Entry{
+				Index: entries[i].Index, Time: entries[i].Time, Data: entries[i].Data, Caller: entries[i].Caller.ID, CallerName: []byte(entries[i].Caller.Name),
+			})
 		}
 		if out.last {
 			want.Time, want.Host = out.time, out.host
+			for _, n := range out.notices {
+				want.Notices = append(want.Notices, &fsmpb.Notice{Kind: fsmpb.Notice_Kind(n.Kind), Caller: n.Caller, Call: n.Call})
+			}
 		}
 		b := encode(t, out)
 		var got fsmpb.ApplyRequest
@@ -73,11 +90,12 @@ func TestBatchEncodingMatchesGeneratedCode(t *testing.T) {
 			if err := in.fill(parts(data)); err != nil {
 				t.Fatal(err)
 			}
-			if in.batch != want.Batch || in.last != want.Last || in.time != want.Time || !bytes.Equal(in.host, want.Host) || len(in.entries) != len(entries) {
+			if in.batch != want.Batch || in.last != want.Last || in.time != want.Time || !bytes.Equal(in.host, want.Host) || len(in.entries) != len(entries) ||
+				out.last && !slices.Equal(in.notices, out.notices) {
 				t.Fatalf("read %+v, want %v", in, want)
 			}
 			for i, e := range in.entries {
-				if e.Index != entries[i].Index || e.Time != entries[i].Time || !bytes.Equal(e.Data, entries[i].Data) {
+				if e.Index != entries[i].Index || e.Time != entries[i].Time || !bytes.Equal(e.Data, entries[i].Data) || e.Caller != entries[i].Caller {
 					t.Fatalf("entry %d is %v, want %v", i, e, entries[i])
 				}
 			}
@@ -93,6 +111,11 @@ func TestResultEncodingMatchesGeneratedCode(t *testing.T) {
 		for i := range results {
 			out.bytes += sizeItem(sizeResult(&results[i]))
 			want.Results = append(want.Results, &fsmpb.Result{Value: results[i].Value, Err: []byte(results[i].Err), Due: results[i].Due})
+			for _, o := range results[i].Out {
+				part := output{Output: o, result: uint64(i)}
+				out.outputs, out.bytes = append(out.outputs, part), out.bytes+sizeItem(part.size())
+				want.Outputs = append(want.Outputs, &fsmpb.Output{Result: uint32(i), Call: o.Call, Topic: []byte(o.Topic), Data: o.Data, Err: []byte(o.Err)})
+			}
 		}
 		b := encode(t, out)
 		var got fsmpb.ApplyReply
@@ -115,7 +138,7 @@ func TestResultEncodingMatchesGeneratedCode(t *testing.T) {
 			t.Fatalf("read %+v, want %v", in, want)
 		}
 		for i, r := range in.results {
-			if !bytes.Equal(r.Value, results[i].Value) || r.Err != results[i].Err || r.Due != results[i].Due {
+			if !bytes.Equal(r.Value, results[i].Value) || r.Err != results[i].Err || r.Due != results[i].Due || !slices.EqualFunc(r.Out, results[i].Out, sameOutput) {
 				t.Fatalf("result %d is %v, want %v", i, r, results[i])
 			}
 		}
@@ -151,15 +174,16 @@ func TestAppendToACommandKeepsTheNextOne(t *testing.T) {
 func FuzzFrames(f *testing.F) {
 	f.Add([]byte{})
 	f.Add(encode(f, &batchOut{batch: 7, entries: []fsm.Entry{{Index: 1, Time: 2, Data: []byte("x")}}, bytes: 16, last: true, time: 3, host: []byte("h")}))
+	f.Add(encode(f, &batchOut{last: true, notices: []fsm.Notice{{Kind: fsm.CallGivenUp, Caller: 1, Call: 2}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var request fsmpb.ApplyRequest
 		var in batchIn
 		if err := in.fill(parts(b)); err == nil && proto.Unmarshal(b, &request) == nil {
-			if in.batch != request.Batch || in.last != request.Last || in.time != request.Time || len(in.entries) != len(request.Entries) {
+			if in.batch != request.Batch || in.last != request.Last || in.time != request.Time || len(in.entries) != len(request.Entries) || len(in.notices) != len(request.Notices) {
 				t.Fatalf("read %+v, generated code reads %v", in, &request)
 			}
 			for i, e := range in.entries {
-				if e.Index != request.Entries[i].Index || e.Time != request.Entries[i].Time || !bytes.Equal(e.Data, request.Entries[i].Data) {
+				if e.Index != request.Entries[i].Index || e.Time != request.Entries[i].Time || !bytes.Equal(e.Data, request.Entries[i].Data) || e.Caller.ID != request.Entries[i].Caller {
 					t.Fatalf("entry %d is %v, generated code reads %v", i, e, request.Entries[i])
 				}
 			}
@@ -181,13 +205,13 @@ func FuzzFrames(f *testing.F) {
 }
 
 func TestResetClearsTheBatch(t *testing.T) {
-	out := &batchOut{batch: 1, entries: []fsm.Entry{{Data: []byte("x")}}, bytes: sizeItem(3), last: true, time: 1, host: []byte("h")}
+	out := &batchOut{batch: 1, entries: []fsm.Entry{{Data: []byte("x")}}, bytes: sizeItem(3), last: true, time: 1, host: []byte("h"), notices: make([]fsm.Notice, 1)}
 	var in batchIn
 	if err := in.fill(parts(encode(t, out))); err != nil {
 		t.Fatal(err)
 	}
 	in.reset()
-	if len(in.entries) != 0 || !reflect.DeepEqual(in.entries[:1], []fsm.Entry{{}}) || in.last || in.time != 0 || in.host != nil || len(in.held) != 0 {
+	if len(in.entries) != 0 || !reflect.DeepEqual(in.entries[:1], []fsm.Entry{{}}) || in.last || in.time != 0 || in.host != nil || len(in.notices) != 0 || len(in.held) != 0 {
 		t.Fatalf("after reset: %+v", in)
 	}
 }

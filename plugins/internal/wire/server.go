@@ -73,7 +73,8 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 		StateBytes: s.stateBytes(err),
 		Capabilities: &fsmpb.Capabilities{
 			Digest: o.Capabilities.Digest, Durable: o.Capabilities.Durable, Ticks: o.Capabilities.Ticks,
-			Commands: o.Commands != nil, Queries: o.Queries != nil, Quota: o.Size != nil,
+			Events: o.Capabilities.Events, Callers: o.Capabilities.Callers,
+			Commands: o.Commands != nil, Queries: o.Queries != nil, Quota: o.Size != nil, QueriesIgnoreTime: o.Capabilities.QueriesIgnoreTime,
 		},
 	}, nil
 }
@@ -123,16 +124,12 @@ func (s *Server) serve(ctx context.Context, stream batches) error {
 			}
 		}
 		results = resultsFor(results, len(in.entries))
-		sent := 0
-		size, err := s.execute(ctx, &in, results, func(n int) error {
-			part := results[sent:n]
-			sent = n
-			return sendResults(stream, resultsOut{batch: in.batch, results: part})
-		})
+		reply := replier{stream: stream, results: results, next: resultsOut{batch: in.batch}}
+		size, err := s.execute(ctx, &in, results, reply.deliver)
 		if err != nil {
 			return stream.SendMsg(&resultsOut{batch: in.batch, last: true, failure: encodeFailure(err)})
 		}
-		if err := sendResults(stream, resultsOut{batch: in.batch, results: results[sent:], last: true, state: size}); err != nil {
+		if err := reply.finish(size); err != nil {
 			return err
 		}
 	}
@@ -154,43 +151,13 @@ func resultsFor(reused []fsm.Result, n int) []fsm.Result {
 func (s *Server) execute(ctx context.Context, in *batchIn, results []fsm.Result, deliver portion.Deliver) (size int64, err error) {
 	s.state.Lock()
 	defer s.state.Unlock()
-	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host}
+	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host, Notices: in.notices}
 	if s.durable {
 		err = s.machine.Apply(ctx, b, results)
 	} else {
 		err = portion.Apply(ctx, s.machine, b, results, s.resultBytes, deliver)
 	}
 	return s.stateBytes(err), err
-}
-
-// sendResults sends a reply in as few messages as ChunkBytes allows. It ignores the reply's field "bytes".
-func sendResults(stream batches, reply resultsOut) error {
-	out, results := resultsOut{batch: reply.batch}, reply.results
-	first := 0
-	for i := range results {
-		limitResult(&results[i])
-		n := sizeItem(sizeResult(&results[i]))
-		if i > first && out.bytes+n > fsmpb.ChunkBytes {
-			out.results = results[first:i]
-			if err := stream.SendMsg(&out); err != nil {
-				return err
-			}
-			first, out.bytes = i, 0
-		}
-		out.bytes += n
-	}
-	reply.results, reply.bytes = results[first:], out.bytes
-	out = reply
-	return stream.SendMsg(&out)
-}
-
-// limitResult replaces a result that is too large by an application error. The command's
-// changes remain. The error text is part of the result, which must be equal on all replicas, so this
-// text must not change between releases.
-func limitResult(r *fsm.Result) {
-	if n := len(r.Value) + len(r.Err); n > fsmpb.ResultBytesMax {
-		*r = fsm.Result{Due: r.Due, Err: fmt.Sprintf("result too large (%d > %d)", n, fsmpb.ResultBytesMax)}
-	}
 }
 
 // Query implements the service.

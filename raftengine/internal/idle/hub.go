@@ -138,7 +138,7 @@ func (f *frame) ask() {
 		a := heartbeatAnswer{kind: noReplica}
 		g := f.hub.replica(b)
 		if g != nil {
-			a = g.answerHeartbeat(f.from.from, b.term)
+			a = g.answerHeartbeat(f.from.from, b.term, true)
 		}
 		a.number = b.number
 		within := answerWithin

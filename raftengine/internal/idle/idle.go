@@ -110,7 +110,8 @@ func (g *Group) Close() {
 }
 
 // SetHandler is called at each start of raft, with the function that answers the leader's heartbeats.
-func (g *Group) SetHandler(answer func(raft.RPC)) {
+// Unless mayWait is true, that function must not wait for storage.
+func (g *Group) SetHandler(answer func(rpc raft.RPC, mayWait bool)) {
 	if g == nil {
 		return
 	}
@@ -136,6 +137,30 @@ func (g *Group) Send(id raft.ServerID, to raft.ServerAddress, term uint64, resp 
 	*resp = raft.AppendEntriesResponse{Term: c.answer.term, LastLog: c.answer.last, Success: c.answer.success}
 	return c.round, c.answer.run, nil
 }
+
+// Probe sends a heartbeat at once, if there is a connection, and does not wait for the answer. The function
+// "then" learns whether the follower has accepted the heartbeat, and which round of reads that confirms. It
+// must not block, and must not call this package.
+func (g *Group) Probe(to raft.ServerAddress, term uint64, then func(round uint64, ok bool)) {
+	var c *linkConn
+	if g != nil {
+		c = g.hub.link(engine.NodeID(to)).current()
+	}
+	if c == nil {
+		then(0, false)
+		return
+	}
+	x := &call{g: g, heartbeat: heartbeat{group: g.group.ID, incarnation: g.group.Incarnation, term: term}}
+	x.ended = func() { then(x.round, x.err == nil && x.answer.success && x.answer.term == term) }
+	if c.register(x, probesMax) != nil {
+		then(0, false)
+		return
+	}
+	c.out.add(x, 0)
+}
+
+// probesMax is the number of unanswered heartbeats at which a connection takes no more from Probe.
+const probesMax = 4096
 
 // Flush sends at once the heartbeats that wait to share a frame.
 func (g *Group) Flush() {

@@ -34,7 +34,7 @@ type link struct {
 
 const (
 	answerTimeout   = 10 * time.Second // for a heartbeat
-	linkDialTimeout = time.Second
+	linkDialTimeout = 10 * time.Second // with the handshakes; a node that does not answer at all fails sooner
 	linkDialPause   = 250 * time.Millisecond
 	// A peer that has just started may refuse a few times. After refusalsMax refusals in a
 	// row, the peer counts as a node of an older release. It is then dialed again only after a
@@ -48,6 +48,7 @@ var (
 	ErrOwnConnection = errors.New("raftengine: no shared connection is available for heartbeats")
 	errReplaced      = errors.New("raftengine: a newer connection has replaced this one")
 	errNoAnswer      = errors.New("raftengine: the replica does not answer heartbeats")
+	errTooMany       = errors.New("raftengine: too many heartbeats wait for an answer")
 	errStopped       = errors.New("raftengine: stopped")
 	errStorageHangs  = errors.New("raftengine: this replica's storage hangs, so it takes no part")
 	errNotLeading    = errors.New("raftengine: this replica does not lead in that term any more")
@@ -61,7 +62,7 @@ type call struct {
 	round     uint64 // Replica.ReadRound at the time when the heartbeat was sent
 	standing  *standing
 	err       error
-	done      chan struct{} // buffers one signal
+	ended     func() // called once, with the lock of the connection
 }
 
 // ask sends a group's heartbeat and waits for the answer.
@@ -74,7 +75,7 @@ func (l *link) ask(g *Group, term uint64, kind beatKind) (*call, error) {
 		if err != nil {
 			return nil, err
 		}
-		c := &call{g: g, done: make(chan struct{}, 1)}
+		c := &call{g: g}
 		c.heartbeat = heartbeat{kind: kind, group: g.group.ID, incarnation: g.group.Incarnation, term: term}
 		if err := conn.exchange(c); !errors.Is(err, errStorageHangs) && !errors.Is(err, errReplaced) {
 			return c, err
@@ -153,15 +154,16 @@ func (l *link) dialOn() {
 		case <-l.hub.Context().Done():
 		}
 		ctx, cancel := context.WithTimeout(l.hub.Context(), linkDialTimeout)
+		began := time.Now()
 		raw, err := l.hub.Streams.Dial(ctx, l.to, engine.PlaneRaft, engine.GroupIdentity{})
 		cancel()
-		ended = l.onDialed(raw, err)
+		ended = l.onDialed(raw, time.Since(began), err)
 		pause.Reset(linkDialPause)
 	}
 }
 
 // onDialed handles the result of one attempt. It returns true if dialing ends.
-func (l *link) onDialed(raw net.Conn, err error) bool {
+func (l *link) onDialed(raw net.Conn, took time.Duration, err error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := l.conn
@@ -170,7 +172,7 @@ func (l *link) onDialed(raw net.Conn, err error) bool {
 	case err == nil:
 		l.refused = 0
 		c := newLinkConn(l, raw)
-		l.conn = c
+		c.dialTook, l.conn = took, c
 		if !l.hub.Go(func() {
 			defer context.AfterFunc(l.hub.Context(), func() { _ = raw.Close() })()
 			c.read()

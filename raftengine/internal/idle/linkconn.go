@@ -2,6 +2,7 @@ package idle
 
 import (
 	"bufio"
+	"math"
 	"net"
 	"sync"
 	"time"
@@ -21,6 +22,8 @@ type linkConn struct {
 	raw   net.Conn
 	out   *gatherer[*call]
 	heard moment // when the last frame arrived
+	// dialTook is at least two round trips. A silence that is shorter is no reason to dial again.
+	dialTook time.Duration
 
 	mu          sync.Mutex
 	calls       map[uint32]*call
@@ -37,17 +40,29 @@ func newLinkConn(l *link, raw net.Conn) *linkConn {
 	return c
 }
 
-// exchange sends a heartbeat and waits for its answer.
-func (c *linkConn) exchange(x *call) error {
+// register gives a heartbeat its number, unless "limit" others wait for an answer.
+func (c *linkConn) register(x *call, limit int) error {
 	c.mu.Lock()
-	if c.err != nil {
-		c.mu.Unlock()
+	defer c.mu.Unlock()
+	switch {
+	case c.err != nil:
 		return c.err
+	case len(c.calls) >= limit:
+		return errTooMany
 	}
 	c.number++
 	x.heartbeat.number = c.number
 	c.calls[c.number] = x
-	c.mu.Unlock()
+	return nil
+}
+
+// exchange sends a heartbeat and waits for its answer.
+func (c *linkConn) exchange(x *call) error {
+	done := make(chan struct{})
+	x.ended = func() { close(done) }
+	if err := c.register(x, math.MaxInt); err != nil { // raft sends one at a time
+		return err
+	}
 	g := x.g
 	if g.replica.ReadWaits() {
 		c.out.add(x, 0)
@@ -61,11 +76,11 @@ func (c *linkConn) exchange(x *call) error {
 	defer timer.Stop()
 	for {
 		select {
-		case <-x.done:
+		case <-done:
 			return x.err
 		case <-timer.C:
 			if time.Since(since) < answerTimeout {
-				if c.silence() >= g.patience {
+				if c.silence() >= max(g.patience, min(c.dialTook, g.heartbeat)) {
 					c.link.replaceConn(c)
 				}
 				timer.Reset(g.patience)
@@ -115,7 +130,7 @@ func (c *linkConn) encode(b []byte, x *call) ([]byte, bool) {
 func (c *linkConn) finish(x *call, err error) {
 	delete(c.calls, x.heartbeat.number)
 	x.err = err
-	x.done <- struct{}{}
+	x.ended()
 }
 
 // silence returns how long the peer has sent nothing while heartbeats wait for an answer.

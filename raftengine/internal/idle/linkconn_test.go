@@ -55,7 +55,7 @@ func TestHeartbeatConfirmsOnlyEarlierReads(t *testing.T) {
 			}
 		})
 		ask := func() (*call, chan error) {
-			x, done := &call{g: tr, done: make(chan struct{}, 1)}, make(chan error, 1)
+			x, done := &call{g: tr, ended: func() {}}, make(chan error, 1)
 			go func() { done <- c.exchange(x) }()
 			synctest.Wait()
 			return x, done

@@ -207,7 +207,7 @@ func (g *Group) endReceived() {
 func (g *Group) passReceivedToRaft() bool {
 	s := g.received.Load()
 	if s != nil {
-		g.answerHeartbeat(s.conn.from, s.term)
+		g.answerHeartbeat(s.conn.from, s.term, false)
 		g.endReceived()
 	}
 	return s != nil

@@ -20,6 +20,7 @@ var classes = []class{
 	{"state, repair", "#2f8f5b", []vsr.Kind{vsr.GetState, vsr.NewState, vsr.GetEntries, vsr.Entries}},
 	{"snapshot", "#7b4fa3", []vsr.Kind{vsr.GetSnapshot, vsr.SnapshotOffer, vsr.GetChunk, vsr.Chunk}},
 	{"recovery, membership", "#8a5a2b", []vsr.Kind{vsr.Recovery, vsr.RecoveryResponse, vsr.GetProof, vsr.Proof, vsr.EpochAhead}},
+	{"read at a backup", "#2a9aa8", []vsr.Kind{vsr.GetReadOp, vsr.ReadOp}},
 	{"heartbeat", "#c9ced8", []vsr.Kind{vsr.Commit, vsr.CommitOK}},
 }
 

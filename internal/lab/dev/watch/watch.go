@@ -1,6 +1,7 @@
 // Package watch serves the page of a cluster that 'diarchy dev' runs. It is like the page
 // of a single node, with additional buttons. The buttons start a load, and kill, pause
-// and disconnect nodes. So a user can watch both engines fail over side by side.
+// and disconnect nodes. So a user can watch both engines fail over side by side. Others switch
+// a group's engine.
 //
 // The page runs in the process that started the nodes. So it keeps working if nodes fail.
 // The nodes know nothing about the page.
@@ -16,6 +17,7 @@ import (
 	"net/http"
 	"net/netip"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -114,8 +116,13 @@ func (s *site) act(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "this request does not come from the current run's page: reload the page", http.StatusForbidden)
 		return
 	}
-	act, node, _ := strings.Cut(r.PostFormValue("do"), " ")
-	err := s.lab.Do(act, node)
+	var err error
+	if act, target, _ := strings.Cut(r.PostFormValue("do"), " "); act == "switch" {
+		engine, group, _ := strings.Cut(target, " ")
+		err = s.lab.Switch(r.Context(), group, engine)
+	} else {
+		err = s.lab.Do(act, target)
+	}
 	s.page.Refresh()
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
@@ -133,6 +140,12 @@ type nodeView struct {
 
 type button struct{ Do, Text string }
 
+// groupView is a group with the engines to which it can switch.
+type groupView struct {
+	page.SceneGroup
+	Others []string
+}
+
 // buttons are the possible actions for a node in each state.
 var buttons = map[string][]button{
 	dev.StateRunning: {{dev.ActKill, "Kill"}, {dev.ActPause, "Pause"}, {dev.ActCut, "Cut off"}},
@@ -148,9 +161,15 @@ func (s *site) panel(scene page.Scene) (template.HTML, error) {
 		Mute   string
 		Loaded bool
 		Nodes  []nodeView
+		Groups []groupView
 	}{Token: s.token, Rate: s.lab.Rate(), Mute: s.lab.Mute(), Loaded: s.lab.Loaded()}
 	for _, b := range s.lab.Nodes() {
 		v.Nodes = append(v.Nodes, nodeView{b, scene.Leads[b.Name], buttons[b.State]})
+	}
+	for _, g := range scene.Groups {
+		if others := slices.DeleteFunc(slices.Clone(s.lab.Engines(g.Group)), func(e string) bool { return e == g.Engine }); len(others) > 0 {
+			v.Groups = append(v.Groups, groupView{g, others})
+		}
 	}
 	var out strings.Builder
 	err := panel.Execute(&out, v)

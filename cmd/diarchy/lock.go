@@ -1,0 +1,171 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/tether"
+)
+
+const lockLong = `Wait for the lock NAME, run COMMAND, and release the lock. Waiters get it in the order in
+which they came. The lock is the key NAME of a key-value group: 'diarchy kv get NAME' shows
+its holder, and 'diarchy kv delete NAME' takes it away.
+
+COMMAND gets the fencing token in DIARCHY_LOCK_TOKEN. The token rises with every grant.
+Signals are passed on to COMMAND and its children. They are ended if the lock may be lost or
+this program is killed. Children that outlive COMMAND are killed before the lock is released.
+
+The exit code is that of COMMAND, or:
+   75  the lock was not free within --wait
+   76  the lock may have been lost while COMMAND ran
+  126  COMMAND cannot be run
+  127  COMMAND was not found`
+
+// The exit codes of 'diarchy lock'. The last two are those of a shell.
+const (
+	exitLockBusy  = 75
+	exitLockLost  = 76
+	exitCannotRun = 126
+	exitNotFound  = 127
+)
+
+const lockGuard = "lock-guard"
+
+// lockRun is one run of 'diarchy lock'.
+type lockRun struct {
+	name, value   string
+	wait, timeout time.Duration
+	limited       bool // --wait was given
+	child         *exec.Cmd
+}
+
+func lockCommand(io stdio) *cobra.Command {
+	var r lockRun
+	cmd := &cobra.Command{
+		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lock", Long: lockLong,
+		Example: "  diarchy lock migration -- ./migrate.sh\n  diarchy lock nightly --wait 0 -- sh -c 'backup --fence $DIARCHY_LOCK_TOKEN'",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := r.prepare(cmd, args, io); err != nil {
+				return err
+			}
+			return follow(cmd, func(ctx context.Context, t *target) error {
+				lock, err := r.acquire(ctx, cmd, t)
+				if err != nil {
+					return err
+				}
+				return r.hold(lock, t)
+			})
+		},
+	}
+	cmd.Flags().StringP("group", "g", "", "the group (default: the group named kv, or the only key-value group)")
+	cmd.Flags().DurationVar(&r.wait, "wait", 0, "wait for the lock at most this long; 0 does not wait (default: no limit)")
+	cmd.Flags().DurationVar(&r.timeout, "session-timeout", client.DefaultLockTimeout, "the lock passes on when the group has not heard from its holder for this long")
+	cmd.Flags().StringVar(&r.value, "value", "", "the key's value while the lock is held (default: host name and process id)")
+	return targetFlags(cmd)
+}
+
+func lockGuardCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: lockGuard, Short: "End the command of a 'diarchy lock' that was killed", Hidden: true, Args: exactly(),
+		Run: func(*cobra.Command, []string) { tether.Guard() },
+	}
+}
+
+// prepare checks the command line, so that nobody waits for a lock only to learn of a typing error.
+func (r *lockRun) prepare(cmd *cobra.Command, args []string, io stdio) error {
+	switch {
+	case cmd.ArgsLenAtDash() != 1 || len(args) < 2:
+		return usagef("'diarchy lock' needs NAME, then --, then COMMAND")
+	case r.wait < 0:
+		return usagef("--wait %s: expected 0 or more", r.wait)
+	case r.timeout < service.SessionTimeoutMin || r.timeout > service.SessionTimeoutMax:
+		return usagef("--session-timeout %s: expected %s to %s", r.timeout, service.SessionTimeoutMin, service.SessionTimeoutMax)
+	}
+	r.name, r.limited = args[0], cmd.Flags().Changed("wait")
+	if err := checkKey(r.name); err != nil {
+		return err
+	}
+	if !cmd.Flags().Changed("value") {
+		host, _ := os.Hostname()
+		r.value = fmt.Sprintf("%s:%d", host, os.Getpid())
+	}
+	if _, err := exec.LookPath(args[1]); err != nil {
+		return notRun(err)
+	}
+	r.child = exec.Command(args[1], args[2:]...)
+	r.child.Stdin, r.child.Stdout, r.child.Stderr = io.in, display.Raw(io.out), display.Raw(io.err)
+	return nil
+}
+
+func notRun(err error) error {
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
+		return &exitError{exitNotFound, err}
+	}
+	return &exitError{exitCannotRun, err}
+}
+
+func (r *lockRun) acquire(ctx context.Context, cmd *cobra.Command, t *target) (*client.Lock, error) {
+	short, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
+	group, err := t.kvGroup(short, cmd)
+	if err != nil {
+		return nil, err
+	}
+	if !t.isKV(short, group) {
+		return nil, t.notKV(short, group)
+	}
+	store, o := t.Group(group).KV(), client.LockOptions{Value: []byte(r.value), Timeout: r.timeout}
+	var lock *client.Lock
+	switch {
+	case !r.limited:
+		lock, err = store.Lock(ctx, r.name, o)
+	case r.wait == 0:
+		lock, err = store.TryLock(short, r.name, o)
+	default:
+		limited, cancel := context.WithTimeout(ctx, r.wait)
+		defer cancel()
+		lock, err = store.Lock(limited, r.name, o)
+	}
+	if errors.Is(err, client.ErrConflict) {
+		err = &exitError{exitLockBusy, fmt.Errorf("%w; 'diarchy kv get' shows the holder", err)}
+	}
+	return lock, err
+}
+
+// hold runs the command, and releases the lock.
+func (r *lockRun) hold(lock *client.Lock, t *target) error {
+	r.child.Env = append(os.Environ(), "DIARCHY_LOCK_TOKEN="+strconv.FormatUint(lock.Token(), 10))
+	// The lock's context ends a tenth of the timeout early. The command gets half of that to end.
+	held := lock.Context()
+	code, notStarted := tether.Run(held, r.child, r.timeout/20, lockGuard)
+	lost := context.Cause(held)
+	// A session that is confirmed up to now lasts longer than this. So if it has ended, the group's
+	// silence after the command's end is not the reason.
+	ctx, cancel := context.WithTimeout(context.Background(), min(t.timeout, r.timeout/2))
+	defer cancel()
+	err := lock.Unlock(ctx)
+	switch {
+	case lost != nil:
+		return &exitError{exitLockLost, fmt.Errorf("%v; the command was ended", lost)}
+	case errors.Is(err, client.ErrConflict), errors.Is(err, client.ErrSessionExpired):
+		return &exitError{exitLockLost, fmt.Errorf("the lock may have been lost while the command ran: %w", err)}
+	case notStarted != nil:
+		return notRun(notStarted)
+	case err != nil: // the command has done its work under the lock, so its exit code counts
+		return &exitError{code, fmt.Errorf("the command has ended, but the lock may stay held for up to %s: %v", r.timeout, err)}
+	case code != 0:
+		return &exitError{code, &silent{fmt.Errorf("exit code %d", code)}}
+	}
+	return nil
+}

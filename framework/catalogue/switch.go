@@ -1,0 +1,89 @@
+package catalogue
+
+import (
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// The stages of a switch. Each names the switch in Command.Eras. The catalogue's part is to decide
+// between going on and calling off, which the group's log cannot do: a snapshot would hide the decision.
+const (
+	Prepared  Stage = "prepared"   // Nodes: the group's Placed when its members were read
+	Decided   Stage = "decided"    // every member has started the new era
+	CalledOff Stage = "called off" // with the reason
+	// Reached takes over Command.Eras and the settings of Command.Spec, if they are later. The leader
+	// finishes a switch with it, and any replica tells a catalogue that has lost commands in a recovery.
+	Reached Stage = "reached"
+)
+
+func (s *State) applySwitch(c Command) error {
+	g := s.group(c.ID)
+	switch {
+	case g == nil:
+		return engine.ErrNoSuchGroup
+	case g.System:
+		return engine.ErrInvalid.Because("the system group cannot switch its engine")
+	case c.Eras == nil || c.Stage == Reached && c.Spec == nil || c.Stage != Reached && c.Eras.Switch == nil:
+		return engine.ErrInvalid.Because("%s names no switch", c.Op)
+	case c.Stage == Reached:
+		if c.Incarnation >= g.Incarnation && c.Eras.Supersedes(&g.Eras) { // not from members that a recovery has left behind
+			g.takeEras(c)
+		}
+		return nil
+	case c.Stage == Prepared:
+		return s.prepareSwitch(g, *c.Eras.Switch, c.Nodes)
+	}
+	to := c.Eras.Switch.To
+	switch under := g.Switch != nil && g.Switch.To.ID == to.ID; {
+	case c.Stage == CalledOff && (under && g.Switch.Decided || g.Era.ID == to.ID):
+		return engine.ErrConflict.Because("the switch of group %q is decided, and cannot be called off: switch back when it is finished", g.Name)
+	case !under || g.Switch.Decided:
+		return nil
+	case c.Stage == CalledOff:
+		g.Switch, g.CalledOff = nil, c.Eras.CalledOff
+	case c.Stage == Decided:
+		decided := *g.Switch
+		decided.Decided, g.Switch = true, &decided
+	default:
+		return engine.ErrInvalid.Because("unknown stage %q of a switch", c.Stage)
+	}
+	g.ErasAt = max(s.Number, g.ErasAt+1)
+	return nil
+}
+
+func (s *State) prepareSwitch(g *Group, w service.Switch, placed []engine.NodeID) error {
+	switch {
+	case g.Switch != nil && g.Switch.Settings.Equal(w.Settings), g.Switch == nil && g.EngineSettings().Equal(w.Settings):
+		return nil
+	case g.Switch != nil || w.To.Number != g.Era.Number+1:
+		return engine.ErrChangeInProgress.Because("another switch of group %q came first", g.Name)
+	case g.Move != nil || !slices.Equal(g.Placed, placed):
+		return engine.ErrChangeInProgress.Because("the members of group %q are being changed", g.Name)
+	}
+	spec := g.GroupSpec
+	spec.SetEngineSettings(w.Settings)
+	if err := spec.Validate(); err != nil {
+		return err
+	}
+	g.ErasAt = max(s.Number, g.ErasAt+1)
+	w.To, w.Decided = service.Era{Number: w.To.Number, ID: g.ErasAt, Level: s.FeatureLevel(), Terms: w.To.Terms}, false
+	g.Switch, g.CalledOff = &w, ""
+	return nil
+}
+
+func (g *Group) takeEras(c Command) {
+	g.Eras = *c.Eras
+	if g.SetEngineSettings(c.Spec.EngineSettings()); g.Era.Number > 0 {
+		g.Founders = nil // of the first era
+	}
+}
+
+// checkNoSwitch refuses a change of a group's replicas. Both eras of a switch have the same members.
+func (g *Group) checkNoSwitch() error {
+	if g.Switch != nil {
+		return engine.ErrChangeInProgress.Because("group %q is switching its engine: wait for that, see 'diarchy group status %s'", g.Name, g.Name)
+	}
+	return nil
+}

@@ -1,0 +1,248 @@
+package model
+
+import (
+	"maps"
+	"slices"
+)
+
+// eras is a group's entry in the catalogue, or a replica's record of it.
+type eras struct {
+	id, number, base int
+	to               int // the next era's ID, or 0
+	members          set
+	decided          bool
+	at               int
+}
+
+func (e eras) supersedes(o eras) bool {
+	switch {
+	case e.number != o.number:
+		return e.number > o.number
+	case e.decided != o.decided:
+		return e.decided
+	}
+	return e.at > o.at
+}
+
+type stage int
+
+const (
+	prepared stage = iota
+	decided
+	calledOff
+	reached
+)
+
+// message is a command on its way to the catalogue.
+type message struct {
+	stage
+	eras
+}
+
+// report is what a member tells the leader.
+type report struct{ next, anchoredIn int }
+
+func (w *world) catalogue() eras { return w.versions[len(w.versions)-1] }
+
+func (w *world) tell(s stage, e eras) {
+	if m := (message{s, e}); !slices.Contains(w.mail, m) {
+		w.mail = append(w.mail, m)
+	}
+}
+
+// deliver lets the catalogue execute a command.
+func (w *world) deliver(m message) {
+	g, at := w.catalogue(), len(w.versions)
+	switch under := g.to != 0 && g.to == m.to; {
+	case m.stage == prepared && g.to == 0 && g.number == m.number:
+		if g.to, g.members, g.at = at, m.members, at; !w.keeps(freshID) {
+			g.to = g.number + 1
+		}
+		if w.eras[g.to] == nil {
+			w.eras[g.to] = &consensus{founders: g.members, members: g.members}
+		}
+	case m.stage == decided && under && !g.decided:
+		g.decided, g.at = true, at
+	case m.stage == calledOff && under && (!g.decided || !w.keeps(decisionIsFinal)):
+		g = eras{id: g.id, number: g.number, base: g.base, at: at}
+		w.count["switches called off"]++
+	case m.stage == reached && m.supersedes(g):
+		w.count["switches"] += m.number - g.number
+		g = m.eras
+	default:
+		return
+	}
+	w.versions = append(w.versions, g)
+}
+
+func (w *world) askForSwitch() {
+	g := w.catalogue()
+	w.tell(prepared, eras{number: g.number, members: w.eras[g.id].members})
+}
+
+// reconcile compares a record with a copy of the catalogue.
+func (w *world) reconcile(n *node, g eras) {
+	switch {
+	case g.supersedes(n.record) || !w.keeps(recordNeverGoesBack):
+		n.record = g
+	case n.record.supersedes(g) && n.record.decided:
+		w.tell(reached, n.record)
+	}
+}
+
+// steer does the next thing that is due on a replica.
+func (w *world) steer(n *node) {
+	r := n.record
+	switch entered := r.to != 0 && n.now.id == r.to; {
+	case entered && !r.decided:
+		n.record.decided = true
+	case !entered && n.now.number > r.number:
+	case n.next != nil && n.next.id != r.id && n.next.id != r.to:
+		n.next = nil
+	case !entered && n.now.id != r.id && n.next == nil:
+		w.prepare(n, r.id, r.number, false)
+	case !entered && n.now.id != r.id:
+		if w.keeps(baseInCatalogue) {
+			n.now.end = r.base - n.now.base
+			w.enter(n, r.base)
+			n.before = nil
+			w.count["missed seals"]++
+		}
+	case !entered && n.before != nil:
+		n.before = nil
+	case n.now.number > 0 && !n.anchored():
+		w.anchor(n)
+	case entered:
+		w.leadFinish(n)
+	case n.next != nil && slices.Contains(n.ran, n.next.id):
+		w.warm(n)
+	case n.next != nil:
+		n.ran = append(n.ran, n.next.id)
+	default:
+		maps.DeleteFunc(n.stores, func(era int, _ *store) bool { return era != r.id && (r.to == 0 || era != r.to) })
+		if r.to != 0 {
+			w.prepare(n, r.to, r.number+1, r.members.has(n) && (!r.decided && !slices.Contains(n.ran, r.to) || !w.keeps(foundOnce)))
+		}
+	}
+}
+
+func (w *world) prepare(n *node, era, number int, founds bool) {
+	n.now.mayEnd = true
+	n.before, n.next = nil, w.start(n, era, number, founds)
+	w.enterIfSealed(n)
+}
+
+func (w *world) anchor(n *node) {
+	if n.machine.runs {
+		if n.machine.at > n.now.base {
+			w.keep(n, n.machine)
+		}
+	} else if from := w.eras[n.now.id].leader; from == n {
+		n.now.leads = 0 // a leader without a machine hands over
+	} else if from != nil {
+		if w.keep(n, from.machine); n.anchored() {
+			w.count["fetched states"]++
+		}
+	}
+}
+
+// poll asks the members. Each answer is of its own time.
+func (w *world) poll(n *node, has func(report) bool) (have set) {
+	for i, o := range w.nodes {
+		if o.now != nil && w.rand.IntN(4) != 0 {
+			n.heard[i] = report{}
+			if o.next != nil && slices.Contains(o.ran, o.next.id) {
+				n.heard[i].next = o.next.id
+			}
+			if o.anchored() {
+				n.heard[i].anchoredIn = o.now.id
+			}
+		}
+		if has(n.heard[i]) {
+			have |= o.self
+		}
+	}
+	return have & n.record.members
+}
+
+// warm has the steps of the two eras' leaders, up to the seal.
+func (w *world) warm(n *node) {
+	r, old := n.record, n.now
+	if n.next.through == 0 && w.keeps(firstEntry) {
+		w.propose(n.next, entry{kind: begin})
+		return
+	}
+	if old.leads == 0 {
+		return
+	}
+	if r.decided {
+		w.propose(old, entry{seal, r.to})
+		return
+	}
+	started := w.poll(n, func(s report) bool { return s.next == r.to })
+	switch {
+	case old.members != r.members && w.keeps(sameMembers):
+		w.tell(calledOff, r)
+	case started != r.members && (w.keeps(allStart) || !started.isMajority(r.members)):
+	case old.changing && w.keeps(sameMembers):
+	case !w.confirms(old) && w.keeps(leaderIsConfirmed):
+	default:
+		if w.tell(decided, r); !w.keeps(sealOnlyIfDecided) {
+			w.propose(old, entry{seal, r.to})
+		}
+	}
+}
+
+// timeOut is what a leader does when it has waited too long for the decision.
+func (w *world) timeOut(n *node) {
+	if n.now.leads != 0 && n.record.to != 0 && !n.record.decided && w.keeps(callOffInTime) {
+		w.tell(calledOff, n.record)
+	}
+}
+
+func (w *world) leadFinish(n *node) {
+	r := n.record
+	if n.now.leads == 0 {
+		return
+	}
+	if w.poll(n, func(s report) bool { return s.anchoredIn == r.to }).isMajority(r.members) || !w.keeps(majorityHasSnapshot) {
+		w.tell(reached, eras{id: r.to, number: r.number + 1, base: n.now.base, at: r.at})
+	}
+}
+
+// group is the consensus of the catalogue's era.
+func (w *world) group() *consensus { return w.eras[w.catalogue().id] }
+
+// place lets a node start a replica, which a leader can then add.
+func (w *world) place(n *node) {
+	if g := w.catalogue(); g.to == 0 && !w.placed.has(n) {
+		w.placed |= n.self
+		n.record = g
+	}
+}
+
+func (w *world) unplace(removed set) {
+	w.placed &^= removed
+	for _, n := range w.nodes {
+		if removed.has(n) {
+			w.crash(n)
+		}
+	}
+}
+
+// changeMembers adds a fourth member, or removes one if the group can do without it.
+func (w *world) changeMembers(n *node) {
+	e, to := n.now, w.placed
+	if e.leads == 0 || e.changing || (n.record.to != 0 || n.next != nil || n.before != nil) && w.keeps(membersAreFrozen) {
+		return
+	}
+	if e.members.size() == nodes {
+		if w.hurt || slices.ContainsFunc(w.nodes[:], func(o *node) bool { return o.now == nil || o.now.id != e.id || e.number > 0 && !o.anchored() }) {
+			return
+		}
+		to = e.members &^ w.anyNode().self
+	}
+	if to != e.members {
+		e.changing = w.propose(e, entry{change, int(to)}) != 0
+	}
+}

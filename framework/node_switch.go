@@ -1,0 +1,171 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+var _ service.Switcher = (*Node)(nil)
+
+// SwitchEngine implements service.Switcher. It only enters the switch into the catalogue. The replicas do the
+// rest: see node_eras.go.
+func (n *Node) SwitchEngine(ctx context.Context, group string, r service.SwitchRequest) (service.SwitchReport, error) {
+	asking, cancel := withDefaultTimeout(ctx, changeTimeout)
+	defer cancel()
+	n.catalogue.renew(asking)
+	t, err := n.catalogue.resolve(asking, group)
+	if err != nil {
+		return service.SwitchReport{}, err
+	}
+	if r.Cancel {
+		return n.cancelSwitch(asking, t.info, r)
+	}
+	rep := service.SwitchReport{From: t.info.EngineSettings(), To: wantedSettings(t.info.EngineSettings(), r)}
+	if err := n.checkSettings(t.info, rep.To); err != nil {
+		return rep, err
+	}
+	switch w := t.info.Switch; {
+	case w == nil && rep.To.Equal(rep.From):
+		rep.Finished = true
+		return rep, nil
+	case w == nil || !w.Settings.Equal(rep.To):
+		status := n.survey.statusOf(asking, t.info)
+		if rep.Obstacles = n.obstacles(asking, &status, rep.To); len(rep.Obstacles) > 0 && !r.DryRun {
+			return rep, engine.ErrConflict.Because("group %q cannot switch now, and nothing was changed: %s", group, strings.Join(rep.Obstacles, "; "))
+		}
+		if !r.DryRun {
+			err = n.beginSwitch(asking, &status, rep.To)
+		}
+	}
+	if err == nil && r.Wait && !r.DryRun {
+		err = n.awaitSwitch(ctx, t.info, rep.To)
+		rep.Finished = err == nil
+	}
+	return rep, n.router.clientError(err)
+}
+
+func wantedSettings(now service.EngineSettings, r service.SwitchRequest) service.EngineSettings {
+	to := service.EngineSettings{Engine: cmp.Or(r.Engine, now.Engine), Durability: cmp.Or(r.Durability, now.Durability), Options: map[string]string{}}
+	if to.Engine == now.Engine {
+		maps.Copy(to.Options, now.Options)
+	}
+	maps.Copy(to.Options, r.Options)
+	if maps.DeleteFunc(to.Options, func(_, value string) bool { return value == "" }); len(to.Options) == 0 {
+		to.Options = nil
+	}
+	return to
+}
+
+// checkSettings returns an error for settings that can never work.
+func (n *Node) checkSettings(info *service.GroupInfo, to service.EngineSettings) error {
+	if info.System {
+		return engine.ErrInvalid.Because("the system group cannot switch its engine")
+	}
+	spec := info.GroupSpec
+	spec.SetEngineSettings(to)
+	if err := spec.Validate(); err != nil {
+		return err
+	}
+	driver, ok := n.cfg.Engines[to.Engine]
+	if !ok {
+		return n.cfg.unknownEngine(spec.Name, to.Engine)
+	}
+	return spec.CheckEngine(driver, n.cfg.Heartbeat, n.cfg.Election)
+}
+
+// obstacles returns what stands in the way of a switch at present.
+func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service.EngineSettings) (all []string) {
+	v := n.views.get()
+	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
+	if err := v.needsLevel("a switch", level.Eras); err != nil {
+		add("%s", engine.AsError(err).Message)
+	}
+	switch g := v.byID[s.ID]; {
+	case s.Switch != nil:
+		add("a switch to %s is under way", s.Switch.Settings.Engine)
+	case s.Leader == "":
+		add("the group has no leader")
+	case g != nil && g.Move != nil, !s.Membership.Committed, !slices.Equal(service.SortedIDs(memberIDs(s.Membership)), s.Placed):
+		add("its members are being changed")
+	}
+	nodes := n.survey.askAbout(ctx, v.state, nil)
+	for _, r := range s.Replicas {
+		switch engines := nodes[r.Node].Info.Engines; {
+		case !r.Reachable || r.Err != "":
+			add("the replica on %s does not run, and every member must take part: start it, or replace it", r.Name)
+		case r.Machine.State != "running" && r.Machine.State != "slow":
+			add("the machine on %s is %s", r.Name, r.Machine.State)
+		case len(engines) > 0 && !slices.Contains(engines, to.Engine):
+			add("%s has no engine %q", r.Name, to.Engine)
+		}
+		if lacks := lacksForSwitch(nodes[r.Node].Info, s.GroupSpec); lacks != "" {
+			add("%s", lacks)
+		}
+	}
+	// Only an attempt tells whether a machine has snapshots. The state of a group that has taken none is small.
+	if len(all) == 0 && !slices.ContainsFunc(s.Replicas, func(r service.ReplicaStatus) bool { return r.Snapshot != 0 }) {
+		if _, err := n.Backup(ctx, s.Name, io.Discard); errors.Is(err, engine.ErrUnsupported) {
+			add("its machine has no snapshots, and only a snapshot can replace the old engine's log")
+		}
+	}
+	return all
+}
+
+func (n *Node) beginSwitch(ctx context.Context, s *service.GroupStatus, to service.EngineSettings) error {
+	w := &service.Switch{To: service.Era{Number: s.Era.Number + 1, Terms: service.TermBaseAfter(max(s.Term, s.Era.TermBase()))}, Settings: to, Members: s.Membership.Members}
+	known, err := n.catalogue.change(ctx, catalogue.Command{Op: catalogue.OpSwitch, Stage: catalogue.Prepared, ID: s.ID, Eras: &service.Eras{Switch: w}, Nodes: s.Placed})
+	if err == nil && !known {
+		return switchGoesOn(s.Name)
+	}
+	return err
+}
+
+func switchGoesOn(group string) error {
+	return engine.ErrMaybe.Because("the switch has begun, and the cluster goes on with it by itself: see 'diarchy group status %s'", group)
+}
+
+func (n *Node) awaitSwitch(ctx context.Context, before *service.GroupInfo, to service.EngineSettings) error {
+	for {
+		changed := n.views.wait()
+		switch g := n.views.get().byID[before.ID]; {
+		case g == nil:
+			return engine.ErrNoSuchGroup.Because("group %q was destroyed", before.Name)
+		case g.Era.Number > before.Era.Number:
+			return nil
+		case g.Switch == nil || !g.Switch.Settings.Equal(to):
+			return engine.ErrConflict.Because("the switch of group %q was called off, and the group runs as before: %s", g.Name, cmp.Or(g.CalledOff, "see the leader's log"))
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return switchGoesOn(before.Name)
+		case <-n.ctx.Done():
+			return switchGoesOn(before.Name)
+		}
+	}
+}
+
+func (n *Node) cancelSwitch(ctx context.Context, info *service.GroupInfo, r service.SwitchRequest) (service.SwitchReport, error) {
+	rep := service.SwitchReport{From: info.EngineSettings(), To: info.EngineSettings(), Finished: true}
+	switch {
+	case r.Engine != "" || r.Durability != "" || len(r.Options) > 0 || r.DryRun:
+		return rep, engine.ErrInvalid.Because("calling a switch off takes no settings, and has no dry run")
+	case info.Switch == nil:
+		return rep, nil
+	}
+	eras := &service.Eras{Switch: info.Switch, CalledOff: "an operator asked for it"}
+	_, err := n.catalogue.change(ctx, catalogue.Command{Op: catalogue.OpSwitch, Stage: catalogue.CalledOff, ID: info.ID, Eras: eras})
+	rep.Finished = err == nil
+	return rep, n.router.clientError(err)
+}

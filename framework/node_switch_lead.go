@@ -1,0 +1,150 @@
+package framework
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file has the steps of a switch that the group's leader takes. Any later leader can take over.
+
+const (
+	// prepareWithin is how long a leader waits for all members, before it calls a switch off. The group's
+	// members cannot be changed meanwhile.
+	prepareWithin = 30 * time.Second
+	// alignWithin is how long it waits to lead the next era too. Otherwise clients must find another leader.
+	alignWithin = 3 * time.Second
+	// anchorWithin is how long it keeps the old era for a minority, whose replicas must then get a whole state.
+	anchorWithin = 30 * time.Second
+)
+
+// leadDecision decides a switch or calls it off, and seals the era once it is decided. The parameter
+// "begun" says whether the next era works.
+func (h *helm) leadDecision(ctx context.Context, info *service.GroupInfo, begun bool) error {
+	s, w := h.g.EngineStatus(), info.Switch
+	if s.Role != engine.RoleLeader {
+		delete(h.since, "prepare")
+		return nil
+	}
+	leadsBoth := h.g.Eras().NextStatus.Role == engine.RoleLeader
+	ready := begun && (h.waited(w.To.ID, "align") > alignWithin || leadsBoth)
+	if w.Decided {
+		if !ready {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
+		defer cancel()
+		return h.g.SealEra(ctx)
+	}
+	lacks, hopeless := unprepared(w, s.Membership, h.memberEras(ctx, w.Members), h.views.get().state.NameOf)
+	if lacks == "" && !ready {
+		lacks = "the new engine has not found a leader"
+	}
+	switch {
+	case lacks == "":
+		// Another leader may have changed the members before it heard of the switch.
+		if err := h.confirmLead(ctx, s.Term); err != nil {
+			return err
+		}
+		return h.tell(ctx, catalogue.Command{Stage: catalogue.Decided, Eras: &info.Eras})
+	case hopeless || h.waited(w.To.ID, "prepare") > prepareWithin:
+		h.log.Warn("the switch of engines is called off", "group", info.Name, "because", lacks)
+		return h.tell(ctx, catalogue.Command{Stage: catalogue.CalledOff, Eras: &service.Eras{Switch: w, CalledOff: fmt.Sprintf("%.500s", lacks)}})
+	}
+	return nil
+}
+
+func (h *helm) confirmLead(ctx context.Context, term engine.Term) error {
+	ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
+	defer cancel()
+	return h.g.ConfirmLead(ctx, term)
+}
+
+// unprepared returns why a switch cannot be decided yet, or "", and whether waiting is in vain.
+func unprepared(w *service.Switch, now engine.Membership, members map[engine.NodeID]service.EraStatus, name func(engine.NodeID) string) (lacks string, hopeless bool) {
+	if len(now.Members) != len(w.Members) || slices.ContainsFunc(w.Members, func(m engine.Member) bool { return !slices.Contains(now.Members, m) }) {
+		return "the group's members have changed", true
+	}
+	for _, m := range w.Members {
+		switch s, answers := members[m.ID]; {
+		case s.NextErr != "":
+			return fmt.Sprintf("%s cannot start the new engine: %s", name(m.ID), s.NextErr), true
+		case !answers:
+			lacks = name(m.ID) + " does not answer"
+		case s.Next != w.To.ID:
+			lacks = name(m.ID) + " has not started the new engine"
+		}
+	}
+	if lacks == "" && !now.Committed {
+		lacks = "a change of members is under way"
+	}
+	return lacks, false
+}
+
+// leadFinish finishes a switch when the old era is no longer needed.
+func (h *helm) leadFinish(ctx context.Context, info *service.GroupInfo, in service.Era) error {
+	if h.g.EngineStatus().Role != engine.RoleLeader {
+		return nil
+	}
+	majority, all := anchored(info.Switch, h.memberEras(ctx, info.Switch.Members))
+	if !majority || !all && h.waited(in.ID, "anchor") < anchorWithin {
+		return nil
+	}
+	spec := info.GroupSpec
+	spec.SetEngineSettings(info.Switch.Settings)
+	return h.tell(ctx, catalogue.Command{Stage: catalogue.Reached, Spec: &spec, Eras: &service.Eras{Era: in, ErasAt: info.ErasAt}})
+}
+
+// anchored reports whether a majority of the voters has a snapshot in the new era, and whether all members
+// that answer have one.
+func anchored(w *service.Switch, members map[engine.NodeID]service.EraStatus) (majority, all bool) {
+	have, voters, all := 0, 0, true
+	for _, m := range w.Members {
+		s, answers := members[m.ID]
+		has := s.ID == w.To.ID && s.Anchored
+		if all = all && (has || !answers); m.Suffrage != engine.Voter {
+			continue
+		}
+		if voters++; has {
+			have++
+		}
+	}
+	return have > voters/2, all
+}
+
+// memberEras asks the members how far they have come. Those that do not answer, or do not run, are missing.
+func (h *helm) memberEras(ctx context.Context, members []engine.Member) map[engine.NodeID]service.EraStatus {
+	ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout/2)
+	defer cancel()
+	answers := make(chan service.ReplicaStatus, len(members))
+	for _, m := range members {
+		go func() {
+			if m.ID == h.cfg.ID {
+				answers <- h.report().Status
+				return
+			}
+			reports, _ := h.others.askStatus(ctx, m.ID, []engine.UUID{h.id})
+			answers <- reports[h.id].Status
+		}()
+	}
+	out := map[engine.NodeID]service.EraStatus{}
+	for range members {
+		if s := <-answers; s.Node != "" && s.Role != engine.RoleStopped.String() {
+			out[s.Node] = s.Era
+		}
+	}
+	return out
+}
+
+func (h *helm) tell(ctx context.Context, c catalogue.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
+	defer cancel()
+	c.Op, c.ID, c.Incarnation = catalogue.OpSwitch, h.id, h.info().Incarnation
+	_, err := h.catalogue().change(ctx, c)
+	return err
+}

@@ -1,0 +1,189 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/eras"
+	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file has the engines' part of a recovery. During a switch a replica has two engines, and the old one's
+// log decides: with the seal the switch goes on, and without it the new era is dropped. Several survivors
+// could decide differently, so only one is allowed then.
+
+// A recoveredEra is what one engine of a replica contributes.
+type recoveredEra struct {
+	service.Era
+	engine string
+	engine.RecoverReport
+}
+
+// mayBeSealed reports whether any member can have sealed the record's era. None does before all have run the next.
+func (r *groupRecord) mayBeSealed() bool {
+	w := r.Group.Switch
+	return w != nil && (w.Decided || slices.Contains(r.Ran, w.To.ID))
+}
+
+// dropSwitch forgets the switch that is under way.
+func (r *groupRecord) dropSwitch(why string) {
+	r.forgetRan(r.Group.Switch.To.ID)
+	r.Group.Switch, r.Group.CalledOff = nil, why
+}
+
+func (r *groupRecord) forgetRan(era uint64) {
+	r.Ran = slices.DeleteFunc(slices.Clone(r.Ran), func(id uint64) bool { return id == era })
+}
+
+// checkSurvivors returns an error if the peers could end up in different eras.
+func (r *recovery) checkSurvivors() error {
+	if len(r.peers) == 1 || !r.record.mayBeSealed() {
+		return nil
+	}
+	g, or := &r.record.Group, ""
+	if !g.Decided() {
+		or = fmt.Sprintf("; or, if the system group has its quorum, start the survivors, run 'diarchy group engine %s --cancel', and recover then", g.Name)
+	}
+	return engine.ErrConflict.Because("nothing was changed: group %q was switching its engine, so only one survivor can go on: "+
+		"run --dry-run on each with only its own name in --peers, recover the one that holds the most, and add the others again%s", g.Name, or)
+}
+
+// recoverEras recovers the engines in a draft, and changes the record's eras to match. It returns what each
+// engine contributes, and for a switch a sentence on what becomes of it.
+func (r *recovery) recoverEras(ctx context.Context, draft string, record *groupRecord) (held []recoveredEra, outcome string, err error) {
+	g := r.record.Group
+	now, err := r.recoverEra(ctx, draft, g.Era, g.EngineSettings())
+	if err != nil {
+		return nil, "", err
+	}
+	var seal engine.Position
+	var term engine.Term
+	if r.record.mayBeSealed() && g.Durability != "memory" { // a log in memory has gone with its process
+		c := r.engineConfig(draft, g.Era, g.EngineSettings())
+		c.Group.Incarnation, c.Level = record.Group.Incarnation, r.node.Format
+		if seal, term, err = eras.FindSeal(ctx, r.c.Engines[g.Engine], c); err != nil {
+			return nil, "", fmt.Errorf("read the log, to see how far the switch of engines has come: %w", err)
+		}
+	}
+	held = []recoveredEra{now}
+	switch w := g.Switch; {
+	case seal != 0:
+		held[0].Last = seal // later entries are void
+		held, outcome, err = r.goOnSwitching(ctx, draft, record, held[0], term)
+	case w != nil:
+		outcome = fmt.Sprintf("the switch to %s is dropped, because this replica's log does not end with it", w.Settings.Engine)
+		if w.Decided {
+			outcome += "; commands that the new engine has taken are lost"
+		}
+		record.dropSwitch("the group was recovered")
+	}
+	if err == nil && g.Era.Number > 0 && len(r.peers) == 1 && !slices.ContainsFunc(held, func(e recoveredEra) bool { return e.Snapshot != 0 }) {
+		err = errors.New("this replica has no snapshot since the group switched its engine, so it has no state to go on from: " +
+			"recover on another survivor, or restore a backup")
+	}
+	return held, outcome, errors.Join(err, r.dir.removeEras(filepath.Join(draft, replicaDir), record.eraIDs()))
+}
+
+// goOnSwitching recovers the era that follows a sealed one, whose engine has reached the given term.
+func (r *recovery) goOnSwitching(ctx context.Context, draft string, record *groupRecord, sealed recoveredEra, term engine.Term) (held []recoveredEra, outcome string, err error) {
+	w := *record.Group.Switch
+	w.Members, w.Decided = r.members(), true
+	w.To.Terms = max(w.To.Terms, service.TermBaseAfter(sealed.TermBase()+term))
+	record.Group.Switch, held = &w, []recoveredEra{sealed}
+	outcome = fmt.Sprintf("the switch to %s has happened at position %d, and the group finishes it by itself", w.Settings.Engine, sealed.Base+sealed.Last)
+	if err := r.checkEngine(w.Settings.Engine); err != nil {
+		return nil, "", err
+	}
+	next, err := r.recoverEra(ctx, draft, w.To, w.Settings)
+	var system syscall.Errno
+	switch {
+	case err == nil:
+		next.Base = sealed.Base + sealed.Last
+		record.noteRan(w.To.ID)
+		return append(held, next), outcome, nil
+	case ctx.Err() != nil, errors.As(err, &system) && !errors.Is(err, fs.ErrNotExist): // another attempt may succeed
+		return nil, "", err
+	}
+	// The engine has nothing, as in memory mode before its first snapshot. The replica founds the era again.
+	record.forgetRan(w.To.ID)
+	outcome += fmt.Sprintf("; later commands are lost (%v)", err)
+	return held, outcome, r.dir.fs.RemoveAll(replica.EraDir(filepath.Join(draft, replicaDir), w.To.ID))
+}
+
+func (r *recovery) checkEngine(name string) error {
+	if r.c.Engines[name].Recover == nil {
+		return engine.ErrUnsupported.Because("engine %q of group %q cannot recover a lost quorum", name, r.record.Group.Name)
+	}
+	return nil
+}
+
+func (r *recovery) recoverEra(ctx context.Context, draft string, era service.Era, with service.EngineSettings) (e recoveredEra, err error) {
+	c := r.engineConfig(draft, era, with)
+	if _, err := r.dir.fs.Stat(c.Dir); err != nil {
+		return e, err
+	}
+	e = recoveredEra{Era: era, engine: with.Engine}
+	e.RecoverReport, err = r.c.Engines[with.Engine].Recover(ctx, c, r.members())
+	return e, err
+}
+
+func (r *recovery) engineConfig(draft string, era service.Era, with service.EngineSettings) engine.Config {
+	g := &r.record.Group
+	return engine.Config{
+		Cluster: r.node.Cluster, Durability: with.Durability, Options: with.Options, CreatedLevel: cmp.Or(era.Level, g.Level),
+		Group: replica.EraIdentity(engine.GroupIdentity{ID: g.ID, Incarnation: g.Incarnation, Name: g.Name}, era.ID),
+		Self:  r.node.ID, FS: r.dir.fs, Dir: replica.EraDir(filepath.Join(draft, replicaDir), era.ID), Logger: r.c.Logger,
+		EntryBytesMax: g.Limits.WithDefaults().EntryBytesMax(),
+	}
+}
+
+func (r *recovery) members() []engine.Member {
+	members := make([]engine.Member, len(r.peers))
+	for i, id := range r.peers {
+		members[i] = engine.Member{ID: id, Suffrage: engine.Voter}
+	}
+	return members
+}
+
+// printEra reports what an engine contributes, in the group's positions.
+func (r *recovery) printEra(e *recoveredEra) {
+	last, snapshot, in := e.Base+e.Last, e.Snapshot, ""
+	if snapshot != 0 {
+		snapshot += e.Base
+	}
+	if r.record.Group.HasSwitched() {
+		in = fmt.Sprintf("in era %d (%s): ", e.Number, e.engine)
+	}
+	r.printf("holds      %sentries up to position %d of %s, newest snapshot at %d", in, last, r.c.TermText(e.engine, e.Term), snapshot)
+	if n := e.UnusableEntries; n > 0 {
+		r.printf("damage     the entry after position %d is damaged or missing; entries that this replica cannot contribute: %d", last, n)
+	}
+	if e.EndUnknown {
+		r.printf("damage     where the log ended is unknown: it may have been longer")
+	}
+	if n := e.DamagedSnapshots; n > 0 {
+		r.printf("damage     snapshots that cannot be read: %d", n)
+	}
+}
+
+// printEras explains the eras in a report, if the group has any but its first.
+func (r *recovery) printEras(held []recoveredEra, outcome string) {
+	if held[0].Number == 0 && outcome == "" {
+		return
+	}
+	r.printf("eras       each switch of engines begins a new era of the log; all peers must report the same one")
+	if outcome != "" {
+		r.printf("switch     %s", outcome)
+	}
+	if held[0].Number > 0 && held[0].Snapshot == 0 && len(r.peers) > 1 {
+		r.printf("no state   this replica has no snapshot in its era: the group starts only if another peer has one")
+	}
+}

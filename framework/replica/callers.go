@@ -1,0 +1,164 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// This file opens and ends sessions, and tells the machine of their ends.
+
+// The flags of a controlOpenSession.
+const (
+	openOrdered  = 1
+	openExtended = 2 // only from level.Callers on
+)
+
+// callerNameBytesMax keeps a controlOpenSession within service.ControlBytesMax.
+const callerNameBytesMax = 512
+
+// OpenSession registers a session. It may be repeated with the same id.
+func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service.SessionOptions) error {
+	switch {
+	case id == service.SessionID{}:
+		return engine.ErrInvalid.Because("a session needs an id of 128 random bits")
+	case o.Timeout != 0 && (o.Timeout < service.SessionTimeoutMin || o.Timeout > service.SessionTimeoutMax):
+		return engine.ErrInvalid.Because("a session's timeout must be between %s and %s, not %s", service.SessionTimeoutMin, service.SessionTimeoutMax, o.Timeout)
+	case len(o.Name) > callerNameBytesMax:
+		return engine.ErrInvalid.Because("a caller's name has up to %d bytes, not %d", callerNameBytesMax, len(o.Name))
+	case o.Timeout != 0 && !g.knowsCallers():
+		return needsCallers("a session with a timeout")
+	}
+	if err := g.checkRenumbered(); err != nil {
+		return err
+	}
+	// A new or quiet group follows the cluster's level late, and the session would have no owner and no number.
+	if g.a.level.Load() < level.Callers && g.knowsCallers() {
+		if raise := g.nextLevel(); raise != nil {
+			if _, err := g.control(ctx, raise); err != nil {
+				return err
+			}
+		}
+	}
+	body := append([]byte{byte(controlOpenSession)}, id[:]...)
+	if flags := boolByte(o.Ordered) * openOrdered; o.Timeout == 0 && o.Name == "" || !g.knowsCallers() {
+		body = appendOwner(append(body, flags), o.Owner)
+	} else {
+		body = binary.LittleEndian.AppendUint64(append(body, flags|openExtended), uint64(o.Owner))
+		body = appendBytes(binary.AppendUvarint(body, uint64(o.Timeout)), []byte(o.Name))
+	}
+	_, err := g.control(ctx, body)
+	return err
+}
+
+// CloseSession removes a session, whoever owns it.
+func (g *Group) CloseSession(ctx context.Context, id service.SessionID) error {
+	return g.CloseSessionAs(ctx, id, 0)
+}
+
+// CloseSessionAs removes a session, unless it belongs to another owner.
+func (g *Group) CloseSessionAs(ctx context.Context, id service.SessionID, owner service.Owner) error {
+	_, err := g.control(ctx, encodeClose(id, owner))
+	return err
+}
+
+func encodeClose(id service.SessionID, owner service.Owner) []byte {
+	return appendOwner(append([]byte{byte(controlCloseSession)}, id[:]...), owner)
+}
+
+func (g *Group) knowsCallers() bool { return g.allRead(level.Callers) }
+
+func needsCallers(what string) error {
+	return engine.ErrUnsupported.Because("%s needs feature level %d, which the cluster has not reached: see 'diarchy upgrade status'", what, level.Callers)
+}
+
+// sessionControl executes a control entry that names a session. Its results are those of executeControl.
+func (a *applier) sessionControl(kind control, d *decoder, at engine.Position) (refusal, err error) {
+	var id service.SessionID
+	copy(id[:], d.take(len(id)))
+	var flags byte
+	var call uint64
+	switch kind {
+	case controlOpenSession:
+		flags = d.byte()
+	case controlGiveUp:
+		call = d.uvarint()
+	}
+	o := service.SessionOptions{Ordered: flags&openOrdered != 0, Owner: a.controlOwner(d)}
+	if flags&openExtended != 0 && a.st.level >= level.Callers {
+		o.Timeout, o.Name = time.Duration(d.uvarint()), string(d.bytes())
+	}
+	if d.bad {
+		return nil, unknownEntry(at, errUnknownControl)
+	}
+	var ended *session
+	switch kind {
+	case controlOpenSession:
+		if ended, refusal = a.st.sessions.open(id, o); refusal == nil && o.Timeout != 0 && a.isNew(at) {
+			a.leases.add(a.st.sessions.byID[id])
+			a.due.wake()
+		}
+	case controlCloseSession:
+		ended, refusal = a.st.sessions.close(id, o.Owner)
+	default:
+		return a.giveUp(id, o.Owner, call, at)
+	}
+	if ended != nil {
+		err = a.endSession(ended, at)
+	}
+	return refusal, err
+}
+
+func (a *applier) giveUp(id service.SessionID, sender service.Owner, call uint64, at engine.Position) (refusal, err error) {
+	switch s := a.st.sessions.byID[id]; {
+	case s == nil || s.caller == 0:
+		return nil, nil
+	case !s.holding.allows(sender):
+		return errNotYours, nil
+	default:
+		// The machine hears first, so that it can still answer.
+		if err = a.tell(fsm.Notice{Kind: fsm.CallGivenUp, Caller: s.caller, Call: call}, at); err == nil && a.isNew(at) {
+			a.calls.giveUp(id, call, a.endNow(service.GivenUp))
+		}
+		return nil, err
+	}
+}
+
+// endSession is called for a session that has left the table.
+func (a *applier) endSession(s *session, at engine.Position) error {
+	if a.isNew(at) {
+		a.leases.remove(s.id)
+		a.calls.endSession(s.id, a.endNow(service.SessionEnded))
+	}
+	if s.caller == 0 {
+		return nil // the machine has never heard of it
+	}
+	return a.tell(fsm.Notice{Kind: fsm.CallerEnded, Caller: s.caller}, at)
+}
+
+// endAllSessions is called when the table has been emptied.
+func (a *applier) endAllSessions(at engine.Position) error {
+	if a.isNew(at) {
+		a.leases.replace(a.st.sessions)
+		a.calls.endAll(a.endNow(service.SessionEnded))
+	}
+	if a.st.level < level.Callers {
+		return nil
+	}
+	return a.tell(fsm.Notice{Kind: fsm.AllCallersEnded}, at)
+}
+
+// tell gives the machine a notice, in a tick. That tick has no number, so its time must be new:
+// only then can a machine put its effects in order with those of other ticks.
+func (a *applier) tell(n fsm.Notice, at engine.Position) error {
+	if !a.opened.Capabilities.Callers {
+		return nil
+	}
+	a.st.time++
+	return a.callTick(at, n)
+}

@@ -1,0 +1,180 @@
+package replica
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// A session with a timeout ends by an entry in the log, which the leader proposes. Keep-alives are not in
+// the log: they only move the session's deadline in the leader's memory. So each new leader starts all
+// timeouts anew, and a session can end late, but never early:
+//
+//   - The leader moves the deadline first, and then has a quorum confirm that it leads. So any later
+//     leader starts the timeout after the keep-alive was sent.
+//   - It confirms the keep-alive only when it has executed all that earlier leaders have committed, and
+//     has not proposed the end itself.
+
+// KeepAlive, called on the leader, starts a session's timeout anew (see service.Callers).
+func (g *Group) KeepAlive(ctx context.Context, id service.SessionID, owner service.Owner) error {
+	s := g.consensus.status()
+	if s.Role != engine.RoleLeader {
+		return NotLeader(s)
+	}
+	// If the session is unknown here, its timeout starts when this replica executes its opening.
+	g.a.leases.extend(uint64(s.Term), id, owner)
+	if err := g.awaitReadIndex(ctx); err != nil {
+		return err
+	}
+	if now := g.consensus.status(); now.Role != engine.RoleLeader || now.Term != s.Term {
+		return NotLeader(now)
+	}
+	return g.a.leases.confirm(id, owner)
+}
+
+var errNotAlive = &engine.Error{Code: engine.CodeSessionExpired,
+	Message: "the session has ended: it has timed out or was closed, or it was never opened with a timeout by this token or certificate; open a new one"}
+
+// expireSessions proposes the end of the sessions that have timed out. It returns how long it is until
+// the next may, and false if there is no session with a timeout.
+func (g *Group) expireSessions(ctx context.Context, term uint64) (next time.Duration, some bool) {
+	expired, next, some := g.a.leases.expire(term)
+	if len(expired) == 0 || g.canPropose(ctx) != nil {
+		return next, some
+	}
+	closes := make([]service.Command, len(expired))
+	for i, id := range expired {
+		closes[i].Data = encodeClose(id, 0)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
+	time.AfterFunc(patienceOfLeader, cancel)
+	g.submit(ctx, engine.KindControl, closes, map[int]error{}, func(int, service.Receipt, error) {})
+	return next, some
+}
+
+// leases has the deadlines of the sessions with a timeout. Every replica has all of them, but only a
+// leader's deadlines count. Like the replica's progress, it does not go back during a replay.
+type leases struct {
+	mu   sync.Mutex
+	term uint64 // in which the deadlines were set
+	byID map[service.SessionID]*lease
+	next time.Time // no deadline is earlier
+}
+
+type lease struct {
+	owner    service.Owner
+	timeout  time.Duration
+	deadline time.Time
+	ending   bool // its end was proposed in this term; the deadline is when to propose it again
+	// queuedUntil is how long a proposed end may still wait on this replica. If it leads again meanwhile,
+	// as after a switch of engines, that end can enter the log of the new term.
+	queuedUntil time.Time
+}
+
+const (
+	// expiriesGap is the least time between two searches for sessions that have timed out.
+	expiriesGap = 10 * time.Millisecond
+	// expiriesMax is how many are proposed at once, so that clients' commands still find room.
+	expiriesMax = 256
+	// queuedAtMost is longer than a proposal waits for its turn, or for a seal.
+	queuedAtMost = 5 * time.Second
+)
+
+func (ls *leases) add(s *session) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.byID[s.id] == nil {
+		ls.addLocked(s)
+	}
+}
+
+func (ls *leases) addLocked(s *session) {
+	if ls.byID == nil {
+		ls.byID = map[service.SessionID]*lease{}
+	}
+	l := &lease{owner: s.holding.owner, timeout: s.timeout, deadline: time.Now().Add(s.timeout)}
+	if ls.byID[s.id] = l; l.deadline.Before(ls.next) {
+		ls.next = l.deadline
+	}
+}
+
+func (ls *leases) remove(id service.SessionID) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	delete(ls.byID, id)
+}
+
+func (ls *leases) replace(t *sessionTable) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	clear(ls.byID)
+	for _, s := range t.byID {
+		if s.timeout != 0 {
+			ls.addLocked(s)
+		}
+	}
+}
+
+// enter starts all timeouts anew if the term is new. The caller holds mu.
+func (ls *leases) enter(term uint64, now time.Time) {
+	if term <= ls.term {
+		return
+	}
+	ls.term, ls.next = term, now
+	for _, l := range ls.byID {
+		l.deadline, l.ending = now.Add(l.timeout), false
+	}
+}
+
+func (ls *leases) extend(term uint64, id service.SessionID, sender service.Owner) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	now := time.Now()
+	ls.enter(term, now)
+	if l := ls.live(id, sender); l != nil {
+		l.deadline = now.Add(l.timeout)
+	}
+}
+
+// confirm returns the answer to a keep-alive.
+func (ls *leases) confirm(id service.SessionID, sender service.Owner) error {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	switch l := ls.live(id, sender); {
+	case l == nil:
+		return errNotAlive
+	case time.Now().Before(l.queuedUntil):
+		return engine.ErrBusy.Because("the session had timed out, and it is not yet known whether it ends; retry")
+	}
+	return nil
+}
+
+func (ls *leases) live(id service.SessionID, sender service.Owner) *lease {
+	if l := ls.byID[id]; l != nil && !l.ending && ownerAllows(l.owner, sender) {
+		return l
+	}
+	return nil
+}
+
+// expire returns the sessions whose end is to be proposed now. The other results are those of
+// Group.expireSessions.
+func (ls *leases) expire(term uint64) (expired []service.SessionID, next time.Duration, some bool) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	now := time.Now()
+	if ls.enter(term, now); !now.Before(ls.next) {
+		next = service.SessionTimeoutMax
+		for id, l := range ls.byID {
+			if !now.Before(l.deadline) && len(expired) < expiriesMax {
+				expired, l.deadline, l.ending = append(expired, id), now.Add(patienceOfLeader), true
+				l.queuedUntil = now.Add(queuedAtMost)
+			}
+			next = min(next, l.deadline.Sub(now))
+		}
+		ls.next = now.Add(max(next, expiriesGap))
+	}
+	return expired, ls.next.Sub(now), len(ls.byID) > 0
+}

@@ -1,0 +1,119 @@
+package replica
+
+import (
+	"fmt"
+	"sort"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// This file passes on what a machine says besides its answers: events go to the ring (events.go), and
+// calls and their answers to the table of calls (calls.go).
+
+// reviewResults handles those of the batch's first n results that were not delivered.
+func (a *applier) reviewResults(n int) {
+	b := &a.batch
+	for i := b.doneResults; i < n; i++ {
+		e, r := &b.entries[i], &b.results[i]
+		if r.Err == fsm.Later {
+			a.beginCall(i)
+		}
+		if r.Err != fsm.Later || a.st.level < level.Callers { // a call's text must pass whatever the limit is
+			a.limitResult(r)
+		}
+		if len(r.Out) > 0 {
+			a.passOn(r.Out, service.EventPosition{Number: e.Index}, e.Time)
+		}
+	}
+}
+
+// beginCall registers the batch's i-th command as a call, or replaces its result by an error.
+func (a *applier) beginCall(i int) {
+	b := &a.batch
+	switch r := &b.results[i]; {
+	case a.st.level < level.Callers: // replicas of earlier releases leave the result as it is
+	case !a.opened.Capabilities.Callers:
+		r.Err = "the machine wants to answer later, but its Open does not return Capabilities.Callers"
+	case b.entries[i].Caller.ID == 0:
+		r.Err = "the machine has executed the command and wants to answer later, which needs a session"
+	default:
+		// A replay does not repeat the ends of calls, so it must not bring back one that the table has dropped.
+		if _, published, _, _ := a.progress.get(); b.entries[i].Index > published {
+			own := sort.Search(len(b.steps), func(k int) bool { return b.steps[k].result > i }) - 1
+			a.calls.begin(b.entries[i].Index, b.steps[own].session)
+		}
+		r.Value = nil
+	}
+}
+
+// passOn handles the outputs of the command or tick at a position.
+func (a *applier) passOn(out []fsm.Output, at service.EventPosition, groupTime int64) {
+	at.History = a.history
+	for i := range out {
+		o := limitOutput(out[i], a.limits.ResultBytes)
+		if at.Count++; a.st.level >= level.Callers {
+			a.st.digests.addOutput(at, &o)
+		}
+		switch can := &a.opened.Capabilities; {
+		case o.Call != 0 && can.Callers:
+			a.calls.answer(o.Call, callEnd{how: service.Answered, after: at.Number, time: groupTime, value: o.Data, err: o.Err})
+		case o.Call != 0:
+			a.lacks("Callers", "answers a call")
+		case can.Events:
+			a.events.add(at, groupTime, &o)
+			a.st.newestEvent = at
+		default:
+			a.lacks("Events", "emits an event")
+		}
+	}
+}
+
+// limitOutput replaces data that is too long by an error, the same on every replica.
+func limitOutput(o fsm.Output, resultBytes int) fsm.Output {
+	if o.Topic = o.Topic[:min(len(o.Topic), fsm.TopicBytesMax)]; o.Call == 0 {
+		o.Err = ""
+	}
+	if len(o.Data)+len(o.Err) > resultBytes {
+		o.Data, o.Err = nil, fmt.Sprintf("the machine's answer is over the group's limit of %d bytes (limits.result_bytes), and is lost", resultBytes)
+	}
+	return o
+}
+
+// lacks logs, once for each machine, that it does something without the capability.
+func (a *applier) lacks(capability, does string) {
+	if !a.toldOf[capability] {
+		a.toldOf[capability] = true
+		a.log.Error("the machine " + does + ", which has no effect: its Open must return Capabilities." + capability)
+	}
+}
+
+// missOutputs is called for entries up to a position that a durable machine executed before its latest
+// start. Unless this replica saw their results then, it cannot know which calls they have answered.
+func (a *applier) missOutputs(to engine.Position) {
+	can := &a.opened.Capabilities
+	if can.Events || can.Callers {
+		a.st.digests.Blind = true
+	}
+	if can.Events {
+		a.st.newestEvent = service.EventPosition{History: a.history, Number: a.st.number, Tick: to, Count: service.AllOutputs}
+	}
+	if a.isNew(to) {
+		a.skipEvents()
+		a.calls.endAll(a.endNow(service.Unknown))
+	}
+}
+
+// isNew reports whether this replica comes to a position for the first time since it was opened.
+func (a *applier) isNew(at engine.Position) bool { return at > a.progress.position() }
+
+func (a *applier) skipEvents() {
+	a.st.newestEvent.History = a.history
+	a.events.skipTo(a.st.newestEvent)
+}
+
+func (a *applier) endNow(how service.CallEnding) callEnd {
+	return callEnd{how: how, after: a.st.number, time: a.st.time}
+}

@@ -1,0 +1,122 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// A follower serves a linearizable read by asking the leader for a position, and waiting until its own
+// machine has applied that. This takes one round trip, and a forwarded read takes two. It is only a short
+// cut: whatever goes wrong, the read is left to the leader.
+const (
+	// oneQuestionVoters is the largest group in which the leader and one more voter overlap with every
+	// majority. In a larger one the leader must ask others, so forwarding is as quick.
+	oneQuestionVoters = 4
+	// A follower waits for its machine as long as its question took, because forwarding would cost about
+	// that much more. But it waits at least applyWaitMin, which a busy machine needs now and then.
+	applyWaitMin = 10 * time.Millisecond
+	// followerRest is how long a follower that was too slow leaves all reads to the leader.
+	followerRest = time.Second
+)
+
+// followerReads decides whether a follower tries to serve linearizable reads.
+type followerReads struct {
+	pays atomic.Bool          // the engine can do it, and oneQuestionIsEnough
+	rest atomic.Pointer[rest] // nil unless the follower was too slow
+}
+
+// rest lasts until a time, and until the machine has applied the position that a read has waited for in vain.
+type rest struct {
+	until  time.Time
+	missed engine.Position
+}
+
+// oneQuestionIsEnough reports whether a replica is a follower that can confirm its leader with no other's help.
+func oneQuestionIsEnough(s *engine.Status, self engine.NodeID) bool {
+	m, member := s.Membership.Find(self)
+	return s.Role == engine.RoleFollower && s.Leader != "" && member && m.Suffrage == engine.Voter && s.Membership.Voters() <= oneQuestionVoters
+}
+
+// ReadsAsFollower reports whether QueryAsFollower is likely to be quicker than forwarding.
+func (g *Group) ReadsAsFollower() bool {
+	f := &g.following
+	if !f.pays.Load() || g.timeIsOld() { // only the leader can commit a newer time
+		return false
+	}
+	if r := f.rest.Load(); r != nil {
+		if time.Now().Before(r.until) || g.a.progress.position() < r.missed {
+			return false
+		}
+		f.rest.CompareAndSwap(r, nil)
+	}
+	return g.a.state.healthy(g.cfg.MachineStallAfter)
+}
+
+// QueryAsFollower is like QueryAsync, for linearizable reads on a follower. A read that this replica cannot
+// serve, or not within GroupConfig.MachineStallAfter, gets ErrNotLeader. The caller should forward it.
+func (g *Group) QueryAsFollower(ctx context.Context, reads []service.ReadQuery, done func(i int, a service.Answer, err error)) {
+	if len(reads) == 0 {
+		return
+	}
+	f := &followerBatch{caller: ctx, reply: done, asked: time.Now()}
+	f.open.Store(int64(len(reads)))
+	f.readBatch = readBatch{g: g, reads: reads, done: f.answer, mayBlock: true}
+	f.ctx, f.cancel = context.WithTimeout(ctx, g.cfg.MachineStallAfter)
+	if g.closing.Load() || !g.consensus.readsAtFollowers() {
+		f.fail(engine.ErrNotLeader)
+		return
+	}
+	g.consensus.readIndexAtFollower(f.ctx, func(at engine.Position, err error) { go f.serve(at, err) })
+}
+
+// followerBatch is the reads of one call of QueryAsFollower.
+type followerBatch struct {
+	readBatch // its context has the time limit
+	cancel    context.CancelFunc
+	caller    context.Context
+	reply     func(i int, a service.Answer, err error)
+	asked     time.Time
+	open      atomic.Int64 // reads without an answer
+}
+
+// serve asks the machine once it has applied the position that the leader has named.
+func (f *followerBatch) serve(at engine.Position, err error) {
+	g := f.g
+	if err == nil && g.a.progress.position() < at {
+		ctx, cancel := context.WithTimeout(f.ctx, max(time.Since(f.asked), applyWaitMin))
+		err = g.a.progress.waitAt(ctx, at) // a waiter ends the applier's gathering
+		cancel()
+		if err != nil && f.caller.Err() == nil {
+			g.following.rest.Store(&rest{time.Now().Add(followerRest), at})
+		}
+	}
+	f.askUnless(err)
+}
+
+// answer passes on an answer, or an error that the leader would give too. Other errors become ErrNotLeader.
+func (f *followerBatch) answer(i int, a service.Answer, err error) {
+	g := f.g
+	switch {
+	case err == nil, errors.Is(err, engine.ErrTooLarge), errors.Is(err, engine.ErrInvalid), errors.Is(err, engine.ErrUnsupported):
+		g.a.metrics.readsServed.Inc()
+	case f.caller.Err() != nil:
+		if _, ok := errors.AsType[*engine.Error](err); !ok {
+			err = engine.ErrDeadline.Because("this replica has not applied that far in time: %v", err)
+		}
+	default:
+		if f.ctx.Err() != nil {
+			g.following.rest.CompareAndSwap(nil, &rest{until: time.Now().Add(followerRest)})
+		}
+		g.a.metrics.readsPassedOn.Inc()
+		err = engine.ErrNotLeader.Because("this follower cannot serve the read: %v", err)
+	}
+	if f.open.Add(-1) == 0 {
+		f.cancel()
+	}
+	f.reply(i, a, err)
+}

@@ -1,0 +1,64 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+)
+
+func TestReplayBringsNoEndedCallBack(t *testing.T) {
+	talking(t, nil, func(t *testing.T, r *talkRig) {
+		r.session(1)
+		r.session(2)
+		old := r.say(1, "wait").Token.Number
+		r.must(r.g.CloseSession(t.Context(), service.SessionID{1}))
+		time.Sleep(endsKeptFor + time.Second)
+		r.say(0, "answer", r.say(2, "wait").Token.Number)
+		r.say(0, "die")
+		synctest.Wait()
+		if end := r.await(1, old); end.How != service.Unknown || len(r.g.a.calls.open) > 0 {
+			t.Errorf("%+v; open: %v", end, r.g.a.calls.open)
+		}
+	})
+}
+
+// touchy dies of the commands that have a caller, or of notices.
+type touchy struct {
+	*talker
+	ofCallers bool
+}
+
+func (m touchy) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	switch {
+	case len(b.Notices) > 0:
+		return fmt.Errorf("notice %v", b.Notices[0])
+	case m.ofCallers && len(b.Entries) > 0 && b.Entries[0].Caller.ID != 0:
+		return errors.New("caller " + b.Entries[0].Caller.Name)
+	}
+	return m.talker.Apply(ctx, b, results)
+}
+
+func TestTrialMachineGetsCallersAndNotices(t *testing.T) {
+	for want, at := range map[string]uint64{"caller ann": 1, "notice {1 1 0}": 2} {
+		talking(t, func(r *rig, m *talker) {
+			r.cfg.Machine = func(context.Context) (fsm.Machine, error) { return touchy{m, at == 1}, nil }
+			r.cfg.Machines = func(string) (fsm.Factory, error) { return r.cfg.Machine, nil }
+		}, func(t *testing.T, r *talkRig) {
+			id := service.SessionID{1}
+			r.must(r.g.OpenSession(t.Context(), id, service.SessionOptions{Name: "ann"}))
+			_, _ = r.g.Propose(t.Context(), service.Command{Data: []byte("who"), Session: service.Session{ID: id, Seq: 1}})
+			_ = r.g.CloseSession(t.Context(), id)
+			r.until("the machine is halted", func() bool { return r.g.a.state.phase() == Halted })
+			if _, err := r.g.TryMachine(t.Context(), "talker@2", at); err == nil || !strings.Contains(err.Error(), "as well: "+want) {
+				t.Errorf("%s: %v", want, err)
+			}
+		})
+	}
+}

@@ -1,0 +1,103 @@
+package fsmtest
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/crowd"
+)
+
+// checkOutputs lets a ledger read the results of commands, notices and ticks.
+func checkOutputs(r *rig) error {
+	s, err := r.start()
+	if err != nil {
+		return err
+	}
+	s.ledger = newLedger(s.opened.Capabilities)
+	if _, err := s.applyAll(r.split(r.load(), 1)); err != nil {
+		return err
+	}
+	if s.opened.Capabilities.Ticks {
+		if _, err := s.tick(s.time + 1000*second); err != nil {
+			return err
+		}
+	}
+	if has := s.opened.Capabilities; !has.Events && !has.Callers {
+		return notApplicable("the machine has no events and no callers")
+	}
+	return nil
+}
+
+// checkWaitingCalls takes snapshots just after commands have begun to wait. The other checks take theirs at
+// fixed places, where perhaps no call waits.
+func checkWaitingCalls(r *rig) error {
+	s, err := r.start()
+	if err != nil {
+		return err
+	}
+	if !s.opened.Capabilities.Callers {
+		return notApplicable("the machine has no callers")
+	}
+	if empty, err := s.snapshot(); err != nil || empty == nil {
+		return cmp.Or(err, errNoSnapshots)
+	}
+	const restoresMax = 6
+	entries := r.load()
+	stretch := max(len(entries)/restoresMax, usualBatch)
+	waited := false
+	for len(entries) > 0 {
+		answers, err := s.apply(entries[:1])
+		if err != nil {
+			return err
+		}
+		if entries = entries[1:]; answers[0].err != fsm.Later {
+			continue
+		}
+		call, n := s.index, min(stretch, len(entries))
+		if err := r.continueRestored(s, entries[:n]); err != nil {
+			return fmt.Errorf("restored from a snapshot that was taken when command %d began to wait: %w", call, err)
+		}
+		entries, waited = entries[n:], true
+	}
+	if !waited {
+		return notApplicable("none of the commands is answered later")
+	}
+	return nil
+}
+
+// continueRestored restores a new machine from s. Both then execute the entries, and must not differ.
+func (r *rig) continueRestored(s *subject, entries []fsm.Entry) error {
+	snapshot, err := s.snapshot()
+	if err != nil {
+		return err
+	}
+	restored, err := r.start()
+	if err != nil {
+		return err
+	}
+	if err := restored.restore(snapshot, s, s.index, s.time); err != nil {
+		return err
+	}
+	for _, b := range r.split(entries, usualBatch) {
+		if err := sameApply(b, s, restored); err != nil {
+			return err
+		}
+	}
+	if err := r.compareStates(s, restored); err != nil {
+		return err
+	}
+	return restored.close()
+}
+
+// callersWithoutNotices is for checks in which only commands may change the state. It gives the entries
+// the callers that s needs. From now on, all machines get their entries as they are.
+func (r *rig) callersWithoutNotices(s *subject, entries []fsm.Entry) {
+	for i := range entries {
+		entries[i].Caller = s.crowd.Caller(entries[i].Index)
+	}
+	r.noCrowd = true
+	for _, s := range r.subjects {
+		s.crowd = crowd.Crowd{}
+	}
+}

@@ -1,0 +1,56 @@
+package fsmtest
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/diarchy/diarchy/fsm"
+)
+
+// shown quotes bytes for an error text and shortens long ones.
+func shown(b []byte) string {
+	const most = 120
+	if len(b) > most {
+		return fmt.Sprintf("%#q… (%d bytes)", b[:most], len(b))
+	}
+	return fmt.Sprintf("%#q", b)
+}
+
+func shownCommand(e fsm.Entry) string {
+	if e.Caller.ID != 0 {
+		return fmt.Sprintf("command %d, %s, of caller %d", e.Index, shown(e.Data), e.Caller.ID)
+	}
+	return fmt.Sprintf("command %d, %s", e.Index, shown(e.Data))
+}
+
+func shownTick(notices []fsm.Notice) string {
+	if len(notices) == 0 {
+		return "a tick"
+	}
+	var all []string
+	for _, n := range notices {
+		switch n.Kind {
+		case fsm.CallerEnded:
+			all = append(all, fmt.Sprintf("caller %d has ended", n.Caller))
+		case fsm.CallGivenUp:
+			all = append(all, fmt.Sprintf("caller %d has given up call %d", n.Caller, n.Call))
+		case fsm.AllCallersEnded:
+			all = append(all, "all callers have ended")
+		default:
+			all = append(all, fmt.Sprintf("something of the unknown kind %d has happened", n.Kind))
+		}
+	}
+	return "the notice that " + strings.Join(all, " and that ")
+}
+
+func shownOutput(out []fsm.Output, i int) string {
+	switch {
+	case i >= len(out):
+		return "nothing"
+	case out[i].Call == 0:
+		return fmt.Sprintf("the event %s of topic %s", shown(out[i].Data), shown([]byte(out[i].Topic)))
+	case out[i].Err != "":
+		return fmt.Sprintf("the answer %s with error %q to command %d", shown(out[i].Data), out[i].Err, out[i].Call)
+	}
+	return fmt.Sprintf("the answer %s to command %d", shown(out[i].Data), out[i].Call)
+}

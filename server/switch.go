@@ -1,0 +1,105 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/specpb"
+)
+
+// switchEngine serves gRPC and the routes. A server that stops does not wait for the switch.
+func (s *Server) switchEngine(ctx context.Context, m *pb.SwitchEngineRequest, limit time.Duration) (service.SwitchReport, error) {
+	switcher, ok := s.svc.(service.Switcher)
+	if !ok {
+		return service.SwitchReport{}, engine.ErrUnsupported.Because("this node cannot switch engines")
+	}
+	ctx, cancel := s.waitContext(ctx, limit)
+	defer cancel()
+	return switcher.SwitchEngine(ctx, m.Group, service.SwitchRequest{
+		Engine: m.To.GetEngine(), Durability: m.To.GetDurability(), Options: m.To.GetOptions(), Wait: m.Wait, DryRun: m.DryRun, Cancel: m.Cancel,
+	})
+}
+
+func (p *rpc) SwitchEngine(ctx context.Context, m *pb.SwitchEngineRequest) (*pb.SwitchEngineResponse, error) {
+	ctx, cancel := p.longContext(ctx)
+	defer cancel()
+	rep, err := p.s.switchEngine(ctx, m, waitMax)
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	return &pb.SwitchEngineResponse{
+		From: specpb.SettingsMessage(rep.From), To: specpb.SettingsMessage(rep.To), Finished: rep.Finished, Obstacles: each(rep.Obstacles, service.ValidText),
+	}, nil
+}
+
+func (s *Server) putSwitch(w http.ResponseWriter, r *request) error {
+	dryRun, err := r.flag("dry_run")
+	if err != nil {
+		return err
+	}
+	body, err := s.readBody(w, r)
+	if err != nil {
+		return err
+	}
+	var to service.EngineSettings
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	if err = d.Decode(&to); err == nil && !errors.Is(d.Decode(new(any)), io.EOF) {
+		err = errors.New("something follows the object")
+	}
+	if err != nil {
+		return engine.ErrInvalid.Because(`the body: %.200s; expected JSON such as {"engine": "vsr", "durability": "disk", "options": {"pipeline": "4"}}`, err)
+	}
+	return s.serveSwitch(w, r, &pb.SwitchEngineRequest{Group: r.group, To: specpb.SettingsMessage(to), Wait: r.query.Has("wait"), DryRun: dryRun})
+}
+
+func (s *Server) deleteSwitch(w http.ResponseWriter, r *request) error {
+	return s.serveSwitch(w, r, &pb.SwitchEngineRequest{Group: r.group, Cancel: true})
+}
+
+func (s *Server) serveSwitch(w http.ResponseWriter, r *request, m *pb.SwitchEngineRequest) error {
+	r.audited = m
+	timeout, err := r.duration("timeout")
+	if err != nil {
+		return err
+	}
+	wait, err := r.duration("wait")
+	if err != nil {
+		return err
+	}
+	if wait > 0 {
+		timeout = wait
+	}
+	rep, err := s.switchEngine(r.Context(), m, s.timeoutFor(timeout))
+	if err != nil {
+		return err
+	}
+	status := http.StatusAccepted
+	if rep.Finished || m.DryRun {
+		status = http.StatusOK
+	}
+	writeJSON(w, status, rep)
+	return nil
+}
+
+func switchPB(w *service.Switch) *pb.EngineSwitch {
+	if w == nil {
+		return nil
+	}
+	return &pb.EngineSwitch{Era: uint32(w.To.Number), Id: w.To.ID, To: specpb.SettingsMessage(w.Settings), Decided: w.Decided, TermBase: uint64(w.To.TermBase())}
+}
+
+func eraPB(e service.EraStatus) *pb.ReplicaEra {
+	if e == (service.EraStatus{}) {
+		return nil
+	}
+	return &pb.ReplicaEra{Number: uint32(e.Number), Anchored: e.Anchored, Next: e.Next, NextError: service.ValidText(e.NextErr)}
+}
