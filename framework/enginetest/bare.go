@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/testkit/testnet"
 )
 
@@ -128,7 +129,7 @@ func watchEngine(t *testing.T, id engine.NodeID, e engine.Engine) (end func()) {
 			changed := e.Changed()
 			s := e.Status()
 			if s.Term < was.Term || s.Commit < was.Commit || s.First < was.First || s.Snapshot < was.Snapshot {
-				t.Errorf("%s: its status went from %+v to %+v", id, was, s)
+				t.Errorf(mark.Unsafe+"%s: its status went from %+v to %+v", id, was, s)
 				return
 			}
 			was = s

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // record holds everything that the hosts of a group received, also from engines that have
@@ -87,12 +88,12 @@ func (r *record) resolve(id engine.NodeID, o engine.Outcome) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if o.Ref == 0 || o.Ref > uint64(len(r.sent)) {
-		r.t.Errorf("%s: an outcome for the unknown proposal %d", id, o.Ref)
+		r.t.Errorf(mark.Unsafe+"%s: an outcome for the unknown proposal %d", id, o.Ref)
 		return
 	}
 	p := r.sent[o.Ref-1]
 	if p.told {
-		r.t.Errorf("%s: proposal %d has a second outcome: %v, then %v", id, o.Ref, p.outcome, o)
+		r.t.Errorf(mark.Unsafe+"%s: proposal %d has a second outcome: %v, then %v", id, o.Ref, p.outcome, o)
 	}
 	p.told, p.outcome = true, o
 	if o.Err == nil {
@@ -101,9 +102,9 @@ func (r *record) resolve(id engine.NodeID, o engine.Outcome) {
 	var e *engine.Error
 	switch {
 	case o.Err == nil && o.Position == 0:
-		r.t.Errorf("%s: proposal %d is committed without a position", id, o.Ref)
+		r.t.Errorf(mark.Unsafe+"%s: proposal %d is committed without a position", id, o.Ref)
 	case o.Err != nil && (!errors.As(o.Err, &e) || e.Happened == engine.Yes):
-		r.t.Errorf("%s: proposal %d: error %v must say either that it did not happen or that it may have", id, o.Ref, o.Err)
+		r.t.Errorf(mark.Unsafe+"%s: proposal %d: error %v must say either that it did not happen or that it may have", id, o.Ref, o.Err)
 	}
 }
 
@@ -115,7 +116,7 @@ func (r *record) entry(id engine.NodeID, e *engine.Entry) {
 	defer r.mu.Unlock()
 	was, known := r.log[e.Position]
 	if known && was != now {
-		r.t.Errorf("%s: position %d has %+v, but had %+v earlier or on another replica", id, e.Position, now, was)
+		r.t.Errorf(mark.Unsafe+"%s: position %d has %+v, but had %+v earlier or on another replica", id, e.Position, now, was)
 	}
 	if !known {
 		r.log[e.Position] = now
@@ -147,7 +148,7 @@ func (r *record) check() {
 			continue
 		}
 		if was := at[e.sum]; was != 0 {
-			r.t.Errorf("one proposal is at position %d and at %d", was, p)
+			r.t.Errorf(mark.Unsafe+"one proposal is at position %d and at %d", was, p)
 		}
 		at[e.sum] = p
 	}
@@ -161,17 +162,17 @@ func (r *record) check() {
 		case p.outcome.Err == nil:
 			committed++
 			if e := r.log[p.outcome.Position]; e.sum != p.sum || e.kind != p.kind {
-				r.t.Errorf("proposal %d is not at its reported position %d", i+1, p.outcome.Position)
+				r.t.Errorf(mark.Unsafe+"proposal %d is not at its reported position %d", i+1, p.outcome.Position)
 			}
 		case engine.HappenedOf(p.outcome.Err) == engine.No:
 			refused++
 			if p.size >= refBytes && where != 0 {
-				r.t.Errorf("proposal %d was refused (%v), but is at position %d", i+1, p.outcome.Err, where)
+				r.t.Errorf(mark.Unsafe+"proposal %d was refused (%v), but is at position %d", i+1, p.outcome.Err, where)
 			}
 		}
 	}
 	for _, p := range at {
-		r.t.Errorf("the entry at position %d was never proposed", p)
+		r.t.Errorf(mark.Unsafe+"the entry at position %d was never proposed", p)
 	}
 	if r.wantBoth && (committed == 0 || refused == 0) && !r.t.Failed() {
 		r.t.Errorf("%d committed, %d refused: the test needs both", committed, refused)
@@ -201,7 +202,7 @@ type keptEntry struct {
 
 func (h *host) checkOpen(what string) {
 	if !h.open {
-		h.t.Errorf("%s: %s after Close has returned", h.id, what)
+		h.t.Errorf(mark.Unsafe+"%s: %s after Close has returned", h.id, what)
 	}
 }
 
@@ -211,13 +212,13 @@ func (h *host) Announce(entries []engine.Entry, through engine.Position) {
 	defer h.mu.Unlock()
 	h.checkOpen("Announce")
 	if through <= h.through {
-		h.t.Errorf("%s: announced through %d after %d", h.id, through, h.through)
+		h.t.Errorf(mark.Unsafe+"%s: announced through %d after %d", h.id, through, h.through)
 	}
 	at := h.through
 	for i := range entries {
 		e := &entries[i]
 		if e.Position <= at || e.Position > through || e.Term < h.term {
-			h.t.Errorf("%s: announced position %d of term %d after %d of %d, through %d", h.id, e.Position, e.Term, at, h.term, through)
+			h.t.Errorf(mark.Unsafe+"%s: announced position %d of term %d after %d of %d, through %d", h.id, e.Position, e.Term, at, h.term, through)
 		}
 		at, h.term = e.Position, e.Term
 		h.kept = append(h.kept, keptEntry{*e, sha256.Sum256(e.Data)})
@@ -232,7 +233,7 @@ func (h *host) Install(at engine.Position) {
 	defer h.mu.Unlock()
 	h.checkOpen("Install")
 	if at <= h.through {
-		h.t.Errorf("%s: install at %d after %d", h.id, at, h.through)
+		h.t.Errorf(mark.Unsafe+"%s: install at %d after %d", h.id, at, h.through)
 	}
 	h.installs = append(h.installs, at)
 	h.through = at
@@ -285,7 +286,7 @@ func (h *host) close() {
 	h.open = false
 	for _, k := range h.kept {
 		if sha256.Sum256(k.entry.Data) != k.sum {
-			h.t.Errorf("%s: the data of position %d was modified after the host had received it", h.id, k.entry.Position)
+			h.t.Errorf(mark.Unsafe+"%s: the data of position %d was modified after the host had received it", h.id, k.entry.Position)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // send proposes commands of the given sizes, in one call.
@@ -164,7 +165,7 @@ func (n *member) checkEntries() {
 			got = got[:len(got)-1]
 		}
 		if !slices.Equal(got, want) {
-			n.b.t.Errorf("%s: in pieces of %d bytes the log has %d entries, but hosts received %d", n.id, maxBytes, len(got), len(want))
+			n.b.t.Errorf(mark.Unsafe+"%s: in pieces of %d bytes the log has %d entries, but hosts received %d", n.id, maxBytes, len(got), len(want))
 		}
 	}
 }
@@ -176,7 +177,7 @@ func (n *member) takeEntries(from, through engine.Position, entries []engine.Ent
 	for i := range entries {
 		e := &entries[i]
 		if e.Position <= at || e.Position > through {
-			n.b.t.Errorf("%s: entries from %d through %d: position %d after %d", n.id, from, through, e.Position, at)
+			n.b.t.Errorf(mark.Unsafe+"%s: entries from %d through %d: position %d after %d", n.id, from, through, e.Position, at)
 		}
 		at = e.Position
 		n.b.record.entry(n.id, e)

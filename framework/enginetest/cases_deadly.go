@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // caseDeadly: if a command crashes every machine, all machines halt just before that
@@ -40,7 +41,7 @@ func caseDeadly(c *cluster) {
 		n.start()
 	}
 	if again := c.awaitHalted(); again != number {
-		c.t.Errorf("halted at command %d, and after a restart at %d", number, again)
+		c.t.Errorf(mark.Unsafe+"halted at command %d, and after a restart at %d", number, again)
 	}
 	c.skipCommand(number)
 	c.mustRead("key1", "value1")
@@ -49,7 +50,7 @@ func caseDeadly(c *cluster) {
 	c.awaitCaughtUp()
 	for _, n := range c.nodes {
 		if s := n.g.Status(); !slices.Equal(s.Skipped, []uint64{number}) {
-			c.t.Errorf("%s: reports the skipped commands %v, expected only %d", n.id, s.Skipped, number)
+			c.t.Errorf(mark.Unsafe+"%s: reports the skipped commands %v, expected only %d", n.id, s.Skipped, number)
 		}
 	}
 }

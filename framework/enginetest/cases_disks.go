@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // needsDisks skips the case if disk faults cannot be injected.
@@ -37,7 +38,7 @@ func caseDiskHangs(c *cluster) {
 	}
 	cancel()
 	if _, err := c.query(old, "key1", service.ReadQuery{}); err == nil {
-		c.t.Error("a replica whose disk hangs answered a linearizable read")
+		c.t.Error(mark.Unsafe + "a replica whose disk hangs answered a linearizable read")
 	}
 	term := now.g.EngineStatus().Term
 	c.sleep(10 * time.Second)
@@ -117,7 +118,7 @@ func caseLateClock(c *cluster) {
 		c.t.Error("the replica does not warn about its clock")
 	}
 	if now := l.g.Status().Time; now.Before(before) {
-		c.t.Errorf("the group's time went from %v back to %v", before, now)
+		c.t.Errorf(mark.Unsafe+"the group's time went from %v back to %v", before, now)
 	}
 	old.skew.Store(0)
 	if s := old.g.Status(); s.Warning != "" {
@@ -152,8 +153,10 @@ func caseResultTooLarge(c *cluster) {
 		old := c.leader()
 		old.crash()
 		r, err := c.leader().g.Propose(ctx, command)
-		if err != nil || !r.Duplicate || r.Err != first.Err || r.Token != first.Token || !bytes.Equal(r.Value, first.Value) {
-			c.t.Errorf("retry on %s: %+v, %v; the first answer was %+v", c.leader().id, r, err, first)
+		if err != nil {
+			c.t.Errorf("retry on %s: %v", c.leader().id, err)
+		} else if !r.Duplicate || r.Err != first.Err || r.Token != first.Token || !bytes.Equal(r.Value, first.Value) {
+			c.t.Errorf(mark.Unsafe+"retry on %s: %+v; the first answer was %+v", c.leader().id, r, first)
 		}
 		old.start()
 		c.awaitCaughtUp()

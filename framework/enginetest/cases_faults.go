@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 func caseCutLeader(c *cluster) {
@@ -91,7 +92,7 @@ func caseMinority(c *cluster) {
 	}
 	c.proposeInVain(l, 5)
 	if _, err := c.query(l, "key1", service.ReadQuery{}); err == nil {
-		c.t.Error("a minority answered a linearizable read")
+		c.t.Error(mark.Unsafe + "a minority answered a linearizable read")
 	}
 	c.leader(l, f)
 	c.write(put(1))
@@ -179,7 +180,7 @@ func caseMachineHangs(c *cluster) {
 		c.t.Errorf("its machine is reported as %s", s.Machine.State)
 	}
 	if _, err := c.query(f, "key1", service.ReadQuery{Consistency: service.Stale, After: c.write(put(3)).Token}); err == nil {
-		c.t.Error("a replica answered a read before its machine had executed the command")
+		c.t.Error(mark.Unsafe + "a replica answered a read before its machine had executed the command")
 	}
 	f.ledger.release()
 	for _, n := range c.nodes {

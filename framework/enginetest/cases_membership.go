@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // change makes a membership change at the leader and retries until it is done.
@@ -132,7 +133,7 @@ func caseOneChange(c *cluster) {
 		c.t.Errorf("a change based on an old membership: %v", err)
 	}
 	if _, ok := c.leader().g.EngineStatus().Membership.Find(n.id); !ok {
-		c.t.Error("the refused change was made")
+		c.t.Error(mark.Unsafe + "the refused change was made")
 	}
 	err = c.leader().g.Change(ctx, engine.Change{Op: engine.AddLearner, Node: n.id}, 0, false)
 	if !errors.Is(err, engine.ErrConflict) {

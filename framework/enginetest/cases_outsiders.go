@@ -6,6 +6,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // caseRemovedRestarts: a replica that was removed and restarted must not disturb the
@@ -24,7 +25,7 @@ func caseRemovedRestarts(c *cluster) {
 		c.t.Errorf("a removed replica disturbed the group: %s is %s in term %d, and led in %d", l.id, s.Role, s.Term, term)
 	}
 	if f.g.EngineStatus().Role == engine.RoleLeader {
-		c.t.Error("a removed replica leads")
+		c.t.Error(mark.Unsafe + "a removed replica leads")
 	}
 	// With one of the two voters cut off, the removed replica must not vote in its place.
 	for _, n := range c.nodes {
@@ -87,7 +88,7 @@ func caseLearnersCount(c *cluster) {
 	c.proposeInVain(l, 5)
 	now := c.leader(l)
 	if contains(learners, now) {
-		c.t.Errorf("learner %s leads", now.id)
+		c.t.Errorf(mark.Unsafe+"learner %s leads", now.id)
 	}
 	c.write(put(2))
 	c.healAll()
@@ -115,7 +116,7 @@ func caseNoQuorumForLong(c *cluster) {
 			_, err := n.g.Propose(ctx, service.Command{Data: put(9)})
 			cancel()
 			if err == nil {
-				c.t.Errorf("%s acknowledged a write without a quorum", n.id)
+				c.t.Errorf(mark.Unsafe+"%s acknowledged a write without a quorum", n.id)
 			}
 		}
 	}
@@ -123,7 +124,7 @@ func caseNoQuorumForLong(c *cluster) {
 		c.t.Errorf("%s collected %d entries that cannot be committed", l.id, s.Last-s.Commit)
 	}
 	if n := stop(); n != 0 {
-		c.t.Errorf("%d operations were answered without a quorum", n)
+		c.t.Errorf(mark.Unsafe+"%d operations were answered without a quorum", n)
 	}
 	c.healAll()
 	c.mustRead("key1", "value1")
@@ -183,10 +184,10 @@ func (c *cluster) expectNoService(d time.Duration, sayWhy ...*node) {
 			_, err := n.g.Propose(ctx, service.Command{Data: put(1)})
 			cancel()
 			if engine.HappenedOf(err) == engine.Yes || err == nil {
-				c.t.Errorf("%s accepted a command: %v", n.id, err)
+				c.t.Errorf(mark.Unsafe+"%s accepted a command: %v", n.id, err)
 			}
 			if _, err := c.query(n, "fill1", service.ReadQuery{}); err == nil {
-				c.t.Errorf("%s answered a linearizable read", n.id)
+				c.t.Errorf(mark.Unsafe+"%s answered a linearizable read", n.id)
 			}
 		}
 	}

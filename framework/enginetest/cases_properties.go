@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // caseElectionSafety provokes competing elections by cutting different links each time.
@@ -53,7 +54,7 @@ func (c *cluster) proposeInVain(n *node, count int) {
 	n.g.ProposeAsync(ctx, cs, func(_ int, _ service.Receipt, err error) { done <- err })
 	for range count {
 		if err := <-done; err == nil {
-			c.t.Error("a command was acknowledged without a quorum")
+			c.t.Error(mark.Unsafe + "a command was acknowledged without a quorum")
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // caseSessions: every client's commands are executed once, even if leaders fail while
@@ -73,8 +74,10 @@ func caseReadLevels(c *cluster) {
 	for i := range 20 {
 		token := c.write(put(100 + i)).Token
 		a, err := c.query(f, "key1", service.ReadQuery{Consistency: service.Stale, After: token})
-		if err != nil || a.Token.Number < token.Number {
-			c.t.Fatalf("own write %d not read: %+v %v", token.Number, a, err)
+		if err != nil {
+			c.t.Fatalf("own write %d not read: %v", token.Number, err)
+		} else if a.Token.Number < token.Number {
+			c.t.Fatalf(mark.Unsafe+"own write %d not read: %+v", token.Number, a)
 		}
 	}
 	// A stale answer reports how old it may be.

@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 func put(i int) []byte { return kv.Put(fmt.Sprintf("key%d", i), fmt.Appendf(nil, "value%d", i), 0) }
@@ -26,7 +27,7 @@ func (c *cluster) mustRead(key, want string) {
 		c.t.Fatalf("read %s: %v", key, err)
 	}
 	if out, err := decodeRead(a.Value); err != nil || out.Value != want {
-		c.t.Fatalf("read %s: %q %v, want %q", key, out.Value, err, want)
+		c.t.Fatalf(mark.Unsafe+"read %s: %q %v, want %q", key, out.Value, err, want)
 	}
 }
 
@@ -57,7 +58,7 @@ func caseElect(c *cluster) {
 func caseReplicate(c *cluster) {
 	for i := range 100 {
 		if r := c.write(put(i)); r.Token.Number != uint64(i)+1 {
-			c.t.Fatalf("command %d was given number %d", i+1, r.Token.Number)
+			c.t.Fatalf(mark.Unsafe+"command %d was given number %d", i+1, r.Token.Number)
 		}
 	}
 	c.awaitCaughtUp()
@@ -67,7 +68,7 @@ func caseReplicate(c *cluster) {
 			c.t.Fatal(err)
 		}
 		if out, _ := decodeRead(a.Value); out.Value != "value99" || a.Token.Number != 100 {
-			c.t.Fatalf("%s: %+v %+v", n.id, a, out)
+			c.t.Fatalf(mark.Unsafe+"%s: %+v %+v", n.id, a, out)
 		}
 	}
 }
@@ -166,7 +167,7 @@ func caseShutdown(c *cluster) {
 		c.t.Errorf("term %d after %d", now, term)
 	}
 	if s := l.g.Status(); s.Number < r.Token.Number {
-		c.t.Errorf("the new leader has executed %d commands, but command %d was acknowledged", s.Number, r.Token.Number)
+		c.t.Errorf(mark.Unsafe+"the new leader has executed %d commands, but command %d was acknowledged", s.Number, r.Token.Number)
 	}
 	old.start()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // caseFiveTwoDown: two of five replicas, the leader and a follower, crash under load. The group
@@ -72,7 +73,7 @@ func caseCloseAndReopen(c *cluster) {
 	for _, n := range c.nodes {
 		n.start()
 		if s := n.g.EngineStatus(); s.Last < last {
-			c.t.Errorf("%s: reopened with the log up to %d, but closed at %d", n.id, s.Last, last)
+			c.t.Errorf(mark.Unsafe+"%s: reopened with the log up to %d, but closed at %d", n.id, s.Last, last)
 		}
 		n.isolate() // so that the next node cannot get entries from this node
 	}
@@ -81,7 +82,7 @@ func caseCloseAndReopen(c *cluster) {
 	c.awaitCaughtUp()
 	for _, n := range c.nodes {
 		if now := n.g.Status().Number; now < numbers[n] {
-			c.t.Errorf("%s: has executed %d commands, but %d before it was closed", n.id, now, numbers[n])
+			c.t.Errorf(mark.Unsafe+"%s: has executed %d commands, but %d before it was closed", n.id, now, numbers[n])
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // restoring is one round of caseRestoreInterrupted.
@@ -56,14 +57,14 @@ func caseRestoreInterrupted(c *cluster) {
 		for _, n := range c.nodes {
 			one, two, h := c.stale(n, "one"), c.stale(n, "two"), n.g.Status().History
 			if _, same := values[one]; !same || one != two || h != c.nodes[0].g.Status().History {
-				c.t.Errorf("%s: %s has %q and %q in history %s, but %s has %v", x.step, n.id, one, two, h, c.nodes[0].id, values)
+				c.t.Errorf(mark.Unsafe+"%s: %s has %q and %q in history %s, but %s has %v", x.step, n.id, one, two, h, c.nodes[0].id, values)
 			}
 			if want := map[bool]string{true: a, false: b}[isNew]; one != want {
-				c.t.Errorf("%s: %s has %q; its history says it should be %q", x.step, n.id, one, want)
+				c.t.Errorf(mark.Unsafe+"%s: %s has %q; its history says it should be %q", x.step, n.id, one, want)
 			}
 		}
 		if got := map[bool]string{true: fresh, false: old}[isNew]; x.want != either && got != x.want {
-			c.t.Errorf("%s: the %s state came back, want the %s", x.step, got, x.want)
+			c.t.Errorf(mark.Unsafe+"%s: the %s state came back, want the %s", x.step, got, x.want)
 		}
 	}
 }

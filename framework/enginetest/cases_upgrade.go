@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // version is used as GroupConfig.Machines. The node has every version of the machine,
@@ -126,7 +127,7 @@ func (c *cluster) sameVersions() {
 		n.ledger.mu.Lock()
 		for number, version := range n.ledger.versions {
 			if was, ok := by[number]; ok && was != version {
-				c.t.Errorf("command %d was executed by version %q and on %s by %q", number, was, n.id, version)
+				c.t.Errorf(mark.Unsafe+"command %d was executed by version %q and on %s by %q", number, was, n.id, version)
 			}
 			by[number] = version
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/lab/history"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 	"github.com/diarchy/diarchy/internal/testkit/testnet"
@@ -423,7 +424,7 @@ func (c *cluster) finish() {
 	c.watches.Wait()
 	c.checkHistory()
 	for _, f := range c.violations {
-		c.t.Error(f)
+		c.t.Error(mark.Unsafe + f)
 	}
 }
 

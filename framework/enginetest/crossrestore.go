@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // CrossRestore backs up a group of one engine and restores the backup into a group of
@@ -115,7 +116,7 @@ func (c *cluster) restoreSaved(x savedGroup, commands int) {
 			c.t.Fatalf("%s: %v", n.id, err)
 		}
 		if sum.SHA256 != x.sum.SHA256 || sum.Number < above || sum.History == before.History || sum.History == x.token.History {
-			c.t.Errorf("%s: %+v; the backup has %+v, and this group had %+v", n.id, sum, x.sum, before)
+			c.t.Errorf(mark.Unsafe+"%s: %+v; the backup has %+v, and this group had %+v", n.id, sum, x.sum, before)
 		}
 	}
 	for _, id := range []service.SessionID{x.session, own} {
@@ -131,7 +132,7 @@ func (c *cluster) restoreSaved(x savedGroup, commands int) {
 	}
 	c.mustRead("counter", "1") // nothing was executed twice
 	if r := c.write(put(1)); r.Token.Number != above+1 || r.Token.History == before.History {
-		c.t.Errorf("the first command after the restore: %+v, want number %d", r.Token, above+1)
+		c.t.Errorf(mark.Unsafe+"the first command after the restore: %+v, want number %d", r.Token, above+1)
 	}
 	// The restored state must survive a restart.
 	late.crash()

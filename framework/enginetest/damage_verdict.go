@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // damageRun is a group with damaged replicas.
@@ -208,7 +209,7 @@ func (d *damageRun) awaitService(x expected) (engine.Position, bool) {
 				continue
 			}
 			if at < acked {
-				d.t.Fatalf("%s leads and reads at position %d, so commands acknowledged up to %d are lost\n%s", n.id, at, acked, d.describeAll())
+				d.t.Fatalf(mark.Unsafe+"%s leads and reads at position %d, so commands acknowledged up to %d are lost\n%s", n.id, at, acked, d.describeAll())
 			}
 			if o := d.outcome(n.send(100)[0]); o.Err == nil {
 				return o.Position, true
@@ -302,7 +303,7 @@ func (d *damageRun) auditHost(n *member) {
 			next = told[i]
 		}
 		if !slices.ContainsFunc(n.host.installs, func(at engine.Position) bool { return p <= at && at < next }) {
-			d.t.Errorf("the host of %s received entries up to %d, but not the one at %d", n.id, n.host.through, p)
+			d.t.Errorf(mark.Unsafe+"the host of %s received entries up to %d, but not the one at %d", n.id, n.host.through, p)
 		}
 	}
 }
@@ -329,7 +330,7 @@ func (d *damageRun) readLog(n *member) error {
 	}
 	got = slices.DeleteFunc(got, func(p engine.Position) bool { return p > end })
 	if want := d.record.between(first, end); !slices.Equal(got, want) {
-		d.t.Errorf("%s: its log has %d, expected %d", n.id, got, want)
+		d.t.Errorf(mark.Unsafe+"%s: its log has %d, expected %d", n.id, got, want)
 	}
 	return nil
 }
@@ -357,7 +358,7 @@ func (d *damageRun) readSnapshot(n *member) error {
 		return err
 	}
 	if err := sameState(at, bytes.NewReader(all)); err != nil {
-		d.t.Errorf("%s: it returned a wrong snapshot at %d: %v", n.id, at, err)
+		d.t.Errorf(mark.Unsafe+"%s: it returned a wrong snapshot at %d: %v", n.id, at, err)
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // Differential runs the same random script on two engines and compares everything that a
@@ -34,7 +35,7 @@ func Differential(t *testing.T, seed uint64, a, b Start) {
 	}
 	for i := range max(len(first), len(second)) {
 		if i >= len(first) || i >= len(second) || first[i] != second[i] {
-			t.Fatalf("seed %d: the engines differ at step %d of %d and %d:\n%s\n%s\nbefore it:\n%s", seed, i,
+			t.Fatalf(mark.Unsafe+"seed %d: the engines differ at step %d of %d and %d:\n%s\n%s\nbefore it:\n%s", seed, i,
 				len(first), len(second), lines(first, i, i+1), lines(second, i, i+1), lines(first, i-10, i))
 		}
 	}
@@ -245,7 +246,7 @@ func (x *script) batch() {
 				continue
 			}
 			if len(again) > 0 {
-				x.c.t.Error("a batch was executed out of order")
+				x.c.t.Error(mark.Unsafe + "a batch was executed out of order")
 			}
 			x.result(cs[i], rs[i], errs[i])
 		}

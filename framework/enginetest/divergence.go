@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 )
 
@@ -37,7 +38,7 @@ func caseDivergence(c *cluster) {
 	})
 	c.write(put(1))
 	if _, err := bad.g.Query(context.Background(), service.ReadQuery{Data: getQuery("x"), Consistency: service.Stale}); !errors.Is(err, engine.ErrMachineDown) {
-		c.t.Errorf("a quarantined replica answers a read: %v", err)
+		c.t.Errorf(mark.Unsafe+"a quarantined replica answers a read: %v", err)
 	}
 	bad.ledger.setSecondMachine(planted.Sound)
 	c.until("the faulty replica is rebuilt", func() bool { return c.rebuild(c.leader(bad), bad) == nil })

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // smallQueue configures the engines of engineRefusals.
@@ -112,7 +113,7 @@ func engineReadIndex(b *engineGroup) {
 	for range 3000 {
 		wg.Go(func() {
 			if at, err := readIndex(ctx, l.e); err != nil || at < p {
-				b.t.Errorf("read index %d, %v; %d was acknowledged before", at, err, p)
+				b.t.Errorf(mark.Unsafe+"read index %d, %v; %d was acknowledged before", at, err, p)
 			}
 		})
 	}
@@ -136,14 +137,14 @@ func engineReadIndexRefused(b *engineGroup) {
 	_, err := readIndex(short, l.e)
 	early := short.Err() == nil
 	if !errors.Is(err, engine.ErrNoQuorum) && !errors.Is(err, engine.ErrNotLeader) {
-		b.t.Errorf("a read index without a quorum: %v", err)
+		b.t.Errorf(mark.Unsafe+"a read index without a quorum: %v", err)
 	}
 	if early && errors.Is(err, engine.ErrNoQuorum) {
 		b.t.Error("it failed with ErrNoQuorum before its context had ended")
 	}
 	// Even a read with a long timeout gets an error in the end.
 	if _, err := readIndex(ctx, l.e); engine.HappenedOf(err) != engine.No {
-		b.t.Errorf("a read index of a leader that is cut off: %v", err)
+		b.t.Errorf(mark.Unsafe+"a read index of a leader that is cut off: %v", err)
 	}
 }
 
@@ -166,7 +167,7 @@ func engineReadsSeeWrites(b *engineGroup) {
 			continue // leadership has moved again
 		}
 		if err != nil || at < p {
-			b.t.Errorf("read index %d, %v; %d was acknowledged before", at, err, p)
+			b.t.Errorf(mark.Unsafe+"read index %d, %v; %d was acknowledged before", at, err, p)
 		}
 		b.until("the host has received everything up to the read index", func() bool { return l.host.at() >= at })
 	}

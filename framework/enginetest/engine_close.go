@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // engineCloseInFlight closes engines while all kinds of calls are in progress. Each call
@@ -141,10 +142,10 @@ func engineReopens(b *engineGroup) {
 		n.start()
 		s := n.e.Status()
 		if s.Last < p {
-			b.t.Errorf("%s: reopened with the log up to %d, but closed at %d", n.id, s.Last, p)
+			b.t.Errorf(mark.Unsafe+"%s: reopened with the log up to %d, but closed at %d", n.id, s.Last, p)
 		}
 		if at := n.checkSnapshot(); at == 0 || at != s.Snapshot {
-			b.t.Errorf("%s: reopened with a snapshot at %d, but its status says %d", n.id, at, s.Snapshot)
+			b.t.Errorf(mark.Unsafe+"%s: reopened with a snapshot at %d, but its status says %d", n.id, at, s.Snapshot)
 		}
 		b.until("the host has been told of the snapshot", func() bool { return n.host.at() >= s.Snapshot })
 		n.isolate() // so that the next replica cannot get entries from this one

@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // The cases for engines that implement engine.FollowerReader.
@@ -36,7 +37,7 @@ func (n *member) askLocally(acked engine.Position) (await func() bool) {
 		}
 		switch {
 		case a.err == nil && a.at < acked:
-			t.Errorf("%s: a stale read: its position is %d, and %d was acknowledged before", n.id, a.at, acked)
+			t.Errorf(mark.Unsafe+"%s: a stale read: its position is %d, and %d was acknowledged before", n.id, a.at, acked)
 		case a.err == nil && n.e != nil:
 			n.b.until("the host has received everything up to the read's position", func() bool { return n.host.at() >= a.at })
 		case a.err != nil && !errors.Is(a.err, engine.ErrNotLeader) && (n.e != nil || !errors.Is(a.err, engine.ErrStopped)):
@@ -103,7 +104,7 @@ func engineFollowerReadsDeposed(b *engineGroup) {
 	}
 	// The two cannot know whether the others have a new leader already, so any position may be stale.
 	if f.askLocally(0)() {
-		b.t.Errorf("%s serves a read without a quorum", f.id)
+		b.t.Errorf(mark.Unsafe+"%s serves a read without a quorum", f.id)
 	}
 	b.leader(old, f)
 	p := b.write(10)

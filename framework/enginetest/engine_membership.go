@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // engineTransferRefused: a transfer to a node that cannot lead is refused. The leader must
@@ -141,11 +142,11 @@ func engineChangeRefused(b *engineGroup) {
 			b.t.Errorf("one of many at once: %v", err)
 		}
 		if in != (err == nil) {
-			b.t.Errorf("member %s: %v, and the answer was %v", id, in, err)
+			b.t.Errorf(mark.Unsafe+"member %s: %v, and the answer was %v", id, in, err)
 		}
 	}
 	if made != 1 {
-		b.t.Errorf("of eight changes based on the same membership, %d were made", made)
+		b.t.Errorf(mark.Unsafe+"of eight changes based on the same membership, %d were made", made)
 	}
 }
 
@@ -176,11 +177,11 @@ func engineLearnerStays(b *engineGroup) {
 	refs := l.send(times(5, 20)...)
 	now := b.leader(l)
 	if now == n {
-		b.t.Error("a learner leads")
+		b.t.Error(mark.Unsafe + "a learner leads")
 	}
 	for _, ref := range refs {
 		if o := b.outcome(ref); o.Err == nil {
-			b.t.Error("a leader and a learner made a majority of three voters")
+			b.t.Error(mark.Unsafe + "a leader and a learner made a majority of three voters")
 		}
 	}
 }

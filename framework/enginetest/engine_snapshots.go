@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // engineSnapshots checks which snapshots are stored, ignored or refused.
@@ -105,7 +106,7 @@ func engineSnapshotWhileRead(b *engineGroup) {
 	rest, err := io.ReadAll(r)
 	whole, _ := io.ReadAll(state{at, 4 << 20}.reader())
 	if err == nil && !slices.Equal(append(head, rest...), whole) {
-		b.t.Error("a reader got the bytes of another snapshot")
+		b.t.Error(mark.Unsafe + "a reader got the bytes of another snapshot")
 	}
 	n.checkSnapshot()
 }

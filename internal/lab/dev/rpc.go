@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // RPC returns a client that sends all requests to this node, and never to another node.
@@ -163,7 +164,7 @@ func (cl *Cluster) Compare(ctx context.Context, group string) (number uint64, su
 			case s.GetNumber() != first.GetNumber():
 				same = false
 			case s.GetSha256() != first.GetSha256():
-				return 0, "", fmt.Errorf("the replicas differ at command %d: %s has %.16s…, %s has %.16s…", s.GetNumber(),
+				return 0, "", fmt.Errorf(mark.Unsafe+"the replicas differ at command %d: %s has %.16s…, %s has %.16s…", s.GetNumber(),
 					cl.Nodes[0].Name, first.GetSha256(), cl.Nodes[i].Name, s.GetSha256())
 			}
 		}

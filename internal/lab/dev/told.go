@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // This file checks what a group tells its clients later: it must survive the death of the leader.
@@ -22,7 +23,7 @@ const (
 type pending struct {
 	holder *client.Lock
 	waiter chan grant
-	events chan []string // the topics, up to the key's expiry or an error
+	events chan followed // the topics, up to the key's expiry or an error
 }
 
 type grant struct {
@@ -41,7 +42,7 @@ func (s *subject) beginWaiting(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p := pending{holder, make(chan grant, 1), make(chan []string, 1)}
+	p := pending{holder, make(chan grant, 1), make(chan followed, 1)}
 	s.pending = p
 	later := context.WithoutCancel(ctx) // closing the client ends both goroutines
 	go func() {
@@ -59,12 +60,18 @@ func (s *subject) beginWaiting(ctx context.Context) error {
 // wantedTopics are those of the grant, the put and the expiry.
 var wantedTopics = []string{lockKey, timerKey, timerKey}
 
-func topics(ctx context.Context, g *client.Group, after client.Token) (seen []string) {
+// followed has the topics that a client has seen, and why it saw no more.
+type followed struct {
+	topics []string
+	err    error
+}
+
+func topics(ctx context.Context, g *client.Group, after client.Token) (seen followed) {
 	for e, err := range g.Events(ctx, toldPrefix, client.EventOptions{Prefix: true, AfterCommand: after}) {
 		if err != nil {
-			return append(seen, err.Error())
+			return followed{seen.topics, err}
 		}
-		if seen = append(seen, e.Topic); len(seen) == len(wantedTopics) {
+		if seen.topics = append(seen.topics, e.Topic); len(seen.topics) == len(wantedTopics) {
 			break
 		}
 	}
@@ -74,8 +81,10 @@ func topics(ctx context.Context, g *client.Group, after client.Token) (seen []st
 func (s *subject) awaitExpiry(ctx context.Context) error {
 	select {
 	case seen := <-s.pending.events:
-		if !slices.Equal(seen, wantedTopics) {
-			return fmt.Errorf("the events are %q, not %q", seen, wantedTopics)
+		if seen.err != nil {
+			return fmt.Errorf("after the events %q: %w", seen.topics, seen.err)
+		} else if !slices.Equal(seen.topics, wantedTopics) {
+			return fmt.Errorf(mark.Unsafe+"the events are %q, not %q", seen.topics, wantedTopics)
 		}
 	case <-ctx.Done():
 		return fmt.Errorf("no event has told of the expiry of key %s, whose ttl is %s", timerKey, timerTTL)
@@ -83,7 +92,7 @@ func (s *subject) awaitExpiry(ctx context.Context) error {
 	if _, found, err := s.store.get(ctx, timerKey); err != nil {
 		return err
 	} else if found {
-		return fmt.Errorf("key %s exists after the event of its expiry", timerKey)
+		return fmt.Errorf(mark.Unsafe+"key %s exists after the event of its expiry", timerKey)
 	}
 	s.say("a timer set under the dead leader has fired: its key expired")
 	s.say("a client has followed the events across the failure: %d, in order, the expiry last", len(wantedTopics))
@@ -104,7 +113,7 @@ func (s *subject) passLock(ctx context.Context) error {
 			return next.err
 		}
 		if next.lock.Token() <= p.holder.Token() {
-			return fmt.Errorf("token %d follows token %d", next.lock.Token(), p.holder.Token())
+			return fmt.Errorf(mark.Unsafe+"token %d follows token %d", next.lock.Token(), p.holder.Token())
 		}
 		s.say("a lock has kept its holder and its waiter, and passed on: token %d, then %d", p.holder.Token(), next.lock.Token())
 		return next.lock.Unlock(ctx)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // History has the operations of any number of concurrent clients. Its zero value is empty.
@@ -109,6 +111,9 @@ func (h *History) Verify(t T, what string, within time.Duration) {
 	verdict := h.Check(within)
 	if verdict == Linearizable {
 		return
+	}
+	if verdict == NotLinearizable {
+		what = mark.Unsafe + what
 	}
 	ops := h.operations()
 	_, info := porcupine.CheckOperationsVerbose(model, ops, within) // only this slower check returns the data for a drawing

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 const patience = time.Minute
@@ -163,7 +165,7 @@ func TestVerify(t *testing.T) {
 		want   string
 	}{
 		{"put k a; get k = a", patience, ""},
-		{"put k a; get k = -", patience, "round 1: the history of 2 operations is not linearizable"},
+		{"put k a; get k = -", patience, mark.Unsafe + "round 1: the history of 2 operations is not linearizable"},
 		{endless + "get k = a", time.Millisecond, "round 1: the history of 61 operations is undecided"},
 	} {
 		w := &watchedTest{dir: t.TempDir()}

@@ -18,6 +18,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/lab/history"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
@@ -203,12 +204,12 @@ func (l *load) present(group client.KV) {
 	defer l.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(l.acked)) {
 		if i, ok := found[key]; !ok || string(i.Value) != key || i.Revision != l.acked[key] {
-			l.t.Errorf("%s was acknowledged as command %d; found: %t, %q, revision %d", key, l.acked[key], ok, i.Value, i.Revision)
+			l.t.Errorf(mark.Unsafe+"%s was acknowledged as command %d; found: %t, %q, revision %d", key, l.acked[key], ok, i.Value, i.Revision)
 		}
 	}
 	for key := range found {
 		if _, ok := l.acked[key]; !ok && !l.tried[key] {
-			l.t.Errorf("%s is there, although its write was reported as not executed", key)
+			l.t.Errorf(mark.Unsafe+"%s is there, although its write was reported as not executed", key)
 		}
 	}
 }
