@@ -23,8 +23,8 @@ func describe(o outcome, again, account string) (file, summary string) {
 	if o.check != "" {
 		verdict = fmt.Sprintf("FAILED: %s\n\nAt %s: %s\n", o.check, seconds(o.at), strings.TrimSpace(o.wrong))
 	}
-	if why, ok := known[o.check]; ok {
-		verdict += "\nThis failure is known: " + why + "\n"
+	if o.isExcused() {
+		verdict += "\nThis check is not one of safety: " + excuses[o.check] + ".\n"
 	}
 	rest := part("To run it again", again) + part(fmt.Sprintf("The cluster of seed %d", o.plan.Seed), setup(o.plan.Setup)) +
 		part("The steps", account+"\n"+steps(o))

@@ -20,6 +20,7 @@ import (
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/internal/files/filelock"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // Simulator is what is hunted with.
@@ -66,7 +67,15 @@ func Expect(t *testing.T, s Simulator, p plan.Plan, check string) {
 	if err := s.knows(p); err != nil {
 		t.Fatal(err)
 	}
-	o, err := newRunner(t, call).run(p)
+	r := newRunner(t, call)
+	o, err := r.run(p)
+	grade := ""
+	if err == nil && o.check != check && o.isExcused() {
+		_, summary := describe(o, "", "")
+		t.Logf(mark.Excused+"the plan has failed the check %q, and gets a second run\n%s", o.check, summary)
+		o, err = r.run(p)
+		grade = mark.Repeated
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +89,10 @@ func Expect(t *testing.T, s Simulator, p plan.Plan, check string) {
 		t.Fatal(err)
 	}
 	file, summary := describe(o, "", "")
-	t.Errorf("expected %q, but the run has\n%s\nAll of it is in %s", cmp.Or(check, "no failure"), summary, path)
+	if check == "" { // else the planted fault may be what has broken a promise
+		grade = cmp.Or(o.unsafeMark(), grade)
+	}
+	t.Errorf("%sexpected %q, but the run has\n%s\nAll of it is in %s", grade, cmp.Or(check, "no failure"), summary, path)
 	h.check(replaceFile(path, []byte(file)))
 }
 
@@ -122,6 +134,7 @@ type hunt struct {
 	totals   *totals
 	counted  time.Time       // up to when totals.Took goes
 	reported map[string]bool // the checks that have failed in this hunt
+	excused  []uint64        // the seeds whose failure has not come again
 	broken   bool            // runs cannot be made, or their results not stored
 }
 
@@ -200,6 +213,7 @@ func (h *hunt) all() {
 	close(jobs)
 	workers.Wait()
 	h.change(func() {})
+	h.countExcused()
 	if h.time == 0 && h.last-h.first < 100 {
 		h.counters = nil // most are zero after a few runs
 	}
@@ -222,41 +236,58 @@ func (h *hunt) seeds() iter.Seq[uint64] {
 	}
 }
 
-// one makes one run of a seed, of which so many are left.
+// one makes one run of a seed, of which so many are left, and a second one after an excused failure.
 func (h *hunt) one(seed uint64, left *int) {
-	if h.isBroken() {
+	o, ok := h.counting(seed)
+	if !ok {
 		return
 	}
-	o, err := h.run(h.draw(seed))
-	if !h.check(err) {
-		return
+	grade := o.unsafeMark()
+	if h.triesAgain(o) {
+		again, ok := h.counting(seed)
+		if !ok {
+			return
+		} else if again.check == "" {
+			h.excuse(o)
+		}
+		o, grade = again, cmp.Or(again.unsafeMark(), mark.Repeated)
 	}
-	_, isKnown := known[o.check]
-	fails := o.check != "" && (h.knownFail || !isKnown)
-	var run int
 	var first, described bool
 	h.change(func() {
-		h.totals.add(o)
 		if *left--; *left == 0 {
 			h.totals.done(seed)
 		}
-		run = h.totals.Runs
-		if fails && !h.reported[o.check] {
+		if o.check != "" && !h.reported[o.check] {
 			first, h.reported[o.check] = true, true
 			_, err := os.Stat(h.totals.Failures[o.check].File)
 			described = err == nil
 		}
 	})
-	if h.keep == "all" || h.keep == "failures" && fails {
+	switch {
+	case described:
+		h.t.Errorf("%sseed %d fails the check %q, as in an earlier hunt; remove its file to get a new one", grade, seed, o.check)
+	case first:
+		h.t.Errorf("%sseed %d fails the check %q", grade, seed, o.check)
+		h.explain(o)
+	}
+}
+
+// counting makes a run and adds it to the totals. It returns false if the hunt cannot go on.
+func (h *hunt) counting(seed uint64) (outcome, bool) {
+	if h.isBroken() {
+		return outcome{}, false
+	}
+	o, err := h.run(h.draw(seed))
+	if !h.check(err) {
+		return outcome{}, false
+	}
+	var run int
+	h.change(func() { h.totals.add(o); run = h.totals.Runs })
+	if h.keep == "all" || h.keep == "failures" && o.check != "" {
 		path, _ := h.write(fmt.Sprintf("seed-%d-run-%d", o.plan.Seed, run), o, "")
 		h.t.Logf("%s: %s", cmp.Or(o.check, "passed"), path)
 	}
-	switch {
-	case described:
-		h.t.Errorf("seed %d fails the check %q, as in an earlier hunt; remove its file to get a new one", o.plan.Seed, o.check)
-	case first:
-		h.explain(o)
-	}
+	return o, true
 }
 
 // explain writes the file of a check's first failure: at once, and again with fewer steps.
@@ -268,7 +299,7 @@ func (h *hunt) explain(o outcome) {
 		budget = min(budget, time.Until(end)/4)
 	}
 	if end := time.Now().Add(budget); budget > 0 {
-		h.t.Logf("seed %d fails the check %q; looking for fewer steps for up to %v", o.plan.Seed, o.check, budget.Round(time.Second))
+		h.t.Logf("looking for fewer steps for up to %v", budget.Round(time.Second))
 		s := shrink(o, func(p plan.Plan) (outcome, bool) {
 			if time.Now().After(end) || h.isBroken() {
 				return outcome{}, false
@@ -288,7 +319,7 @@ func (h *hunt) write(name string, o outcome, account string) (path, summary stri
 	if strings.Contains(option, " ") {
 		option = `"` + option + `"`
 	}
-	again := fmt.Sprintf("%s='%s repeat=10 shrink=0 known=fail' go test -count=1 -v -run '%s' %s",
+	again := fmt.Sprintf("%s='%s repeat=10 shrink=0' go test -count=1 -v -run '%s' %s",
 		variable, option, pattern(h.t.Name()), strings.TrimSuffix(buildInfo().Path, ".test"))
 	file, summary := describe(o, again, account)
 	if h.check(err) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 var fakeSimulator = Simulator{
@@ -154,15 +155,39 @@ func TestEachCheckGetsOneFileThatRunsAgain(t *testing.T) {
 	}
 }
 
-func TestAKnownFailureIsOnlyCounted(t *testing.T) {
-	known["it is known"] = "nobody has mended it"
-	defer delete(known, "it is known")
-	fails := func(plan.Plan) string { return "it is known" }
-	r := mustHunt(t, t.TempDir(), "", fails)
-	if contains(t, r.logs, "4 known: it is known"); r.errors != "" {
-		t.Error(r.errors)
+func TestWhichFailuresCount(t *testing.T) {
+	const back, lost = "it comes back", "a check that no list names"
+	for name, c := range map[string]struct {
+		options string
+		fails   map[uint64][]string // the checks that the runs of a seed fail, one after the other
+		runs    int
+		errors  string // how they begin
+		logs    string
+	}{
+		"none":                   {"", nil, 4, "", "failures of safety: 0; of excused checks: 0"},
+		"safety, once":           {"", map[uint64][]string{2: {lost}}, 4, mark.Unsafe, "failures of safety: 1; of excused checks: 0"},
+		"excused, once":          {"", map[uint64][]string{2: {back}}, 5, "", mark.Excused + "seed 2"},
+		"the seed fails again":   {"", map[uint64][]string{2: {back, back}}, 5, mark.Repeated, "failures of safety: 0; of excused checks: 2"},
+		"safety in the second":   {"", map[uint64][]string{2: {back, lost}}, 5, mark.Unsafe, "failures of safety: 1; of excused checks: 1"},
+		"two seeds":              {"", map[uint64][]string{2: {back}, 3: {checkProgress}}, 6, mark.Repeated, "1 slow to come back: it comes back"},
+		"two seeds, with a time": {"time=30m", map[uint64][]string{2: {back}, 3: {back}}, 6, "", mark.Excused + "seed 3"},
+		"again, with a time":     {"time=30m", map[uint64][]string{2: {back, back}}, 5, mark.Repeated, ""},
+		"known=fail":             {"known=fail", map[uint64][]string{2: {back}}, 4, "seed 2 fails", ""},
+		"repeated on purpose":    {"repeat=2", map[uint64][]string{2: {back}}, 8, "seed 2 fails", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := mustHunt(t, t.TempDir(), "seeds=1-4 shrink=0 "+c.options, func(p plan.Plan) (check string) {
+				if left := c.fails[p.Seed]; len(left) > 0 {
+					check, c.fails[p.Seed] = left[0], left[1:]
+				}
+				return check
+			})
+			if !strings.HasPrefix(r.errors, c.errors) || (r.errors == "") != (c.errors == "") || len(r.plans) != c.runs {
+				t.Errorf("%d runs, and the errors %q; expected %d and %q", len(r.plans), r.errors, c.runs, c.errors)
+			}
+			contains(t, r.logs, c.logs)
+		})
 	}
-	contains(t, mustHunt(t, t.TempDir(), "known=fail", fails).errors, "FAILED: it is known", "nobody has mended it")
 }
 
 func TestOptionsChooseTheKindsAndKeepRuns(t *testing.T) {

@@ -1,6 +1,7 @@
 package hunt
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -101,11 +102,17 @@ func (t *totals) skipTo(seed uint64) {
 func (t *totals) summary(counters []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d runs in %v, which is %.0f an hour\n", t.Runs, t.Took.Round(time.Second), float64(t.Runs)/max(t.Took, 1).Hours())
-	for _, check := range slices.Sorted(maps.Keys(t.Failures)) {
-		f, verdict := t.Failures[check], "FAILED"
-		if _, ok := known[check]; ok {
-			verdict = "known"
+	var unsafe, excused int
+	for check, f := range t.Failures {
+		if excuses[check] == "" {
+			unsafe += f.Runs
+		} else {
+			excused += f.Runs
 		}
+	}
+	fmt.Fprintf(&b, "failures of safety: %d; of excused checks: %d\n", unsafe, excused)
+	for _, check := range slices.Sorted(maps.Keys(t.Failures)) {
+		f, verdict := t.Failures[check], cmp.Or(excuses[check], "FAILED")
 		fmt.Fprintf(&b, "%6d %s: %s; seeds %v\n", f.Runs, verdict, check, f.Seeds)
 		if f.File != "" {
 			fmt.Fprintf(&b, "       %s\n", f.File)

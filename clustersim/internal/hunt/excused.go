@@ -1,0 +1,69 @@
+package hunt
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/diarchy/diarchy/internal/mark"
+)
+
+// Why a check is not one of safety.
+const (
+	slow       = "slow to come back"
+	advice     = "wrong advice"
+	accounting = "the simulator's own accounting"
+)
+
+// excuses has the checks that are not about safety. All others are, also new and renamed ones.
+// A check may stand here only if no client can lose a write or get a wrong answer when it fails.
+var excuses = map[string]string{
+	"it comes back":                   slow,
+	"the cluster forms":               slow,
+	"every operation ends":            slow,
+	"a node that is gone is replaced": slow,
+	"a healthy group can switch":      slow,
+	"a replica catches up over a link that is faster than the writes": slow,
+
+	`"ready" serves`:     advice,
+	`"can stop" is true`: advice,
+	`"can stop" knows of a replica that is behind`:   advice,
+	`"no problem" is true`:                           advice,
+	`"no problem" knows of a replica that is behind`: advice,
+	"no intact disk is called damaged":               advice,
+
+	"goroutines are bounded":  accounting,
+	"connections are bounded": accounting,
+	"files are bounded":       accounting,
+	checkProgress:             accounting,
+}
+
+func (o outcome) isExcused() bool { return excuses[o.check] != "" }
+
+// unsafeMark returns mark.Unsafe if the run has failed a check of safety, and else "".
+func (o outcome) unsafeMark() string {
+	if o.check == "" || o.isExcused() {
+		return ""
+	}
+	return mark.Unsafe
+}
+
+// triesAgain reports whether a run's seed gets a second run, which decides whether its failure
+// counts. Whoever repeats a plan on purpose is looking for the failure, so it counts at once.
+func (h *hunt) triesAgain(o outcome) bool {
+	return o.isExcused() && !h.knownFail && h.file == "" && h.repeat == 1
+}
+
+// excuse shows a failure that has not come again. It cannot be shortened.
+func (h *hunt) excuse(o outcome) {
+	path, summary := h.write(fmt.Sprintf("seed-%d-excused", o.plan.Seed), o, "All steps of the plan:")
+	h.change(func() { h.excused = append(h.excused, o.plan.Seed) })
+	h.t.Logf(mark.Excused+"seed %d has failed the check %q, and passed a second run\n%s\nAll of it is in %s", o.plan.Seed, o.check, summary, path)
+}
+
+// countExcused fails a hunt through fixed seeds if two of them were excused. A hunt with a time makes
+// so many runs that it would always fail.
+func (h *hunt) countExcused() {
+	if slices.Sort(h.excused); h.time == 0 && len(h.excused) > 1 {
+		h.t.Errorf(mark.Repeated+"the seeds %v have failed, and only one is excused", h.excused)
+	}
+}
