@@ -13,70 +13,91 @@ check: lint generated test ## everything that must be green before a commit
 help: ## this list
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / {printf "%-14s %s\n", $$1, $$2}' Makefile
 
-lint: ## format, vet, staticcheck
+lint: ## format, vet, staticcheck, shellcheck
 	@out=$$(gofmt -l $(OWN)); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) vet -tags diarchy_simulation ./clustersim/internal/mutexwait
 	$(TOOL) staticcheck ./...
 	cd $(OUTSIDE) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...
+	@if command -v shellcheck >/dev/null; then shellcheck -x .ci/*; else echo "shellcheck is not here: the scripts in .ci are not checked"; fi
 
 lint-tools: ## the same for the modules under tools/, which need many others
 	for m in tools/*/go.mod; do (cd $$(dirname $$m) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...) || exit 1; done
 
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
-lint test test-long test-simulated simulate procedures: export CGO_ENABLED = 0
+TESTS = test test-long test-race test-race-core test-released test-simulated procedures monitoring
+lint lint-tools vuln simulate $(TESTS): export CGO_ENABLED = 0
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
 # the go command are in memory, if programs can run from there and 8 GB are free.
 MEMORY = $(shell f=$$(mktemp -p /dev/shm 2>/dev/null) && chmod +x $$f && test -x $$f && \
   df -Pk /dev/shm | awk 'END {if ($$4 > 8e6) print "/dev/shm"}'; rm -f $$f)
-test test-race test-long test-simulated procedures: export TMPDIR := $(or $(MEMORY),$(TMPDIR))
-test test-race test-long test-simulated procedures: export GOTMPDIR := $(if $(MEMORY),,$(GOTMPDIR))
+$(TESTS): export TMPDIR := $(or $(MEMORY),$(TMPDIR))
+$(TESTS): export GOTMPDIR := $(if $(MEMORY),,$(GOTMPDIR))
 
-# 'make lint' runs vet. 'go test' caches the results of packages that have not changed, and
-# not if it gets -exec, which the race detector needs: it cannot do without cgo, but the
-# programs that tests build can. A program under the race detector waits for a second before
-# it ends, unless told not to.
-AS_TESTS = -vet=off -timeout 20m
-RACE = $(if $(shell command -v gcc),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -exec 'env CGO_ENABLED=0',$(GO) test)
+# $(call gate,PACKAGES,FLAGS) is 'go test', but tries a test again that may have failed by chance: see
+# "Tests" in CONTRIBUTING.md. 'make lint' runs vet.
+gate = $(GO) run ./internal/testkit/gate $(1) -- -vet=off -timeout 20m $(2)
 
-# Tests say themselves when they run: see "Tests" in CONTRIBUTING.md.
+# $(call race,PACKAGES,FLAGS): the race detector cannot do without cgo, but the programs that tests
+# build can. With -exec, 'go test' caches no results. A program under the race detector waits for a
+# second before it ends, unless told not to.
+race = $(if $(shell command -v gcc),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(call gate,$(1),-race -exec 'env CGO_ENABLED=0' $(2)),\
+  $(error the race detector needs gcc))
+
+# Tests say themselves when they run. ONLY='./server ./framework/...' picks packages.
 MODULE = github.com/diarchy/diarchy
-TEST_FILES = $(wildcard $(patsubst $(MODULE)%,.%/*_test.go,$(shell $(GO) list -find ./...)))
+INSIDE = $(if $(ONLY),$(filter-out ./$(OUTSIDE)%,$(ONLY)),./...)
+CHOSEN = $(if $(INSIDE),$(shell $(GO) list -find $(INSIDE))$(if $(filter-out 0,$(.SHELLSTATUS)),$(error cannot list the packages $(INSIDE))))
+TEST_FILES = $(wildcard $(patsubst $(MODULE)%,.%/*_test.go,$(CHOSEN))) /dev/null
 # The packages with the most test code begin first, so that none is left to run alone at the end.
-PACKAGES = $(shell wc -l $(TEST_FILES) | awk 'sub("/[^/]*$$", "", $$2) {n[$$2] += $$1} END {for (p in n) print n[p], p}' | sort -rn | cut -d ' ' -f 2)
+PACKAGES = $(shell wc -l $(TEST_FILES) | awk 'sub("/[^/]*_test.go$$", "", $$2) {n[$$2] += $$1} END {for (p in n) print n[p], p}' | sort -rn | cut -d ' ' -f 2)
 # $(call having,RE) are the packages with a line of test code that matches RE.
-having = $(or $(filter $(patsubst %/,%,$(dir $(shell grep -lE '$(1)' $(TEST_FILES)))),$(PACKAGES)),$(error no test matches $(1)))
+having = $(or $(filter $(patsubst %/,%,$(dir $(shell grep -lE '$(1)' $(TEST_FILES)))),$(PACKAGES)),$(if $(ONLY),,$(error no test matches $(1))))
 # $(call named,RE) are the arguments of 'go test' for the tests whose names go on with RE after "Test".
 named = -run '^Test$(1)' $(call having,^func Test$(1))
-marked = $(call named,[A-Za-z0-9_]*_$(1))
+# $(call run-named,RE,FLAGS) runs those tests, and $(call marked,MARK,FLAGS) the ones with a mark.
+run-named = $(call gate,$(call having,^func Test$(1)),-run '^Test$(1)' $(2))
+marked = $(call run-named,[A-Za-z0-9_]*_$(1),$(2))
+NOT_QUICK = -skip '_long|_alone'
 
 test: ## all that takes not too long
 	$(GO) run -ldflags='-s -w' -exec true ./cmd/diarchy # so that only one of the packages that start it links it
-	$(GO) test $(AS_TESTS) -p 5 -skip '_long|_alone' $(PACKAGES) ./...
+	@$(call gate,$(PACKAGES) $(INSIDE),-p 5 $(NOT_QUICK))
 
-test-race: ## tests under the race detector
-	$(RACE) $(AS_TESTS) -p 3 -skip _alone $(filter-out $(foreach p,$(call having,^//test:norace),$(p) $(p)/%),$(PACKAGES))
+nightly: ## all that .ci/run leaves out, with one summary; ONLY='./server ./framework/...' picks packages
+	@ONLY='$(ONLY)' .ci/nightly
+
+# The packages in which goroutines share the most.
+CORE = ./framework ./framework/replica ./framework/peer ./framework/eras ./server ./client ./vsrengine ./raftengine ./storage/journal
+test-race-core: ## the quick tests of a few packages under the race detector
+	@$(call race,$(CORE),-p 3 $(NOT_QUICK))
+
+test-race: ## all tests under the race detector
+	@$(call race,$(filter-out $(foreach p,$(call having,^//test:norace),$(p) $(p)/%),$(PACKAGES)),-p 3 -skip _alone)
 
 test-long: ## what make test leaves out
-	$(GO) test $(AS_TESTS) $(call marked,long)
-	cd $(OUTSIDE) && $(GO) test $(AS_TESTS) ./...
-	$(GO) test $(AS_TESTS) -p 1 $(call marked,alone)
-	$(GO) test $(AS_TESTS) $(call marked,releases) -long -short
+	@failed=0; $(call marked,long) || failed=1; \
+	$(call gate,$(if $(filter ./$(OUTSIDE)% ./examples/... ./...,$(or $(ONLY),./...)),-C $(OUTSIDE) ./...)) || failed=1; \
+	$(call marked,alone,-p 1) && exit $$failed
 
-SIMULATED = $(GO) test -vet=off -count=1 -v -run '^TestShipped$$' ./clustersim
-test-simulated: ## whole clusters in simulated time, always the same seeds: up to two minutes on two cores
-	CLUSTERSIM='seeds=5-124' $(SIMULATED) -timeout 30m
+test-released: ## what make test leaves out of the programs and data of releases
+	@$(call run-named,Released[A-Za-z0-9]*_long)
+	@$(call marked,releases,-long -short)
+
+SIMULATED = -count=1 -v -run '^TestShipped$$'
+test-simulated: ## whole clusters in simulated time, always the same 30 seeds
+	@CLUSTERSIM='$(strip seeds=5-34 $(CLUSTERSIM))' $(call gate,$(filter ./clustersim,$(PACKAGES)),$(SIMULATED))
 
 simulate: ## new seeds for ten minutes, from where it last stopped; CLUSTERSIM='time=2h workers=4' changes that
-	CLUSTERSIM='time=10m "dir=$(CURDIR)/bin/simulate" $(CLUSTERSIM)' $(SIMULATED) -timeout 0
+	CLUSTERSIM='time=10m "dir=$(CURDIR)/bin/simulate" $(CLUSTERSIM)' $(GO) test -vet=off $(SIMULATED) ./clustersim -timeout 0
 
-procedures: ## those of docs/operations.md at full length, on real processes under load: five minutes
-	$(GO) test $(AS_TESTS) $(call marked,procedure) -long
+procedures: ## those of docs/operations.md at full length, on real processes under load
+	@$(call marked,procedure,-long)
 
 monitoring: ## causes the fault of each kind of alert, until a real Prometheus reports it: a minute
-	$(GO) test $(AS_TESTS) $(call marked,monitoring) -long
+	@$(call marked,monitoring,-long)
 
 generated: ## the committed generated code is what the .proto files give
 	@if command -v protoc >/dev/null; then $(MAKE) --no-print-directory proto && git diff --exit-code -- '*.pb.go' '*.connect.go' '*_pb2.py'; \

@@ -40,7 +40,7 @@ func TestEveryMarkHasATarget(t *testing.T) {
 		text, err := fs.ReadFile(root, path)
 		for _, m := range marked.FindAllStringSubmatch(string(text), -1) {
 			for mark := range strings.SplitSeq(m[1], "_") {
-				if !strings.Contains(targets, "$(call marked,"+mark+")") {
+				if !regexp.MustCompile(`\$\(call marked,` + mark + `[,)]`).MatchString(targets) {
 					t.Errorf("%s: no target runs tests that are marked _%s; CONTRIBUTING.md lists the marks", path, mark)
 				}
 			}

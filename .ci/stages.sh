@@ -1,0 +1,35 @@
+# shellcheck shell=bash
+# What .ci/run and .ci/nightly share: stages, and a summary of them at the end.
+
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+# internal/testkit/gate adds the tests that have failed, or were flaky.
+export GATE_REPORT=$scratch/report
+: >"$GATE_REPORT"
+times=
+failures=
+
+# stage NAME COMMAND [FUNCTION] runs a line of the shell, and fails if that does. The summary then
+# shows the line. With FUNCTION, that runs in its place.
+stage() {
+  local name=$1 began=$SECONDS result=passed
+  echo "=== $name"
+  if ! eval "${3:-$2}"; then
+    result=FAILED
+    failures+="the stage $name has FAILED; repeat it with: $2"$'\n'
+  fi
+  times+=$(printf '%-16s %-6s %5d s' "$name" $result $((SECONDS - began)))$'\n'
+  [ $result = passed ]
+}
+
+# finish CODE prints the summary, and exits with CODE if a stage has failed.
+finish() {
+  printf '\n=== summary, after %d s\n%s' $SECONDS "$times"
+  cat "$GATE_REPORT"
+  if [ "$failures" ]; then
+    printf %s "$failures"
+    exit "$1"
+  fi
+  echo "all stages have passed"
+  exit 0
+}
