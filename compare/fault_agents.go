@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/offspring"
 )
 
 // targets are the nodes that a fault is injected into: the leader and one follower.
@@ -169,7 +169,7 @@ func (v *targets) killPlugin(ctx context.Context) (undoFunc, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := os.FindProcess(pid)
+	p, err := offspring.Find(pid)
 	if err != nil {
 		return nil, err
 	}

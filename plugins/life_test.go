@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
@@ -72,7 +73,7 @@ func TestKilledPluginIsLost(t *testing.T) {
 	lost := make(chan error, 1)
 	go func() { _, err := apply(m, "hang"); lost <- err }()
 	eventually.True(t, "the command is running", func() bool { return query(t, m, "applied") == "1" })
-	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+	if err := offspring.Signal(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	err := <-lost
@@ -229,7 +230,7 @@ func TestChildrenOfAPluginEndWithIt(t *testing.T) {
 	_, f := factoryOf(t, role(t, "probe"))
 	for name, end := range map[string]func(m fsm.Machine, pid int){
 		"closed": func(m fsm.Machine, _ int) { m.Close() },
-		"killed": func(m fsm.Machine, pid int) { _ = syscall.Kill(pid, syscall.SIGKILL) },
+		"killed": func(m fsm.Machine, pid int) { _ = offspring.Signal(pid, syscall.SIGKILL) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := open(t, f)
@@ -250,7 +251,7 @@ func TestPluginIgnoresInterrupt(t *testing.T) {
 	m := open(t, f)
 	pid, _ := strconv.Atoi(query(t, m, "pid"))
 	for range 3 {
-		if err := syscall.Kill(pid, syscall.SIGINT); err != nil {
+		if err := offspring.Signal(pid, syscall.SIGINT); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -26,6 +26,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
@@ -435,13 +436,15 @@ func startHost(t *testing.T, hosted string) (host *exec.Cmd, pid int) {
 	t.Cleanup(func() {
 		_ = host.Process.Kill()
 		_ = host.Wait()
-		if pid > 0 && eventually.ProcessState(pid) != "" {
-			_ = syscall.Kill(pid, syscall.SIGKILL)
-		}
 	})
 	line, _ := bufio.NewReader(out).ReadString('\n')
 	if pid, err = strconv.Atoi(strings.TrimSpace(line)); err != nil {
 		t.Fatalf("the host process printed %q, expected a pid", line)
 	}
+	plugin, err := offspring.Find(pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = plugin.Kill() })
 	return host, pid
 }

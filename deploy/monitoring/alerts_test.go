@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 	"github.com/diarchy/diarchy/internal/testkit/planted/served"
@@ -143,9 +144,7 @@ func (f *faults) causeRepeatedFaults(c *client.Client) {
 		if err != nil {
 			return // the machine has not restarted yet
 		}
-		if p, err := os.FindProcess(pid); err == nil {
-			_ = p.Kill()
-		}
+		_ = offspring.Signal(pid, os.Kill)
 	})()
 	defer f.repeat(func(ctx context.Context) { _ = c.Group("on-vsr").Transfer(ctx, "") })()
 	_, err := c.Group("differing").Propose(f.t.Context(), []byte("stamp key"))

@@ -209,12 +209,3 @@ func (p *processes) startOpened(ctx context.Context, where place) (openedMachine
 	}
 	return openedMachine{m, opened, crowd.New(opened.Capabilities, p.seed)}, nil
 }
-
-// kill ends a process as the kernel does when memory is exhausted.
-func kill(pid int) error {
-	p, err := os.FindProcess(pid)
-	if err != nil {
-		return err
-	}
-	return p.Kill()
-}

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/offspring"
 )
 
 // A revived machine is killed while it executes batches. Each time, it recovers in the same way
@@ -108,7 +110,7 @@ func due(numbers *[]uint64, reached uint64) bool {
 // state before b, or after b if b is stored on the machine's own disk.
 func (r *revived) crash(ctx context.Context, b fsm.Batch) (stored bool, err error) {
 	killed := make(chan error, 1)
-	go func() { killed <- kill(r.pid) }()
+	go func() { killed <- offspring.Signal(r.pid, os.Kill) }()
 	// The batch may succeed or fail, depending on when the process ends.
 	_ = r.Machine.Apply(ctx, b, resultsFor(b))
 	if err := <-killed; err != nil {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/offspring"
 )
 
 // subject is one group under test.
@@ -139,11 +141,11 @@ func (s *subject) readAll(ctx context.Context) error {
 		}
 		return nil
 	})
+	if len(wrong) > 0 {
+		return fmt.Errorf(mark.Unsafe+"%d of %d reads are wrong: %s", len(wrong), len(s.keys), wrong[0])
+	}
 	if err != nil {
 		return err
-	}
-	if len(wrong) > 0 {
-		return fmt.Errorf("%d of %d reads are wrong: %s", len(wrong), len(s.keys), wrong[0])
 	}
 	took := rate(len(s.keys), time.Since(began))
 	s.say("read %d keys linearizably, all as acknowledged: %s", len(s.keys), took)
@@ -232,11 +234,7 @@ func (s *subject) killPlugin(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	process, err := os.FindProcess(pid)
-	if err == nil {
-		err = process.Kill()
-	}
-	if err != nil {
+	if err := offspring.Signal(pid, os.Kill); err != nil {
 		return fmt.Errorf("kill the plugin process %d: %w", pid, err)
 	}
 	_, err = r.cluster.AwaitGroup(ctx, s.group.Name, func(status *pb.GroupStatusResponse) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
@@ -25,9 +26,9 @@ func TestMachineKilledAndStopped(t *testing.T) {
 		for i := range rounds(2, 20) {
 			fault := []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP}[i%2]
 			victim := c.leader()
-			pid, before := c.machine(victim)
+			pid, before := c.runningMachine(t, victim)
 			silence := l.silence()
-			if err := syscall.Kill(pid, fault); err != nil {
+			if err := offspring.Signal(pid, fault); err != nil {
 				t.Fatalf("%s of process %d: %v", fault, pid, err)
 			}
 			l.more(20)
@@ -74,7 +75,17 @@ func (l *load) silence() (over func() time.Duration) {
 	}
 }
 
-// machine returns the process of a node's machine and the number of its restarts.
+// runningMachine is like machine, but waits until the status names a process.
+func (c *agents) runningMachine(t *testing.T, n *node) (pid int, restarts int64) {
+	t.Helper()
+	eventually.True(t, "the status names the machine's process", func() bool {
+		pid, restarts = c.machine(n)
+		return pid != 0
+	})
+	return pid, restarts
+}
+
+// machine returns the process of a node's machine and the number of its restarts, or zeros if they are not known.
 func (c *agents) machine(n *node) (pid int, restarts int64) {
 	s, err := c.status()
 	if err != nil {
@@ -100,12 +111,12 @@ func TestMachineSlow(t *testing.T) {
 		l.more(100)
 		for range rounds(1, 10) {
 			victim := c.leader()
-			pid, _ := c.machine(victim)
+			pid, _ := c.runningMachine(t, victim)
 			silence := l.silence()
 			for range 10 {
-				_ = syscall.Kill(pid, syscall.SIGSTOP)
+				_ = offspring.Signal(pid, syscall.SIGSTOP)
 				time.Sleep(450 * time.Millisecond) // the process stays stopped during this pause
-				_ = syscall.Kill(pid, syscall.SIGCONT)
+				_ = offspring.Signal(pid, syscall.SIGCONT)
 				time.Sleep(50 * time.Millisecond)
 			}
 			l.more(20)
