@@ -47,6 +47,63 @@ func TestGroupFollowsTheClustersLevel(t *testing.T) {
 	}
 }
 
+// TestSnapshotsKeepTheirFormatBelowCallers: nodes that stop at the level before must find the incarnation
+// and the quota, and nothing that they cannot read.
+func TestSnapshotsKeepTheirFormatBelowCallers(t *testing.T) {
+	for format, info := range map[uint16]payloadInfo{
+		payloadLevelled:  {level: level.Callers - 1},
+		payloadRecovered: {level: level.Callers - 1, incarnation: 7},
+		payloadQuota:     {level: level.Callers - 1, incarnation: 7, quota: quota{100, 5}},
+		payloadCallers:   {level: level.Callers, incarnation: 7, quota: quota{100, 5}},
+	} {
+		info.newestEvent.Number, info.calls = 9, newCallTable().encode()
+		var got payloadInfo
+		err := got.read(info.append(nil), format)
+		if err != nil || info.version() != format || got.incarnation != info.incarnation || got.quota != info.quota {
+			t.Errorf("%+v is written in format %d, and read in format %d as %+v, %v", info, info.version(), format, got, err)
+		}
+	}
+}
+
+// TestCallersBeginAtTheSameCommand: a replica that starts from a snapshot of the level before comes to the
+// same callers and digests as one that has executed the whole log.
+func TestCallersBeginAtTheSameCommand(t *testing.T) {
+	var cluster atomic.Int32
+	cluster.Store(level.Callers - 1)
+	talking(t, func(r *rig, _ *talker) {
+		r.cfg.CreatedLevel, r.cfg.ClusterLevel = level.Callers-1, func() int { return int(cluster.Load()) }
+	}, func(t *testing.T, r *talkRig) {
+		sum := func() uint64 {
+			var d digests
+			r.must(r.g.a.captureNow(t.Context(), func(_ context.Context, w *payloadWriter, _ engine.Position) error {
+				w.machine.Release()
+				return d.decode(w.info.digest)
+			}))
+			return d.Sum
+		}
+		r.session(1)
+		r.say(1, "emit a 1")
+		var released digests
+		released.add([]fsm.Entry{{Index: 1, Data: []byte("emit a 1\n")}}, make([]fsm.Result, 1))
+		if got := sum(); got != released.Sum {
+			t.Fatal("below the level, the digest covers an event")
+		}
+		r.snapshot()
+		r.say(1, "emit a 2")
+		cluster.Store(level.Callers)
+		r.session(2) // raises the group's level
+		r.say(1, "emit a 3")
+		who, want := string(r.say(1, "who").Value), sum()
+		r.restart()
+		if got := sum(); got != want {
+			t.Errorf("the sum is %x, and was %x before the restart", got, want)
+		}
+		if again := string(r.say(1, "who").Value); who != "{3 }" || again != who {
+			t.Errorf("the caller is %s, and was %s before the restart", again, who)
+		}
+	})
+}
+
 // TestLaterLevelStopsTheMachine: an entry that only a newer release understands must not
 // be skipped, so the machine stops. The replica's engine still stores entries and votes.
 func TestLaterLevelStopsTheMachine(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"math"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -118,7 +119,7 @@ func TestNumbersJumpOncePerRecovery(t *testing.T) {
 
 	c.restore(archiveOf(t, 10))
 	jumped = uint64(c.micros.Load())
-	if f := c.snapshotFormat(); f != payloadCallers {
+	if f := c.snapshotFormat(); f != payloadRecovered {
 		t.Fatalf("snapshot format %d", f)
 	}
 	c.restartIn(1 << 16)
@@ -129,24 +130,26 @@ func TestNumbersJumpOncePerRecovery(t *testing.T) {
 
 // An ordered session whose last commands were lost would wait for them for ever.
 func TestRecoveryEndsSessions(t *testing.T) {
-	c := newClockedRig(t, level.NumbersJump)
-	id := service.SessionID{1}
-	if err := c.g.OpenSession(t.Context(), id, service.SessionOptions{Ordered: true}); err != nil {
-		t.Fatal(err)
-	}
-	c.mustAdd(1, service.Session{ID: id, Seq: 1})
-	_, unblock := c.shared.block("open", false)
-	c.restartIn(1 << 16)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	if err := c.g.OpenSession(ctx, service.SessionID{2}, service.SessionOptions{}); !errors.Is(err, engine.ErrNotLeader) {
-		t.Errorf("a session that would end at once: %v", err)
-	}
-	unblock()
-	c.next()
-	if _, err := c.add(1, service.Session{ID: id, Seq: 3}); !errors.Is(err, engine.ErrSessionExpired) {
-		t.Errorf("the command after a lost one: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newClockedRig(t, level.NumbersJump)
+		id := service.SessionID{1}
+		if err := c.g.OpenSession(t.Context(), id, service.SessionOptions{Ordered: true}); err != nil {
+			t.Fatal(err)
+		}
+		c.mustAdd(1, service.Session{ID: id, Seq: 1})
+		_, unblock := c.shared.block("open", false)
+		c.restartIn(1 << 16)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := c.g.OpenSession(ctx, service.SessionID{2}, service.SessionOptions{}); !errors.Is(err, engine.ErrNotLeader) {
+			t.Errorf("a session that would end at once: %v", err)
+		}
+		unblock()
+		c.next()
+		if _, err := c.add(1, service.Session{ID: id, Seq: 3}); !errors.Is(err, engine.ErrSessionExpired) {
+			t.Errorf("the command after a lost one: %v", err)
+		}
+	})
 }
 
 // Members with an earlier release could not read the entry for the jump. And a later upgrade must

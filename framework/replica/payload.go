@@ -56,8 +56,8 @@ var crcTable = crc32.MakeTable(crc32.Castagnoli)
 // payloadInfo is a group's replicated state, except for the machine's state.
 type payloadInfo struct {
 	level                          int    // written only from level 2 on
-	incarnation                    uint32 // see replicatedState; written only from level 3 on
-	quota                          quota  // written only from level 3 on; counts only if it has changed since the group was created
+	incarnation                    uint32 // see replicatedState; below level.Callers written only if it is not 0
+	quota                          quota  // counts only if it has changed since the group was created; below level.Callers written only then
 	number                         uint64
 	time                           int64
 	history                        engine.UUID
@@ -86,23 +86,32 @@ func (p *payloadInfo) append(b []byte) []byte {
 	if p.version() >= payloadLevelled {
 		b = binary.AppendUvarint(b, uint64(p.level))
 	}
+	if p.version() >= payloadRecovered {
+		b = binary.AppendUvarint(b, uint64(p.incarnation))
+	}
+	if p.version() >= payloadQuota {
+		b = p.quota.append(b)
+	}
 	if e := &p.newestEvent; p.version() >= payloadCallers {
-		b = p.quota.append(binary.AppendUvarint(b, uint64(p.incarnation)))
 		b = binary.AppendUvarint(binary.AppendUvarint(b, e.Number), uint64(e.Tick))
 		b = appendBytes(binary.AppendUvarint(b, uint64(e.Count)), p.calls)
 	}
 	return b
 }
 
-// version is the format of the description's level. Formats 3 and 4 are only read.
+// version is the oldest format that can hold the description at its level.
 func (p *payloadInfo) version() uint16 {
 	switch {
 	case p.level < level.InSnapshots:
 		return payloadFirst
-	case p.level < level.Callers:
+	case p.level >= level.Callers:
+		return payloadCallers
+	case p.quota.at != 0:
+		return payloadQuota
+	case p.incarnation == 0:
 		return payloadLevelled
 	}
-	return payloadCallers
+	return payloadRecovered
 }
 
 func (p *payloadInfo) read(b []byte, version uint16) error {

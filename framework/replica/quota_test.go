@@ -71,7 +71,7 @@ func TestQuotaIsReplicatedState(t *testing.T) {
 	r.restart() // the replay must refuse the 1,001 bytes again
 	expect("after a replay", changed)
 	r.snapshot()
-	if f := r.snapshotFormat(); f != payloadCallers {
+	if f := r.snapshotFormat(); f != payloadQuota {
 		t.Errorf("snapshot of format %d", f)
 	}
 	r.restart()
