@@ -67,7 +67,7 @@ func TestAudit(t *testing.T) {
 		r := lines[i]
 		if r.What != want.what || r.Refused != (i == 3) || string(r.Request) != want.request || !strings.Contains(r.Result, want.result) ||
 			r.Who != want.who || !strings.HasPrefix(r.From, "127.0.0.1:") || r.Time.IsZero() {
-			t.Errorf("record %d is %+v with request %s, expected %+v", i, r, r.Request, want)
+			t.Errorf("record %d is %+v with request %s, expected %+v", i, r, string(r.Request), want)
 		}
 	}
 }
@@ -111,7 +111,7 @@ func TestAuditHasRefusedAttempts(t *testing.T) {
 		synctest.Wait()
 		var got []string
 		for _, r := range recordsIn(t, file)[refusedBurst-1:] {
-			got = append(got, fmt.Sprintf("%s|%.21s|%.16s|%v|%d", r.Who, r.What, r.Request, r.Refused, r.Omitted))
+			got = append(got, fmt.Sprintf("%s|%.21s|%.16s|%v|%d", r.Who, r.What, string(r.Request), r.Refused, r.Omitted))
 			if n := len(r.What) + len(r.Request) + len(r.Result); n > 1200 {
 				t.Errorf("the record of %.20s has %d bytes", r.What, n)
 			}

@@ -62,7 +62,10 @@ type hang struct {
 func newHang(t *testing.T, times int32) *hang {
 	h := &hang{end: make(chan struct{})}
 	h.left.Store(times)
-	t.Cleanup(func() { close(h.end); synctest.Wait() })
+	t.Cleanup(func() {
+		close(h.end)
+		time.Sleep(time.Second) // the bubble's time: net/http lingers on a connection whose request was not read
+	})
 	return h
 }
 

@@ -219,7 +219,11 @@ func typeParameters(list *types.TypeParamList) string {
 	return "[" + strings.Join(all, ", ") + "]"
 }
 
-func text(t types.Type) string { return types.TypeString(nameless(t), directory) }
+// text has one name for the empty interface. Which of the two package types prints depends on the
+// release of Go.
+func text(t types.Type) string {
+	return strings.ReplaceAll(types.TypeString(nameless(t), directory), "interface{}", "any")
+}
 
 // nameless removes the names of parameters from a type, because they may change.
 func nameless(t types.Type) types.Type {
