@@ -3,7 +3,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io/fs"
 	"os"
@@ -11,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/certs"
@@ -29,9 +27,9 @@ func agentsWithTokens(t *testing.T) (cl *dev.Cluster, dir string) {
 	write(t, dir+"/admin", "first-admin")
 	write(t, dir+"/reader", "first-reader")
 	cl = newAgents(t, dev.ClusterConfig{
-		Binary: binary, Dir: dir, Nodes: 3, AnyPorts: true,
+		Binary: binary, Dir: dir, Nodes: 3, OwnTimeouts: true, AnyPorts: true,
 		BlocksOf: func(i int) string {
-			return ordersGroup("raft") + tlsBlock(t, dir, i)
+			return steady + ordersGroup("raft") + tlsBlock(t, dir, i)
 		},
 	})
 	for _, n := range cl.Nodes {
@@ -50,7 +48,7 @@ func TestAccess(t *testing.T) {
 	cl, dir := agentsWithTokens(t)
 	on := func(n *dev.Node, who string, args ...string) (string, int) {
 		t.Helper()
-		args = append(args, "--addr", n.ClientAddr(), "--ca-file", dir+"/ca.pem", "--timeout", "10s")
+		args = append(args, "--addr", n.ClientAddr(), "--ca-file", dir+"/ca.pem")
 		if who != "" {
 			args = append(args, "--token-file", dir+"/"+who)
 		}
@@ -127,8 +125,7 @@ func tailOf(t *testing.T, n *dev.Node, dir, who string) <-chan error {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
+	ctx := eventually.Context(t)
 	began, ended := make(chan struct{}), make(chan error, 1)
 	go func() {
 		for e, err := range c.Group("orders").Tail(ctx, 1) {

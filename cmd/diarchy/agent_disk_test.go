@@ -14,7 +14,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -28,14 +27,7 @@ func onSmallDisk(t *testing.T, options, dir string, args []string) *started {
 	if out, err := exec.Command("unshare", "-rm", "sh", "-c", script+"true", dir).CombinedOutput(); err != nil {
 		t.Skipf("this test cannot mount a file system here: %v %s", err, out)
 	}
-	s := &started{cmd: exec.Command("unshare", append([]string{"-rm", "sh", "-c", script + `exec "$@"`, dir, binary}, args...)...), done: make(chan error, 1)}
-	s.cmd.Stdout, s.cmd.Stderr = s, s
-	if err := s.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() { s.done <- s.cmd.Wait() }()
-	t.Cleanup(func() { _ = s.cmd.Process.Kill() })
-	return s
+	return startCommand(t, exec.Command("unshare", append([]string{"-rm", "sh", "-c", script + `exec "$@"`, dir, binary}, args...)...))
 }
 
 func TestDataDirOnAReadOnlyDisk(t *testing.T) {
@@ -43,7 +35,7 @@ func TestDataDirOnAReadOnlyDisk(t *testing.T) {
 	dir := tempHere(t)
 	flags, _ := soloFlags(t, dir+"/n1")
 	p := onSmallDisk(t, "size=64k,ro", dir, flags)
-	if code := p.wait(t, 20*time.Second); code != 1 || !strings.Contains(p.output(), "read-only file system") {
+	if code := p.wait(t); code != 1 || !strings.Contains(p.output(), "read-only file system") {
 		t.Errorf("exit code %d, expected 1:\n%s", code, p.output())
 	}
 }
@@ -57,7 +49,7 @@ func TestAFullDisk(t *testing.T) {
 	p := onSmallDisk(t, "size=64k", dir, flags)
 	p.await(t, `replica cannot start.*no space left on device`)
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	if code := p.wait(t, 20*time.Second); code != 0 {
+	if code := p.wait(t); code != 0 {
 		t.Errorf("SIGTERM: exit code %d\n%s", code, p.output())
 	}
 }
@@ -104,7 +96,7 @@ func TestSIGTERMDuringRestore(t *testing.T) {
 	if code := <-answer; code == http.StatusOK {
 		t.Error("half a backup was restored")
 	}
-	if code := p.wait(t, 40*time.Second); code != 0 {
+	if code := p.wait(t); code != 0 {
 		t.Errorf("SIGTERM: exit code %d\n%s", code, p.output())
 	}
 	p = start(t, nil, flags...)
@@ -113,7 +105,7 @@ func TestSIGTERMDuringRestore(t *testing.T) {
 		t.Errorf("after the interrupted restore: %q", got)
 	}
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	p.wait(t, 20*time.Second)
+	p.wait(t)
 }
 
 // A replica on a full disk accepts no writes and reports the reason. When there is room
@@ -164,7 +156,7 @@ func TestVSRRecoversFromAFullDisk(t *testing.T) {
 	}
 	t.Logf("%d writes of 512 KiB before it was full", kept)
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	if code := p.wait(t, 20*time.Second); code != 0 {
+	if code := p.wait(t); code != 0 {
 		t.Errorf("SIGTERM: exit code %d\n%s", code, p.output())
 	}
 }

@@ -24,13 +24,11 @@ func TestFaultsOfNodes(t *testing.T) {
 		blocks += fmt.Sprintf("group %q {\n  engine = %q\n  machine = \"builtin:kv\"\n  replicas = 3\n}\n", engine, engine)
 	}
 	cl := newAgents(t, dev.ClusterConfig{Binary: binary, Dir: tempHere(t), Nodes: 3, Blocks: blocks, AnyPorts: true, Faults: true})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	if err := cl.Start(ctx); err != nil {
+	if err := cl.Start(eventually.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	victim := cl.Nodes[0]
-	h := &faultyCluster{t: t, ctx: ctx, cl: cl, victim: victim}
+	h := &faultyCluster{t: t, cl: cl, victim: victim}
 	h.awaitRecovered()
 
 	h.makeLeader()
@@ -66,7 +64,7 @@ func TestFaultsOfNodes(t *testing.T) {
 	h.do(victim.Start())
 	h.awaitOtherLeader("the node was cut off before it started")
 	h.do(cl.Heal(victim))
-	h.do(victim.WaitReady(ctx))
+	h.do(victim.WaitReady(eventually.Context(t)))
 	h.awaitRecovered()
 
 	began := time.Now()
@@ -83,10 +81,11 @@ func TestFaultsOfNodes(t *testing.T) {
 // of them, the victim.
 type faultyCluster struct {
 	t      *testing.T
-	ctx    context.Context
 	cl     *dev.Cluster
 	victim *dev.Node
 }
+
+func (h *faultyCluster) ctx() context.Context { return eventually.Context(h.t) }
 
 func (h *faultyCluster) do(err error) {
 	h.t.Helper()
@@ -98,7 +97,7 @@ func (h *faultyCluster) do(err error) {
 func (h *faultyCluster) awaitRecovered() {
 	h.t.Helper()
 	for _, g := range engineNames() {
-		_, err := h.cl.AwaitGroup(h.ctx, g, dev.AllRunning(3))
+		_, err := h.cl.AwaitGroup(h.ctx(), g, dev.AllRunning(3))
 		h.do(err)
 	}
 }
@@ -107,11 +106,11 @@ func (h *faultyCluster) awaitRecovered() {
 func (h *faultyCluster) makeLeader() {
 	h.t.Helper()
 	for _, g := range engineNames() {
-		_, err := h.cl.AwaitGroup(h.ctx, g, func(s *pb.GroupStatusResponse) error {
+		_, err := h.cl.AwaitGroup(h.ctx(), g, func(s *pb.GroupStatusResponse) error {
 			if l, err := h.cl.Leader(s); err != nil || l == h.victim {
 				return err
 			}
-			_, err := h.victim.RPC().Transfer(h.ctx, &pb.TransferRequest{Group: g, ToNode: h.victim.Name})
+			_, err := h.victim.RPC().Transfer(h.ctx(), &pb.TransferRequest{Group: g, ToNode: h.victim.Name})
 			return errors.Join(err, errors.New("the victim was just asked to lead"))
 		})
 		h.do(err)
@@ -123,7 +122,7 @@ func (h *faultyCluster) awaitOtherLeader(why string) {
 	h.t.Helper()
 	for _, g := range engineNames() {
 		eventually.True(h.t, why+": another leads "+g, func() bool {
-			s, err := h.cl.Nodes[1].RPC().GroupStatus(h.ctx, &pb.GroupStatusRequest{Group: g})
+			s, err := h.cl.Nodes[1].RPC().GroupStatus(h.ctx(), &pb.GroupStatusRequest{Group: g})
 			if err != nil {
 				return false
 			}
@@ -137,7 +136,7 @@ func (h *faultyCluster) put() {
 	h.t.Helper()
 	c := clientOf(h.t, h.cl)
 	for _, g := range engineNames() {
-		_, err := c.Group(g).KV().Put(h.ctx, "key", []byte("value"), 0)
+		_, err := c.Group(g).KV().Put(h.ctx(), "key", []byte("value"), 0)
 		h.do(err)
 	}
 }
@@ -146,7 +145,7 @@ func (h *faultyCluster) put() {
 func (h *faultyCluster) awaitGossipStatus(status string) {
 	h.t.Helper()
 	eventually.True(h.t, "the victim's status in gossip is "+status, func() bool {
-		pool, err := h.cl.Nodes[1].RPC().Members(h.ctx, &pb.MembersRequest{})
+		pool, err := h.cl.Nodes[1].RPC().Members(h.ctx(), &pb.MembersRequest{})
 		h.do(err)
 		for _, m := range pool.GetMembers() {
 			if m.GetName() == h.victim.Name && m.GetStatus() == status {

@@ -14,7 +14,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -90,7 +89,7 @@ func TestAgentDev(t *testing.T) {
 		}
 	}
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	if code := p.wait(t, 20*time.Second); code != 0 {
+	if code := p.wait(t); code != 0 {
 		t.Errorf("SIGTERM: exit code %d", code)
 	}
 	if left, _ := filepath.Glob(tmp + "/*"); len(left) > 0 {
@@ -107,7 +106,7 @@ func TestAgentRefusesToStart(t *testing.T) {
 	refused := func(want string, args ...string) {
 		t.Helper()
 		p := start(t, nil, args...)
-		if code := p.wait(t, 20*time.Second); code != 1 {
+		if code := p.wait(t); code != 1 {
 			t.Errorf("%v: exit code %d, expected 1", args, code)
 		}
 		if !strings.Contains(p.output(), want) {
@@ -137,7 +136,7 @@ func TestAgentRefusesToStart(t *testing.T) {
 		t.Errorf("the node that was already running: %d %s", code, text)
 	}
 	_ = p.cmd.Process.Signal(os.Interrupt)
-	if code := p.wait(t, 20*time.Second); code != 0 {
+	if code := p.wait(t); code != 0 {
 		t.Errorf("Ctrl-C: exit code %d", code)
 	}
 	refused(`belongs to node "n1", and this node is configured as "n2"`, with("--name", "n2")...)
@@ -160,7 +159,7 @@ func TestSIGTERMWhileItWaitsForOthers(t *testing.T) {
 			return code == 1 && strings.Contains(out, "not formed or joined a cluster yet")
 		})
 		_ = p.cmd.Process.Signal(syscall.SIGTERM)
-		if code := p.wait(t, 10*time.Second); code != 0 {
+		if code := p.wait(t); code != 0 {
 			t.Errorf("SIGTERM: exit code %d", code)
 		}
 	}
@@ -178,10 +177,10 @@ func TestGroupBlockThatDiffers(t *testing.T) {
 	p := start(t, nil, flags...)
 	ready(t, addr)
 	_ = p.cmd.Process.Signal(os.Interrupt)
-	p.wait(t, 20*time.Second)
+	p.wait(t)
 	write(t, file, fmt.Sprintf(group, "boltdb"))
 	p = start(t, nil, flags...)
-	if code := p.wait(t, 20*time.Second); code != 1 {
+	if code := p.wait(t); code != 1 {
 		t.Errorf("exit code %d, expected 1", code)
 	}
 	for _, want := range []string{`group "g" of the configuration`, "wal", "boltdb"} {
@@ -199,7 +198,7 @@ func TestTLSTokensAndReload(t *testing.T) {
 	first := cl.Nodes[0]
 	ask := func(token string, args ...string) (string, int) {
 		t.Helper()
-		args = append(args, "--addr", first.ClientAddr(), "--ca-file", dir+"/ca.pem", "--timeout", "5s")
+		args = append(args, "--addr", first.ClientAddr(), "--ca-file", dir+"/ca.pem")
 		if token != "" {
 			args = append(args, "--token-file", write(t, dir+"/"+token+".token", token))
 		}
@@ -380,7 +379,7 @@ func tailAndWatch(t *testing.T, addr string) {
 	all.await(t, `watched = one\nwatched deleted\n`)
 	for _, p := range []*started{tail, watch, all} {
 		_ = p.cmd.Process.Signal(os.Interrupt)
-		if code := p.wait(t, 10*time.Second); code != 0 {
+		if code := p.wait(t); code != 0 {
 			t.Errorf("%v: Ctrl-C: exit code %d\n%s", p.cmd.Args, code, p.output())
 		}
 	}

@@ -47,6 +47,10 @@ func agents(t *testing.T, engine string) *dev.Cluster {
 	return agentsOf(t, ordersGroup(engine))
 }
 
+// steady has timeouts with which a busy computer causes no election. An election would leave the
+// outcome of an operator's command unknown.
+const steady = "timing {\n  heartbeat = \"2s\"\n  election  = \"2s\"\n}\n"
+
 // newAgents creates nodes without starting them. The nodes are killed when the test ends.
 // If the test has failed, newAgents prints the end of each node's log.
 func newAgents(t *testing.T, c dev.ClusterConfig) *dev.Cluster {
@@ -71,9 +75,8 @@ func newAgents(t *testing.T, c dev.ClusterConfig) *dev.Cluster {
 func agentsOf(t *testing.T, blocks string) *dev.Cluster {
 	t.Helper()
 	dir := tempHere(t)
-	cl := newAgents(t, dev.ClusterConfig{Binary: binary, Dir: dir, Nodes: 3, Blocks: blocks, AnyPorts: true})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	cl := newAgents(t, dev.ClusterConfig{Binary: binary, Dir: dir, Nodes: 3, Blocks: steady + blocks, OwnTimeouts: true, AnyPorts: true})
+	ctx := eventually.Context(t)
 	if err := cl.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -85,8 +88,7 @@ func agentsOf(t *testing.T, blocks string) *dev.Cluster {
 // commands.
 func settled(t *testing.T, cl *dev.Cluster) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	ctx := eventually.Context(t)
 	if _, err := cl.AwaitGroup(ctx, "orders", dev.AllRunning(3)); err != nil {
 		t.Fatal(err)
 	}
@@ -205,8 +207,7 @@ func (l *load) verify(t *testing.T, g *client.Group) {
 // sameState checks that the three replicas have the same state at the same command number.
 func sameState(t *testing.T, cl *dev.Cluster) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	ctx := eventually.Context(t)
 	number, sum, err := cl.Compare(ctx, "orders")
 	if err != nil {
 		t.Fatal(err)

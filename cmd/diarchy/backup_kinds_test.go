@@ -5,13 +5,11 @@ package main
 import (
 	"archive/tar"
 	"bytes"
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	agekey "filippo.io/age"
 
@@ -25,8 +23,7 @@ func TestEveryCommandKnowsEveryArchive(t *testing.T) {
 	t.Parallel()
 	dir, store := tempHere(t), t.TempDir()
 	cl := newAgents(t, dev.ClusterConfig{Binary: binary, Dir: dir, Nodes: 1, AnyPorts: true})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := eventually.Context(t)
 	if err := cl.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"os"
@@ -36,9 +35,8 @@ func TestLostClusterIsRestored(t *testing.T) {
 		if err := os.Mkdir(dir+"/"+name, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		cl := newAgents(t, dev.ClusterConfig{Binary: binary, Dir: dir + "/" + name, Nodes: 3, Blocks: blocks, AnyPorts: true})
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
+		cl := newAgents(t, dev.ClusterConfig{Binary: binary, Dir: dir + "/" + name, Nodes: 3, Blocks: steady + blocks, OwnTimeouts: true, AnyPorts: true})
+		ctx := eventually.Context(t)
 		if err := cl.Start(ctx); err != nil {
 			t.Fatal(err)
 		}

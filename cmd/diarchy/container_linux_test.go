@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // A container may contain nothing but the program: no /tmp, no /proc, no time zones, no list of users.
@@ -30,7 +29,7 @@ func TestAgentWithNothingButTheProgram(t *testing.T) {
 		return startCommand(t, cmd)
 	}
 	p := inside("agent", "--dev")
-	if code := p.wait(t, 20*time.Second); code != 1 {
+	if code := p.wait(t); code != 1 {
 		t.Errorf("without a directory to write: exit code %d", code)
 	}
 	p.await(t, "set TMPDIR to a directory")
@@ -52,7 +51,7 @@ func TestAgentWithNothingButTheProgram(t *testing.T) {
 	must(t, "kv", "put", "a", "1", "--addr", addr)
 	p.await(t, "backup saved")
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	if code := p.wait(t, 20*time.Second); code != 0 {
+	if code := p.wait(t); code != 0 {
 		t.Errorf("SIGTERM: exit code %d", code)
 	}
 	if left, err := os.ReadDir(shm); err != nil || len(left) != 0 {

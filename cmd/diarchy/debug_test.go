@@ -6,17 +6,16 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
-	"context"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/internal/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // The bundle has every file that its index lists, from every node. Only errors.txt may be
@@ -47,8 +46,7 @@ func TestDebugBundle(t *testing.T) {
 		}
 	}
 	at := []string{"--addr", cl.Nodes[0].ClientAddr(), "--token-file", file}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := eventually.Context(t)
 	for out, code := "", 1; code != 0; out, code = diarchy(t, append([]string{"kv", "put", key, value, "-g", "orders"}, at...)...) {
 		if ctx.Err() != nil {
 			t.Fatal(out)

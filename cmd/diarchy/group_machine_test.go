@@ -5,32 +5,35 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
 func TestStatusShowsEachMachinesProcess(t *testing.T) {
-	status := statusRowOf(&pb.GroupStatusResponse{Replicas: []*pb.ReplicaStatus{
-		{Name: "n1", Reachable: true, Number: 41, Machine: &pb.MachineStatus{
-			State: "running", Version: "1.2.0", Pid: 4711, Sha256: strings.Repeat("0a", 32), Started: time.Now().Add(-time.Hour).UnixNano(),
-			Restarts: 2, Backlog: 17, Lost: "signal: killed", LostAt: time.Now().Add(-time.Hour).UnixNano(),
-		}},
-		{Name: "n2", Reachable: true, Machine: &pb.MachineStatus{State: "down", Lost: "exit status 3", LostAt: 1}},
-		{Name: "n3"},
-	}}, func(id string) string { return id })
-	var out bytes.Buffer
-	if err := printMachines(&out, status.Replicas); err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{
-		`n1 +running +1\.2\.0 +4711 +0a0a0a0a0a0a +1h0m0s +2 +41 +17`, `n2 +down +- +- +- +-`, `on n1 was restarted 1h0m0s ago: signal: killed`,
-	} {
-		if !regexp.MustCompile(want).Match(out.Bytes()) {
-			t.Errorf("%q is not in\n%s", want, &out)
+	synctest.Test(t, func(t *testing.T) { // where no time passes between the status and its text
+		status := statusRowOf(&pb.GroupStatusResponse{Replicas: []*pb.ReplicaStatus{
+			{Name: "n1", Reachable: true, Number: 41, Machine: &pb.MachineStatus{
+				State: "running", Version: "1.2.0", Pid: 4711, Sha256: strings.Repeat("0a", 32), Started: time.Now().Add(-time.Hour).UnixNano(),
+				Restarts: 2, Backlog: 17, Lost: "signal: killed", LostAt: time.Now().Add(-time.Hour).UnixNano(),
+			}},
+			{Name: "n2", Reachable: true, Machine: &pb.MachineStatus{State: "down", Lost: "exit status 3", LostAt: 1}},
+			{Name: "n3"},
+		}}, func(id string) string { return id })
+		var out bytes.Buffer
+		if err := printMachines(&out, status.Replicas); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if text := out.String(); strings.Contains(text, "n3") || strings.Contains(text, "exit status 3") {
-		t.Errorf("too much is said:\n%s", text)
-	}
+		for _, want := range []string{
+			`n1 +running +1\.2\.0 +4711 +0a0a0a0a0a0a +1h0m0s +2 +41 +17`, `n2 +down +- +- +- +-`, `on n1 was restarted 1h0m0s ago: signal: killed`,
+		} {
+			if !regexp.MustCompile(want).Match(out.Bytes()) {
+				t.Errorf("%q is not in\n%s", want, &out)
+			}
+		}
+		if text := out.String(); strings.Contains(text, "n3") || strings.Contains(text, "exit status 3") {
+			t.Errorf("too much is said:\n%s", text)
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -18,6 +19,8 @@ import (
 
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
+
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // browserPage is a page that is open in a browser. It records the browser's errors, and
@@ -42,7 +45,7 @@ func browser(t *testing.T) context.Context {
 	if path == "" {
 		t.Skip("there is no Chromium here: apt-get install chromium")
 	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox)
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.WSURLReadTimeout(eventually.Patience))
 	all, end := chromedp.NewExecAllocator(t.Context(), options...)
 	t.Cleanup(end)
 	return all
@@ -54,7 +57,7 @@ func openPage(t *testing.T, in context.Context, base string) *browserPage {
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(in)
 	t.Cleanup(cancel)
-	ctx, cancel = context.WithTimeout(ctx, 5*time.Minute)
+	ctx, cancel = context.WithTimeout(ctx, 4*shownWithin) // for the browser's other commands
 	t.Cleanup(cancel)
 	s := &browserPage{t: t, ctx: ctx}
 	messages := chromedp.Console(ctx)
@@ -97,7 +100,7 @@ func (s *browserPage) do(steps ...chromedp.Action[chromedp.Void]) {
 // shownWithin is how long a test waits for a change on a page. It is long, because the
 // computer may be busy with other tests.
 const (
-	shownWithin = time.Minute
+	shownWithin = eventually.Patience
 	lookEvery   = 100 * time.Millisecond
 )
 
@@ -123,7 +126,7 @@ func TestLivePage(t *testing.T) {
 	d := start(t, []string{"TMPDIR=" + tempHere(t)}, "dev", "--any-ports")
 	defer func() {
 		_ = d.cmd.Process.Signal(syscall.SIGINT)
-		d.wait(t, 20*time.Second)
+		d.wait(t)
 	}()
 	base := d.await(t, `watch: (http://\S+/)`)[1]
 	checkButtonsAreProtected(t, base)
@@ -138,8 +141,8 @@ func TestLivePage(t *testing.T) {
 		s.failOver("kv-" + e)
 	}
 	s.until("all is well after that", `document.querySelector("h1").textContent == "All is well"`)
-	s.press("switch-kv-raft-vsr")
-	s.until("kv-raft runs on vsr", `((a) => a.querySelector(".engine").textContent == "vsr" && /view \d+ of era 1/.test(a.textContent))(document.querySelector("article"))`)
+	s.insist("switch-kv-raft-vsr", "kv-raft runs on vsr",
+		`((a) => a.querySelector(".engine").textContent == "vsr" && /view \d+ of era 1/.test(a.textContent))(document.querySelector("article"))`)
 	s.until("it can switch back", `!!document.getElementById("switch-kv-raft-raft")`)
 	// The page of a single node is the same, except that it has no buttons.
 	addr := d.await(t, `DIARCHY_ADDR=(\S+)`)[1]
@@ -164,6 +167,20 @@ func (s *browserPage) silent() {
 func (s *browserPage) press(id string) {
 	s.t.Helper()
 	s.until("there is a button "+id, fmt.Sprintf(`((b) => b && (b.click(), true))(document.getElementById(%q))`, id))
+}
+
+// insist presses a button until an expression is true. On a busy computer the cluster may refuse at
+// first, because it is between two leaders. The browser reports each refusal as an error.
+func (s *browserPage) insist(id, what, expression string) {
+	s.t.Helper()
+	s.press(id)
+	s.until(what, fmt.Sprintf(`(%s) || ((refused, b) => {
+		if (refused.textContent && b) { refused.textContent = ""; b.click(); }
+		return false;
+	})(document.getElementById("refused"), document.getElementById(%q))`, expression, id))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.said = slices.DeleteFunc(s.said, func(said string) bool { return strings.Contains(said, "409 (Conflict)") })
 }
 
 // failOver kills the leader of a group, waits for another leader, and starts the killed

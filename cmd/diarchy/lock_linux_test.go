@@ -5,7 +5,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
@@ -20,13 +19,13 @@ func TestLock(t *testing.T) {
 	}
 	ends := func(p *started, code int, says string) {
 		t.Helper()
-		if got := p.wait(t, time.Minute); got != code || !strings.Contains(p.output(), says) {
+		if got := p.wait(t); got != code || !strings.Contains(p.output(), says) {
 			t.Errorf("%q: exit code %d, want %d and %q", p.cmd.Args[1:], got, code, says)
 		}
 	}
 	// hold runs a command with a child that ignores SIGTERM. The result waits until that child has ended.
 	hold := func(line, traps string) (*started, func()) {
-		p := lock(line+" -- sh -c", traps+`(trap "" TERM; exec sh -c 'echo child $$; exec sleep 100') & wait`)
+		p := lock(line+" -- sh -c", traps+`(trap "" TERM; exec sh -c 'echo child $$; exec sleep 1000') & wait`)
 		pid, _ := strconv.Atoi(p.await(t, `child (\d+)\n`)[1])
 		return p, func() {
 			t.Helper()

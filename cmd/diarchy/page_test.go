@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // A reader follows a page of the documentation: it runs the commands in console blocks,
@@ -51,7 +53,7 @@ func TestFirstPlugin_long(t *testing.T) {
 	}
 	r.checkPluginCluster()
 	_ = r.dev.cmd.Process.Signal(syscall.SIGINT)
-	r.dev.wait(t, 20*time.Second)
+	r.dev.wait(t)
 }
 
 func (r *reader) run(command, output string) {
@@ -139,7 +141,7 @@ func (r *reader) pageWrites() {
 	}
 	answer.Body.Close()
 	for _, engine := range engineNames() {
-		for end := time.Now().Add(time.Minute); !strings.Contains(must(r.t, "query", "orders-"+engine, "", "--addr", r.addr), "item 1"); {
+		for end := time.Now().Add(eventually.Patience); !strings.Contains(must(r.t, "query", "orders-"+engine, "", "--addr", r.addr), "item 1"); {
 			if time.Now().After(end) {
 				r.t.Fatalf("no example has reached the group on %s", engine)
 			}

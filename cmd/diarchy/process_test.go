@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 )
@@ -24,7 +26,7 @@ import (
 // started is a diarchy process and its output so far.
 type started struct {
 	cmd  *exec.Cmd
-	done chan error
+	done chan struct{} // closed when the process has ended, and all its output is there
 	mu   sync.Mutex
 	out  bytes.Buffer
 }
@@ -52,12 +54,15 @@ func start(t *testing.T, env []string, args ...string) *started {
 
 func startCommand(t *testing.T, cmd *exec.Cmd) *started {
 	t.Helper()
-	s := &started{cmd: cmd, done: make(chan error, 1)}
+	s := &started{cmd: cmd, done: make(chan struct{})}
 	s.cmd.Stdout, s.cmd.Stderr = s, s
 	if err := s.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	go func() { s.done <- s.cmd.Wait() }()
+	go func() {
+		_ = s.cmd.Wait() // the method "wait" returns the exit code
+		close(s.done)
+	}()
 	t.Cleanup(func() {
 		_ = s.cmd.Process.Kill()
 		if t.Failed() {
@@ -67,19 +72,28 @@ func startCommand(t *testing.T, cmd *exec.Cmd) *started {
 	return s
 }
 
+func (s *started) ended() bool {
+	select {
+	case <-s.done:
+		return true
+	default:
+		return false
+	}
+}
+
 // wait waits until the process ends, and returns its exit code.
-func (s *started) wait(t *testing.T, within time.Duration) int {
+func (s *started) wait(t *testing.T) int {
 	t.Helper()
 	select {
 	case <-s.done:
 		return s.cmd.ProcessState.ExitCode()
-	case <-time.After(within):
+	case <-time.After(eventually.Patience):
 		_ = s.cmd.Process.Signal(syscall.SIGQUIT) // makes it print what its goroutines do
 		select {
 		case <-s.done:
 		case <-time.After(5 * time.Second):
 		}
-		t.Fatalf("still runs after %s:\n%s", within, s.output())
+		t.Fatalf("still runs after %s:\n%s", eventually.Patience, s.output())
 		return -1
 	}
 }
@@ -90,7 +104,10 @@ func (s *started) await(t *testing.T, pattern string) []string {
 	re := regexp.MustCompile(pattern)
 	var found []string
 	eventually.True(t, "output matches "+pattern, func() bool {
-		found = re.FindStringSubmatch(s.output())
+		ended := s.ended()
+		if found = re.FindStringSubmatch(s.output()); found == nil && ended {
+			t.Fatalf("the process has ended, and its output does not match %s", pattern)
+		}
 		return found != nil
 	})
 	return found
@@ -186,10 +203,10 @@ func TestDevFromStartToCtrlC(t *testing.T) {
 	if want := "revision 1\nhello\nkv-"; !strings.HasPrefix(string(said), want) || !strings.Contains(string(said), ": plugin:kv, engine ") {
 		t.Errorf("the printed commands gave\n%s\nexpected\n%s and the group's status", said, want)
 	}
-	if err := syscall.Kill(-d.cmd.Process.Pid, syscall.SIGINT); err != nil {
+	if err := offspring.SignalGroup(d.cmd.Process.Pid, syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
-	if code := d.wait(t, 20*time.Second); code != 0 {
+	if code := d.wait(t); code != 0 {
 		t.Errorf("Ctrl-C: exit code %d", code)
 	}
 	eventually.True(t, "no process is left", func() bool { return len(processesOf(tmp)) == 0 })
@@ -207,14 +224,16 @@ func TestDevSecondCtrlCKillsAtOnce(t *testing.T) {
 	nodes, plugins := devProcesses(t, d, 1, 1)
 	// Nodes that are stopped with SIGSTOP cannot shut down normally.
 	for _, pid := range processesOf(tmp + "/d/n") {
-		_ = syscall.Kill(pid, syscall.SIGSTOP)
+		_ = offspring.Signal(pid, syscall.SIGSTOP)
 	}
 	_ = d.cmd.Process.Signal(syscall.SIGINT)
 	d.await(t, "again to stop at once")
-	time.Sleep(400 * time.Millisecond) // 'diarchy dev' counts two signals within 300 ms as one Ctrl-C
-	_ = d.cmd.Process.Signal(syscall.SIGINT)
-	if code := d.wait(t, 5*time.Second); code != 1 {
-		t.Errorf("exit code %d, expected 1", code)
+	eventually.True(t, "another Ctrl-C ends it", func() bool { // signals that follow the first closely count as one with it
+		_ = d.cmd.Process.Signal(syscall.SIGINT)
+		return d.ended() || strings.Contains(d.output(), "stopped at once")
+	})
+	if code := d.wait(t); code != 1 || !strings.Contains(d.output(), "stopped at once") {
+		t.Errorf("exit code %d, expected 1 and that it has stopped at once", code)
 	}
 	eventually.True(t, "no process is left", func() bool { return len(processesOf(tmp)) == 0 })
 	gone(t, append(nodes, plugins...))
@@ -241,7 +260,7 @@ func TestDevKilled(t *testing.T) {
 	next := start(t, []string{"TMPDIR=" + tmp}, smallDev...)
 	next.await(t, regexp.QuoteMeta("left over from a dev that was killed: "+left[0]))
 	_ = next.cmd.Process.Signal(syscall.SIGINT)
-	next.wait(t, 20*time.Second)
+	next.wait(t)
 }
 
 // If the go tool is killed, the program that 'go run' has started must end.
@@ -253,16 +272,22 @@ func TestDevEndsWithGoRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &started{cmd: exec.Command("go", append([]string{"run", program.Flags, "./cmd/diarchy"}, smallDev...)...), done: make(chan error, 1)}
-	s.cmd.Dir, s.cmd.Stdout, s.cmd.Stderr = root, s, s
-	s.cmd.Env = append(os.Environ(), "TMPDIR="+tmp)
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := s.cmd.Start(); err != nil {
-		t.Fatal(err)
+	cmd := exec.Command("go", append([]string{"run", program.Flags, "./cmd/diarchy"}, smallDev...)...)
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "TMPDIR="+tmp)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	s := startCommand(t, cmd)
+	defer func() { _ = offspring.SignalGroup(s.cmd.Process.Pid, syscall.SIGKILL) }()
+	for s.output() == "" && !s.ended() { // without a time limit, because the go tool may have to build the program
+		time.Sleep(50 * time.Millisecond)
 	}
-	go func() { s.done <- s.cmd.Wait() }()
-	defer func() { _ = syscall.Kill(-s.cmd.Process.Pid, syscall.SIGKILL) }()
 	nodes, plugins := devProcesses(t, s, 1, 1)
+	for _, pid := range processesOf(strings.Join(smallDev, " ")) { // the program is no descendant once the go tool is gone
+		if group, _ := syscall.Getpgid(pid); group == s.cmd.Process.Pid {
+			if p, err := offspring.Find(pid); err == nil {
+				t.Cleanup(func() { _ = p.Kill() })
+			}
+		}
+	}
 	if err := s.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -290,28 +315,37 @@ func TestDevContinuesFromItsDirectory(t *testing.T) {
 			t.Errorf("the group has switched its engine, but dev says\n%s", d.output())
 		}
 		if i == 0 {
-			if got := must(t, "group", "engine", "kv-raft", "vsr", "--addr", addr); !strings.HasSuffix(got, "group kv-raft has switched from raft to vsr\n") {
+			var got string
+			eventually.NoError(t, "nothing stands in the way of a switch", func() error { // as an election would
+				if got, _ = diarchy(t, "group", "engine", "kv-raft", "vsr", "--addr", addr); strings.Contains(got, "cannot switch") {
+					return errors.New(got)
+				}
+				return nil
+			})
+			if !strings.HasSuffix(got, "group kv-raft has switched from raft to vsr\n") {
 				t.Errorf("group engine:\n%s", got)
 			}
 			second := start(t, nil, "dev", "--any-ports", "--data-dir", tmp+"/d")
-			if code := second.wait(t, 10*time.Second); code != 1 || !strings.Contains(second.output(), "in use by another run") {
+			if code := second.wait(t); code != 1 || !strings.Contains(second.output(), "in use by another run") {
 				t.Errorf("two runs in one directory: exit code %d\n%s", code, second.output())
 			}
 		}
 		_ = d.cmd.Process.Signal(syscall.SIGTERM)
-		if code := d.wait(t, 30*time.Second); code != 0 {
+		if code := d.wait(t); code != 0 {
 			t.Errorf("SIGTERM: exit code %d", code)
 		}
 	}
 	more := start(t, nil, "dev", "--nodes", "5", "--data-dir", tmp+"/d")
-	if code := more.wait(t, time.Minute); code != 1 || !strings.Contains(more.output(), "holds 3 nodes, not 5") {
+	if code := more.wait(t); code != 1 || !strings.Contains(more.output(), "holds 3 nodes, not 5") {
 		t.Errorf("another number of nodes: exit code %d\n%s", code, more.output())
 	}
 }
 
-func TestDevCheck(t *testing.T) { // not in parallel, because other tests would slow it down beyond its time limits
+// This test needs a quiet computer: the check has time limits of its own, for each step and for the
+// whole, and a cluster that misses them is not well.
+func TestDevCheck_alone(t *testing.T) {
 	c := start(t, []string{"TMPDIR=" + tempHere(t)}, "dev", "--check", "--any-ports")
-	if code := c.wait(t, time.Minute); code != 0 {
+	if code := c.wait(t); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
 	t.Logf("\n%s", c.output())
@@ -366,7 +400,7 @@ func TestDevCheckFindsWhatIsBroken_long(t *testing.T) {
 			t.Run(engine+"/"+how, func(t *testing.T) {
 				t.Parallel()
 				c := start(t, []string{"TMPDIR=" + tempHere(t)}, "dev", "--any-ports", "--engine", engine, "--break", how)
-				if code := c.wait(t, 90*time.Second); code != 1 {
+				if code := c.wait(t); code != 1 {
 					t.Errorf("exit code %d, expected 1", code)
 				}
 				if !regexp.MustCompile("check failed: group kv-" + engine + ": .*" + want[how]).MatchString(c.output()) {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // A plugin in Python must find the files that --plugin-files lists.
@@ -23,5 +22,5 @@ func TestDevRunsAMachineInPython(t *testing.T) {
 		t.Errorf("propose gave %q", got)
 	}
 	_ = d.cmd.Process.Signal(syscall.SIGINT)
-	d.wait(t, 20*time.Second)
+	d.wait(t)
 }

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // TestReadmeCluster follows "You run a cluster" on three nodes. Each "machine" is a directory and an
@@ -59,7 +58,7 @@ func TestReadmeCluster(t *testing.T) {
 	}
 	for _, n := range nodes {
 		_ = n.cmd.Process.Kill()
-		n.wait(t, 20*time.Second)
+		n.wait(t)
 	}
 }
 

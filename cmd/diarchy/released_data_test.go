@@ -10,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
@@ -37,7 +36,7 @@ func TestReleasedDataOpens(t *testing.T) {
 				send(t, addr, "PUT", group, "key-10", "new", nil)
 			}
 			_ = p.cmd.Process.Signal(syscall.SIGTERM)
-			p.wait(t, 20*time.Second)
+			p.wait(t)
 
 			start(t, nil, flags...)
 			ready(t, addr)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/certs"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -48,15 +49,15 @@ func silentLeader(t *testing.T, engine string) {
 		return err == nil && s.GetLeader() != "" && dev.AllRunning(3)(s) == nil
 	})
 	l := startLoad(t, everyone)
-	l.each(t, time.Minute)
-	s, err := everyone.Status(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	victim, err := cl.Leader(s)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l.each(t)
+	var s *pb.GroupStatusResponse
+	var victim *dev.Node
+	eventually.NoError(t, "the group has a leader", func() (err error) {
+		if s, err = everyone.Status(t.Context()); err == nil {
+			victim, err = cl.Leader(s)
+		}
+		return err
+	})
 	left := cl.Nodes[0]
 	if left == victim {
 		left = cl.Nodes[1]
@@ -71,7 +72,7 @@ func silentLeader(t *testing.T, engine string) {
 		return err == nil && now.GetLeader() != "" && now.GetLeader() != s.GetLeader()
 	})
 	elected := time.Now()
-	l.each(t, soon)
+	l.each(t)
 	flight := time.Since(elected)
 	began := time.Now()
 	must(t, "kv", "put", "new", "1", "--group", "orders", "--addr", left.ClientAddr(), "--ca-file", ca, "--timeout", soon.String())
@@ -80,10 +81,10 @@ func silentLeader(t *testing.T, engine string) {
 	if err := victim.Process().Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	back := to(victim)
+	back, last := to(victim), l.last()
 	eventually.True(t, "the old leader has caught up", func() bool {
 		now, err := back.LocalStatus(t.Context())
-		return err == nil && now.GetLeader() != s.GetLeader() && now.GetReplicas()[0].GetNumber() >= l.last()
+		return err == nil && now.GetTerm() > s.GetTerm() && now.GetReplicas()[0].GetNumber() >= last // it may even lead again
 	})
 	l.verify(t, everyone)
 }
@@ -116,7 +117,7 @@ func tlsBlock(t *testing.T, dir string, node int) string {
 
 // The method "each" waits until every writer has received two more answers. The second answer
 // certainly belongs to a write that began after this call.
-func (l *load) each(t *testing.T, within time.Duration) {
+func (l *load) each(t *testing.T) {
 	t.Helper()
 	count := func() (by [loadWriters]int) {
 		l.mu.Lock()

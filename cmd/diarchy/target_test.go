@@ -4,15 +4,16 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"fmt"
 	"net"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/internal/certs"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/release"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/server"
 	"github.com/diarchy/diarchy/server/servertest"
 )
@@ -33,7 +34,7 @@ func nodeInMemory(t *testing.T, c *tls.Config) string {
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), eventually.Patience)
 		defer cancel()
 		if err := s.Close(ctx); err != nil {
 			t.Error(err)
@@ -147,9 +148,13 @@ func TestShellCompletion(t *testing.T) {
 		"propose |":                                          servertest.GroupName,
 	} {
 		words := strings.Split("__complete "+strings.TrimSuffix(line, "|"), " ")
-		if out, code := diarchy(t, words...); code != 0 || !strings.HasPrefix(out, want) {
-			t.Errorf("%s: %d, expected %q first:\n%s", line, code, want, out)
-		}
+		eventually.NoError(t, line, func() error { // completion offers nothing if the node is slow
+			out, code := diarchy(t, words...)
+			if code != 0 || !strings.HasPrefix(out, want) {
+				return fmt.Errorf("%d, expected %q first:\n%s", code, want, out)
+			}
+			return nil
+		})
 	}
 	t.Setenv("DIARCHY_ADDR", closedPort(t))
 	if out, code := diarchy(t, "__complete", "group", "status", ""); code != 0 || !strings.HasPrefix(out, none) {

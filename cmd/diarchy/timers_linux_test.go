@@ -7,7 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
@@ -37,7 +36,7 @@ func TestAgentRelaxesTimers(t *testing.T) {
 		t.Error("the node has not restarted itself")
 	}
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	if code := p.wait(t, 20*time.Second); code != 0 {
+	if code := p.wait(t); code != 0 {
 		t.Errorf("SIGTERM: exit code %d", code)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/internal/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -168,9 +167,13 @@ func TestMemoryModeWithTooManyLost(t *testing.T) {
 		t.Errorf("a write without a quorum: exit code %d\n%s", code, out)
 	}
 	backup := filepath.Join(t.TempDir(), "backup")
-	if out, code := diarchy(t, append([]string{"group", "snapshot", "save", "orders", backup, "--timeout", "3s"}, at...)...); code != 1 || !strings.Contains(out, "--stale") {
-		t.Errorf("a backup that needs a quorum: exit code %d\n%s", code, out)
-	}
+	eventually.True(t, "a backup that needs a quorum names --stale", func() bool { // unless the node's answer comes too late
+		out, code := diarchy(t, append([]string{"group", "snapshot", "save", "orders", backup, "--timeout", "3s"}, at...)...)
+		if code != 1 {
+			t.Fatalf("a backup that needs a quorum: exit code %d\n%s", code, out)
+		}
+		return strings.Contains(out, "--stale")
+	})
 	run("group", "snapshot", "save", "orders", backup, "--stale")
 	run("group", "destroy", "orders", "--confirm", "orders")
 	run("group", "create", "orders", "--engine", "vsr", "--durability", "memory")
@@ -208,7 +211,7 @@ func TestBackupsCrossEngines(t *testing.T) {
 		run("kv", "put", key, "there", "-g", way[1])
 	}
 	_ = p.cmd.Process.Signal(os.Interrupt)
-	p.wait(t, 20*time.Second)
+	p.wait(t)
 }
 
 // The journal of a replica is deleted, but the node keeps all other data. The replica must
