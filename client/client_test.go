@@ -110,34 +110,35 @@ func TestLearnsTheOthers(t *testing.T) {
 
 // While a group has no leader, callers wait. No command is lost or executed twice.
 func TestWaitsForALeader(t *testing.T) {
-	c := start(t, 3, nil)
-	g := c.group(nil)
-	ctx := within(t, 20*time.Second)
-	if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
-		t.Fatal(err)
-	}
-	c.Lead(-1)
-	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-	_, err := g.Propose(short, kv.Put("never", nil, 0))
-	cancel()
-	if err == nil || client.HappenedOf(err) != client.No || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("without a leader: %v (happened %v)", err, client.HappenedOf(err))
-	}
-	if code := client.CodeOf(err); code != pb.CodeNotLeader && code != pb.CodeNoQuorum {
-		t.Errorf("without a leader: the error does not say so: %v", err)
-	}
-	done := make(chan error, 1)
-	go func() {
-		_, err := g.Propose(ctx, kv.Put("k", nil, 0))
-		done <- err
-	}()
-	c.Lead(1)
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	if n := c.Number(); n != 2 {
-		t.Errorf("%d commands were executed, want 2", n)
-	}
+	inBubble(t, 3, func(t *testing.T, c *cluster) {
+		g := c.group(nil)
+		ctx := within(t, 20*time.Second)
+		if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
+			t.Fatal(err)
+		}
+		c.Lead(-1)
+		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		_, err := g.Propose(short, kv.Put("never", nil, 0))
+		cancel()
+		if err == nil || client.HappenedOf(err) != client.No || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("without a leader: %v (happened %v)", err, client.HappenedOf(err))
+		}
+		if code := client.CodeOf(err); code != pb.CodeNotLeader && code != pb.CodeNoQuorum {
+			t.Errorf("without a leader: the error does not say so: %v", err)
+		}
+		done := make(chan error, 1)
+		go func() {
+			_, err := g.Propose(ctx, kv.Put("k", nil, 0))
+			done <- err
+		}()
+		c.Lead(1)
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+		if n := c.Number(); n != 2 {
+			t.Errorf("%d commands were executed, want 2", n)
+		}
+	})
 }
 
 // The nodes can reach the leader but this client cannot, so other nodes forward its commands.

@@ -6,12 +6,15 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/server"
 	"github.com/diarchy/diarchy/server/servertest"
 )
@@ -21,12 +24,22 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // cluster is n real servers in front of one in-memory cluster.
 type cluster struct {
 	*servertest.Cluster
+	network
 	t     *testing.T
 	ports []*nodePort
 }
 
+// network connects the clients, relays and servers of a test.
+type network struct {
+	listen func(addr string) (net.Listener, error)
+	dial   func(ctx context.Context, network, addr string) (net.Conn, error)
+	// deadAfter is the clients' setting.
+	deadAfter time.Duration
+}
+
 // nodePort is one node's server, behind a relay that can freeze its traffic.
 type nodePort struct {
+	network
 	t      *testing.T
 	cfg    server.Config
 	server *server.Server
@@ -35,22 +48,40 @@ type nodePort struct {
 	relay  *relay
 }
 
+// start uses real sockets and the real clock. Its clients take no node for silent, because on a busy
+// computer any node may be.
 func start(t *testing.T, n int, edit func(*server.Config)) *cluster {
 	t.Helper()
-	c := &cluster{Cluster: servertest.New(n), t: t}
+	listen := func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+	return startOn(t, network{listen, new(net.Dialer).DialContext, eventually.Patience}, n, edit)
+}
+
+// inBubble is for the tests of what a client does as time passes.
+func inBubble(t *testing.T, n int, test func(*testing.T, *cluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		m := memnet.New(1)
+		m.SetQualityAll(memnet.Quality{Delay: time.Millisecond})
+		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return m.Dialer("127.0.0.2")(ctx, addr) }
+		test(t, startOn(t, network{m.Listen, dial, 500 * time.Millisecond}, n, nil))
+	})
+}
+
+func startOn(t *testing.T, on network, n int, edit func(*server.Config)) *cluster {
+	t.Helper()
+	c := &cluster{Cluster: servertest.New(n), network: on, t: t}
 	taken := map[int]bool{}
 	for i := range n {
 		cfg := server.Config{Service: c.Node(i), Version: "test"}
 		if edit != nil {
 			edit(&cfg)
 		}
-		p := &nodePort{t: t, cfg: cfg}
+		p := &nodePort{network: on, t: t, cfg: cfg}
 		port, err := dev.Port(0, taken) // a fixed port, because a restarted server must get the same port again
 		if err != nil {
 			t.Fatal(err)
 		}
 		p.start(dev.Loopback(port))
-		p.relay = newRelay(t, p.addr)
+		p.relay = newRelay(t, on, p.addr)
 		c.Node(i).SetClientAddr(p.relay.addr())
 		c.ports = append(c.ports, p)
 	}
@@ -69,7 +100,7 @@ func (p *nodePort) start(addr string) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", addr)
+	l, err := p.listen(addr)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -106,7 +137,7 @@ func (c *cluster) addrs() []string {
 // client makes a client that knows all nodes. The function "edit" can change its configuration.
 func (c *cluster) client(edit func(*client.Config)) *client.Client {
 	c.t.Helper()
-	cfg := client.Config{Addresses: c.addrs(), DeadAfter: 500 * time.Millisecond}
+	cfg := client.Config{Addresses: c.addrs(), DeadAfter: c.deadAfter, Dial: c.dial}
 	if edit != nil {
 		edit(&cfg)
 	}
@@ -130,6 +161,7 @@ func (c *cluster) group(edit func(*client.Config)) *client.Group {
 // relay forwards bytes between clients and a server. While frozen it accepts bytes and holds
 // them back. The method "cut" closes all its connections.
 type relay struct {
+	network
 	l  net.Listener
 	to string
 	wg sync.WaitGroup
@@ -143,13 +175,13 @@ type relay struct {
 	paths  int // accepted connections on which the client asked for client.DirectPath
 }
 
-func newRelay(t *testing.T, to string) *relay {
+func newRelay(t *testing.T, on network, to string) *relay {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := on.listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &relay{l: l, to: to, conns: map[net.Conn]bool{}}
+	r := &relay{network: on, l: l, to: to, conns: map[net.Conn]bool{}}
 	r.wg.Go(r.accept)
 	return r
 }
@@ -165,7 +197,7 @@ func (r *relay) accept() {
 		r.mu.Lock()
 		r.dials++
 		r.mu.Unlock()
-		out, err := net.Dial("tcp", r.to)
+		out, err := r.dial(context.Background(), "tcp", r.to)
 		if err != nil || !r.keep(in, out) {
 			in.Close()
 			continue

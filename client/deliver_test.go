@@ -5,10 +5,10 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/frames"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // A node may stop reading requests until the client has read its answers. So the client must go on
@@ -33,7 +33,7 @@ func TestAnswersAreReadWhileTheNodeReadsNothing(t *testing.T) {
 	}
 	defer far.Close()
 
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), eventually.Patience)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { far.Close() })()
 	s := &stream{

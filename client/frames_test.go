@@ -67,13 +67,15 @@ func (c slowConn) Write(b []byte) (n int, err error) {
 // in the meantime. Otherwise the client would close the connection, and each retry would end in
 // the same way.
 func TestLongCommandOverASlowNetwork(t *testing.T) {
-	g := start(t, 1, nil).group(func(cfg *client.Config) {
-		cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-			return slowConn{conn}, err
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		g := c.group(func(cfg *client.Config) {
+			cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				conn, err := c.dial(ctx, network, addr)
+				return slowConn{conn}, err
+			}
+		})
+		if _, err := g.Propose(within(t, 20*time.Second), kv.Put("k", make([]byte, 1_000_000), 0)); err != nil {
+			t.Fatal(err)
 		}
 	})
-	if _, err := g.Propose(within(t, 20*time.Second), kv.Put("k", make([]byte, 1_000_000), 0)); err != nil {
-		t.Fatal(err)
-	}
 }

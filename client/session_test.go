@@ -188,7 +188,7 @@ func TestOrderedSession(t *testing.T) {
 func TestExactlyOnceUnderFailures(t *testing.T) {
 	c := start(t, 3, nil)
 	g := c.group(func(cfg *client.Config) { cfg.SessionWindow, cfg.SessionsMax = 8, 3 })
-	ctx := within(t, 60*time.Second)
+	ctx := eventually.Context(t)
 	const callers, each = 40, 50
 	stop := make(chan struct{})
 	var faults, work sync.WaitGroup
@@ -244,20 +244,21 @@ func TestExactlyOnceUnderFailures(t *testing.T) {
 
 // Close removes the client's sessions from the group.
 func TestCloseEndsSessions(t *testing.T) {
-	c := start(t, 1, nil)
-	cl := c.client(nil)
-	if _, err := cl.Group("orders").Propose(within(t, 20*time.Second), kv.Put("k", nil, 0)); err != nil {
-		t.Fatal(err)
-	}
-	if n := c.Sessions(); n != 1 {
-		t.Errorf("%d sessions", n)
-	}
-	if err := cl.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if n := c.Sessions(); n != 0 {
-		t.Errorf("%d sessions are left", n)
-	}
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		cl := c.client(nil)
+		if _, err := cl.Group("orders").Propose(within(t, 20*time.Second), kv.Put("k", nil, 0)); err != nil {
+			t.Fatal(err)
+		}
+		if n := c.Sessions(); n != 1 {
+			t.Errorf("%d sessions", n)
+		}
+		if err := cl.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if n := c.Sessions(); n != 0 {
+			t.Errorf("%d sessions are left", n)
+		}
+	})
 }
 
 // narrow is a group whose sessions have room for one command. It holds back the first command of
@@ -300,7 +301,7 @@ func TestCommandThatWaitsForAnEarlierOne(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n := &narrow{held: make(chan func(), 1)}
-			g := start(t, 1, func(cfg *server.Config) { n.Service, cfg.Service = cfg.Service, n }).group(func(cfg *client.Config) { cfg.DeadAfter = time.Minute })
+			g := start(t, 1, func(cfg *server.Config) { n.Service, cfg.Service = cfg.Service, n }).group(nil)
 			s, err := g.OpenSession(client.SessionOptions{Ordered: c.ordered})
 			if err != nil {
 				t.Fatal(err)

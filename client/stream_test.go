@@ -55,51 +55,53 @@ func TestBrokenStream(t *testing.T) {
 // If a node receives everything but answers nothing, like a paused process, the client asks
 // another node.
 func TestSilentNode(t *testing.T) {
-	c := start(t, 2, nil)
-	g := c.group(nil)
-	ctx := within(t, 20*time.Second)
-	if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
-		t.Fatal(err)
-	}
-	c.ports[0].relay.freeze(true)
-	c.Lead(1)
-	command := kv.Add("n", 1)
-	if _, err := g.Propose(ctx, command); err != nil {
-		t.Error(err)
-	}
-	if n := c.Executed(command); n != 1 {
-		t.Errorf("executed %d times", n)
-	}
+	inBubble(t, 2, func(t *testing.T, c *cluster) {
+		g := c.group(nil)
+		ctx := within(t, 20*time.Second)
+		if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
+			t.Fatal(err)
+		}
+		c.ports[0].relay.freeze(true)
+		c.Lead(1)
+		command := kv.Add("n", 1)
+		if _, err := g.Propose(ctx, command); err != nil {
+			t.Error(err)
+		}
+		if n := c.Executed(command); n != 1 {
+			t.Errorf("executed %d times", n)
+		}
+	})
 }
 
 // A slow node still answers pings, so the client keeps waiting for it.
 func TestSlowAnswersAreWaitedFor(t *testing.T) {
-	c := start(t, 1, nil)
-	const deadAfter = time.Second
-	g := c.group(func(cfg *client.Config) { cfg.DeadAfter = deadAfter })
-	ctx := within(t, 20*time.Second)
-	if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
-		t.Fatal(err)
-	}
-	before := c.ports[0].relay.streams()
-	release := c.Hang()
-	done := make(chan error, 1)
-	go func() {
-		_, err := g.ProposeWithoutSession(ctx, kv.Put("k", nil, 0))
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		t.Errorf("the client stopped waiting: %v", err)
-	case <-time.After(3 * deadAfter):
-	}
-	release()
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	if after := c.ports[0].relay.streams(); after != before {
-		t.Errorf("the client reopened the stream %d times", after-before)
-	}
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		const deadAfter = time.Second
+		g := c.group(func(cfg *client.Config) { cfg.DeadAfter = deadAfter })
+		ctx := within(t, 20*time.Second)
+		if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
+			t.Fatal(err)
+		}
+		before := c.ports[0].relay.streams()
+		release := c.Hang()
+		done := make(chan error, 1)
+		go func() {
+			_, err := g.ProposeWithoutSession(ctx, kv.Put("k", nil, 0))
+			done <- err
+		}()
+		select {
+		case err := <-done:
+			t.Errorf("the client stopped waiting: %v", err)
+		case <-time.After(3 * deadAfter):
+		}
+		release()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+		if after := c.ports[0].relay.streams(); after != before {
+			t.Errorf("the client reopened the stream %d times", after-before)
+		}
+	})
 }
 
 func TestCallerGivesUp(t *testing.T) {
@@ -151,8 +153,7 @@ func TestEndedContextSendsNothing(t *testing.T) {
 // Concurrent calls share one connection.
 func TestCallsShareAStream(t *testing.T) {
 	c := start(t, 1, nil)
-	// On a busy computer the node may answer slowly.
-	g := c.group(func(cfg *client.Config) { cfg.DeadAfter = 20 * time.Second })
+	g := c.group(nil)
 	ctx := within(t, 20*time.Second)
 	if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
 		t.Fatal(err)
@@ -180,39 +181,40 @@ func TestCallsShareAStream(t *testing.T) {
 
 // In-flight calls are limited; calls over the limit wait.
 func TestInFlightIsBounded(t *testing.T) {
-	c := start(t, 1, nil)
-	g := c.group(func(cfg *client.Config) { cfg.InFlightMax, cfg.InFlightBytes = 4, 100 })
-	ctx := within(t, 20*time.Second)
-	if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
-		t.Fatal(err)
-	}
-	release := c.Hang()
-	var wg sync.WaitGroup
-	for i := range 20 {
-		wg.Go(func() {
-			if _, err := g.Propose(ctx, kv.Put(fmt.Sprint(i), bytes.Repeat([]byte("x"), i*10), 0)); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	eventually.True(t, "a proposal waits", func() bool { return c.Waiting() > 0 })
-	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-	_, err := g.ProposeWithoutSession(short, bytes.Repeat([]byte("y"), 99))
-	cancel()
-	if client.CodeOf(err) != pb.CodeDeadline || client.HappenedOf(err) != client.No {
-		t.Errorf("%v", err)
-	}
-	if n := c.Waiting(); n > 4 {
-		t.Errorf("%d calls are in flight, want at most 4", n)
-	}
-	release()
-	wg.Wait()
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		g := c.group(func(cfg *client.Config) { cfg.InFlightMax, cfg.InFlightBytes = 4, 100 })
+		ctx := within(t, 20*time.Second)
+		if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
+			t.Fatal(err)
+		}
+		release := c.Hang()
+		var wg sync.WaitGroup
+		for i := range 20 {
+			wg.Go(func() {
+				if _, err := g.Propose(ctx, kv.Put(fmt.Sprint(i), bytes.Repeat([]byte("x"), i*10), 0)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		eventually.True(t, "a proposal waits", func() bool { return c.Waiting() > 0 })
+		short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+		_, err := g.ProposeWithoutSession(short, bytes.Repeat([]byte("y"), 99))
+		cancel()
+		if client.CodeOf(err) != pb.CodeDeadline || client.HappenedOf(err) != client.No {
+			t.Errorf("%v", err)
+		}
+		if n := c.Waiting(); n > 4 {
+			t.Errorf("%d calls are in flight, want at most 4", n)
+		}
+		release()
+		wg.Wait()
+	})
 }
 
 // When the server stops reading because too much is in flight, nothing is lost.
 func TestServerBackPressure(t *testing.T) {
 	c := start(t, 1, func(cfg *server.Config) { cfg.StreamCallsMax = 3 })
-	g := c.group(func(cfg *client.Config) { cfg.DeadAfter = 20 * time.Second })
+	g := c.group(nil)
 	ctx := within(t, 20*time.Second)
 	var wg sync.WaitGroup
 	for i := range 100 {
@@ -232,35 +234,36 @@ func TestServerBackPressure(t *testing.T) {
 
 // Many callers together must not hammer a node that is down.
 func TestReconnectsWithPauses(t *testing.T) {
-	c := start(t, 1, nil)
-	g := c.group(func(cfg *client.Config) { cfg.PauseMin, cfg.PauseMax = 50*time.Millisecond, 200*time.Millisecond })
-	ctx := within(t, 20*time.Second)
-	if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
-		t.Fatal(err)
-	}
-	c.ports[0].stop()
-	// A command that is sent on the old stream has an unknown outcome.
-	eventually.True(t, "the client notices that its stream has ended", func() bool { return !client.HasStream(g) })
-	before := c.ports[0].relay.dialled()
-	short, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	var wg sync.WaitGroup
-	for range 200 {
-		wg.Go(func() {
-			if _, err := g.ProposeWithoutSession(short, kv.Put("k", nil, 0)); client.HappenedOf(err) != client.No {
-				t.Errorf("%v", err)
-			}
-		})
-	}
-	wg.Wait()
-	// The first pause is at least 50 ms.
-	if n := c.ports[0].relay.dialled() - before; n < 1 || n > 30 {
-		t.Errorf("200 callers made %d connection attempts in a second", n)
-	}
-	c.ports[0].restart()
-	if _, err := g.Propose(ctx, kv.Put("k", nil, 0)); err != nil {
-		t.Error(err)
-	}
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		g := c.group(func(cfg *client.Config) { cfg.PauseMin, cfg.PauseMax = 50*time.Millisecond, 200*time.Millisecond })
+		ctx := within(t, 20*time.Second)
+		if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
+			t.Fatal(err)
+		}
+		c.ports[0].stop()
+		// A command that is sent on the old stream has an unknown outcome.
+		eventually.True(t, "the client notices that its stream has ended", func() bool { return !client.HasStream(g) })
+		before := c.ports[0].relay.dialled()
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		var wg sync.WaitGroup
+		for range 200 {
+			wg.Go(func() {
+				if _, err := g.ProposeWithoutSession(short, kv.Put("k", nil, 0)); client.HappenedOf(err) != client.No {
+					t.Errorf("%v", err)
+				}
+			})
+		}
+		wg.Wait()
+		// The first pause is at least 50 ms.
+		if n := c.ports[0].relay.dialled() - before; n < 1 || n > 30 {
+			t.Errorf("200 callers made %d connection attempts in a second", n)
+		}
+		c.ports[0].restart()
+		if _, err := g.Propose(ctx, kv.Put("k", nil, 0)); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // Together the callers' commands exceed what a node accepts in one message.
