@@ -52,7 +52,7 @@ func frameworkCodes(t *testing.T) []string {
 func (p *port) rpcClient(o ...connect.ClientOption) (pb.DiarchyClient, func()) {
 	proto := new(http.Protocols)
 	proto.SetUnencryptedHTTP2(true)
-	tr := &http.Transport{Protocols: proto}
+	tr := &http.Transport{Protocols: proto, DialContext: p.dial}
 	return pb.NewDiarchyClient(&http.Client{Transport: tr}, p.base, o...), tr.CloseIdleConnections
 }
 

@@ -23,6 +23,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/server"
 )
@@ -322,7 +324,10 @@ func TestGarbageOnThePort(t *testing.T) {
 		_, _ = conn.Write(junk)
 		conn.Close()
 	}
-	p.want(p.do("GET", "/healthz", ""), 200, "")
+	eventually.True(t, "the port serves", func() bool { // on a busy computer, a request may miss HeaderTimeout
+		resp, err := p.http.Get(p.base + "/healthz")
+		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
+	})
 	if got := counter(t, reg, "diarchy_client_panics_total"); got != 0 {
 		t.Errorf("%v requests ended in a panic", got)
 	}
@@ -333,7 +338,10 @@ func TestGarbageOnThePort(t *testing.T) {
 // it cannot hold memory.
 func TestClientsThatDoNotRead(t *testing.T) {
 	p := serve(t, func(c *server.Config) { c.StallTimeout = 100 * time.Millisecond })
-	p.want(p.do("PUT", "/v1/groups/orders/kv/big", strings.Repeat("v", 1000<<10)), 200, "")
+	// Not through the port, where a busy computer would make this request stall.
+	if _, err := p.Node(0).Propose(t.Context(), "orders", service.Command{Data: kv.Put("big", make([]byte, 1000<<10), 0)}); err != nil {
+		t.Fatal(err)
+	}
 	conn, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/server"
 	"github.com/diarchy/diarchy/server/servertest"
 )
@@ -33,10 +34,31 @@ type port struct {
 	addr string
 	http *http.Client
 	base string
+	dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 // serve starts a server for a cluster with one node.
 func serve(t *testing.T, edit func(*server.Config)) *port {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return serveOn(t, l, new(net.Dialer).DialContext, edit)
+}
+
+// serveInBubble is serve for a synctest bubble, where a short time limit ends only what it is meant to.
+func serveInBubble(t *testing.T, edit func(*server.Config)) *port {
+	t.Helper()
+	m := memnet.New(1)
+	l, err := m.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return serveOn(t, l, func(ctx context.Context, _, addr string) (net.Conn, error) { return m.Dialer("127.0.0.2")(ctx, addr) }, edit)
+}
+
+func serveOn(t *testing.T, l net.Listener, dial func(context.Context, string, string) (net.Conn, error), edit func(*server.Config)) *port {
 	t.Helper()
 	c := servertest.New(1)
 	cfg := server.Config{Service: c.Node(0), Version: "test"}
@@ -47,14 +69,10 @@ func serve(t *testing.T, edit func(*server.Config)) *port {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
-	p := &port{Cluster: c, t: t, s: s, addr: l.Addr().String(), base: "http://" + l.Addr().String()}
-	tr := &http.Transport{DisableCompression: true}
+	p := &port{Cluster: c, t: t, s: s, addr: l.Addr().String(), base: "http://" + l.Addr().String(), dial: dial}
+	tr := &http.Transport{DisableCompression: true, DialContext: dial}
 	if cfg.TLS != nil {
 		p.base = "https://" + p.addr
 		tr.TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
@@ -62,7 +80,7 @@ func serve(t *testing.T, edit func(*server.Config)) *port {
 	p.http = &http.Client{Transport: tr}
 	t.Cleanup(func() {
 		tr.CloseIdleConnections()
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), eventually.Patience)
 		defer cancel()
 		if err := s.Close(ctx); err != nil {
 			t.Errorf("Close: %v", err)

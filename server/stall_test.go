@@ -7,12 +7,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/frames"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/server/servertest"
 )
 
@@ -37,7 +39,7 @@ func TestStallTimerAfterTheRequest(t *testing.T) {
 	defer hs.Close()
 	tr := &http.Transport{Protocols: p}
 	defer tr.CloseIdleConnections()
-	resp, err := (&http.Client{Transport: tr, Timeout: 10 * time.Second}).Get(hs.URL)
+	resp, err := (&http.Client{Transport: tr, Timeout: eventually.Patience}).Get(hs.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +47,7 @@ func TestStallTimerAfterTheRequest(t *testing.T) {
 	sw := <-ended
 	// When a second request on the same connection is answered, the first handler has
 	// certainly returned and its objects are gone.
-	if resp, err = (&http.Client{Transport: tr, Timeout: 10 * time.Second}).Get(hs.URL); err != nil {
+	if resp, err = (&http.Client{Transport: tr, Timeout: eventually.Patience}).Get(hs.URL); err != nil {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
@@ -89,76 +91,80 @@ func (oneConn) Addr() net.Addr { return &net.TCPAddr{} }
 
 // The same as TestLongAnswerOverASlowNetwork, for clients of the gRPC method Stream.
 func TestLongAnswerOverSlowHTTP(t *testing.T) {
-	s, err := New(Config{Service: servertest.New(1).Node(0), StallTimeout: 2 * time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
-	here, there := net.Pipe()
-	l := oneConn{make(chan net.Conn, 1), make(chan struct{})}
-	l.conn <- here
-	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
-	p := new(http.Protocols)
-	p.SetUnencryptedHTTP2(true)
-	tr := &http.Transport{Protocols: p, DialContext: func(context.Context, string, string) (net.Conn, error) {
-		return slowly{there, 20 * time.Millisecond}, nil // this pause is for each HTTP/2 frame of 16 KiB
-	}}
-	defer tr.CloseIdleConnections()
-	stream, err := pb.NewDiarchyClient(&http.Client{Transport: tr}, "http://localhost", connect.WithGRPC()).Stream(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, r := range []*pb.Run{
-		{Proposals: []*pb.Proposal{{Data: kv.Put("k", make([]byte, 1_000_000), 0)}}},
-		{Reads: []*pb.Read{{Data: kv.GetQuery("k")}}},
-	} {
-		r.Group = servertest.GroupName
-		if err := stream.Send(&pb.StreamRequest{Runs: []*pb.Run{r}}); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New(Config{Service: servertest.New(1).Node(0), StallTimeout: 2 * time.Second})
+		if err != nil {
 			t.Fatal(err)
 		}
-		if answer, err := stream.Receive(); err != nil || answer.Runs[0].Outcomes[0].Failure != nil {
-			t.Fatal(answer, err)
+		here, there := net.Pipe()
+		l := oneConn{make(chan net.Conn, 1), make(chan struct{})}
+		l.conn <- here
+		served := make(chan error, 1)
+		go func() { served <- s.Serve(l) }()
+		p := new(http.Protocols)
+		p.SetUnencryptedHTTP2(true)
+		tr := &http.Transport{Protocols: p, DialContext: func(context.Context, string, string) (net.Conn, error) {
+			return slowly{there, 20 * time.Millisecond}, nil // this pause is for each HTTP/2 frame of 16 KiB
+		}}
+		defer tr.CloseIdleConnections()
+		stream, err := pb.NewDiarchyClient(&http.Client{Transport: tr}, "http://localhost", connect.WithGRPC()).Stream(t.Context())
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if err := errors.Join(stream.CloseRequest(), stream.CloseResponse(), s.Close(t.Context()), <-served); err != nil {
-		t.Error(err)
-	}
+		for _, r := range []*pb.Run{
+			{Proposals: []*pb.Proposal{{Data: kv.Put("k", make([]byte, 1_000_000), 0)}}},
+			{Reads: []*pb.Read{{Data: kv.GetQuery("k")}}},
+		} {
+			r.Group = servertest.GroupName
+			if err := stream.Send(&pb.StreamRequest{Runs: []*pb.Run{r}}); err != nil {
+				t.Fatal(err)
+			}
+			if answer, err := stream.Receive(); err != nil || answer.Runs[0].Outcomes[0].Failure != nil {
+				t.Fatal(answer, err)
+			}
+		}
+		if err := errors.Join(stream.CloseRequest(), stream.CloseResponse(), s.Close(t.Context()), <-served); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // A client that takes longer than StallTimeout to read one long answer is not disconnected while
 // it reads.
 func TestLongAnswerOverASlowNetwork(t *testing.T) {
-	s, err := New(Config{Service: servertest.New(1).Node(0), StallTimeout: 500 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
-	here, there := net.Pipe()
-	served := make(chan error, 1)
-	go func() {
-		served <- s.serveBatches(s.newTab(nil, "").in(t.Context()), sender{everybody, admin}, newFramesPipe(s, here))
-	}()
-	client := frames.New(slowly{there, 50 * time.Millisecond}, 1<<30)
-	for _, r := range []*pb.Run{
-		{Proposals: []*pb.Proposal{{Data: kv.Put("k", make([]byte, 1_000_000), 0)}}},
-		{Reads: []*pb.Read{{Data: kv.GetQuery("k")}}},
-	} {
-		r.Group = servertest.GroupName
-		if err := client.Send(&pb.StreamRequest{Runs: []*pb.Run{r}}); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New(Config{Service: servertest.New(1).Node(0), StallTimeout: 500 * time.Millisecond})
+		if err != nil {
 			t.Fatal(err)
 		}
-		answer := &pb.StreamResponse{}
-		for len(answer.Runs) == 0 { // empty answers only tell that the node is alive
-			if err := client.Receive(answer, answer); err != nil {
+		here, there := net.Pipe()
+		served := make(chan error, 1)
+		go func() {
+			served <- s.serveBatches(s.newTab(nil, "").in(t.Context()), sender{everybody, admin}, newFramesPipe(s, here))
+		}()
+		client := frames.New(slowly{there, 50 * time.Millisecond}, 1<<30)
+		for _, r := range []*pb.Run{
+			{Proposals: []*pb.Proposal{{Data: kv.Put("k", make([]byte, 1_000_000), 0)}}},
+			{Reads: []*pb.Read{{Data: kv.GetQuery("k")}}},
+		} {
+			r.Group = servertest.GroupName
+			if err := client.Send(&pb.StreamRequest{Runs: []*pb.Run{r}}); err != nil {
 				t.Fatal(err)
 			}
+			answer := &pb.StreamResponse{}
+			for len(answer.Runs) == 0 { // empty answers only tell that the node is alive
+				if err := client.Receive(answer, answer); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if f := answer.Runs[0].Outcomes[0].Failure; f != nil {
+				t.Fatal(f)
+			}
 		}
-		if f := answer.Runs[0].Outcomes[0].Failure; f != nil {
-			t.Fatal(f)
+		there.Close()
+		<-served
+		if err := s.Close(t.Context()); err != nil {
+			t.Error(err)
 		}
-	}
-	there.Close()
-	<-served
-	if err := s.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
@@ -48,7 +49,7 @@ func (d directEnd) Receive() (*pb.StreamResponse, error) {
 // does.
 func (p *port) upgrade(header string) (net.Conn, *http.Response) {
 	p.t.Helper()
-	conn, err := net.Dial("tcp", p.addr)
+	conn, err := p.dial(p.t.Context(), "tcp", p.addr)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -110,6 +111,11 @@ func overEach(t *testing.T, f func(t *testing.T, over string)) {
 	for _, over := range []string{"connect", "grpc-go", "frames"} {
 		t.Run(over, func(t *testing.T) { f(t, over) })
 	}
+}
+
+// overEachInBubble is overEach for tests that use serveInBubble.
+func overEachInBubble(t *testing.T, f func(t *testing.T, over string)) {
+	overEach(t, func(t *testing.T, over string) { synctest.Test(t, func(t *testing.T) { f(t, over) }) })
 }
 
 // framesEnd is the client's end of a stream that uses frames.
@@ -267,9 +273,9 @@ func TestStreamOfAClosedClient(t *testing.T) {
 
 // A client that sends requests but does not read the answers is disconnected.
 func TestStreamsThatAreNotRead(t *testing.T) {
-	overEach(t, func(t *testing.T, over string) {
+	overEachInBubble(t, func(t *testing.T, over string) {
 		reg := prometheus.NewRegistry()
-		p := serve(t, func(c *server.Config) { c.StallTimeout, c.Metrics = 100*time.Millisecond, reg })
+		p := serveInBubble(t, func(c *server.Config) { c.StallTimeout, c.Metrics = 100*time.Millisecond, reg })
 		p.want(p.do("PUT", "/v1/groups/orders/kv/big", strings.Repeat("v", 1000<<10)), 200, "")
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
@@ -337,8 +343,8 @@ func TestStreamWithTextThatIsNotUTF8(t *testing.T) {
 
 // A call that is never completed is answered with "outcome unknown" after its timeout.
 func TestStreamAnswersExpiredCalls(t *testing.T) {
-	overEach(t, func(t *testing.T, over string) {
-		p := serve(t, func(c *server.Config) { c.Service = mute{c.Service.(*servertest.Node)} })
+	overEachInBubble(t, func(t *testing.T, over string) {
+		p := serveInBubble(t, func(c *server.Config) { c.Service = mute{c.Service.(*servertest.Node)} })
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		s := p.open(ctx, over)
@@ -377,25 +383,27 @@ func TestUpgradeIsChecked(t *testing.T) {
 
 // Random bytes on an upgraded connection end only that connection.
 func TestGarbageAfterTheUpgrade(t *testing.T) {
-	p := serve(t, func(c *server.Config) { c.HeaderTimeout = 300 * time.Millisecond })
-	for _, junk := range []string{"GET / HTTP/1.1\r\n\r\n", strings.Repeat("\x00", 5000), "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + strings.Repeat("\xff", 100)} {
-		conn, resp := p.upgrade("")
-		if resp.StatusCode != 101 {
-			t.Fatal(resp.Status)
+	synctest.Test(t, func(t *testing.T) {
+		p := serveInBubble(t, func(c *server.Config) { c.HeaderTimeout = 300 * time.Millisecond })
+		for _, junk := range []string{"GET / HTTP/1.1\r\n\r\n", strings.Repeat("\x00", 5000), "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + strings.Repeat("\xff", 100)} {
+			conn, resp := p.upgrade("")
+			if resp.StatusCode != 101 {
+				t.Fatal(resp.Status)
+			}
+			_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+			_, _ = io.WriteString(conn, junk)
+			if _, err := io.Copy(io.Discard, conn); err != nil && strings.Contains(err.Error(), "timeout") {
+				t.Errorf("the connection was kept after %.20q", junk)
+			}
+			conn.Close()
 		}
-		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
-		_, _ = io.WriteString(conn, junk)
-		if _, err := io.Copy(io.Discard, conn); err != nil && strings.Contains(err.Error(), "timeout") {
-			t.Errorf("the connection was kept after %.20q", junk)
+		for _, junk := range []string{"GET / HTTP/1.1\r\n\r\n", "\x01\x00\x00\x00\xff"} {
+			s := p.open(t.Context(), "frames").(framesEnd)
+			_, _ = io.WriteString(s.Conn, junk)
+			if _, err := s.Receive(); connect.CodeOf(err) != connect.CodeInvalidArgument {
+				t.Errorf("after %q: %v", junk, err)
+			}
 		}
-		conn.Close()
-	}
-	for _, junk := range []string{"GET / HTTP/1.1\r\n\r\n", "\x01\x00\x00\x00\xff"} {
-		s := p.open(t.Context(), "frames").(framesEnd)
-		_, _ = io.WriteString(s.Conn, junk)
-		if _, err := s.Receive(); connect.CodeOf(err) != connect.CodeInvalidArgument {
-			t.Errorf("after %q: %v", junk, err)
-		}
-	}
-	p.want(p.do("GET", "/healthz", ""), 200, "")
+		p.want(p.do("GET", "/healthz", ""), 200, "")
+	})
 }

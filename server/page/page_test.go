@@ -10,11 +10,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"go.uber.org/goleak"
 )
 
@@ -158,23 +160,25 @@ func TestPageContent(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := cluster("orders", "vsr")
-			c.plant(p)
-			html := whole(t, Config{Source: p, Name: "n-a"}, "/") + whole(t, Config{Source: p}, "/?group=orders")
-			got := text(html)
-			for _, w := range c.want {
-				if !strings.Contains(got, w) {
-					t.Errorf("%q is not there", w)
+			synctest.Test(t, func(t *testing.T) { // where "20 s ago" stays true
+				p := cluster("orders", "vsr")
+				c.plant(p)
+				html := whole(t, Config{Source: p, Name: "n-a"}, "/") + whole(t, Config{Source: p}, "/?group=orders")
+				got := text(html)
+				for _, w := range c.want {
+					if !strings.Contains(got, w) {
+						t.Errorf("%q is not there", w)
+					}
 				}
-			}
-			for _, w := range c.not {
-				if strings.Contains(got, w) {
-					t.Errorf("%q is there", w)
+				for _, w := range c.not {
+					if strings.Contains(got, w) {
+						t.Errorf("%q is there", w)
+					}
 				}
-			}
-			if t.Failed() {
-				t.Log(got)
-			}
+				if t.Failed() {
+					t.Log(got)
+				}
+			})
 		})
 	}
 }
