@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -54,42 +55,44 @@ func (e *blockingEngine) Propose(batch []Proposal) {
 // recovery has excluded must not become a member again: its node would stop it as soon as the
 // catalogue knows of the recovery.
 func TestMembershipChangeWaitsUntilCatalogueKnowsRecovery(t *testing.T) {
-	d := &recoveryBlocker{EngineDriver: newSharedWorld().driver(), told: make(chan struct{})}
-	r := newRig(t, d.driver())
-	nodes := r.form(3)
-	r.create(nodes[0], "notes", 3)
-	r.propose(nodes[0], "notes", "kept")
-	d.shut.Store(true)
-	r.stop("n1")
-	c := RecoverConfig{
-		DataDir: nodes[0].dir, Group: "notes", Peers: []NodeID{"n1"}, AcceptLoss: true,
-		Engines: map[string]EngineDriver{"raft": r.driver}, Out: io.Discard,
-	}
-	if err := RecoverGroup(context.Background(), c); err != nil {
-		t.Fatal(err)
-	}
-	nodes[0] = r.start("n1")
-	r.propose(nodes[0], "notes", "after")
-	added := make(chan error, 1)
-	go func() {
-		added <- nodes[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: AddLearner, Node: "n2"})
-	}()
-	for range 10 {
-		select {
-		case <-d.told:
-		case err := <-added:
-			t.Fatalf("a replica from before the recovery was added to the group: %v", err)
+	synctest.Test(t, func(t *testing.T) {
+		d := &recoveryBlocker{EngineDriver: newSharedWorld().driver(), told: make(chan struct{})}
+		r := newRig(t, d.driver())
+		nodes := r.form(3)
+		r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "kept")
+		d.shut.Store(true)
+		r.stop("n1")
+		c := RecoverConfig{
+			DataDir: nodes[0].dir, Group: "notes", Peers: []NodeID{"n1"}, AcceptLoss: true,
+			Engines: map[string]EngineDriver{"raft": r.driver}, Out: io.Discard,
 		}
-	}
-	d.shut.Store(false)
-	if err := <-added; err != nil {
-		t.Fatal(err)
-	}
-	if err := nodes[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: Promote, Node: "n2"}); err != nil {
-		t.Fatal(err)
-	}
-	r.eventually("the new member has everything", func() bool {
-		a, err := nodes[1].Query(r.ctx(time.Second), "notes", ReadQuery{Consistency: Stale})
-		return err == nil && string(a.Value) == "kept after"
+		if err := RecoverGroup(context.Background(), c); err != nil {
+			t.Fatal(err)
+		}
+		nodes[0] = r.start("n1")
+		r.propose(nodes[0], "notes", "after")
+		added := make(chan error, 1)
+		go func() {
+			added <- nodes[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: AddLearner, Node: "n2"})
+		}()
+		for range 10 {
+			select {
+			case <-d.told:
+			case err := <-added:
+				t.Fatalf("a replica from before the recovery was added to the group: %v", err)
+			}
+		}
+		d.shut.Store(false)
+		if err := <-added; err != nil {
+			t.Fatal(err)
+		}
+		if err := nodes[0].ChangeMembership(r.ctx(20*time.Second), "notes", ChangeRequest{Op: Promote, Node: "n2"}); err != nil {
+			t.Fatal(err)
+		}
+		r.eventually("the new member has everything", func() bool {
+			a, err := nodes[1].Query(r.ctx(time.Second), "notes", ReadQuery{Consistency: Stale})
+			return err == nil && string(a.Value) == "kept after"
+		})
 	})
 }

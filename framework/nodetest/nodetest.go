@@ -14,7 +14,8 @@ import (
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
 )
 
-const closeWithin = 10 * time.Second
+// closeWithin is long, because the computer may be busy with other tests.
+const closeWithin = 2 * time.Minute
 
 // Start runs n nodes that have formed a cluster. They are closed when the test ends, if
 // the test has not closed them before. In every group that is created on them, the

@@ -383,20 +383,22 @@ func TestFullProposalQueueRefuses(t *testing.T) {
 }
 
 func TestProposeErrorsSayWhetherItMayHaveHappened(t *testing.T) {
-	r := newRig(t, func(r *rig) { r.engine.Holding = true })
-	expired, cancel := context.WithCancel(context.Background())
-	cancel()
-	if _, err := r.g.Propose(expired, service.Command{Data: num(1)}); !errors.Is(err, engine.ErrDeadline) || engine.HappenedOf(err) != engine.No {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
-	defer cancel()
-	if _, err := r.g.Propose(ctx, service.Command{Data: num(1)}); !errors.Is(err, engine.ErrMaybe) || engine.HappenedOf(err) != engine.Maybe {
-		t.Fatal(err)
-	}
-	if _, err := r.g.Propose(context.Background(), service.Command{Data: make([]byte, 2<<20)}); !errors.Is(err, engine.ErrTooLarge) || engine.HappenedOf(err) != engine.No {
-		t.Fatal(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.engine.Holding = true })
+		expired, cancel := context.WithCancel(context.Background())
+		cancel()
+		if _, err := r.g.Propose(expired, service.Command{Data: num(1)}); !errors.Is(err, engine.ErrDeadline) || engine.HappenedOf(err) != engine.No {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
+		defer cancel()
+		if _, err := r.g.Propose(ctx, service.Command{Data: num(1)}); !errors.Is(err, engine.ErrMaybe) || engine.HappenedOf(err) != engine.Maybe {
+			t.Fatal(err)
+		}
+		if _, err := r.g.Propose(context.Background(), service.Command{Data: make([]byte, 2<<20)}); !errors.Is(err, engine.ErrTooLarge) || engine.HappenedOf(err) != engine.No {
+			t.Fatal(err)
+		}
+	})
 }
 
 // entryOf returns the entry with this header and command.

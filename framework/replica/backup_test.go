@@ -353,14 +353,16 @@ func TestReplayOfARestore(t *testing.T) {
 }
 
 func TestBackupWithoutAMachine(t *testing.T) {
-	r := newRig(t, func(r *rig) { r.shared.restoreErr = errors.New("no") })
-	r.engine.Install(100, payloadOf(t, 3)) // this snapshot cannot be restored
-	r.until("down", func() bool { return r.g.Status().Machine.State == "down" })
-	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
-	defer cancel()
-	var b bytes.Buffer
-	_, err := r.g.Backup(ctx, &b)
-	if !errors.Is(err, engine.ErrMachineDown) || b.Len() > 0 {
-		t.Errorf("%v, %d bytes", err, b.Len())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.shared.restoreErr = errors.New("no") })
+		r.engine.Install(100, payloadOf(t, 3)) // this snapshot cannot be restored
+		r.until("down", func() bool { return r.g.Status().Machine.State == "down" })
+		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+		defer cancel()
+		var b bytes.Buffer
+		_, err := r.g.Backup(ctx, &b)
+		if !errors.Is(err, engine.ErrMachineDown) || b.Len() > 0 {
+			t.Errorf("%v, %d bytes", err, b.Len())
+		}
+	})
 }

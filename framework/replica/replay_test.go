@@ -124,29 +124,31 @@ func TestCommandsProposedDuringStart(t *testing.T) {
 // durable machine is then newer than the engine's commit position. A snapshot of that
 // state would get a wrong position, so none may be taken.
 func TestNoSnapshotWhileTheMachineIsAheadOfTheLog(t *testing.T) {
-	r := newRig(t, func(r *rig) { r.shared.durable = true })
-	for range 5 {
-		r.mustAdd(1, service.Session{})
-	}
-	r.close()
-	r.engine.CommitUnknown = true
-	r.open()
-	r.until("the machine is open", func() bool { made, _ := r.shared.machines(); return made == 2 && r.g.Status().Machine.Name != "" })
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-	defer cancel()
-	if rep, err := r.g.Snapshot(ctx); err == nil {
-		t.Errorf("a snapshot of command %d, but the machine has executed command 5", rep.Number)
-	}
-	if a, err := r.g.Query(context.Background(), service.ReadQuery{Consistency: service.Stale}); err == nil {
-		t.Errorf("a read was answered at command %d", a.Token.Number)
-	}
-	r.engine.AnnounceAll()
-	if rec := r.mustAdd(1, service.Session{}); value(rec) != 6 || rec.Token.Number != 6 {
-		t.Errorf("%+v", rec)
-	}
-	if want := []uint64{1, 2, 3, 4, 5, 6}; !slices.Equal(r.shared.stored.seen, want) {
-		t.Errorf("executed %v", r.shared.stored.seen)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.shared.durable = true })
+		for range 5 {
+			r.mustAdd(1, service.Session{})
+		}
+		r.close()
+		r.engine.CommitUnknown = true
+		r.open()
+		r.until("the machine is open", func() bool { made, _ := r.shared.machines(); return made == 2 && r.g.Status().Machine.Name != "" })
+		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+		defer cancel()
+		if rep, err := r.g.Snapshot(ctx); err == nil {
+			t.Errorf("a snapshot of command %d, but the machine has executed command 5", rep.Number)
+		}
+		if a, err := r.g.Query(context.Background(), service.ReadQuery{Consistency: service.Stale}); err == nil {
+			t.Errorf("a read was answered at command %d", a.Token.Number)
+		}
+		r.engine.AnnounceAll()
+		if rec := r.mustAdd(1, service.Session{}); value(rec) != 6 || rec.Token.Number != 6 {
+			t.Errorf("%+v", rec)
+		}
+		if want := []uint64{1, 2, 3, 4, 5, 6}; !slices.Equal(r.shared.stored.seen, want) {
+			t.Errorf("executed %v", r.shared.stored.seen)
+		}
+	})
 }
 
 // A durable machine must not get the same tick or restore again after a restart. The
@@ -327,18 +329,20 @@ func TestUnknownEntryStopsTheMachine(t *testing.T) {
 		"empty":     {Kind: engine.KindControl, Data: entryOf(&h, nil)},
 	} {
 		t.Run(what, func(t *testing.T) {
-			r := newRig(t, nil)
-			r.mustAdd(1, service.Session{})
-			r.engine.Append(e)
-			r.until("the machine is down", func() bool { return r.g.Status().Machine.State == "down" })
-			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
-			defer cancel()
-			if _, err := r.g.Propose(ctx, service.Command{Data: num(1)}); !errors.Is(err, engine.ErrMaybe) {
-				t.Errorf("%v", err)
-			}
-			if s := r.g.Status(); s.Commit <= 4 || s.Number != 1 {
-				t.Errorf("%+v", s)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t, nil)
+				r.mustAdd(1, service.Session{})
+				r.engine.Append(e)
+				r.until("the machine is down", func() bool { return r.g.Status().Machine.State == "down" })
+				ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
+				defer cancel()
+				if _, err := r.g.Propose(ctx, service.Command{Data: num(1)}); !errors.Is(err, engine.ErrMaybe) {
+					t.Errorf("%v", err)
+				}
+				if s := r.g.Status(); s.Commit <= 4 || s.Number != 1 {
+					t.Errorf("%+v", s)
+				}
+			})
 		})
 	}
 }
