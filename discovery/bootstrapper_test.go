@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -61,7 +62,7 @@ func done(t *testing.T, b *Bootstrapper) BootstrapStatus {
 	t.Helper()
 	select {
 	case <-b.Done():
-	case <-time.After(45 * time.Second):
+	case <-time.After(eventually.Patience):
 		t.Fatalf("not in a cluster: %+v", b.Status())
 	}
 	return b.Status()
@@ -220,7 +221,7 @@ func TestClusterFormsByGossipAlone(t *testing.T) {
 	for range 4 {
 		var pools []*Pool
 		for _, name := range []string{"a", "b", "c"} {
-			c := config(name, pools...)
+			c := patient(name, pools...)
 			c.Timing.GossipInterval = 50 * time.Millisecond
 			c.Timing.PushPullInterval, c.Timing.JoinMin, c.Timing.JoinMax, c.Timing.JoinSteady = time.Hour, time.Hour, time.Hour, time.Hour
 			pools = append(pools, start(t, c))

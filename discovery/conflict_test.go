@@ -8,13 +8,13 @@ import (
 )
 
 func TestTwoNodesWithOneName(t *testing.T) {
-	a := start(t, config("n1"))
-	b := start(t, config("n2", a))
+	a := start(t, patient("n1"))
+	b := start(t, patient("n2", a))
 	sees(t, a, "n1=alive n2=alive")
 
 	// Both new nodes join a. The first has the name of a itself, and the second has the name
 	// of b.
-	same1, same2 := start(t, config("n1", a)), start(t, config("n2", a))
+	same1, same2 := start(t, patient("n1", a)), start(t, patient("n2", a))
 	hasConflict(t, a, SameName, a.gossipAddr(), same1.gossipAddr(), "another name")
 	hasConflict(t, same1, SameName, a.gossipAddr(), same1.gossipAddr())
 	hasConflict(t, a, SameName, b.gossipAddr(), same2.gossipAddr())
@@ -41,8 +41,8 @@ func TestTwoNodesWithOneName(t *testing.T) {
 }
 
 func TestOneIDInTwoPlaces(t *testing.T) {
-	a := start(t, config("n1"))
-	b := start(t, config("n2", a))
+	a := start(t, patient("n1"))
+	b := start(t, patient("n2", a))
 	sees(t, a, "n1=alive n2=alive")
 
 	// A node with a copy of b's data directory, and with b's name.
@@ -53,14 +53,14 @@ func TestOneIDInTwoPlaces(t *testing.T) {
 	hasConflict(t, c, SameID, b.gossipAddr(), c.gossipAddr())
 
 	// A node with a copy of b's data directory, but with a name of its own.
-	otherName := config("n3", a)
+	otherName := patient("n3", a)
 	otherName.ID = b.cfg.ID
 	d := start(t, otherName)
 	hasConflict(t, a, SameID, b.gossipAddr(), d.gossipAddr(), "n2", "n3")
 	hasConflict(t, d, SameID, b.gossipAddr(), d.gossipAddr())
 
 	// A node with the id of the node that it joins.
-	ownID := config("n4", a)
+	ownID := patient("n4", a)
 	ownID.ID = a.cfg.ID
 	e := start(t, ownID)
 	hasConflict(t, a, SameID, a.gossipAddr(), e.gossipAddr())

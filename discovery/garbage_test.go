@@ -78,26 +78,26 @@ func throwGarbage(t *testing.T, addr string) {
 // Idle connections can use at most streamsMax slots, each for at most
 // Timing.StreamTimeout.
 func TestIdleConnectionsAreCapped(t *testing.T) {
-	a := start(t, config("n1"))
-	var open []net.Conn
-	defer func() {
-		for _, c := range open {
-			c.Close()
+	besieged := func(timeout time.Duration) *Pool {
+		conf := config("n1")
+		conf.Timing.StreamTimeout = timeout
+		p := start(t, conf)
+		for range streamsMax + 50 {
+			c, err := net.Dial("tcp", p.gossipAddr())
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { c.Close() })
 		}
-	}()
-	for range streamsMax + 50 {
-		c, err := net.DialTimeout("tcp", a.gossipAddr(), 5*time.Second)
-		if err != nil {
-			t.Fatal(err)
-		}
-		open = append(open, c)
+		return p
 	}
+	full := besieged(time.Hour) // no slot becomes free, however long the connections take to open
 	shows(t, "the last 50 are refused", func() (bool, string) {
-		v := figure(t, a.metrics.refused[refusedConnections])
+		v := figure(t, full.metrics.refused[refusedConnections])
 		return v >= 50, fmt.Sprint(v)
 	})
 	// Idle connections are closed after the timeout, so a valid node can join.
-	b := start(t, config("n2", a))
+	b := start(t, config("n2", besieged(fast().StreamTimeout)))
 	sees(t, b, "n1=alive n2=alive")
 }
 

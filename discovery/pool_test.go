@@ -48,6 +48,14 @@ func config(name string, join ...*Pool) Config {
 	return c
 }
 
+// patient is config for a test that a busy computer must not disturb with a false failure of a
+// node, or with an exchange that times out.
+func patient(name string, join ...*Pool) Config {
+	c := config(name, join...)
+	c.Timing.SuspicionMult, c.Timing.StreamTimeout = 25, 30*time.Second
+	return c
+}
+
 func (p *Pool) gossipAddr() string { return p.members.self.addr.String() }
 
 func start(t *testing.T, c Config) *Pool {
@@ -164,9 +172,9 @@ func TestThreeNodesMeetOneCrashesOneLeaves(t *testing.T) {
 }
 
 func TestForceLeave(t *testing.T) {
-	a := start(t, config("n1"))
-	b := start(t, config("n2", a))
-	c := start(t, config("n3", a))
+	a := start(t, patient("n1"))
+	b := start(t, patient("n2", a))
+	c := start(t, patient("n3", a))
 	sees(t, a, "n1=alive n2=alive n3=alive")
 	sees(t, b, "n1=alive n2=alive n3=alive")
 	for who, want := range map[string]*engine.Error{"n3": engine.ErrConflict, "n1": engine.ErrConflict, "nobody": engine.ErrNoSuchNode} {
@@ -194,7 +202,7 @@ func TestForceLeave(t *testing.T) {
 			return n == 0, fmt.Sprint(n)
 		})
 	}
-	d := start(t, config("n4", b))
+	d := start(t, patient("n4", b))
 	shows(t, "n4 has heard of the departure", func() (bool, string) {
 		d.members.mu.Lock()
 		defer d.members.mu.Unlock()
@@ -313,7 +321,7 @@ func TestSeparatePoolsMerge(t *testing.T) {
 }
 
 func TestJoin(t *testing.T) {
-	a, b := start(t, config("n1")), start(t, config("n2"))
+	a, b := start(t, patient("n1")), start(t, patient("n2"))
 	if n, err := b.Join(context.Background(), []string{a.gossipAddr()}); n != 1 || err != nil {
 		t.Fatalf("Join = %d, %v", n, err)
 	}
@@ -370,21 +378,13 @@ func TestCancelledJoinWaitsForItsAttempts(t *testing.T) {
 	}
 }
 
-// deadAddr returns an address on which nothing listens.
-func deadAddr(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
+// deadAddr returns an address on which nothing listens, and which no other test takes.
+func deadAddr(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", freePort(t)) }
 
 // A join address that leads back to the node itself does not count as joined. The address
 // may be one of the node's own, or the address of a relay that forwards to the node.
 func TestJoinAddressThatIsTheNodeItself(t *testing.T) {
-	conf := config("n1")
+	conf := patient("n1")
 	port := freePort(t)
 	conf.Bind = fmt.Sprintf("127.0.0.1:%d", port)
 	around := relay(t, conf.Bind)

@@ -64,7 +64,7 @@ func heard(t *testing.T, a, b *Pool) bool {
 func TestMemberlistUnderstandsUs(t *testing.T) {
 	for name, keys := range map[string][][]byte{"encrypted": mustKeys(t, Keygen()), "plain": nil} {
 		t.Run(name, func(t *testing.T) {
-			c := config("n1")
+			c := patient("n1")
 			c.Label, c.Keys = "blue", keys
 			ours := start(t, c)
 			m := memberlist.DefaultLANConfig()
