@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"go.uber.org/goleak"
 )
 
@@ -202,19 +204,14 @@ func TestNodeRestartsUnderLoad(t *testing.T) {
 	}
 }
 
-func leaderOf(ctx context.Context, t *testing.T, nodes []*diarchy.Node, group string) int {
+func leaderOf(ctx context.Context, t *testing.T, nodes []*diarchy.Node, group string) (leader int) {
 	t.Helper()
-	s, err := nodes[0].Framework().GroupStatus(ctx, group)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, n := range nodes {
-		if n.Framework().ID() == s.Leader {
-			return i
-		}
-	}
-	t.Fatalf("group %s has no leader", group)
-	return 0
+	eventually.True(t, "group "+group+" has a leader", func() bool {
+		s, err := nodes[0].Framework().GroupStatus(ctx, group)
+		leader = slices.IndexFunc(nodes, func(n *diarchy.Node) bool { return n.Framework().ID() == s.Leader })
+		return err == nil && leader >= 0
+	})
+	return leader
 }
 
 func TestNodesAuthenticateByCertificate(t *testing.T) {

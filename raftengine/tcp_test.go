@@ -15,6 +15,7 @@ func TestOverTCP(t *testing.T) {
 	for _, store := range []string{storeWAL, storeBolt} {
 		t.Run(store, func(t *testing.T) {
 			c := newCluster(t, 3, t.TempDir(), testnet.OverTCP()).option(logStoreOption, store).option(trailingLogsOption, "0")
+			c.option(heartbeatOption, "2s") // so that a busy computer causes no election during a write
 			defer c.Close()
 			c.Start()
 			l := c.Leader()

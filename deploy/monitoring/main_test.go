@@ -17,7 +17,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -79,8 +78,7 @@ func start(t *testing.T, blocks func(node int) string, names ...string) *dev.Clu
 		}
 		cl.Kill()
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := eventually.Context(t)
 	if err := cl.Start(ctx); err != nil {
 		t.Fatal(err)
 	}

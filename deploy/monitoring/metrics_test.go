@@ -21,7 +21,11 @@ import (
 // TestMonitoring tests the metrics of a cluster, then the dashboard and an alert.
 func TestMonitoring(t *testing.T) {
 	t.Parallel()
-	cl := start(t, func(int) string { return groups }, "on-raft", "on-vsr")
+	// Spans and metrics depend on who leads, so a busy computer must cause no election.
+	steady := strings.NewReplacer(
+		`= "raft"`, `= "raft"`+"\n"+`options = { heartbeat = "3s", election = "3s" }`,
+		`= "vsr"`, `= "vsr"`+"\n"+`options = { suspect_after = "3s" }`).Replace(groups)
+	cl := start(t, func(int) string { return steady }, "on-raft", "on-vsr")
 	write(t, cl, "on-raft", "on-vsr")
 	t.Run("names", func(t *testing.T) { testNames(t, cl) })
 	t.Run("traces", func(t *testing.T) { testTraces(t, cl) })

@@ -20,6 +20,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
@@ -28,7 +29,7 @@ const (
 	size  = 3
 	// patience is the time limit for every wait. It only ends a test that hangs; it does not
 	// test the speed of a cluster.
-	patience = 60 * time.Second
+	patience = eventually.Patience
 )
 
 // node is one member of the cluster, as clients see it.
@@ -160,7 +161,7 @@ func (c *agents) same() {
 			case sum.GetNumber() != first.GetNumber():
 				return fmt.Errorf("%s is at command %d, %s at %d", c.nodes[0].name, first.GetNumber(), n.name, sum.GetNumber())
 			case sum.GetSha256() != first.GetSha256():
-				c.t.Fatalf("the replicas differ at command %d: %s has %.16s…, %s has %.16s…", sum.GetNumber(), c.nodes[0].name, first.GetSha256(), n.name, sum.GetSha256())
+				c.t.Fatalf(mark.Unsafe+"the replicas differ at command %d: %s has %.16s…, %s has %.16s…", sum.GetNumber(), c.nodes[0].name, first.GetSha256(), n.name, sum.GetSha256())
 			}
 		}
 		return nil

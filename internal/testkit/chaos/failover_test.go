@@ -178,13 +178,11 @@ func TestFailover(t *testing.T) {
 // that node leads.
 func handOver(t *testing.T, c *agents, old *node) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	to := c.others(old)[0].name
-	if _, err := old.rpc.Transfer(ctx, &pb.TransferRequest{Group: group, ToNode: to}); err != nil {
-		t.Fatalf("hand over from %s to %s: %v", old.name, to, err)
-	}
-	eventually.NoError(t, to+" leads", func() error {
+	ctx, to := eventually.Context(t), c.others(old)[0].name
+	eventually.NoError(t, to+" leads", func() error { // on a busy computer, an election may come in between
+		if _, err := old.rpc.Transfer(ctx, &pb.TransferRequest{Group: group, ToNode: to}); err != nil {
+			return fmt.Errorf("hand over from %s: %w", old.name, err)
+		}
 		if now := c.leader().name; now != to {
 			return fmt.Errorf("%s does", now)
 		}
