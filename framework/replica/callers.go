@@ -38,7 +38,7 @@ func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service
 		return err
 	}
 	// A new or quiet group follows the cluster's level late, and the session would have no owner and no number.
-	if g.a.level.Load() < level.Callers && g.knowsCallers() {
+	if g.a.level.Load() < level.Callers && g.namesOwners() {
 		if raise := g.nextLevel(); raise != nil {
 			if _, err := g.control(ctx, raise); err != nil {
 				return err
