@@ -205,6 +205,7 @@ func TestBlockingQuery(t *testing.T) {
 		t.Errorf("after the wait: %+v", r)
 	}
 	p.want(p.do("GET", "/v1/groups/orders/kv/a?wait=1s", ""), 400, pb.CodeInvalid)
+	p.want(p.do("GET", "/v1/groups/orders/kv/a?changed", ""), 400, pb.CodeInvalid)
 	p.want(p.do("GET", "/v1/groups/orders/kv/a?index=x", ""), 400, pb.CodeInvalid)
 	p.want(p.do("GET", "/v1/groups/orders/kv/a?index=2&wait=-1s", ""), 400, pb.CodeInvalid)
 }

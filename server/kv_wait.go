@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -12,6 +13,7 @@ import (
 
 // waitForChange implements blocking queries. If the request has ?index=N, it returns when a key that the
 // query reads has changed after command N, when the history has ended, or when the time in ?wait is over.
+// Without ?changed it also returns at any command after N.
 func (s *Server) waitForChange(r *request, query []byte) error {
 	index, ok, err := r.number("index")
 	if err != nil {
@@ -21,9 +23,16 @@ func (s *Server) waitForChange(r *request, query []byte) error {
 	if err != nil {
 		return err
 	}
+	changed, err := r.flag("changed")
+	if err != nil {
+		return err
+	}
 	if !ok {
+		const needsIndex = "?%s needs ?index, the number of the last command that you have seen"
 		if wait != 0 {
-			return engine.ErrInvalid.Because("?wait needs ?index, the number of the last command that you have seen")
+			return engine.ErrInvalid.Because(needsIndex, "wait")
+		} else if changed {
+			return engine.ErrInvalid.Because(needsIndex, "changed")
 		}
 		return nil
 	}
@@ -44,7 +53,7 @@ func (s *Server) waitForChange(r *request, query []byte) error {
 	ctx, cancel := s.waitContext(r.Context(), wait)
 	defer cancel()
 	// A new history is a change like any other. If the request names the old one, the read refuses it.
-	if err := s.awaitChange(ctx, r.group, uses[0], service.Token{History: seen.History, Number: index}); !errors.Is(err, engine.ErrOtherHistory) {
+	if err := s.awaitChange(ctx, r.group, uses[0], service.Token{History: seen.History, Number: index}, changed); !errors.Is(err, engine.ErrOtherHistory) {
 		return err
 	}
 	return nil
@@ -64,7 +73,7 @@ func (s *Server) checkWait(r *request, query []byte) error {
 // reachIndexWithin is how long a blocking query waits for the command that its client has seen.
 const reachIndexWithin = 3 * time.Second
 
-func (s *Server) awaitChange(ctx context.Context, group string, keys kv.Use, after service.Token) error {
+func (s *Server) awaitChange(ctx context.Context, group string, keys kv.Use, after service.Token, onlyKeys bool) error {
 	if after.History == (engine.UUID{}) && after.Number > 0 {
 		// Without a history, the only sign of a new group is that it does not reach the index.
 		limited, cancel := context.WithTimeout(ctx, reachIndexWithin)
@@ -75,12 +84,34 @@ func (s *Server) awaitChange(ctx context.Context, group string, keys kv.Use, aft
 		}
 		after.History = now.History
 	}
-	if after.Number > 0 { // otherwise the client has seen nothing, and any state is news
+	switch {
+	case after.Number == 0: // the client has seen nothing, and any state is news
+	case onlyKeys:
 		if err := s.awaitEvent(ctx, group, keys, after); !errors.Is(err, engine.ErrUnsupported) {
 			return err
 		}
+	default:
+		return s.awaitCommandOrEvent(ctx, group, keys, after)
 	}
 	_, err := s.follow.WaitAfter(ctx, group, after)
+	return err
+}
+
+// awaitCommandOrEvent waits for the next command, and meanwhile for an expiry of the keys, which is no command.
+func (s *Server) awaitCommandOrEvent(ctx context.Context, group string, keys kv.Use, after service.Token) error {
+	var events sync.WaitGroup
+	defer events.Wait()
+	waiting, end := context.WithCancel(ctx)
+	defer end()
+	events.Go(func() {
+		if s.awaitEvent(waiting, group, keys, after) == nil { // after an error only commands count
+			end()
+		}
+	})
+	_, err := s.follow.WaitAfter(waiting, group, after)
+	if waiting.Err() != nil && ctx.Err() == nil {
+		return nil
+	}
 	return err
 }
 

@@ -24,7 +24,7 @@ type watchLine struct {
 // watchKeys streams the items whose keys begin with a prefix, and then every later change of
 // such keys.
 func (s *Server) watchKeys(w http.ResponseWriter, r *request) error {
-	for _, other := range []string{"after", "limit", "index", "wait", "timeout", "consistency", "no_forward"} {
+	for _, other := range []string{"after", "limit", "index", "changed", "wait", "timeout", "consistency", "no_forward"} {
 		if r.query.Has(other) {
 			return engine.ErrInvalid.Because("?watch does not support ?%s", other)
 		}

@@ -229,22 +229,46 @@ func TestWatchReadsShortPages(t *testing.T) {
 	})
 }
 
+// blocks checks a blocking query. Its path ends with "?" or "&".
+func (r *keyRig) blocks(addr, why, path string, after client.Token, status int, lasts time.Duration) {
+	r.t.Helper()
+	begin := time.Now()
+	resp, err := r.HTTP.Get(fmt.Sprintf("http://%s/v1/groups/kv/kv%sindex=%d&wait=8s", addr, path, after.Number))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	if took := time.Since(begin); resp.StatusCode != status || took.Round(time.Second) != lasts {
+		r.t.Errorf("%s: %s after %v: %s", why, resp.Status, took, body)
+	}
+}
+
+// TestBlockingQueriesWaitForAnyCommand: released programs may wait on one key for a write to any.
+// It goes by the bubble's clock.
+func TestBlockingQueriesWaitForAnyCommand(t *testing.T) {
+	withKeyRig(t, false, func(t *testing.T, r *keyRig) {
+		for _, addr := range r.addrs {
+			written := r.put("k", nil, 2*time.Second)
+			r.blocks(addr, "the key expires", "/k?", written, http.StatusNotFound, 2*time.Second)
+			written = r.put("k", nil, 0)
+			r.blocks(addr, "nothing happens", "/k?", written, http.StatusOK, 8*time.Second)
+			done := make(chan struct{})
+			time.AfterFunc(3*time.Second, func() { defer close(done); r.put("other", nil, 0) })
+			r.blocks(addr, "another key is written", "/k?", written, http.StatusOK, 3*time.Second)
+			<-done
+			r.blocks(addr, "another key was written before", "?prefix=k&", written, http.StatusOK, 0)
+		}
+	})
+}
+
 // TestBlockingQueriesWaitForTheirKeys goes by the bubble's clock.
 func TestBlockingQueriesWaitForTheirKeys(t *testing.T) {
 	withKeyRig(t, false, func(t *testing.T, r *keyRig) {
 		for _, addr := range r.addrs {
 			blocks := func(why, path string, after client.Token, status int, lasts time.Duration) {
 				t.Helper()
-				begin := time.Now()
-				resp, err := r.HTTP.Get(fmt.Sprintf("http://%s/v1/groups/kv/kv%sindex=%d&wait=8s", addr, path, after.Number))
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer resp.Body.Close()
-				body, _ := io.ReadAll(resp.Body)
-				if took := time.Since(begin); resp.StatusCode != status || took.Round(time.Second) != lasts {
-					t.Errorf("%s: %s after %v: %s", why, resp.Status, took, body)
-				}
+				r.blocks(addr, why, path+"changed&", after, status, lasts)
 			}
 			written := r.put("k", nil, 2*time.Second)
 			blocks("the key expires", "/k?", written, http.StatusNotFound, 2*time.Second)
