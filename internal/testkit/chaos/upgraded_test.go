@@ -29,7 +29,7 @@ var releasedCommits = []string{1: "1c9bfe5", 2: "c8593561", 3: "be7e05d8"}
 // the other, downgrades them, and upgrades them again. Then it does the same with a
 // simulated later release, which adds something to each format. Clients write and read all
 // the time. The raft group uses the plugin of the released commit, and the VSR group uses
-// today's plugin.
+// today's plugin. From the level with quotas on, there is also a group of the built-in machine: see mixedGroup.
 func TestUpgraded_releases_procedure(t *testing.T) {
 	if !*long {
 		t.Skip("builds two other releases, so it runs only with -long")
@@ -58,6 +58,9 @@ func upgradeFrom(t *testing.T, from int, later string) {
 		c := startAgents(t, o)
 		u := upgrade{t: t, agents: c, load: startLoad(t, c.addresses()), programs: []string{released, binary}}
 		u.load.more(200)
+		if from >= level.Quotas {
+			u.beginMixed(engine)
+		}
 
 		u.restart(c.nodes[0], binary, true)
 		u.replace(c.nodes[1], binary)
@@ -92,6 +95,7 @@ type upgrade struct {
 	// programs are the diarchy programs of all releases. After each restart, each of
 	// these programs must be able to write as a client.
 	programs []string
+	mixed    *mixed // nil without mixedGroup
 }
 
 // restart stops a node and starts the given program with the node's data. Then it makes the
@@ -114,6 +118,7 @@ func (u *upgrade) restart(n *node, program string, manual bool) {
 			u.t.Errorf("%s writes through %s: %v\n%s", filepath.Base(client), filepath.Base(program), err, out)
 		}
 	}
+	u.checkMixed(n)
 	u.load.more(50)
 	u.load.round(fmt.Sprintf("%s was restarted with %s", n.name, filepath.Base(program)))
 }
@@ -157,7 +162,11 @@ func (u *upgrade) replace(n *node, program string) {
 		u.t.Fatal(err)
 	}
 	u.run(n, program, true)
-	for _, g := range []string{service.SystemGroup, group} {
+	groups := []string{service.SystemGroup, group}
+	if u.mixed != nil {
+		groups = append(groups, mixedGroup)
+	}
+	for _, g := range groups {
 		eventually.NoError(u.t, n.name+" has its place in "+g, func() error {
 			return within(func(ctx context.Context) error {
 				_, err := u.nodes[0].rpc.Replace(ctx, &pb.ReplaceRequest{Group: g, OldNode: n.name, NewNode: n.name})
@@ -240,6 +249,7 @@ func (u *upgrade) refuses(program string) {
 	}
 	u.start(n)
 	u.settled()
+	u.checkMixed(n)
 }
 
 // pluginsWorkWith checks that a diarchy program can run a Python plugin that was written
