@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // Install starts the first nodes, and returns when the groups exist.
@@ -68,7 +69,7 @@ func (o *Operator) createNamed(ctx context.Context, r *rand.Rand, name string) {
 	}
 	o.w.Ledger.Expect(ledger.Create, name)
 	var quota int64
-	if o.w.Plan.Setup.Level == 0 && r.IntN(3) == 0 {
+	if o.w.Plan.Setup.FormsWith(level.Quotas) && r.IntN(3) == 0 {
 		quota = drawQuota(r)
 	}
 	o.count("a group is created", o.finish(ctx, r, o.createWithQuota(g, quota)))

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 var (
@@ -45,5 +47,17 @@ func TestASeedFixesItsPlan(t *testing.T) {
 	}
 	if rare < 70 || rare > 130 {
 		t.Errorf("%d of 400 runs have a kind that one in four should have", rare)
+	}
+}
+
+func TestClustersFormAtEachEarlierLevel(t *testing.T) {
+	runs := map[int]int{}
+	for seed := range uint64(400) {
+		runs[Draw(seed, engines, nil).Setup.Level]++
+	}
+	for l := earliestLevel; l < level.Max; l++ {
+		if runs[l] == 0 {
+			t.Errorf("no cluster forms at level %d: %v", l, runs)
+		}
 	}
 }

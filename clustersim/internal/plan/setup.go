@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // Setup is the cluster at the beginning of a run. Its constants are small, so that rare paths
@@ -20,7 +21,7 @@ type Setup struct {
 	// and if Hasty, as soon as a node is ready.
 	Configured, Hasty bool
 	// Level is the feature level at which the cluster forms, as if an earlier release had formed
-	// it. Level 1 cannot be had: there raft's log needs real files.
+	// it. 0 is the newest.
 	Level int
 	// Rehearse makes the operator try the cluster's advice once more after it has come back.
 	Rehearse bool
@@ -55,6 +56,12 @@ type Engine struct {
 	Options func(*rand.Rand) map[string]string
 }
 
+// earliestLevel is the lowest Setup.Level. Below it raft's log needs real files.
+const earliestLevel = level.RaftJournal
+
+// FormsWith reports whether the cluster is set up to form at the given feature level or a higher one.
+func (s *Setup) FormsWith(l int) bool { return s.Level == 0 || s.Level >= l }
+
 func drawSetup(r *rand.Rand, engines []Engine) Setup {
 	s := Setup{
 		Nodes: OneOf(r, 1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 6, 7), Zones: OneOf(r, 0, 0, 2, 3),
@@ -75,7 +82,7 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 	s.LogFileBytes = OneOf[int64](r, 16<<10, 16<<10, 32<<10, 0)
 	switch {
 	case s.ManualUpgrade && r.IntN(2) == 0 || r.IntN(16) == 0:
-		s.Level = 2
+		s.Level = earliestLevel
 	case r.IntN(4) == 0:
 		s.Configured = true
 	default:
@@ -83,6 +90,9 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 	}
 	s.Rehearse = r.IntN(4) == 0
 	s.Tokens = r.IntN(2) == 0
+	if s.Level != 0 {
+		s.Level = Between(r, earliestLevel, level.Max-1)
+	}
 	return s
 }
 
