@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,6 +23,9 @@ var programs = []string{
 
 // sdk are the packages of Diarchy that a plugin needs.
 var sdk = []string{"fsm", "plugins/fsmpb", "plugins/internal/wire", "plugins/sdk"}
+
+// sdkParts are the packages that the SDK imports, unless its release is older than they are.
+var sdkParts = []string{"internal/pipeline", "internal/portion"}
 
 // TestReleasedProgramsCompile_long compiles the examples and the plugin project of each
 // release, with their tests, against today's packages.
@@ -53,7 +57,7 @@ func TestReleasedPluginRuns(t *testing.T) {
 			}
 			t.Cleanup(func() { _ = os.RemoveAll(home) })
 			path := filepath.Join(home, "counter")
-			overlay := releasedOverlay(t, release, append([]string{"examples/counter"}, sdk...))
+			overlay := releasedOverlay(t, release, append([]string{"examples/counter"}, sdk...), sdkParts...)
 			goTool(t, ".", "build", "-overlay", overlay, "-ldflags=-s -w", "-o", path, "./examples/counter")
 			host, err := plugins.New(plugins.Options{RunDir: home, Specs: []plugins.Spec{{Name: "counter", Path: path, AllowUnpinned: true}}})
 			if err != nil {
@@ -74,11 +78,16 @@ func TestReleasedPluginRuns(t *testing.T) {
 }
 
 // releasedOverlay writes an overlay for the go tool. The overlay replaces all Go files in the
-// given directories with the files of a release.
-func releasedOverlay(t *testing.T, release string, dirs []string) string {
+// given directories with the files of a release, and in those of the optional ones that the release has.
+func releasedOverlay(t *testing.T, release string, dirs []string, optional ...string) string {
 	t.Helper()
 	old, root := t.TempDir(), Root(t)
 	Unpack(t, "source-"+release, old)
+	for _, dir := range optional {
+		if _, err := os.Stat(filepath.Join(old, dir)); err == nil {
+			dirs = append(slices.Clip(dirs), dir)
+		}
+	}
 	replace := map[string]string{}
 	for _, dir := range dirs {
 		for _, from := range []string{root, old} {
