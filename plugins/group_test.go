@@ -22,6 +22,8 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/offspring"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -63,7 +65,7 @@ func startPlugged(t *testing.T, engine engine.Driver, snapshots replica.Snapshot
 // kill sends SIGKILL to the plugin processes of a replica and returns their number.
 func (p *plugged) kill(i int) (killed int) {
 	for _, s := range p.hosts[i].Status() {
-		if s.PID > 0 && syscall.Kill(s.PID, syscall.SIGKILL) == nil {
+		if offspring.Signal(s.PID, syscall.SIGKILL) == nil {
 			killed++
 		}
 	}
@@ -203,11 +205,14 @@ func resolveDeadly(t *testing.T, driver engine.Driver, how service.Resolution) s
 	s := service.Session{ID: service.SessionID{1}, Seq: 1, AckedBelow: 1}
 	p.OpenSession(s.ID)
 	first := p.Propose(service.Command{Data: []byte("before"), Session: s})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := eventually.Context(t)
 	s.Seq = 2
-	leader := p.Group(p.Leader())
-	if _, err := leader.Propose(ctx, service.Command{Data: []byte("exit 7"), Session: s}); !errors.Is(err, engine.ErrMaybe) {
+	var err error
+	p.Until("a leader takes the deadly command", func() bool {
+		_, err = p.Group(p.Leader()).Propose(ctx, service.Command{Data: []byte("exit 7"), Session: s})
+		return !errors.Is(err, engine.ErrNotLeader)
+	})
+	if !errors.Is(err, engine.ErrMaybe) {
 		t.Errorf("the deadly command: %v", err)
 	}
 	p.Until("every replica is halted", func() bool {

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/offspring"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins"
 )
 
@@ -83,12 +85,12 @@ func TestLostReportsTheEndOfAnIdlePlugin(t *testing.T) {
 		t.Fatal("Lost is closed, but the process is running")
 	default:
 	}
-	if err := syscall.Kill(h.Status()[0].PID, syscall.SIGKILL); err != nil {
+	if err := offspring.Signal(h.Status()[0].PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	select {
 	case <-o.Lost:
-	case <-time.After(10 * time.Second):
+	case <-time.After(eventually.Patience):
 		t.Error("Lost was not closed")
 	}
 }

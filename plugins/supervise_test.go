@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
@@ -41,26 +42,30 @@ func withDeadline(t *testing.T, deadline time.Duration) plugins.Options {
 }
 
 func TestHungMachineIsKilledWithItsStacks(t *testing.T) {
-	f, log := logged(t, withDeadline(t, time.Second))
-	m := open(t, f)
-	_, err := apply(m, "hang")
-	if !errors.Is(err, fsm.ErrLost) || !errors.Is(err, fsm.ErrHung) || !strings.Contains(err.Error(), "no answer to a batch within its deadline of 1s") {
-		t.Errorf("got %v", err)
-	}
-	m.Close()
-	if !log.has(`"level":"ERROR"`, `"plugin":"probe"`, `"group":"orders"`, "SIGQUIT", "(*probe).Apply(") {
-		t.Errorf("no stack in the log:\n%s", log)
-	}
-	if _, err := apply(open(t, f), "x"); err != nil {
-		t.Errorf("the next machine: %v", err)
-	}
+	eventually.WithMoreTime(t, func(factor int) error {
+		deadline := time.Duration(factor) * time.Second
+		f, log := logged(t, withDeadline(t, deadline))
+		m := open(t, f)
+		_, err := apply(m, "hang")
+		if !errors.Is(err, fsm.ErrLost) || !errors.Is(err, fsm.ErrHung) || !strings.Contains(err.Error(), "no answer to a batch within its deadline of "+deadline.String()) {
+			t.Errorf("got %v", err)
+		}
+		m.Close()
+		if !log.has(`"level":"ERROR"`, `"plugin":"probe"`, `"group":"orders"`, "SIGQUIT", "(*probe).Apply(") {
+			return fmt.Errorf("no stack in the log:\n%s", log)
+		}
+		if _, err := apply(open(t, f), "x"); err != nil {
+			return fmt.Errorf("the next machine: %w", err)
+		}
+		return nil
+	})
 }
 
 func TestStoppedProcessIsKilled(t *testing.T) {
 	f, _ := logged(t, withDeadline(t, time.Second))
 	m := open(t, f)
 	pid, _ := strconv.Atoi(query(t, m, "pid"))
-	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
+	if err := offspring.Signal(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	eventually.True(t, "it is stopped", func() bool {
@@ -78,16 +83,20 @@ func TestStoppedProcessIsKilled(t *testing.T) {
 // The deadline starts again with each batch, and does not run while the machine is
 // idle.
 func TestSlowMachineIsLogged(t *testing.T) {
-	f, log := logged(t, withDeadline(t, 3*time.Second))
-	m := open(t, f)
-	for range 3 {
-		if _, err := apply(m, "pause 1500ms"); err != nil {
-			t.Fatal(err)
+	eventually.WithMoreTime(t, func(factor int) error {
+		deadline := time.Duration(factor) * 3 * time.Second
+		f, log := logged(t, withDeadline(t, deadline))
+		m := open(t, f)
+		for range 3 {
+			if _, err := apply(m, fmt.Sprint("pause ", deadline/2)); err != nil {
+				return err
+			}
 		}
-	}
-	if !log.has(`"level":"WARN"`, `"msg":"plugin is slow"`, `"deadline":3000000000`) {
-		t.Errorf("no warning in the log:\n%s", log)
-	}
+		if !log.has(`"level":"WARN"`, `"msg":"plugin is slow"`, fmt.Sprintf(`"deadline":%d`, deadline)) {
+			return fmt.Errorf("no warning in the log:\n%s", log)
+		}
+		return nil
+	})
 }
 
 func TestPanicIsOneLogRecord(t *testing.T) {

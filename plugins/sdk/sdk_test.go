@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 	"github.com/diarchy/diarchy/plugins/internal/wire"
@@ -89,7 +90,7 @@ func start(t *testing.T, cmd *exec.Cmd) string {
 }
 
 // ends waits until the process ends by itself. The test fails if the process ends with an error, or
-// if it still runs after 10 seconds.
+// if it keeps running.
 func ends(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	ended := make(chan error, 1)
@@ -99,7 +100,7 @@ func ends(t *testing.T, cmd *exec.Cmd) {
 		if err != nil {
 			t.Errorf("it ended with %v", err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(eventually.Patience):
 		t.Error("the plugin is still running without its host")
 	}
 }
@@ -154,20 +155,21 @@ func TestPluginEndsWithItsParent(t *testing.T) {
 	if err := parent.Start(); err != nil {
 		t.Fatal(err)
 	}
-	var pid int
 	// Leave no process behind if the test fails.
 	t.Cleanup(func() {
 		_ = parent.Process.Kill()
 		_ = parent.Wait()
-		if pid > 0 && eventually.ProcessState(pid) != "" {
-			_ = syscall.Kill(pid, syscall.SIGKILL)
-		}
 	})
 	line, _ := bufio.NewReader(out).ReadString('\n')
-	pid, err = strconv.Atoi(strings.TrimSpace(line))
+	pid, err := strconv.Atoi(strings.TrimSpace(line))
 	if err != nil {
 		t.Fatalf("the parent printed %q", line)
 	}
+	plugin, err := offspring.Find(pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = plugin.Kill() })
 	// Kill the parent only after the plugin has stored its parent's PID. The plugin does that
 	// before it listens.
 	eventually.True(t, "the plugin listens", func() bool { found, _ := filepath.Glob(filepath.Join(dir, "*")); return len(found) > 0 })

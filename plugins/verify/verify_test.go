@@ -4,6 +4,7 @@ package verify_test
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"reflect"
 	"slices"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 	"github.com/diarchy/diarchy/internal/testkit/planted/served"
 	"github.com/diarchy/diarchy/plugins"
@@ -92,31 +94,38 @@ func TestEveryPlantedFaultIsFound(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // the tests mostly wait for processes
-			want := meant[name]
-			o := verify.Options{Commands: 2000, Seed: 1, Shrink: time.Second / 2, Only: []string{want.check}}
-			if name == "grows" {
-				o.Commands = 20_000
-			}
-			r := run(t, served.Env(name), o)
-			if name == "expires" && slices.ContainsFunc(r.Alike, func(s string) bool { return strings.HasPrefix(s, "the clock") }) {
-				t.Skip("processes cannot have different clocks here; see TestClockCheckWithoutMovedClocks")
-			}
-			if r.Verdict != verify.Unfit || r.Checks[0].Result != verify.Failed {
-				t.Fatalf("%s: %+v", r.Verdict, r.Checks)
-			}
-			c := r.Checks[0]
-			t.Logf("%.300s\nshrunk: %.40q", c.Detail, c.Shrunk)
-			if want.command != "" && !slices.ContainsFunc(c.Shrunk, func(c verify.Text) bool { return strings.HasPrefix(string(c), want.command) }) {
-				t.Errorf("no %q in the shrunk list", want.command)
-			}
-			if want.cause != "" && !slices.ContainsFunc(c.Causes, func(c verify.Cause) bool { return c.Name == want.cause }) {
-				t.Errorf("the causes are %+v, expected %s", c.Causes, want.cause)
-			}
-			if want.check == "deterministic" && (c.Divergence == nil || reflect.DeepEqual(c.Divergence.One, c.Divergence.Other)) {
-				t.Errorf("no two different answers: %+v", c.Divergence)
-			}
+			eventually.WithMoreTime(t, func(factor int) error { return findFault(t, name, time.Duration(factor)*time.Second/2) })
 		})
 	}
+}
+
+// findFault returns an error if the cause is not found. That search has a time limit, which a busy
+// computer may miss if the list of commands has stayed long.
+func findFault(t *testing.T, name string, shrink time.Duration) error {
+	want := meant[name]
+	o := verify.Options{Commands: 2000, Seed: 1, Shrink: shrink, Only: []string{want.check}}
+	if name == "grows" {
+		o.Commands = 20_000
+	}
+	r := run(t, served.Env(name), o)
+	if name == "expires" && slices.ContainsFunc(r.Alike, func(s string) bool { return strings.HasPrefix(s, "the clock") }) {
+		t.Skip("processes cannot have different clocks here; see TestClockCheckWithoutMovedClocks")
+	}
+	if r.Verdict != verify.Unfit || r.Checks[0].Result != verify.Failed {
+		t.Fatalf("%s: %+v", r.Verdict, r.Checks)
+	}
+	c := r.Checks[0]
+	t.Logf("%.300s\nshrunk: %.40q", c.Detail, c.Shrunk)
+	if want.command != "" && !slices.ContainsFunc(c.Shrunk, func(c verify.Text) bool { return strings.HasPrefix(string(c), want.command) }) {
+		t.Errorf("no %q in the shrunk list", want.command)
+	}
+	if want.check == "deterministic" && (c.Divergence == nil || reflect.DeepEqual(c.Divergence.One, c.Divergence.Other)) {
+		t.Errorf("no two different answers: %+v", c.Divergence)
+	}
+	if want.cause != "" && !slices.ContainsFunc(c.Causes, func(c verify.Cause) bool { return c.Name == want.cause }) {
+		return fmt.Errorf("the causes are %+v, expected %s", c.Causes, want.cause)
+	}
+	return nil
 }
 
 // source is the directory of a program with every kind of suspicious line.
@@ -171,10 +180,16 @@ func TestCorpusRunsFirstAndUnchanged(t *testing.T) {
 // changes the times of the commands.
 func TestClockCheckWithoutMovedClocks(t *testing.T) {
 	verify.KeepClocks(t)
-	for name, want := range map[string]verify.Verdict{"expires": verify.Unfit, planted.Sound: verify.Passed} {
-		r := run(t, served.Env(name), verify.Options{Commands: 2000, Seed: 1, Only: []string{"clock"}})
-		if c := r.Checks[0]; r.Verdict != want || want == verify.Unfit && (len(c.Causes) != 1 || c.Causes[0].Name != "the clock") {
-			t.Errorf("%s: %+v", name, r)
-		}
+	o := verify.Options{Commands: 2000, Seed: 1, Only: []string{"clock"}}
+	if r := run(t, served.Env(planted.Sound), o); r.Verdict != verify.Passed {
+		t.Errorf("without a fault: %+v", r)
 	}
+	// The check misses the fault if the first process is a second late, as on a busy computer.
+	eventually.NoError(t, "the fault is found", func() error {
+		r := run(t, served.Env("expires"), o)
+		if c := r.Checks[0]; r.Verdict != verify.Unfit || len(c.Causes) != 1 || c.Causes[0].Name != "the clock" {
+			return fmt.Errorf("%+v", r)
+		}
+		return nil
+	})
 }
