@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/race"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 	"github.com/diarchy/diarchy/raftengine"
@@ -27,9 +28,10 @@ var (
 	times    = flag.Int("times", 1, "the number of rounds")
 )
 
-// TestFaults injects faults into node processes. Writes must resume after each fault, and
-// the history must be correct.
-func TestFaults(t *testing.T) {
+// TestFaults_alone injects faults into node processes. Writes must resume after each fault, and
+// the history must be correct. It needs a quiet computer: a comparison offers 1,000 operations a
+// second whatever the nodes can do, and has only seconds to drain them and to check their history.
+func TestFaults_alone(t *testing.T) {
 	diarchy := filepath.Join(t.TempDir(), "diarchy")
 	if err := program.Diarchy(diarchy); err != nil {
 		t.Fatal(err)
@@ -78,6 +80,9 @@ func TestFaults(t *testing.T) {
 		for _, x := range f.Rounds {
 			t.Logf("%-15s %-5s next write %6.3f s, silence %6.3f s, dip %3.0f %% for %4.1f s, %d retries, errors %v, %v",
 				f.Name, f.Engine, x.FirstWriteS, x.SilenceS, 100*x.Dip, x.DipS, x.Retries, x.Errors, x.Marks)
+			if x.Verdict.Broken() {
+				t.Errorf(mark.Unsafe+"%s on %s: %s", f.Name, f.Engine, x.Verdict.Why)
+			}
 			if !x.Verdict.Good() || x.Verdict.Checked == 0 || x.Problem != "" || x.FirstWriteS < 0 || len(x.Marks) < 2 {
 				t.Errorf("%s on %s: %+v %s", f.Name, f.Engine, x.Verdict, x.Problem)
 			}

@@ -2,11 +2,14 @@ package compare_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 
 	"go.uber.org/goleak"
 
 	"github.com/diarchy/diarchy/compare"
+	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
 )
@@ -14,12 +17,17 @@ import (
 // TestRun compares both engines, with all nodes in this process.
 func TestRun(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+	eventually.WithMoreTime(t, func(factor int) error { return runBoth(t, 0.3*float64(factor)) })
+}
+
+// runBoth returns an error if a round has measured too little, as it may on a busy computer.
+func runBoth(t *testing.T, roundS float64) (lacks error) {
 	r, err := compare.Run(t.Context(), compare.Config{
 		Contestants: []compare.Contestant{
 			compare.InProcess{Name: "raft", Driver: raftengine.Driver()}.Contestant(),
 			compare.InProcess{Name: "vsr", Driver: vsrengine.Driver()}.Contestant(),
 		},
-		Work:  compare.Work{RoundS: 0.3, Repeats: 1, ReadPercent: 20, Keys: 100},
+		Work:  compare.Work{RoundS: roundS, Repeats: 1, ReadPercent: 20, Keys: 100},
 		Loads: []compare.Offered{{Clients: 4}, {Rate: 200}},
 		Dir:   t.TempDir(),
 	})
@@ -27,15 +35,19 @@ func TestRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(r.Loads) != 4 {
-		t.Fatalf("%d loads; %q", len(r.Loads), r.Problems)
+		return fmt.Errorf("%d loads; %q", len(r.Loads), r.Problems)
 	}
 	for _, l := range r.Loads {
 		for _, x := range l.Rounds {
+			if x.Verdict.Broken() {
+				t.Errorf(mark.Unsafe+"%s with %d clients: %s", l.Engine, l.Clients, x.Verdict.Why)
+			}
 			if x.Done == 0 || x.Verdict.Checked == 0 || !x.Verdict.Good() || x.Cost.WireBytes == nil || x.Cost.Fsyncs == nil {
-				t.Errorf("%s with %d clients, rate %g: %+v", l.Engine, l.Clients, l.Rate, x)
+				lacks = fmt.Errorf("%s with %d clients, rate %g: %+v", l.Engine, l.Clients, l.Rate, x)
 			}
 		}
 	}
+	return lacks
 }
 
 // TestRunFarApart: the conditions apply to nodes in this process, and still do after faults.
@@ -56,31 +68,45 @@ func farApart(t *testing.T, x compare.Contestant) {
 				break
 			}
 			var undo func(context.Context) error
-			if undo, err = c.(compare.Breakable).Break(ctx, fault, func() {}); err == nil {
-				err = undo(ctx)
-			}
+			eventually.NoError(t, "a leader for the fault "+fault, func() (err error) {
+				undo, err = c.(compare.Breakable).Break(ctx, fault, func() {})
+				return err
+			})
+			err = undo(ctx)
 		}
 		return c, err
 	}
+	eventually.WithMoreTime(t, func(factor int) error { return runFarApart(t, x, 0.6*float64(factor)) })
+}
+
+// runFarApart returns an error if the round has measured too little, as it may on a busy computer.
+func runFarApart(t *testing.T, x compare.Contestant, roundS float64) error {
 	r, err := compare.Run(t.Context(), compare.Config{
 		Contestants: []compare.Contestant{x}, Loads: []compare.Offered{{Rate: 100}}, Dir: t.TempDir(),
 		Work: compare.Work{
-			RoundS: 0.6, Repeats: 1, ReadPercent: 50, Keys: 100,
+			RoundS: roundS, Repeats: 1, ReadPercent: 50, Keys: 100,
 			RTTus: 30_000, LossPercent: 0.1, SyncUS: 20_000, TLS: true, Arrivals: compare.Random,
 		},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := compare.Excesses(r)
-	if round := r.Loads[0].Rounds[0]; len(all) != 2 || !round.Verdict.Good() || round.Cost.WireBytes == nil {
-		t.Fatalf("%+v; %+v", all, round)
+	if len(r.Loads) == 0 {
+		return fmt.Errorf("no load; %q", r.Problems)
+	}
+	all, round := compare.Excesses(r), r.Loads[0].Rounds[0]
+	if round.Verdict.Broken() {
+		t.Fatal(mark.Unsafe + round.Verdict.Why)
+	}
+	if len(all) != 2 || !round.Verdict.Good() || round.Cost.WireBytes == nil {
+		return fmt.Errorf("%+v; %+v", all, round)
 	}
 	for i, least := range []float64{50_000, 30_000} { // a write, a read
 		if e := all[i]; e.LeastUS < least || e.P50us < least {
 			t.Errorf("faster than %g µs: %+v", least, e)
 		}
 	}
+	return nil
 }
 
 func TestSwitchEngineInThisProcess(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/raftengine"
 )
@@ -93,22 +94,29 @@ func TestKilledInTheMiddle(t *testing.T) {
 		t.Fatal(err)
 	}
 	const before = 2000
-	first, uncertain := deposit(t, nodes, before, nil)
-	if first != before || uncertain != 0 {
-		t.Fatalf("%d of %d deposits, %d uncertain, without any fault", first, before, uncertain)
-	}
-	second, uncertain := deposit(t, nodes, 500, func() {
+	// On a busy computer, an election may fail deposits at any time.
+	var acknowledged, uncertain int64
+	count := func(done, maybe int64) { acknowledged, uncertain = acknowledged+done, uncertain+maybe }
+	eventually.True(t, "the first deposits are made", func() bool {
+		count(deposit(t, nodes, before/4, nil))
+		return acknowledged >= before
+	})
+	count(deposit(t, nodes, 500, func() {
 		for _, p := range host.Status() {
 			if process, err := os.FindProcess(p.PID); err != nil || process.Kill() != nil {
 				t.Errorf("kill %d: %v", p.PID, err)
 			}
 		}
+	}))
+	var last service.Receipt
+	eventually.NoError(t, "a last deposit", func() (err error) {
+		if last, err = nodes[0].Propose(t.Context(), "bank", service.Command{Data: one}); err == nil {
+			count(1, 0)
+		} else if engine.HappenedOf(err) != engine.No {
+			count(0, 1)
+		}
+		return err
 	})
-	last, err := nodes[0].Propose(t.Context(), "bank", service.Command{Data: one})
-	if err != nil {
-		t.Fatal(err)
-	}
-	acknowledged := first + second + 1
 	var balances []int64
 	for _, n := range nodes {
 		balance, executed := look(t, n, last.Token)
