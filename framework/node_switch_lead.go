@@ -66,7 +66,7 @@ func (h *helm) confirmLead(ctx context.Context, term engine.Term) error {
 }
 
 // unprepared returns why a switch cannot be decided yet, or "", and whether waiting is in vain.
-func unprepared(w *service.Switch, now engine.Membership, members map[engine.NodeID]service.EraStatus, name func(engine.NodeID) string) (lacks string, hopeless bool) {
+func unprepared(w *service.Switch, now engine.Membership, members map[engine.NodeID]memberEra, name func(engine.NodeID) string) (lacks string, hopeless bool) {
 	if len(now.Members) != len(w.Members) || slices.ContainsFunc(w.Members, func(m engine.Member) bool { return !slices.Contains(now.Members, m) }) {
 		return "the group's members have changed", true
 	}
@@ -74,6 +74,8 @@ func unprepared(w *service.Switch, now engine.Membership, members map[engine.Nod
 		switch s, answers := members[m.ID]; {
 		case s.NextErr != "":
 			return fmt.Sprintf("%s cannot start the new engine: %s", name(m.ID), s.NextErr), true
+		case s.quarantined && s.Next != w.To.ID:
+			return name(m.ID) + " cannot start the new engine: it is quarantined", true
 		case !answers:
 			lacks = name(m.ID) + " does not answer"
 		case s.Next != w.To.ID:
@@ -101,13 +103,13 @@ func (h *helm) leadFinish(ctx context.Context, info *service.GroupInfo, in servi
 }
 
 // anchored reports whether a majority of the voters has a snapshot in the new era, and whether all members
-// that answer have one.
-func anchored(w *service.Switch, members map[engine.NodeID]service.EraStatus) (majority, all bool) {
+// that answer and are not quarantined have one.
+func anchored(w *service.Switch, members map[engine.NodeID]memberEra) (majority, all bool) {
 	have, voters, all := 0, 0, true
 	for _, m := range w.Members {
 		s, answers := members[m.ID]
 		has := s.ID == w.To.ID && s.Anchored
-		if all = all && (has || !answers); m.Suffrage != engine.Voter {
+		if all = all && (has || !answers || s.quarantined); m.Suffrage != engine.Voter {
 			continue
 		}
 		if voters++; has {
@@ -117,8 +119,15 @@ func anchored(w *service.Switch, members map[engine.NodeID]service.EraStatus) (m
 	return have > voters/2, all
 }
 
+// memberEra is how far a member has come. One that is quarantined takes no snapshot until an operator gives it
+// another's state, so it neither starts a new engine nor has any use for the old one.
+type memberEra struct {
+	service.EraStatus
+	quarantined bool
+}
+
 // memberEras asks the members how far they have come. Those that do not answer, or do not run, are missing.
-func (h *helm) memberEras(ctx context.Context, members []engine.Member) map[engine.NodeID]service.EraStatus {
+func (h *helm) memberEras(ctx context.Context, members []engine.Member) map[engine.NodeID]memberEra {
 	ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout/2)
 	defer cancel()
 	answers := make(chan service.ReplicaStatus, len(members))
@@ -132,10 +141,10 @@ func (h *helm) memberEras(ctx context.Context, members []engine.Member) map[engi
 			answers <- reports[h.id].Status
 		}()
 	}
-	out := map[engine.NodeID]service.EraStatus{}
+	out := map[engine.NodeID]memberEra{}
 	for range members {
 		if s := <-answers; s.Node != "" && s.Role != engine.RoleStopped.String() {
-			out[s.Node] = s.Era
+			out[s.Node] = memberEra{s.Era, s.Machine.State == "quarantined"}
 		}
 	}
 	return out
