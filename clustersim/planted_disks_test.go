@@ -39,13 +39,13 @@ func TestChecksOfShortages(t *testing.T) {
 	for check, fault := range map[string]string{operator.ShortageRefuses: "everything frees room", operator.ShortageDeletes: "nothing frees room"} {
 		t.Run(fault, func(t *testing.T) {
 			p := smallPlan("vsr", plan.Step{Kind: fault, At: plan.BeforeStart}, atSecond(3, "shortage of memory"))
-			p.Length = 10 * time.Second
+			p.Length = ample
 			expect(t, check, p, planted.Disks()...)
 		})
 	}
 	t.Run("unannounced shortage", func(t *testing.T) {
 		p := smallPlan("vsr", atSecond(1, "unannounced shortage")) // a node that is short from its start gets no replica
-		p.Length = 10 * time.Second
+		p.Length = ample
 		expect(t, "an error is true", p, planted.Disks()...)
 	})
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/planted"
 )
 
+// ample is the length of a plan whose check fails after some seconds. How many depends on Go's
+// scheduling, which no seed fixes. The failure ends the run, so the rest costs nothing.
+const ample = 40 * time.Second
+
 // atSecond returns a step that begins when the new group has its leader, and is not interrupted.
 func atSecond(second float64, kind string) plan.Step {
 	return plan.Step{Kind: kind, At: time.Duration(second * float64(time.Second)), For: time.Minute, Seed: 1}
@@ -22,12 +26,12 @@ func TestWrongAdviceIsFound(t *testing.T) {
 		{`"no problem" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "rehearse a loss")},
 		{`"ready" serves`, atSecond(3, "disks hang after a restart"), atSecond(3, "restart a node")},
 		{"a refused command changes nothing", atSecond(3.2, "stranger upgrades the machine"), atSecond(3, "make a mistake")},
-		{"a quota applies once it is set", atSecond(2.5, "stranger raises the quota"), atSecond(3, "set a quota")},
+		{"a quota applies once it is set", plan.Step{Kind: "machines get another quota", At: plan.BeforeStart}, atSecond(3, "set a quota")},
 		{"a group keeps its voters", atSecond(2, "stranger removes a voter"), atSecond(3, "take a snapshot")},
 	} {
 		t.Run(c.check, func(t *testing.T) {
 			p := smallPlan("vsr", c.fault, c.task)
-			p.Length = 10 * time.Second
+			p.Length = ample
 			expect(t, c.check, p, planted.Operator()...)
 		})
 	}

@@ -60,11 +60,12 @@ func faultyInputs() []world.Kind {
 				results[0].Value = value
 			}
 		}),
-		applying("events get lost", nil, func(b fsm.Batch, results []fsm.Result) {
+		// A watch relies on events too. So watches hang, or their check might be the first to fail.
+		faultyMachine{query: kv.OpWatch, answer: hang, after: func(b fsm.Batch, results []fsm.Result) {
 			if b.Entries[0].Index%5 == 0 {
 				results[0].Out = nil
 			}
-		}),
+		}}.kind("events get lost"),
 		applying("locks are never held", nil, func(b fsm.Batch, results []fsm.Result) {
 			if results[0].Err == fsm.Later && b.Entries[0].Data[0] != '{' {
 				_ = kv.New().Apply(context.Background(), fsm.Batch{Entries: b.Entries[:1]}, results[:1])
@@ -84,15 +85,17 @@ func faultyAnswers() []world.Kind {
 	fromEmpty := func(ctx context.Context, q fsm.Query, _ []byte) ([]byte, error) { return kv.New().Query(ctx, q) }
 	return []world.Kind{
 		answering("reads miss writes", kv.OpGet, fromEmpty),
-		answering("reads hang", kv.OpGet, func(ctx context.Context, _ fsm.Query, _ []byte) ([]byte, error) {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		}),
+		answering("reads hang", kv.OpGet, hang),
 		answering("watches get other values", kv.OpWatch, func(_ context.Context, _ fsm.Query, right []byte) ([]byte, error) {
 			return value.ReplaceAll(right, []byte("w$1")), nil
 		}),
 		answering("watches fail", kv.OpWatch, func(context.Context, fsm.Query, []byte) ([]byte, error) { return nil, fsm.ErrLost }),
 	}
+}
+
+func hang(ctx context.Context, _ fsm.Query, _ []byte) ([]byte, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
 }
 
 // faultyMachine lies between a replica and the ledger's machine.

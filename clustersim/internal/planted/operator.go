@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // Operator returns the faults that make the cluster's advice wrong, or keep it from coming back.
@@ -28,15 +29,12 @@ func Operator() []world.Kind {
 		{Kind: plan.Kind{Name: "stranger removes a voter"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
 			return g.ChangeMembership(ctx, pb.ChangeOp_CHANGE_OP_REMOVE, "n3", 0, false)
 		})},
-		{Kind: plan.Kind{Name: "stranger raises the quota"}, Do: func(ctx context.Context, w *world.World, _ *rand.Rand) {
-			cl := w.NewClient("stranger", client.Config{}, w.Computers...)
-			defer cl.Close()
-			for world.Sleep(ctx, 10*time.Millisecond) {
-				hasty, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
-				_ = cl.Group("g1").SetQuota(hasty, 1<<40)
-				cancel()
+		applying("machines get another quota", func(_ *faultyMachine, b *fsm.Batch) {
+			b.Entries = slices.Clone(b.Entries)
+			for i := range b.Entries {
+				b.Entries[i].Quota = 1 << 40
 			}
-		}},
+		}, nil),
 		{Kind: plan.Kind{Name: "stranger upgrades the machine"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
 			_, err := g.Upgrade(ctx, ledger.NewMachine)
 			return err
