@@ -32,7 +32,7 @@ var releasedCommits = []string{1: "1c9bfe5", 2: "c8593561", 3: "be7e05d8"}
 // today's plugin. From the level with quotas on, there is also a group of the built-in machine: see mixedGroup.
 func TestUpgraded_releases_procedure(t *testing.T) {
 	if !*long {
-		t.Skip("builds two other releases, so it runs only with -long")
+		t.Skip("builds other releases, so it runs only with -long")
 	}
 	later := ""
 	if !testing.Short() {
@@ -284,14 +284,15 @@ func shortDir(t *testing.T) string {
 	return dir
 }
 
-// buildReleased builds the diarchy program of a released commit.
+// buildReleased builds the diarchy program of a released commit. With -trimpath the go command finds
+// its packages in the cache, although their directory is new each time.
 func buildReleased(t *testing.T, commit, dir string) string {
 	t.Helper()
 	if err := exec.Command("git", "cat-file", "-e", commit+"^{tree}").Run(); err != nil {
 		t.Skipf("needs git and the history up to commit %s (%v)", commit, err)
 	}
 	source, program := filepath.Join(dir, "source"), filepath.Join(dir, "released")
-	build := exec.Command("sh", "-ec", `mkdir "$2"; git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"; cd "$2"; go build -o "$3" ./cmd/diarchy`,
+	build := exec.Command("sh", "-ec", `mkdir "$2"; git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"; cd "$2"; go build -trimpath -o "$3" ./cmd/diarchy`,
 		"sh", commit, source, program)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
