@@ -150,11 +150,11 @@ type Peer struct {
 func (ps *Pool) Get(id engine.NodeID) (*Peer, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if p := ps.byNode[id]; p != nil {
-		return p, nil
-	}
 	if ps.ctx.Err() != nil {
 		return nil, errClosing
+	}
+	if p := ps.byNode[id]; p != nil {
+		return p, nil
 	}
 	conn, err := ps.connect(id)
 	if err != nil {
