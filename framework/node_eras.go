@@ -50,6 +50,11 @@ func (r *hosted) steer(ctx context.Context, g *replica.Group) <-chan struct{} {
 			}
 			sleep(ctx, pause)
 		}
+		if record, now := r.currentRecord(), g.Eras().Now; record.Group.Switch != nil && record.Group.Switch.To.ID == now.ID && record.Entered != now {
+			if err := r.noteEntered(now); err != nil { // the seal has come since the last step
+				h.logFailure(err)
+			}
+		}
 	}()
 	return done
 }
@@ -67,8 +72,8 @@ func (h *helm) step(ctx context.Context) (settled bool, err error) {
 	now, w := record.Group.Era, record.Group.Switch
 	entered := w != nil && s.Now.ID == w.To.ID
 	switch {
-	case entered && !w.Decided: // the seal has come before the catalogue
-		return false, h.changeRecord(func(r *groupRecord) { r.noteDecided(s.Now.ID) })
+	case entered && (!w.Decided || record.Entered != s.Now): // the seal may come before the catalogue's decision
+		return false, h.noteEntered(s.Now)
 	case !entered && s.Now.Number > now.Number:
 		return false, fmt.Errorf("this replica is in era %d, and its record in era %d", s.Now.Number, now.Number)
 	case s.Next != 0 && s.Next != now.ID && (w == nil || s.Next != w.To.ID):
@@ -155,6 +160,14 @@ func (h *helm) prepare(ctx context.Context, record groupRecord, era service.Era,
 // noteRan records that this replica must never found an era again.
 func (r *hosted) noteRan(era uint64) error {
 	return r.changeRecord(func(record *groupRecord) { record.noteRan(era) })
+}
+
+// noteEntered records that the seal before an era is committed.
+func (r *hosted) noteEntered(era service.Era) error {
+	return r.changeRecord(func(record *groupRecord) {
+		record.noteDecided(era.ID)
+		record.Entered = era
+	})
 }
 
 func (h *helm) warm(ctx context.Context, info *service.GroupInfo, next *engine.Status) error {

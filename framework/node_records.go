@@ -51,6 +51,9 @@ type groupRecord struct {
 	Started bool `json:"started,omitempty"`
 	// Ran has the IDs of the eras of Group, other than the first, whose engines have run here.
 	Ran []uint64 `json:"ran,omitempty"`
+	// Entered is the latest era whose seal this replica has seen committed, with its base. A stopped engine
+	// cannot tell that, and a recovery must know.
+	Entered service.Era `json:"entered,omitzero"`
 	// Removed: the replica is no longer a member. Its data is kept, but it is not
 	// started.
 	Removed bool `json:"removed,omitempty"`

@@ -35,9 +35,12 @@ type switchRig struct {
 	nodes   map[string]*inprocess.Member
 	machine func() fsm.Machine
 	onStart atomic.Pointer[func(node string) error] // is asked before a node starts the engine "guarded", which is vsr
+	around  atomic.Pointer[startEngine]             // replaces the start of every engine, if set
 	added   atomic.Int64                            // how often the counter was increased
 	group   *client.Group
 }
+
+type startEngine func(ctx context.Context, node, name string, d engine.Driver, c engine.Config) (engine.Engine, error)
 
 func switching(t *testing.T, machine func() fsm.Machine, test func(*testing.T, *switchRig)) {
 	synctest.Test(t, func(t *testing.T) {
@@ -76,8 +79,19 @@ func (r *switchRig) start(name string) {
 		}
 		return vsr.New(ctx, c)
 	}
+	engines := map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsr, "guarded": guarded}
+	for engineName, d := range engines {
+		hooked := d
+		hooked.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
+			if start := r.around.Load(); start != nil {
+				return (*start)(ctx, name, engineName, d, c)
+			}
+			return d.New(ctx, c)
+		}
+		engines[engineName] = hooked
+	}
 	r.nodes[name] = r.Serve(framework.NodeConfig{
-		Name: name, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsr, "guarded": guarded}, SystemEngine: "vsr",
+		Name: name, Engines: engines, SystemEngine: "vsr",
 		Machines: func(string, string) (fsm.Factory, error) {
 			return func(context.Context) (fsm.Machine, error) { return r.machine(), nil }, nil
 		},

@@ -19,6 +19,9 @@ import (
 // This file has the engines' part of a recovery. During a switch a replica has two engines, and the old one's
 // log decides: with the seal the switch goes on, and without it the new era is dropped. Several survivors
 // could decide differently, so only one is allowed then.
+//
+// A seal in the log need not be the one that counted: a later leader may have replaced it by commands and
+// another seal. The new era's entries are kept only if the replica has seen its seal committed.
 
 // A recoveredEra is what one engine of a replica contributes.
 type recoveredEra struct {
@@ -92,27 +95,35 @@ func (r *recovery) recoverEras(ctx context.Context, draft string, record *groupR
 	return held, outcome, errors.Join(err, r.dir.removeEras(filepath.Join(draft, replicaDir), record.eraIDs()))
 }
 
+var errSealUncertain = errors.New("this replica has not seen the old engine agree on that position, so commands may be missing before " +
+	"those of the new engine; if another survivor's --dry-run shows both eras, recover that one instead")
+
 // goOnSwitching recovers the era that follows a sealed one, whose engine has reached the given term.
 func (r *recovery) goOnSwitching(ctx context.Context, draft string, record *groupRecord, sealed recoveredEra, term engine.Term) (held []recoveredEra, outcome string, err error) {
 	w := *record.Group.Switch
 	w.Members, w.Decided = r.members(), true
 	w.To.Terms = max(w.To.Terms, service.TermBaseAfter(sealed.TermBase()+term))
 	record.Group.Switch, held = &w, []recoveredEra{sealed}
-	outcome = fmt.Sprintf("the switch to %s has happened at position %d, and the group finishes it by itself", w.Settings.Engine, sealed.Base+sealed.Last)
+	record.Entered = w.To
+	record.Entered.Base = sealed.Base + sealed.Last
+	outcome = fmt.Sprintf("the switch to %s has happened at position %d, and the group finishes it by itself", w.Settings.Engine, record.Entered.Base)
 	if err := r.checkEngine(w.Settings.Engine); err != nil {
 		return nil, "", err
 	}
-	next, err := r.recoverEra(ctx, draft, w.To, w.Settings)
+	next, err := recoveredEra{}, errSealUncertain
+	if seen := r.record.Entered; seen.ID == w.To.ID && seen.Base == record.Entered.Base {
+		next, err = r.recoverEra(ctx, draft, w.To, w.Settings)
+	}
 	var system syscall.Errno
 	switch {
 	case err == nil:
-		next.Base = sealed.Base + sealed.Last
+		next.Base = record.Entered.Base
 		record.noteRan(w.To.ID)
 		return append(held, next), outcome, nil
 	case ctx.Err() != nil, errors.As(err, &system) && !errors.Is(err, fs.ErrNotExist): // another attempt may succeed
 		return nil, "", err
 	}
-	// The engine has nothing, as in memory mode before its first snapshot. The replica founds the era again.
+	// The engine has nothing to use, as in memory mode before its first snapshot. The replica founds the era again.
 	record.forgetRan(w.To.ID)
 	outcome += fmt.Sprintf("; later commands are lost (%v)", err)
 	return held, outcome, r.dir.fs.RemoveAll(replica.EraDir(filepath.Join(draft, replicaDir), w.To.ID))
