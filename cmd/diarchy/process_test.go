@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/program"
@@ -389,10 +390,10 @@ func checkFigures(t *testing.T, out string) {
 func TestDevCheckFindsWhatIsBroken_long(t *testing.T) {
 	t.Parallel()
 	want := map[string]string{
-		"skip-write":    `read: 1 of 1000 reads are wrong: key check/first/\d+ was acknowledged but is missing`,
-		"stale-read":    `read everything: \d+ of 1201 reads are wrong: key \S+ holds "\S+", but "\S+" was acknowledged`,
+		"skip-write":    `read: ` + mark.Unsafe + `1 of 1000 reads are wrong: key check/first/\d+ was acknowledged but is missing`,
+		"stale-read":    `read everything: ` + mark.Unsafe + `\d+ of 1201 reads are wrong: key \S+ holds "\S+", but "\S+" was acknowledged`,
 		"lose-replica":  `restart it: node n\d has not come back`,
-		"corrupt-state": `(compare: the replicas differ at command \d+|reads are wrong: key \S+ holds|is quarantined: its results differ)`,
+		"corrupt-state": `compare: ` + mark.Unsafe + `the replicas differ( at command \d+|: n3 is quarantined: its results differ)`,
 		"no-leader":     `write without it: no write was acknowledged in the \d+s since the leader was killed`,
 	}
 	for _, engine := range engineNames() {

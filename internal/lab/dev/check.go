@@ -2,6 +2,7 @@ package dev
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"text/tabwriter"
@@ -86,16 +87,30 @@ func (c *check) run(ctx context.Context) error {
 	for _, phase := range phases {
 		for _, s := range c.subjects {
 			for _, st := range phase {
-				ctx, cancel := context.WithTimeout(ctx, stepWithin)
-				err := st.do(s, ctx)
-				cancel()
-				if err != nil {
-					return fmt.Errorf("group %s: %s: %w", s.group.Name, st.name, err)
+				if err := s.take(ctx, st); err != nil {
+					return fmt.Errorf("group %s: %w", s.group.Name, err)
 				}
 			}
 		}
 	}
 	return nil
+}
+
+// take does a step. Replicas that differ can make any step fail, depending on which of them leads and on
+// when the group notices. So after a failure it looks for a difference, and names that first.
+func (s *subject) take(ctx context.Context, st step) error {
+	limited, cancel := context.WithTimeout(ctx, stepWithin)
+	defer cancel()
+	err := st.do(s, limited)
+	if err == nil {
+		return nil
+	}
+	if !errors.Is(err, errDiffer) {
+		if cause := s.c.r.cluster.divergence(ctx, s.group.Name); cause != nil {
+			return fmt.Errorf("compare: %w\nthe replicas were compared because a step has failed: %s: %w", cause, st.name, err)
+		}
+	}
+	return fmt.Errorf("%s: %w", st.name, err)
 }
 
 func (c *check) start(ctx context.Context) error {

@@ -3,6 +3,7 @@ package dev
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -153,8 +154,14 @@ func (n *Node) PluginPID(ctx context.Context, plugin, group string) (int, error)
 // Compare hashes the state of every replica at the same command number, and returns an
 // error if the hashes differ.
 func (cl *Cluster) Compare(ctx context.Context, group string) (number uint64, sum string, err error) {
+	return compareNodes(ctx, cl.Nodes, group)
+}
+
+var errDiffer = errors.New(mark.Unsafe + "the replicas differ")
+
+func compareNodes(ctx context.Context, nodes []*Node, group string) (number uint64, sum string, err error) {
 	for {
-		sums, err := cl.checksums(ctx, group)
+		sums, err := checksums(ctx, nodes, group)
 		if err != nil {
 			return 0, "", err
 		}
@@ -164,8 +171,8 @@ func (cl *Cluster) Compare(ctx context.Context, group string) (number uint64, su
 			case s.GetNumber() != first.GetNumber():
 				same = false
 			case s.GetSha256() != first.GetSha256():
-				return 0, "", fmt.Errorf(mark.Unsafe+"the replicas differ at command %d: %s has %.16s…, %s has %.16s…", s.GetNumber(),
-					cl.Nodes[0].Name, first.GetSha256(), cl.Nodes[i].Name, s.GetSha256())
+				return 0, "", fmt.Errorf("%w at command %d: %s has %.16s…, %s has %.16s…", errDiffer, s.GetNumber(),
+					nodes[0].Name, first.GetSha256(), nodes[i].Name, s.GetSha256())
 			}
 		}
 		if same {
@@ -179,9 +186,27 @@ func (cl *Cluster) Compare(ctx context.Context, group string) (number uint64, su
 	}
 }
 
-func (cl *Cluster) checksums(ctx context.Context, group string) ([]*pb.ChecksumResponse, error) {
+// divergence returns an error only if it finds that running replicas differ.
+func (cl *Cluster) divergence(ctx context.Context, group string) error {
+	if running := slices.DeleteFunc(slices.Clone(cl.Nodes), (*Node).Ended); len(running) > 1 {
+		ctx, cancel := context.WithTimeout(ctx, stepWithin)
+		defer cancel()
+		if _, _, err := compareNodes(ctx, running, group); errors.Is(err, errDiffer) {
+			return err
+		}
+	}
+	s, _ := cl.Status(ctx, group) // a replica that the group has found out refuses to hash its state
+	for _, r := range s.GetReplicas() {
+		if m := r.GetMachine(); m.GetState() == "quarantined" {
+			return fmt.Errorf("%w: %s is quarantined: %s", errDiffer, r.GetName(), m.GetError())
+		}
+	}
+	return nil
+}
+
+func checksums(ctx context.Context, nodes []*Node, group string) ([]*pb.ChecksumResponse, error) {
 	var out []*pb.ChecksumResponse
-	for _, n := range cl.Nodes {
+	for _, n := range nodes {
 		s, err := n.RPC().Checksum(ctx, &pb.ChecksumRequest{Group: group})
 		if err != nil {
 			return nil, fmt.Errorf("hash the replica on %s: %w", n.Name, err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // This file switches the engines of groups, for the page and for the check.
@@ -76,13 +77,16 @@ func (s *subject) switchAndBack(ctx context.Context) error {
 	if err == nil {
 		err = s.switchTo(ctx, client.SwitchOptions{Engine: spec.GetEngine(), Durability: spec.GetDurability(), Options: spec.GetOptions()})
 	}
-	if err := errors.Join(err, c.stop()); err != nil {
-		return err
+	switch unacknowledged := c.stop(); {
+	case err != nil && ctx.Err() != nil: // the writes in flight have failed with it, however young they were
+		return fmt.Errorf("%w; meanwhile %d writes were acknowledged, the last one %s ago", err, c.added, seconds(time.Since(c.last)))
+	case err != nil || unacknowledged != nil:
+		return errors.Join(err, unacknowledged)
 	}
 	if got, _, err := s.store.get(ctx, counterKey); err != nil {
 		return err
 	} else if got != fmt.Sprint(c.added) {
-		return fmt.Errorf("key %s is %q after %d acknowledged increments", counterKey, got, c.added)
+		return fmt.Errorf(mark.Unsafe+"key %s is %q after %d acknowledged increments", counterKey, got, c.added)
 	}
 	pause := fmt.Sprintf("%d ms", c.longest.Milliseconds())
 	s.say("switched to %s and back during %d writes, each executed once; the longest pause was %s", other, c.added, pause)
@@ -105,8 +109,10 @@ func (s *subject) switchTo(ctx context.Context, to client.SwitchOptions) error {
 		}
 	}
 	to.Wait = true
-	_, err := s.store.group.SwitchEngine(ctx, to)
-	return err
+	if _, err := s.store.group.SwitchEngine(ctx, to); err != nil {
+		return fmt.Errorf("the switch to %s has not finished: %w", to.Engine, err)
+	}
+	return nil
 }
 
 // counter is a set of clients that increment one key.
