@@ -1,0 +1,42 @@
+package arch
+
+import (
+	"io/fs"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// signalsByID has the files that may turn a number into the target of a signal. Apart from package offspring,
+// they signal their own group or their own running children, or only ask whether a process exists.
+var signalsByID = []string{
+	"internal/offspring/offspring.go", "internal/offspring/group_unix.go",
+	"discovery/sources_exec_unix.go", "internal/tether/group_unix.go",
+	"plugins/memory_linux.go", "plugins/system_unix.go", "plugins/system_windows.go",
+	"examples/ondisk/bank_test.go", // is meant to be copied, so it uses no internal package
+}
+
+func TestOnlyOwnProcessesGetSignals(t *testing.T) {
+	byID := regexp.MustCompile(`\b((syscall|unix)\.(Kill|Tgkill)|os\.FindProcess)\(|\b(p[k]ill|kill[a]ll)\b`)
+	root := os.DirFS("../../..")
+	err := fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || slices.Contains(signalsByID, path) || !strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, ".sh") {
+			if err == nil && d.IsDir() && path != "." && strings.HasPrefix(d.Name(), ".") {
+				return fs.SkipDir
+			}
+			return err
+		}
+		text, err := fs.ReadFile(root, path)
+		for i, line := range strings.Split(string(text), "\n") {
+			if byID.MatchString(line) && !strings.Contains(line, "(os.Getpid())") {
+				t.Errorf("%s:%d may signal a stranger: use the os.Process of a command, or package internal/offspring", path, i+1)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
