@@ -49,8 +49,8 @@ func TestPipelineByLevel(t *testing.T) {
 		options               map[string]string
 		pipeline, fullBatches int
 	}{
-		{0, nil, 4, 4}, {2, nil, 4, 4}, {3, nil, 32, 4},
-		{2, map[string]string{optPipeline: "16"}, 16, 16}, {3, map[string]string{optPipeline: "2"}, 2, 2},
+		{0, nil, 4, 4}, {2, nil, 4, 4}, {3, nil, 4, 4}, {4, nil, 32, 4},
+		{2, map[string]string{optPipeline: "16"}, 16, 16}, {4, map[string]string{optPipeline: "2"}, 2, 2},
 	} {
 		s, err := settingsOf(&engine.Config{Level: level.Max, CreatedLevel: c.created, Options: c.options})
 		if err != nil || s.pipeline != c.pipeline || s.fullBatches != c.fullBatches {
