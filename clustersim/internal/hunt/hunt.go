@@ -79,7 +79,7 @@ func Expect(t *testing.T, s Simulator, p plan.Plan, check string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if o.check == check {
+	if o.check == check || check != "" && o.first == check {
 		t.Logf("as expected, at %s: %s", seconds(o.at), cmp.Or(o.wrong, "passed"))
 		return
 	}

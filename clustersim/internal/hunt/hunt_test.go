@@ -190,6 +190,20 @@ func TestWhichFailuresCount(t *testing.T) {
 	}
 }
 
+func TestAnExcusedFailureHidesNoOther(t *testing.T) {
+	const back, forms, once = "F\t1\tit comes back\t\n", "F\t2\tthe cluster forms\t\n", "F\t3\texactly once\t\n"
+	for output, want := range map[string]string{
+		back + forms:              "it comes back",
+		back + forms + once:       "exactly once",
+		once + back:               "exactly once",
+		back + "panic: planted\n": checkPanic + "Go's runtime",
+	} {
+		if got := judge(plan.Plan{}, output, "", nil).check; got != want {
+			t.Errorf("%q fails %q, expected %q", output, got, want)
+		}
+	}
+}
+
 func TestOptionsChooseTheKindsAndKeepRuns(t *testing.T) {
 	dir := t.TempDir()
 	for text, want := range map[string]string{"kinds=rare": "rare", "without=power-cut": "cut link"} {

@@ -25,6 +25,8 @@ type outcome struct {
 	plan plan.Plan
 	// check is the name of the check that has failed, or "". wrong says what is wrong.
 	check, wrong string
+	// first is the check that the run itself has failed first. If that is excused, check may be a later one.
+	first string
 	// at is the simulated time of the failure, or of the last line.
 	at    time.Duration
 	lines []trace.Line
@@ -38,14 +40,18 @@ func judge(p plan.Plan, output, stopped string, exit error) outcome {
 	o.lines, o.printed = trace.Parse(output)
 	passed := false
 	for _, l := range o.lines {
-		o.at = l.At
-		if l.Kind == trace.Failure {
-			o.check, o.wrong = l.Who, l.Text
-			return o
+		if l.Kind == trace.Failure && (o.check == "" || excuses[l.Who] == "") {
+			o.first, o.check, o.wrong, o.at = cmp.Or(o.first, l.Who), l.Who, l.Text, l.At
+			if !o.isExcused() { // later failures may be its effects
+				return o
+			}
+		} else if o.check == "" {
+			o.at = l.At
 		}
 		passed = passed || l.Kind == trace.Passed
 	}
 	switch at := panicLine.FindStringIndex(o.printed); {
+	case o.check != "" && at == nil:
 	case stopped != "":
 		o.check, o.wrong = checkProgress, stopped+"; look for a goroutine that is running or runnable in what it has printed"
 	case at != nil:

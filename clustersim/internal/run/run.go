@@ -56,8 +56,8 @@ func stepCounter(kind string) string { return "step " + kind }
 // afterwards: a run that has failed leaves its goroutines behind.
 func Run(p plan.Plan, drivers map[string]engine.Driver, engines []plan.Engine, out io.Writer, planted ...world.Kind) {
 	w := world.New(p, trace.NewWriter(out), drivers, engines)
-	ended := make(chan struct{})
-	go func() { defer close(ended); course(w, planted) }()
+	users, ended := clients.New(w), make(chan struct{})
+	go func() { defer close(ended); course(w, users, planted) }()
 	select {
 	case <-ended:
 	case <-w.Failed():
@@ -65,6 +65,7 @@ func Run(p plan.Plan, drivers map[string]engine.Driver, engines []plan.Engine, o
 		w.Fail("the run ends", "a step or a client still waits after %v", longest)
 	}
 	w.Ledger.Flush()
+	users.Check() // also after a failure, which may be an excused one
 	w.WriteCounters()
 	if failed(w) {
 		writeState(w)
@@ -82,8 +83,8 @@ func failed(w *world.World) bool {
 	}
 }
 
-func course(w *world.World, planted []world.Kind) {
-	users, op := clients.New(w), operator.New(w)
+func course(w *world.World, users *clients.Clients, planted []world.Kind) {
+	op := operator.New(w)
 	all := map[string]world.Kind{}
 	for _, k := range kinds(op, planted) {
 		all[k.Name] = k
@@ -97,7 +98,6 @@ func course(w *world.World, planted []world.Kind) {
 		op.Mend,
 		op.Rehearse,
 		users.Stop,
-		users.Check,
 		func() { bounds.Check(w) },
 		func() { bounds.Stop(w) },
 	} {

@@ -45,6 +45,7 @@ type World struct {
 	rebuilt  sync.Map // the names of groups
 	mu       sync.Mutex
 	counters map[string]int
+	failures []string // the checks that have failed
 	failed   chan struct{}
 }
 
@@ -139,15 +140,16 @@ func (w *World) WriteCounters() {
 	}
 }
 
-// Fail says that a check has failed, which ends the run. Only the first failure counts, because
-// later ones may be its effects. The check's name is the same for all failures of its kind.
+// Fail says that a check has failed, which ends the run. The check's name is the same for all failures
+// of its kind, and only the first of each is written.
 func (w *World) Fail(check, format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	select {
-	case <-w.failed:
-	default:
-		w.Trace.Printf(trace.Failure, check, format, args...)
+	if slices.Contains(w.failures, check) {
+		return
+	}
+	w.Trace.Printf(trace.Failure, check, format, args...)
+	if w.failures = append(w.failures, check); len(w.failures) == 1 {
 		close(w.failed)
 	}
 }
