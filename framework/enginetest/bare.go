@@ -340,6 +340,12 @@ func (b *engineGroup) awaitCaughtUp(p engine.Position) {
 // stops the group.
 func (b *engineGroup) finish() {
 	b.t.Helper()
+	defer func() { // also if the group does not settle
+		for _, n := range b.nodes {
+			n.closeCleanly()
+		}
+		b.record.check()
+	}()
 	if !b.t.Failed() {
 		for _, n := range b.nodes {
 			n.heal()
@@ -350,8 +356,4 @@ func (b *engineGroup) finish() {
 			n.checkSnapshot()
 		}
 	}
-	for _, n := range b.nodes {
-		n.closeCleanly()
-	}
-	b.record.check()
 }

@@ -132,11 +132,11 @@ func sameState(at engine.Position, r io.Reader) error {
 	got := all.Bytes()
 	var s state
 	if _, err := fmt.Sscanf(string(got[:min(len(got), 100)]), stateLine, &s.at, &s.bytes); err != nil {
-		return fmt.Errorf("%d bytes that are not a snapshot's payload: %v", len(got), err)
+		return fmt.Errorf(mark.Unsafe+"%d bytes that are not a snapshot's payload: %v", len(got), err)
 	}
 	want, _ := io.ReadAll(s.reader())
 	if s.at != at || !slices.Equal(got, want) {
-		return fmt.Errorf("a snapshot stored at %d; are its bytes unchanged: %v", s.at, slices.Equal(got, want))
+		return fmt.Errorf(mark.Unsafe+"a snapshot stored at %d; are its bytes unchanged: %v", s.at, slices.Equal(got, want))
 	}
 	return nil
 }

@@ -60,8 +60,10 @@ func caseReadLevels(c *cluster) {
 		return a, out.Value, err
 	}
 	for _, level := range []service.Consistency{service.Linearizable, service.FromLeader} {
-		if a, v, err := read(l, service.ReadQuery{Consistency: level}); err != nil || v != "value1" || a.Token.Number < token.Number {
-			c.t.Errorf("%s on the leader: %+v %q %v", level, a, v, err)
+		if a, v, err := read(l, service.ReadQuery{Consistency: level}); err != nil {
+			c.t.Errorf("%s on the leader: %v", level, err)
+		} else if v != "value1" || a.Token.Number < token.Number {
+			c.t.Errorf(mark.Unsafe+"%s on the leader: %+v %q", level, a, v)
 		}
 		_, _, err := read(f, service.ReadQuery{Consistency: level})
 		var e *engine.Error

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 // commandBytesMax is the default size limit of a command.
@@ -75,8 +76,10 @@ func (c *cluster) proposeAll(cs []service.Command) {
 	})
 	wg.Wait()
 	for i := range cs {
-		if errs[i] != nil || i > 0 && numbers[i] != numbers[i-1]+1 {
-			c.t.Fatalf("command %d of %d: number %d after %d, %v", i+1, len(cs), numbers[i], numbers[max(i, 1)-1], errs[i])
+		if errs[i] != nil {
+			c.t.Fatalf("command %d of %d: %v", i+1, len(cs), errs[i])
+		} else if i > 0 && numbers[i] != numbers[i-1]+1 {
+			c.t.Fatalf(mark.Unsafe+"command %d of %d: number %d after %d", i+1, len(cs), numbers[i], numbers[i-1])
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/mark"
 )
 
 func (c *cluster) snapshot(n *node) service.SnapshotReport {
@@ -151,7 +152,7 @@ func caseRestoreBackup(c *cluster) {
 		c.t.Errorf("a token of the old history: %v", err)
 	}
 	if r := c.write(put(3)); r.Token.Number <= token.Number || r.Token.History == token.History {
-		c.t.Errorf("after the restore: %+v, before it: %+v", r.Token, token)
+		c.t.Errorf(mark.Unsafe+"after the restore: %+v, before it: %+v", r.Token, token)
 	}
 	c.awaitCaughtUp()
 }

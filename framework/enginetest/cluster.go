@@ -408,6 +408,7 @@ func (c *cluster) awaitCaughtUp(ns ...*node) {
 // finish checks the properties that every cluster must have, and stops the cluster.
 func (c *cluster) finish() {
 	c.t.Helper()
+	defer c.stopAndJudge()
 	if !c.t.Failed() && !c.unusable {
 		c.healAll()
 		for _, n := range c.nodes {
@@ -417,11 +418,19 @@ func (c *cluster) finish() {
 		c.awaitCaughtUp(c.members()...)
 		c.checkProperties()
 	}
+}
+
+// stopAndJudge also runs if the cluster has not caught up, because a broken promise may be the reason.
+func (c *cluster) stopAndJudge() {
+	c.t.Helper()
 	for _, n := range c.nodes {
 		n.ledger.release()
 		n.closeCleanly()
 	}
 	c.watches.Wait()
+	if !c.unusable {
+		c.stateMachineSafety()
+	}
 	c.checkHistory()
 	for _, f := range c.violations {
 		c.t.Error(mark.Unsafe + f)

@@ -77,8 +77,10 @@ func engineManyAtOnce(b *engineGroup) {
 	var last engine.Position
 	for i, ref := range l.send(sizes...) {
 		o := b.outcome(ref)
-		if o.Err != nil || o.Position <= last {
-			b.t.Fatalf("proposal %d of %d: %+v after position %d", i+1, n, o, last)
+		if o.Err != nil {
+			b.t.Fatalf("proposal %d of %d: %v", i+1, n, o.Err)
+		} else if o.Position <= last {
+			b.t.Fatalf(mark.Unsafe+"proposal %d of %d: %+v after position %d", i+1, n, o, last)
 		}
 		last = o.Position
 	}

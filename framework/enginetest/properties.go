@@ -65,7 +65,6 @@ func (c *cluster) leaderAppendOnly(id engine.NodeID, s engine.Status, led *engin
 // checkProperties checks a cluster in which all replicas have caught up.
 func (c *cluster) checkProperties() {
 	c.t.Helper()
-	c.stateMachineSafety()
 	c.logMatching()
 	c.leaderCompleteness()
 	c.equalStates()
