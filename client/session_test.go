@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/server"
 )
@@ -224,7 +225,7 @@ func TestExactlyOnceUnderFailures(t *testing.T) {
 					return
 				}
 				if k := c.Executed(command); k != 1 {
-					t.Errorf("command %d/%d: acknowledged and executed %d times", n, i, k)
+					t.Errorf(mark.Unsafe+"command %d/%d: acknowledged and executed %d times", n, i, k)
 				}
 			}
 		})
@@ -234,7 +235,9 @@ func TestExactlyOnceUnderFailures(t *testing.T) {
 	faults.Wait()
 	c.Lead(0)
 	c.LoseAnswers(0)
-	if n := c.Number(); n != callers*each {
+	if n := c.Number(); n > callers*each {
+		t.Errorf(mark.Unsafe+"%d commands were executed, want %d", n, callers*each)
+	} else if n < callers*each {
 		t.Errorf("%d commands were executed, want %d", n, callers*each)
 	}
 	if n := c.Sessions(); n < 1 || n > 3 {

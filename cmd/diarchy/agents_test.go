@@ -22,6 +22,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
@@ -60,6 +61,9 @@ func newAgents(t *testing.T, c dev.ClusterConfig) *dev.Cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		if err := cl.Panics(); err != nil {
+			t.Error(err)
+		}
 		if t.Failed() {
 			for _, n := range cl.Nodes {
 				t.Logf("%s:\n%s", n.Log, n.LastLines(40))
@@ -190,12 +194,12 @@ func (l *load) verify(t *testing.T, g *client.Group) {
 	lost := 0
 	for _, k := range slices.Sorted(maps.Keys(l.acked)) {
 		if other, twice := numbers[l.acked[k]]; twice {
-			t.Errorf("commands of %s and %s were acknowledged with one number, %d", k, other, l.acked[k])
+			t.Errorf(mark.Unsafe+"commands of %s and %s were acknowledged with one number, %d", k, other, l.acked[k])
 		}
 		numbers[l.acked[k]] = k
 		if item, is := found[k]; !is || string(item.Value) != k || item.Revision != l.acked[k] {
 			lost++
-			t.Errorf("%s was acknowledged as command %d; read: found %t, %q, revision %d", k, l.acked[k], is, item.Value, item.Revision)
+			t.Errorf(mark.Unsafe+"%s was acknowledged as command %d; read: found %t, %q, revision %d", k, l.acked[k], is, item.Value, item.Revision)
 		}
 	}
 	t.Logf("%d writes were acknowledged, %d of them lost", len(l.acked), lost)

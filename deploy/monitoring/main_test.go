@@ -71,6 +71,9 @@ func start(t *testing.T, blocks func(node int) string, names ...string) *dev.Clu
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		if err := cl.Panics(); err != nil {
+			t.Error(err)
+		}
 		for _, n := range cl.Nodes {
 			if t.Failed() {
 				t.Logf("%s:\n%s", n.Log, n.LastLines(30))

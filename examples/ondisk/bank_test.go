@@ -22,6 +22,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/raftengine"
@@ -77,6 +78,16 @@ func (c *cut) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// term returns the group's term, once it has a leader.
+func term(t *testing.T, n *framework.Node) engine.Term {
+	var s service.GroupStatus
+	eventually.True(t, "the group has a leader", func() bool {
+		s, _ = n.GroupStatus(t.Context(), "bank")
+		return s.Leader != ""
+	})
+	return s.Term
+}
+
 // TestKilledInTheMiddle kills the plugins of all three replicas under load. Each must
 // continue with the data on its disk: no command may run twice, and no acknowledged
 // deposit may be lost.
@@ -98,7 +109,11 @@ func TestKilledInTheMiddle(t *testing.T) {
 	var acknowledged, uncertain int64
 	count := func(done, maybe int64) { acknowledged, uncertain = acknowledged+done, uncertain+maybe }
 	eventually.True(t, "the first deposits are made", func() bool {
-		count(deposit(t, nodes, before/4, nil))
+		was := term(t, nodes[0])
+		done, maybe := deposit(t, nodes, before/4, nil)
+		if count(done, maybe); done != before/4 && term(t, nodes[0]) == was {
+			t.Fatalf("%d of %d deposits, %d uncertain, without any fault", done, before/4, maybe)
+		}
 		return acknowledged >= before
 	})
 	count(deposit(t, nodes, 500, func() {
@@ -122,14 +137,14 @@ func TestKilledInTheMiddle(t *testing.T) {
 		balance, executed := look(t, n, last.Token)
 		balances = append(balances, balance)
 		if balance < acknowledged || balance > acknowledged+uncertain {
-			t.Errorf("the balance is %d after %d deposits and %d that may have happened", balance, acknowledged, uncertain)
+			t.Errorf(mark.Unsafe+"the balance is %d after %d deposits and %d that may have happened", balance, acknowledged, uncertain)
 		}
 		if executed >= before {
 			t.Errorf("%d commands executed since the kill: the machine did not use the data on its disk", executed)
 		}
 	}
 	if balances[0] != balances[1] || balances[1] != balances[2] {
-		t.Errorf("the replicas have %v", balances)
+		t.Errorf(mark.Unsafe+"the replicas have %v", balances)
 	}
 }
 

@@ -185,7 +185,7 @@ func TestClockCheckWithoutMovedClocks(t *testing.T) {
 		t.Errorf("without a fault: %+v", r)
 	}
 	// The check misses the fault if the first process is a second late, as on a busy computer.
-	eventually.NoError(t, "the fault is found", func() error {
+	eventually.WithMoreTime(t, func(int) error {
 		r := run(t, served.Env("expires"), o)
 		if c := r.Checks[0]; r.Verdict != verify.Unfit || len(c.Causes) != 1 || c.Causes[0].Name != "the clock" {
 			return fmt.Errorf("%+v", r)

@@ -36,7 +36,11 @@ func (r *Run) Check(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, checkWithin)
 		defer cancel()
 		defer c.close()
-		if err := c.run(ctx); err != nil {
+		err := c.run(ctx)
+		if r.cluster != nil {
+			err = errors.Join(err, r.cluster.Panics())
+		}
+		if err != nil {
 			return fmt.Errorf("check failed: %w", err)
 		}
 		c.figures()

@@ -221,11 +221,27 @@ func startAgents(t *testing.T, o options) *agents {
 	c := &agents{t: t, tree: dev.NewTree(), of: map[*node]*agent{}}
 	t.Cleanup(c.tree.Kill)
 	c.prepare(t, dir, o)
+	t.Cleanup(func() {
+		for _, a := range c.of {
+			judgeLog(t, a.log())
+		}
+	})
 	for _, n := range c.nodes {
 		c.start(n)
 	}
 	c.settled()
 	return c
+}
+
+// judgeLog looks for what must never be taken for a failure by chance. Replicas that differ make a
+// test fail anyway, but only as a wait that does not end.
+func judgeLog(t *testing.T, log string) {
+	if err := dev.PanicIn(log); err != nil {
+		t.Error(err)
+	}
+	if text, _ := os.ReadFile(log); t.Failed() && strings.Contains(string(text), "replica quarantined: its results differ") {
+		t.Error(mark.Unsafe + "the replicas differ: see " + log)
+	}
 }
 
 // prepare writes the configuration file of each node.

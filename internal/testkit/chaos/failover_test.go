@@ -179,8 +179,12 @@ func TestFailover(t *testing.T) {
 func handOver(t *testing.T, c *agents, old *node) {
 	t.Helper()
 	ctx, to := eventually.Context(t), c.others(old)[0].name
+	failed := 0
 	eventually.NoError(t, to+" leads", func() error { // on a busy computer, an election may come in between
 		if _, err := old.rpc.Transfer(ctx, &pb.TransferRequest{Group: group, ToNode: to}); err != nil {
+			if failed++; failed == 3 {
+				t.Fatalf("hand over from %s to %s, for the third time: %v", old.name, to, err)
+			}
 			return fmt.Errorf("hand over from %s: %w", old.name, err)
 		}
 		if now := c.leader().name; now != to {

@@ -72,7 +72,12 @@ func startSwitching(t *testing.T) *switching {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(cluster.Kill)
+	t.Cleanup(func() {
+		cluster.Kill()
+		for _, n := range cluster.Nodes {
+			judgeLog(t, n.Log)
+		}
+	})
 	s := &switching{agents: &agents{t: t}, cluster: cluster}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -145,11 +145,15 @@ func (g *gate) judgePackage(first failure) error {
 	return nil
 }
 
-const timeLimit = "panic: test timed out after "
+const (
+	timeLimit = "panic: test timed out after "
+	// panics has the words of Go's runtime, and those for a panic that net/http or a node has recovered from.
+	panics = `\bpanic: |\bfatal error: |\bpanic serving |ended in a panic|\bpanicked|internal error; see the node's log`
+)
 
 var (
 	// graveLine also matches in the output of a program that a test has started, and prints.
-	graveLine = regexp.MustCompile(`(` + dataRace + `|\bpanic(:| serving) |\bfatal error: |` + mark.Unsafe + `|` + mark.Repeated + `).*`)
+	graveLine = regexp.MustCompile(`(` + dataRace + `|` + panics + `|` + mark.Unsafe + `|` + mark.Repeated + `).*`)
 	timedOut  = regexp.MustCompile(`(?m)^(` + timeLimit + `|\*\*\* Test killed.* ran too long)`)
 )
 
