@@ -15,11 +15,12 @@ import (
 	"golang.org/x/mod/semver"
 )
 
-// These are read after all imports are initialised, and before TestMain changes the logger.
-var logWriter, logFlags = log.Writer(), log.Flags()
+// These are read after all imports are initialised, and before TestMain changes the logger and
+// 'go test -json' changes os.Stderr.
+var logWriter, logFlags, stderr = log.Writer(), log.Flags(), os.Stderr
 
 func TestImportLeavesTheStandardLogger(t *testing.T) {
-	if logWriter != os.Stderr || logFlags != log.LstdFlags {
+	if logWriter != stderr || logFlags != log.LstdFlags {
 		t.Errorf("package log writes to a %T, with flags %d", logWriter, logFlags)
 	}
 }
