@@ -69,8 +69,8 @@ test: ## all that takes not too long
 nightly: ## all that .ci/run leaves out, with one summary; ONLY='./server ./framework/...' picks packages
 	@ONLY='$(ONLY)' .ci/nightly
 
-# The packages in which goroutines share the most.
-CORE = ./framework ./framework/replica ./framework/peer ./framework/eras ./server ./client ./vsrengine ./raftengine ./storage/journal
+# Our own code on the path of every command.
+CORE = ./vsrengine ./server ./client ./framework/replica ./framework/peer ./framework/eras ./framework/streamnet
 test-race-core: ## the quick tests of a few packages under the race detector
 	@$(call race,$(CORE),-p 3 $(NOT_QUICK))
 
