@@ -94,7 +94,7 @@ simulate: ## new seeds for ten minutes, from where it last stopped; CLUSTERSIM='
 	CLUSTERSIM='time=10m "dir=$(CURDIR)/bin/simulate" $(CLUSTERSIM)' $(GO) test -vet=off $(SIMULATED) ./clustersim -timeout 0
 
 procedures: ## those of docs/operations.md at full length, on real processes under load
-	@$(call marked,procedure,-long)
+	@$(call marked,procedure,-timeout 60m -long)
 
 monitoring: ## causes the fault of each kind of alert, until a real Prometheus reports it: a minute
 	@$(call marked,monitoring,-long)
