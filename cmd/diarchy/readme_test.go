@@ -19,7 +19,7 @@ func readme(t *testing.T) string {
 
 // Every command line in the README and in the pages for operators must be valid.
 func TestReadmeCommands(t *testing.T) {
-	for page, least := range map[string]int{"README.md": 10, "docs/operations.md": 10, "docs/troubleshooting.md": 10, "docs/installing.md": 5} {
+	for page, least := range map[string]int{"README.md": 10, "docs/operations.md": 10, "docs/security.md": 5, "docs/troubleshooting.md": 10, "docs/installing.md": 5} {
 		lines := regexp.MustCompile(`(?m)^ {4,}(diarchy .*?)(?: +#.*)?$`).FindAllStringSubmatch(readAll(t, "../../"+page), -1)
 		if len(lines) < least {
 			t.Errorf("only %d command lines were found in %s: their format may have changed", len(lines), page)
