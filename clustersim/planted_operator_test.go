@@ -37,6 +37,17 @@ func TestWrongAdviceIsFound(t *testing.T) {
 	}
 }
 
+func TestTimeThatIsFarAheadIsFound(t *testing.T) {
+	p := smallPlan("vsr", atSecond(3, "all clocks are a year ahead"), atSecond(3, "clock is a year ahead"))
+	p.Length = ample
+	expect(t, "one clock sets no group's time", p, planted.Operator()...)
+}
+
+func TestFormerMembersThatAcknowledgeAreFound(t *testing.T) {
+	p := smallPlan("vsr", atSecond(3, "former members reach no survivor"), atSecond(3, "lost quorum that returns"))
+	expect(t, "former members acknowledge nothing", p, planted.Operator()...)
+}
+
 func TestClusterThatDoesNotFormIsFound(t *testing.T) {
 	p := smallPlan("raft", plan.Step{Kind: "last disk hangs for ever", At: plan.BeforeStart})
 	expect(t, "the cluster forms", p, planted.Operator()...)

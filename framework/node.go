@@ -31,6 +31,7 @@ type Node struct {
 	gossip   *gossip     // node_gossip.go
 	others   *others     // node_others.go
 	room     *room       // node_room.go
+	rollCall *rollCall   // node_rollcall.go
 	replicas *replicaSet // node_replicas.go
 	survey   *survey     // node_survey.go
 
@@ -84,8 +85,12 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.identity = &identity{nodeEnv: env, dir: n.dir}
 	n.others = &others{env, peers, n.gossip, newPolled()}
 	n.room = newRoom(env, n.dir, n.others.polled)
+	n.rollCall = &rollCall{
+		nodeEnv: env, identity: n.identity, views: n.views, gossip: n.gossip, peers: peers, leapt: make(chan struct{}, 1),
+		recovered: &recoveries{byNode: map[engine.NodeID]map[engine.UUID]uint32{}}, replicas: func() *replicaTable { return n.replicas.all() },
+	}
 	n.replicas = newReplicaSet(&replicaHost{
-		env, n.dir, n.identity, n.views, n.gossip, n.others, &diskWatch{cfg: c, dir: n.dir}, n.room, func() *catalogueClient { return n.catalogue },
+		env, n.dir, n.identity, n.views, n.gossip, n.others, &diskWatch{cfg: c, dir: n.dir}, n.room, n.rollCall, func() *catalogueClient { return n.catalogue },
 	})
 	n.survey = &survey{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas}
 	n.router = &router{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas, survey: n.survey}
@@ -144,7 +149,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	var loops sync.WaitGroup
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
-		n.catalogue.follow, n.gossip.follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
+		n.rollCall.run, n.catalogue.follow, n.gossip.follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
 		n.room.watchMemory, func(ctx context.Context) { n.room.watchDisk(ctx, n.replicas) }, func(ctx context.Context) { n.room.giveUp(ctx, n.replicas) },
 	} {
 		loops.Go(func() { loop(running) })

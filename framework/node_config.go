@@ -105,7 +105,8 @@ type NodeConfig struct {
 	// may be nil.
 	Trace func(ctx context.Context) func(CommandReport)
 
-	// Now is the clock for the time of commands; nil means time.Now.
+	// Now is this node's clock; nil means time.Now. Commands get their time from it, unless it is far from
+	// the other nodes' clocks.
 	Now     func() time.Time
 	Logger  *slog.Logger
 	Metrics prometheus.Registerer

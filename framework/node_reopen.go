@@ -59,9 +59,9 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 	}
 }
 
-// awaitFailure waits until the engine has failed and the replica can be opened again (canReopen),
-// and returns the cause. It returns nil once the replica is halted. Meanwhile the replica follows its
-// group's switches.
+// awaitFailure waits until the engine has failed and the replica can be opened again (canReopen), or until
+// a recovery has left it behind, and returns the cause. It returns nil once the replica is halted. Meanwhile
+// the replica follows its group's switches.
 func (r *hosted) awaitFailure(g *replica.Group) error {
 	told := false
 	ctx, cancel := context.WithCancel(r.ctx)
@@ -78,9 +78,11 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 		if !r.storeContradiction(s.Err) {
 			again = time.After(reopenMax)
 		}
-		switch {
+		switch left := r.leftBehind.Load(); {
 		case r.canReopen(&s):
 			return s.Err
+		case left != nil && s.Err == nil:
+			return *left
 		case s.Err != nil && !told:
 			told = true
 			r.log.Error("replica has stopped, and is not opened again", "group", r.info().Name, "err", failureText(r.info().Name, s.Err))
@@ -92,6 +94,7 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 		select {
 		case <-changed:
 		case <-again:
+		case <-r.outdated:
 		case <-steering:
 			steering = nil
 		case <-erasChanged:
@@ -114,6 +117,7 @@ func (r *hosted) closeFailed(g *replica.Group, why error) {
 	last := r.reportOf(g)
 	r.mu.Lock()
 	r.group, r.err, r.lastReport, r.nextTry = nil, why, last, time.Time{}
+	r.noRetry = r.noRetry || r.dir.volatile // see canReopen
 	r.live.Store(nil)
 	r.mu.Unlock()
 	r.changed.Raise()

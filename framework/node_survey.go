@@ -33,6 +33,7 @@ func (sv *survey) self() service.NodeInfo {
 		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade, Disk: sv.replicas.disk.status(),
 	}
 	info.Short, info.Engines = sv.replicas.room.lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
+	info.ClockAhead = sv.replicas.rollCall.clockAhead()
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
 	for name := range replicas.byName {

@@ -166,7 +166,8 @@ type Entry struct {
 	// jumps forward after a backup is restored or the group is recovered, and stays below 2^53.
 	Index uint64
 	// Time is when the leader received the command, in Unix nanoseconds. It is equal on
-	// all replicas and never decreases. Machines use this time and Batch.Time, never a clock.
+	// all replicas and never decreases, except that the restore of a backup corrects a time that is far
+	// in the future. Machines use this time and Batch.Time, never a clock.
 	Time int64
 	// Data is the command as the client sent it.
 	Data []byte

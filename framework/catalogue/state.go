@@ -253,6 +253,9 @@ func SystemGroupID(cluster engine.UUID) engine.UUID {
 // recoveries of one group with different survivors get different incarnations.
 const incarnationStep = 1 << 16
 
+// LeastRival returns the lowest incarnation that the same recovery could have given with other peers.
+func LeastRival(incarnation uint32) uint32 { return incarnation - incarnation%incarnationStep }
+
 // NextIncarnation returns an incarnation that is higher than the old one and also depends
 // on the surviving peers.
 func NextIncarnation(old uint32, peers []engine.NodeID) uint32 {

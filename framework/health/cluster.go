@@ -110,6 +110,11 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 			})
 		}
 	}
+	if ahead := a.Info.ClockAhead; a.Reached && ahead != 0 {
+		found = append(found, service.Problem{
+			Name: "clock-wrong", Severity: service.Warning, Node: n.Name, Text: "node " + n.Name + " " + describeClock(ahead), Command: "timedatectl",
+		})
+	}
 	if n.Draining {
 		add("draining", "is being drained and gets no new replicas: finish that, or end it with --cancel")
 	}

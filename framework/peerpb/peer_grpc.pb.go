@@ -49,6 +49,7 @@ const (
 	Peer_Restore_FullMethodName      = "/diarchy.peer.v1.Peer/Restore"
 	Peer_PrepareLevel_FullMethodName = "/diarchy.peer.v1.Peer/PrepareLevel"
 	Peer_Depart_FullMethodName       = "/diarchy.peer.v1.Peer/Depart"
+	Peer_Greet_FullMethodName        = "/diarchy.peer.v1.Peer/Greet"
 )
 
 // PeerClient is the client API for Peer service.
@@ -110,6 +111,9 @@ type PeerClient interface {
 	// Depart makes this node, which has no replicas any more, leave the cluster
 	// for good and stop.
 	Depart(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*Empty, error)
+	// Greet lets two nodes compare their clocks, and the recoveries that they
+	// know of. Older releases do not have this method.
+	Greet(ctx context.Context, in *Greeting, opts ...grpc.CallOption) (*Greeting, error)
 }
 
 type peerClient struct {
@@ -396,6 +400,16 @@ func (c *peerClient) Depart(ctx context.Context, in *Empty, opts ...grpc.CallOpt
 	return out, nil
 }
 
+func (c *peerClient) Greet(ctx context.Context, in *Greeting, opts ...grpc.CallOption) (*Greeting, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Greeting)
+	err := c.cc.Invoke(ctx, Peer_Greet_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -455,6 +469,9 @@ type PeerServer interface {
 	// Depart makes this node, which has no replicas any more, leave the cluster
 	// for good and stop.
 	Depart(context.Context, *Empty) (*Empty, error)
+	// Greet lets two nodes compare their clocks, and the recoveries that they
+	// know of. Older releases do not have this method.
+	Greet(context.Context, *Greeting) (*Greeting, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -536,6 +553,9 @@ func (UnimplementedPeerServer) PrepareLevel(context.Context, *PrepareLevelReques
 }
 func (UnimplementedPeerServer) Depart(context.Context, *Empty) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Depart not implemented")
+}
+func (UnimplementedPeerServer) Greet(context.Context, *Greeting) (*Greeting, error) {
+	return nil, status.Error(codes.Unimplemented, "method Greet not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -936,6 +956,24 @@ func _Peer_Depart_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Greet_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Greeting)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Greet(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Greet_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Greet(ctx, req.(*Greeting))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1014,6 +1052,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Depart",
 			Handler:    _Peer_Depart_Handler,
+		},
+		{
+			MethodName: "Greet",
+			Handler:    _Peer_Greet_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

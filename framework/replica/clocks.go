@@ -13,6 +13,21 @@ import (
 // peers' clocks.
 const ClockBound = 500 * time.Millisecond
 
+// restoreSetsBack is how far a group's time must be ahead of the cluster's for a restore to set it back.
+// All replicas must agree on it, so another value needs a feature level.
+const restoreSetsBack = 5 * time.Second
+
+// now returns the cluster's time, and whether this replica may acknowledge requests.
+func (c *GroupConfig) now() (time.Time, bool) { return c.ClusterTime(c.Now()) }
+
+// notYet is the refusal while GroupConfig.ClusterTime forbids requests.
+func (g *Group) notYet() error {
+	if err := g.MustLead(); err != nil {
+		return err
+	}
+	return engine.ErrNotLeader.Because("this node has just started, was paused, or its clock was set, and it first asks the other nodes what it has missed; retry")
+}
+
 // clockView is the result of comparing this node's clock with the group's time, or with
 // the clocks of the other voters.
 type clockView struct {
@@ -29,8 +44,11 @@ func (g *Group) ownClock() clockView {
 	if lag <= ClockBound {
 		return clockView{}
 	}
+	if now, ok := g.cfg.now(); !ok || time.Duration(groupTime-now.UnixNano()) <= ClockBound { // the node reports its clock itself
+		return clockView{}
+	}
 	return clockView{
-		warning: fmt.Sprintf("this node's clock is %s behind the group's time; check its time service. If it is right, an earlier leader's clock was ahead, and the group's time stands still for so long", lag.Round(time.Millisecond)),
+		warning: fmt.Sprintf("this node's clock is %s behind the group's time; check its time service. If it is right, an earlier leader's clock was ahead, and the group's time stands still for so long, or until a restore", lag.Round(time.Millisecond)),
 		accepts: func(p service.ReplicaStatus) bool { return p.ClockAhead != nil && lag-*p.ClockAhead <= ClockBound },
 	}
 }

@@ -36,7 +36,7 @@
 //
 //   - A command's number, counted from 1. Clients see it as a revision, and it
 //     survives backups and a change of engine; the engine's positions do not.
-//   - A command's time: the leader's clock, never less than the previous command's time.
+//   - A command's time: the cluster's time at the leader, never less than that of the history's previous command.
 //     A leader whose clock is wrong by more than [ClockBound] shows a warning, and hands
 //     leadership to a replica with a better clock.
 //   - Whether a command is a retry. When the table of sessions is full, the owner with the most

@@ -82,6 +82,10 @@ type GroupConfig struct {
 	// Now is this node's clock; nil means time.Now. While this replica leads, the group's
 	// commands get their time from it.
 	Now func() time.Time
+	// ClusterTime corrects a reading of Now, if this node's clock is far from the others'. While its second
+	// result is false, the replica takes no commands and no linearizable reads. It is called for every
+	// batch. nil means that the clock is right.
+	ClusterTime func(now time.Time) (time.Time, bool)
 	// PeerState returns the newest status that the node has of another replica. May be
 	// nil.
 	PeerState func(engine.NodeID) (service.ReplicaStatus, bool)
@@ -163,6 +167,9 @@ func (c *GroupConfig) WithDefaults() {
 	c.MachineStallAfter = cmp.Or(c.MachineStallAfter, time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.ClusterTime == nil {
+		c.ClusterTime = func(now time.Time) (time.Time, bool) { return now, true }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

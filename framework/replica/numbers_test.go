@@ -101,6 +101,29 @@ func TestNumbersJumpAfterRestore(t *testing.T) {
 	c.expectNext("after a restart", someMicros+2)
 }
 
+func TestRestoreSetsTimeBack(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	for _, c := range []struct {
+		level        int
+		ahead, stays time.Duration
+	}{{level.TimeReturns, year, 0}, {level.TimeReturns, time.Second, time.Second}, {level.TimeReturns - 1, year, year}} {
+		r := newClockedRig(t, c.level)
+		right := time.Now().Add(time.Hour).Truncate(time.Second) // later than the archive's time
+		r.micros.Store(right.Add(c.ahead).UnixMicro())
+		r.next()
+		r.micros.Store(right.UnixMicro())
+		r.restore(archiveOf(t, 10))
+		for range 2 {
+			r.next()
+			if got := r.g.Status().Time.Sub(right); got != c.stays {
+				t.Errorf("%+v: the group's time is %v ahead", c, got)
+			}
+			r.close()
+			r.open()
+		}
+	}
+}
+
 func TestNumbersJumpOncePerRecovery(t *testing.T) {
 	c := newClockedRig(t, level.NumbersJump)
 	c.expectNext("at first", 1)

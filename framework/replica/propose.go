@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -111,10 +112,17 @@ func (g *Group) checkCommand(ctx context.Context, c *service.Command) error {
 }
 
 // enqueue registers the caller for all commands that are not refused, and encodes them. It adds
-// the commands for which the queue has no room to the map "refused".
+// the commands that it cannot take now to the map "refused".
 func (g *Group) enqueue(w *call, kind engine.Kind, cs []service.Command, refused map[int]error) []engine.Proposal {
 	now := g.cfg.Now()
 	began := now.Sub(g.a.openedAt)
+	now, ok := g.cfg.ClusterTime(now)
+	if !ok {
+		for i := range cs {
+			refused[i] = cmp.Or(refused[i], g.notYet())
+		}
+		return nil
+	}
 	batch := w.single[:0]
 	if len(cs) > 1 {
 		batch = make([]engine.Proposal, 0, len(cs))

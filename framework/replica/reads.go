@@ -87,7 +87,12 @@ func (b *readBatch) fail(err error) {
 
 // confirmWithFreshTime calls confirm when the group's time is new enough. It does not block.
 func (b *readBatch) confirmWithFreshTime() {
-	fresh := b.g.freshenTime()
+	now, ok := b.g.cfg.now()
+	if !ok {
+		b.fail(b.g.notYet())
+		return
+	}
+	fresh := b.g.freshenTime(now)
 	if fresh == nil {
 		b.confirm()
 		return

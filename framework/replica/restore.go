@@ -138,6 +138,9 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 	if a.st.level >= level.NumbersJump {
 		a.st.number = numberAfterLoss(a.st.number, clock)
 	}
+	if a.st.level >= level.TimeReturns && a.st.time > clock+int64(restoreSetsBack) {
+		a.st.time = clock
+	}
 	a.st.digests.restart(at, a.st.number)
 	a.addSkipped(p.info.skipped...)
 	a.setHistory(history)

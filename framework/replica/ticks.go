@@ -99,11 +99,12 @@ func (g *Group) keepTime(ctx context.Context) {
 
 // untilDue returns how long it is until a tick for a deadline, by this leader's clock or by the group's time.
 func (g *Group) untilDue(due int64) time.Duration {
-	if !g.a.state.healthy(patienceOfLeader) {
+	now, ok := g.cfg.now()
+	if !ok || !g.a.state.healthy(patienceOfLeader) {
 		return leadEvery
 	}
 	_, _, groupTime, _ := g.a.progress.get()
-	return time.Unix(0, due).Sub(time.Unix(0, max(g.cfg.Now().UnixNano(), groupTime)))
+	return time.Unix(0, due).Sub(time.Unix(0, max(now.UnixNano(), groupTime)))
 }
 
 // tickFor proposes a tick, and returns when the next may follow. It gets and returns the gap between them.
@@ -130,24 +131,24 @@ type freshening struct {
 }
 
 // timeIsOld reports whether a linearizable read should first commit a newer time.
-func (g *Group) timeIsOld() bool {
+func (g *Group) timeIsOld(now time.Time) bool {
 	if g.a.timeless.Load() {
 		return false
 	}
 	_, _, groupTime, _ := g.a.progress.get()
-	return groupTime < g.cfg.Now().Add(-queryTimeAge).UnixNano()
+	return groupTime < now.Add(-queryTimeAge).UnixNano()
 }
 
 // freshenTime returns nil if a linearizable read can begin. Otherwise it returns a channel that is closed when
 // a tick has been applied, or has failed. Reads go on with the old time while nothing can be stored.
-func (g *Group) freshenTime() <-chan struct{} {
-	if !g.timeIsOld() || g.noRoom() != "" || !g.a.state.healthy(patienceOfLeader) || g.MustLead() != nil {
+func (g *Group) freshenTime(now time.Time) <-chan struct{} {
+	if !g.timeIsOld(now) || g.noRoom() != "" || !g.a.state.healthy(patienceOfLeader) || g.MustLead() != nil {
 		return nil
 	}
 	f := &g.freshening
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.done == nil && time.Since(f.failed) > freshenPause && g.timeIsOld() { // a tick may have ended meanwhile
+	if f.done == nil && time.Since(f.failed) > freshenPause && g.timeIsOld(now) { // a tick may have ended meanwhile
 		f.done = make(chan struct{})
 		go g.tickForReads()
 	}

@@ -210,6 +210,9 @@ type NodeInfo struct {
 	Disk DiskStatus `json:"disk,omitzero"`
 	// Short has the resources that the node is short of.
 	Short []Room `json:"short,omitempty"`
+	// ClockAhead is how far the node's clock is ahead of the cluster's time. It is 0 unless the clock is so
+	// far off that the node does not use it.
+	ClockAhead time.Duration `json:"clock_ahead,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

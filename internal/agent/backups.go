@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/backup"
@@ -58,15 +59,19 @@ func (a *Agent) setBackups(c config.Backup) error {
 	}
 	node := a.member.Node()
 	s.Cluster, s.Logger, s.Metrics = node, a.log, &b.metrics
-	s.Leads = func() bool {
-		r, err := node.LocalStatus(service.SystemGroup)
-		return err == nil && r.Role == engine.RoleLeader.String()
-	}
+	s.Leads = func() bool { return takesBackups(node) }
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	b.cancel, b.ended = cancel, ended
 	go func() { defer close(ended); s.Run(ctx) }()
 	return nil
+}
+
+// takesBackups reports whether a node leads the system group, with a clock by which backups can be dated.
+func takesBackups(node *framework.Node) bool {
+	r, err := node.LocalStatus(service.SystemGroup)
+	now, known := node.Now()
+	return err == nil && r.Role == engine.RoleLeader.String() && known && backup.ClockIsFit(now)
 }
 
 // backupStopWithin limits how long the node waits for a running backup to stop.

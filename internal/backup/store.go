@@ -146,6 +146,10 @@ func listOf(ctx context.Context, s Store, cluster string, now time.Time) ([]File
 
 const clockErrorMax = time.Hour
 
+// ClockIsFit reports whether this computer's clock is near enough to the cluster's time for scheduled backups.
+// By a clock that is far ahead, all earlier backups would be old enough to be deleted.
+func ClockIsFit(cluster time.Time) bool { return time.Since(cluster).Abs() <= clockErrorMax }
+
 // Prune deletes the backups of one cluster that need not be kept, and returns them. A backup that
 // the store refuses to delete, perhaps because it is locked, does not keep Prune from the others.
 func Prune(ctx context.Context, s Store, cluster string, k Keep, now time.Time) ([]File, error) {

@@ -74,6 +74,8 @@ const (
 	Callers = 4
 	// Eras: a group can switch its engine. The catalogue and group.json have its eras, and logs have seals.
 	Eras = 4
+	// TimeReturns: a restore sets a group's time back, if that is far ahead of the cluster's.
+	TimeReturns = 4
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -168,7 +168,7 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 	switch {
 	case e.Number <= m.at.Number:
 		l.fail(Agree, "%s was given %s after %s", m, e, m.at)
-	case e.Time < m.at.Time:
+	case e.Time < m.at.Time && m.at != m.setBack:
 		l.fail(Time, "%s was given %s with a time %d ns before that of %s", m, e, m.at.Time-e.Time, m.at)
 	}
 	return e

@@ -33,6 +33,7 @@ type Machine struct {
 	// The ledger's mutex guards the rest.
 	at       *Entry
 	history  *history // nil until the machine serves
+	setBack  *Entry   // a restore has set the time back after this entry
 	traced   *Entry   // the trace has the machine's way up to here
 	tracedAt time.Time
 }
@@ -173,7 +174,10 @@ func (m *Machine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reade
 		}
 		m.l.flush()
 		m.at = m.l.entries[serial]
-		m.traced = m.at
+		m.traced, m.setBack = m.at, nil
+		if info.Time < m.at.Time && m.l.group(m.group).expected[Restore] > 0 {
+			m.setBack = m.at
+		}
 		m.l.trace.Printf(trace.Input, m.node, "%s: loads the snapshot of #%d, as number %d, time %d", m.group, serial, info.Index, info.Time)
 		if info.Index < m.at.Number {
 			m.l.fail(Agree, "%s was given the snapshot of %s as that of number %d", m, m.at, info.Index)

@@ -103,7 +103,12 @@ func (o *Operator) loseCluster(ctx context.Context, r *rand.Rand) {
 
 // loseQuorum loses half or more of a group's voters for ever, and follows "The quorum is lost for
 // ever" in docs/troubleshooting.md for each group that has suffered.
-func (o *Operator) loseQuorum(ctx context.Context, r *rand.Rand) {
+func (o *Operator) loseQuorum(ctx context.Context, r *rand.Rand) { o.recoverQuorum(ctx, r, false) }
+
+// loseQuorumForNow is the same, but the lost nodes return for a while after the recovery.
+func (o *Operator) loseQuorumForNow(ctx context.Context, r *rand.Rand) { o.recoverQuorum(ctx, r, true) }
+
+func (o *Operator) recoverQuorum(ctx context.Context, r *rand.Rand, lostReturn bool) {
 	w := o.w
 	cl := o.client(r)
 	all, err := statuses(ctx, cl)
@@ -143,6 +148,9 @@ func (o *Operator) loseQuorum(ctx context.Context, r *rand.Rand) {
 	world.Sleep(ctx, 2*time.Second)
 	for _, rec := range recoveries {
 		o.checkRecovery(ctx, r, rec)
+	}
+	if lostReturn {
+		o.bringBack(ctx, r, recoveries, lost)
 	}
 	for _, c := range lost {
 		_ = o.finish(ctx, r, o.drain(c.Name, true))

@@ -37,6 +37,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("backup of the cluster", 10, 2, 1*s, 20*s, o.saveAndRestoreCluster),
 		task("create a group in memory", 6, 1, 5*s, 10*s, o.createInMemory),
 		task("lost quorum", 4, 1, 0, 0, o.afterwards(o.loseQuorum)),
+		task("lost quorum that returns", 8, 1, 0, 0, o.afterwards(o.loseQuorumForNow)),
 		task("lost cluster", 25, 1, 0, 0, o.afterwards(o.loseCluster)),
 	}
 }
@@ -58,7 +59,7 @@ func Counters() []string {
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused", shortageTried,
 		groupSaved, groupRestored, restoreUncertain, clusterRestored,
-		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, memoryCreated, memoryLost,
+		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, FormerReturn, memoryCreated, memoryLost,
 		switchBegun, switchFinished, switchRefused, switchCalledOff, switchTooLate, switchSeen,
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
+	"github.com/diarchy/diarchy/clustersim/internal/operator"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/fsm"
@@ -25,6 +26,14 @@ func Operator() []world.Kind {
 				hangOthers(w, stopped)
 			}
 		}},
+		{Kind: plan.Kind{Name: "all clocks are a year ahead"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+			for _, c := range w.Computers {
+				c.Clock.Disturb(365*24*time.Hour, 0)
+			}
+		}},
+		{Kind: plan.Kind{Name: "former members reach no survivor"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+			go cutOffSurvivors(w) // a disaster comes after all steps have ended
+		}},
 		{Kind: plan.Kind{Name: "disks hang after a restart"}, Do: hangAfterRestart},
 		{Kind: plan.Kind{Name: "stranger removes a voter"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
 			return g.ChangeMembership(ctx, pb.ChangeOp_CHANGE_OP_REMOVE, "n3", 0, false)
@@ -40,6 +49,21 @@ func Operator() []world.Kind {
 			return err
 		})},
 	}
+}
+
+func cutOffSurvivors(w *world.World) {
+	for !w.Counted(operator.FormerReturn) {
+		select {
+		case <-w.Failed():
+			return
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+	hosts := map[bool][]string{}
+	for _, c := range w.Computers {
+		hosts[c.Enabled()] = append(hosts[c.Enabled()], c.Host)
+	}
+	w.Net.Partition(hosts[true], hosts[false])
 }
 
 // awaitStop returns the first computer whose agent does not run, or nil if ctx ends first.

@@ -1,0 +1,69 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// ClockFar is the difference from which two clocks disagree about the time.
+const ClockFar = 5 * time.Second
+
+// Clocks is what a node knows of the time. Each duration says how far a clock is ahead of the node's own.
+type Clocks struct {
+	// Others has the nodes that have told their time.
+	Others []time.Duration
+	// Nodes counts all nodes of the cluster, with this one.
+	Nodes int
+	// Agreed is the last time that a majority agreed on, plus the time since then; nil if there is none.
+	Agreed *time.Duration
+}
+
+// Correction returns what the node adds to its clock to get the cluster's time, and whether a majority
+// of the nodes agrees on that time. It is 0 unless the clock is more than ClockFar off.
+//
+// Without a majority, the clock counts that is nearest to the last agreement, or that agreement itself
+// if no other clock is known. Without an agreement, the earliest clock counts: an early time only makes a
+// group's time wait, but a late one cannot be taken back.
+func (c Clocks) Correction() (add time.Duration, agreed bool) {
+	all := append([]time.Duration{0}, c.Others...)
+	slices.Sort(all)
+	hasMajority := func(clock time.Duration) bool {
+		near := slices.DeleteFunc(slices.Clone(all), func(d time.Duration) bool { return (d - clock).Abs() > ClockFar })
+		return len(near) > 1 && 2*len(near) > c.Nodes
+	}
+	switch median := all[(len(all)-1)/2]; {
+	case hasMajority(median):
+		add, agreed = median, true
+	case c.Agreed != nil && len(c.Others) == 0 && c.Nodes > 1:
+		add = *c.Agreed
+	case c.Agreed != nil:
+		add = slices.MinFunc(all, func(a, b time.Duration) int { return cmp.Compare((a - *c.Agreed).Abs(), (b - *c.Agreed).Abs()) })
+	default:
+		add = all[0]
+	}
+	if add.Abs() <= ClockFar {
+		add = 0
+	}
+	return add, agreed
+}
+
+// ReadClock returns how far another clock is ahead of this node's, from a time that it showed between a
+// question and its answer. A slow answer is never taken for a wrong clock, nor for a later time.
+func ReadClock(theirs, asked, answered time.Time) time.Duration {
+	least, most := theirs.Sub(answered), theirs.Sub(asked)
+	if nearest := min(max(least, 0), most); nearest.Abs() <= ClockFar {
+		return nearest
+	}
+	return least
+}
+
+// describeClock continues a sentence about a node whose clock is wrong.
+func describeClock(ahead time.Duration) string {
+	side := " ahead of"
+	if ahead < 0 {
+		side = " behind"
+	}
+	return "has a clock that is " + ahead.Abs().Round(time.Second).String() + side +
+		" the cluster's time, so it takes the time from other nodes: check the nodes' time services"
+}
