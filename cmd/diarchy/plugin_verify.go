@@ -51,6 +51,7 @@ type verifyFlags struct {
 	n            int
 	seed         uint64
 	checks, env  []string
+	files        []string
 	shrink       time.Duration
 	strict       bool // --fail-on-warnings: exit with 1 if there are warnings
 }
@@ -77,6 +78,7 @@ func pluginVerifyCommand() *cobra.Command {
 	fs.Uint64Var(&f.seed, "seed", 1, "seed of all random choices; another seed tries other commands")
 	fs.StringArrayVar(&f.checks, "check", nil, "run only this check; may be repeated")
 	fs.StringArrayVar(&f.env, "env", nil, "set KEY=VALUE in the plugin's otherwise empty environment; may be repeated")
+	fs.StringSliceVar(&f.files, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
 	fs.StringVar(&f.save, "save", ".", "directory for the files with the commands that cause a failure")
 	fs.DurationVar(&f.shrink, "shrink", 20*time.Second, "time limit for reducing those commands, for each failed check")
 	fs.BoolVar(&f.strict, "fail-on-warnings", false, "also exit with 1 if there are warnings")
@@ -94,13 +96,11 @@ func runVerify(ctx context.Context, cmd *cobra.Command, f *verifyFlags, path str
 		return err
 	}
 	defer os.RemoveAll(dir)
-	program, err := programAt(ctx, path, filepath.Join(dir, "built"))
-	if err != nil {
+	if o.Plugin, err = f.spec(ctx, path, args, filepath.Join(dir, "built")); err != nil {
 		return err
 	}
 	o.RunDir = filepath.Join(dir, "run")
 	o.Source = sourceOf(path)
-	o.Plugin = plugins.Spec{Name: pluginName(program), Path: program, Args: args, Env: f.env, AllowUnpinned: true}
 	p := &verifyPrinter{cmd: cmd, flags: f, path: path, args: args, name: o.Plugin.Name}
 	o.Progress = p.progress
 	r, err := verify.Run(ctx, o)
@@ -120,6 +120,16 @@ func runVerify(ctx context.Context, cmd *cobra.Command, f *verifyFlags, path str
 		return p.err
 	}
 	return f.exitError(r)
+}
+
+// spec describes the plugin at path. If it must be built, its program goes into dir.
+func (f *verifyFlags) spec(ctx context.Context, path string, args []string, dir string) (plugins.Spec, error) {
+	program, err := programAt(ctx, path, dir)
+	files := map[string]string{}
+	for _, name := range f.files {
+		files[name] = ""
+	}
+	return plugins.Spec{Name: pluginName(program), Path: program, Files: files, Args: args, Env: f.env, AllowUnpinned: true}, err
 }
 
 // exitError returns an error if the exit code must be 1.
@@ -275,6 +285,9 @@ func (p *verifyPrinter) reproduceCommand(c *verify.Outcome) string {
 	words := []string{"diarchy plugin verify", shellQuoted(p.path), "--corpus", shellQuoted(c.Saved), "--check", c.Name, "--seed", fmt.Sprint(p.flags.seed), "--n 1"}
 	for _, v := range p.flags.env {
 		words = append(words, "--env", shellQuoted(v))
+	}
+	for _, name := range p.flags.files {
+		words = append(words, "--plugin-files", shellQuoted(name))
 	}
 	if len(p.args) > 0 {
 		words = append(words, "--")

@@ -214,8 +214,10 @@ func (r *rig) reopenRestored(reference, s *subject, dir string, after []fsm.Entr
 			return err
 		}
 	}
-	if s, err = r.reopened(s, dir, hostBytes(s.index)); err != nil {
-		return err
+	if len(after) > 0 {
+		if s, err = r.reopened(s, dir, hostBytes(s.index)); err != nil {
+			return err
+		}
 	}
 	return r.compareStates(reference, s)
 }

@@ -81,6 +81,8 @@ func Run(t *testing.T, factory fsm.Factory, o Options) {
 			switch err := c.Run(t.Context(), factory, o); {
 			case errors.Is(err, ErrNotApplicable):
 				t.Skip(err)
+			case errors.Is(err, ErrNoVerdict):
+				t.Error(err)
 			case err != nil:
 				t.Errorf("%s: %v", c.Promise, err)
 			}
@@ -91,6 +93,11 @@ func Run(t *testing.T, factory fsm.Factory, o Options) {
 // ErrNotApplicable marks the error of a check for a feature that the machine does not
 // have.
 var ErrNotApplicable = errors.New("not applicable")
+
+// ErrNoVerdict marks the error of a check that could not do its work. It says nothing about the machine.
+var ErrNoVerdict = errors.New("no verdict on the machine")
+
+func noVerdict(err error) error { return fmt.Errorf("%w: %w", ErrNoVerdict, err) }
 
 func notApplicable(why string) error { return fmt.Errorf("%w: %s", ErrNotApplicable, why) }
 
@@ -105,25 +112,26 @@ type Check struct {
 }
 
 // Run tests machines from factory. It returns a *Failure if the promise is broken, or
-// if the machine or the factory returns an error.
+// if the machine or the factory returns an error. Other errors wrap [ErrNotApplicable] or [ErrNoVerdict].
 func (c Check) Run(ctx context.Context, factory fsm.Factory, o Options) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	disk, err := os.MkdirTemp("", "fsmtest")
 	if err != nil {
-		return err
+		return noVerdict(err)
 	}
 	r := &rig{ctx: ctx, factory: factory, o: o.withDefaults(), disk: disk}
-	err = guarded("the check", func() error {
-		if err := r.askForExamples(); err != nil {
-			return err
+	own := guarded("the check", func() error { // each call of the machine has its own guard
+		if err = r.askForExamples(); err == nil {
+			err = c.run(r)
 		}
-		return c.run(r)
+		return nil
 	})
-	if closing := errors.Join(r.closeAll(), os.RemoveAll(disk)); err == nil {
-		err = closing
+	err = cmp.Or(err, r.closeAll())
+	if own = cmp.Or(own, os.RemoveAll(disk)); own != nil && err == nil {
+		return noVerdict(own)
 	}
-	if err == nil || errors.Is(err, ErrNotApplicable) {
+	if err == nil || errors.Is(err, ErrNotApplicable) || errors.Is(err, ErrNoVerdict) {
 		return err
 	}
 	return &Failure{Given: r.given.Load(), Err: err}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -176,4 +177,28 @@ func TestFactoryThatFails(t *testing.T) {
 // TestRun calls the suite as the author of a machine does.
 func TestRun(t *testing.T) {
 	Run(t, InProcess(func() fsm.Machine { return newSample("") }), sampleOptions)
+}
+
+// Shrinking and a short corpus give a check fewer commands than it has parts.
+func TestFewCommandsFailNoCorrectMachine(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	o := Options{Commands: -1, Queries: sampleQueries, LargeBytes: 100}
+	for n := range 5 {
+		for _, c := range Checks() {
+			ofLock := Options{Commands: -1, Corpus: slices.Repeat([][]byte{[]byte("acquire")}, n), LargeBytes: 100}
+			for _, err := range []error{runSample(t, c, "", o), c.Run(t.Context(), InProcess(func() fsm.Machine { return newLock("") }), ofLock)} {
+				if err != nil && !errors.Is(err, ErrNotApplicable) {
+					t.Errorf("%s with %d commands: %v", c.Name, n, err)
+				}
+			}
+		}
+		o.Corpus = append(o.Corpus, sampleCommand(random))
+	}
+}
+
+func TestFaultOfACheckIsNoFailure(t *testing.T) {
+	err := runSample(t, Check{run: func(*rig) error { panic("a slip") }}, "", sampleOptions)
+	if _, failed := errors.AsType[*Failure](err); failed || !errors.Is(err, ErrNoVerdict) {
+		t.Error(err)
+	}
 }

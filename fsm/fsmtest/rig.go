@@ -49,7 +49,7 @@ func (r *rig) start() (*subject, error) {
 // dir.
 func (r *rig) startIn(dir string) (*subject, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
+		return nil, noVerdict(err)
 	}
 	s := &subject{rig: r, time: firstTime}
 	err := guarded("the factory", func() (err error) {
@@ -123,7 +123,11 @@ func (r *rig) oneOf(examples fsm.Examples) (func(*rand.Rand) []byte, error) {
 		return nil, nil
 	}
 	const pool = 500
-	all, err := examples(r.ctx, r.o.Seed, pool)
+	var all [][]byte
+	err := guarded("it", func() (err error) {
+		all, err = examples(r.ctx, r.o.Seed, pool)
+		return err
+	})
 	if err == nil && len(all) != pool {
 		err = fmt.Errorf("%d requested, %d returned", pool, len(all))
 	}

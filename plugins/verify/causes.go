@@ -2,9 +2,11 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/diarchy/diarchy/fsm/fsmtest"
 )
 
 // A cause is a reason why replicas differ.
@@ -79,7 +81,7 @@ const causesTimeout = 20 * time.Second
 // two entries, and these are mostly iterated in the same order.
 func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte) []cause {
 	switch {
-	case strings.HasPrefix(c.name, "snapshot-"), strings.HasPrefix(c.name, "restore-"), c.name == "crash", c.name == waitingCalls:
+	case c.name == "snapshot-beside-apply", c.name == "restore-replaces", c.name == "crash", c.name == waitingCalls:
 		return []cause{unsaved} // without a snapshot, the same commands give equal answers, so the snapshot must be incomplete
 	case c.name == "clock":
 		return []cause{theClock}
@@ -93,7 +95,7 @@ func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte) 
 	fails := func(aspect int, list [][]byte) bool {
 		v.processes.only = &experiment{aspect}
 		_, err := c.run(ctx, v, list)
-		return err != nil && ctx.Err() == nil
+		return err != nil && ctx.Err() == nil && !errors.Is(err, fsmtest.ErrNoVerdict)
 	}
 	chances := []cause{chance, files, network}
 	if !v.varies(theClock) { // the clocks run during the experiment, so they can be the cause too

@@ -2,11 +2,16 @@ package verify
 
 import (
 	"go/ast"
+	"go/token"
 	"go/types"
+	"iter"
+	"reflect"
+	"slices"
 )
 
-// fields finds fields that the machine's methods change but that no snapshot contains:
-// neither Snapshot nor the functions that Snapshot calls mention them.
+// fields finds fields that the machine's methods change but that no snapshot contains: Snapshot and
+// the functions that it calls do not mention them, or their encoder leaves them out. A field that
+// Restore computes, such as an index, need not be in a snapshot.
 func (s *scan) fields(files []*ast.File) {
 	bodies := map[types.Object]*ast.FuncDecl{}
 	for _, f := range files {
@@ -21,18 +26,29 @@ func (s *scan) fields(files []*ast.File) {
 		if machine == nil || snapshot.Name.Name != "Snapshot" {
 			continue
 		}
-		saved, all := s.mentioned(snapshot, machine, bodies)
-		if all {
-			continue
-		}
+		var restoring []*ast.FuncDecl
 		for _, fn := range bodies {
-			if s.receiver(fn) != machine || fn.Name.Name == "Open" || fn.Name.Name == "Restore" || fn.Name.Name == "Close" {
+			if s.receiver(fn) == machine && fn.Name.Name == "Restore" {
+				restoring = s.reached(fn, bodies)
+			}
+		}
+		saving := s.reached(snapshot, bodies)
+		saved, all := s.mentioned(saving, machine)
+		hidden, computed := s.hidden(saving), s.computed(restoring)
+		for _, fn := range bodies {
+			if slices.Contains([]string{"Open", "Restore", "Close"}, fn.Name.Name) {
 				continue
 			}
 			ast.Inspect(fn.Body, func(n ast.Node) bool {
-				for _, x := range changed(n) {
-					if field := s.fieldOf(x, machine); field != nil && !saved[field] {
-						s.add(x, unsaved, "", "changes %s, which Snapshot does not mention", field.Name())
+				for _, x := range s.changed(n) {
+					for owner, field := range s.path(x) {
+						switch {
+						case saved[field] || computed[field]:
+						case hidden[field]:
+							s.add(x, unsaved, "", `changes %s, which the snapshot's encoder leaves out: it is not exported, or has the tag "-"`, field.Name())
+						case !all && owner == machine && s.receiver(fn) == machine:
+							s.add(x, unsaved, "", "changes %s, which Snapshot does not mention", field.Name())
+						}
 					}
 				}
 				return true
@@ -59,67 +75,156 @@ func named(t types.Type) *types.TypeName {
 	return nil
 }
 
-// changed returns the expressions that a statement assigns to.
-func changed(n ast.Node) []ast.Expr {
+// changed returns the expressions that a statement assigns to, or adds a timer or a call to.
+func (s *scan) changed(n ast.Node) []ast.Expr {
 	switch n := n.(type) {
 	case *ast.AssignStmt:
 		return n.Lhs
 	case *ast.IncDecStmt:
 		return []ast.Expr{n.X}
+	case *ast.SelectorExpr:
+		if s.names(n, "fsm.Set", "fsm.Wait") {
+			return []ast.Expr{n.X}
+		}
 	}
 	return nil
 }
 
-// fieldOf returns the machine's field that an expression belongs to, or nil. For example,
-// m.store[item].Count belongs to the field "store".
-func (s *scan) fieldOf(x ast.Expr, machine *types.TypeName) *types.Var {
-	for {
-		switch y := ast.Unparen(x).(type) {
-		case *ast.IndexExpr:
-			x = y.X
-		case *ast.StarExpr:
-			x = y.X
-		case *ast.SelectorExpr:
-			if field, ok := s.info.Uses[y.Sel].(*types.Var); ok && named(s.info.TypeOf(y.X)) == machine {
-				return field
+// names reports whether x is one of the given functions or methods, each named after its package.
+func (s *scan) names(x ast.Expr, functions ...string) bool {
+	selector, ok := x.(*ast.SelectorExpr)
+	if !ok {
+		return false
+	}
+	f, ok := s.info.Uses[selector.Sel].(*types.Func)
+	return ok && f.Pkg() != nil && slices.Contains(functions, f.Pkg().Name()+"."+f.Name())
+}
+
+// path yields the fields that lead to an expression, each with the type that has it. For
+// m.store[item].Count these are "Count", and then "store".
+func (s *scan) path(x ast.Expr) iter.Seq2[*types.TypeName, *types.Var] {
+	return func(yield func(*types.TypeName, *types.Var) bool) {
+		for {
+			switch y := ast.Unparen(x).(type) {
+			case *ast.IndexExpr:
+				x = y.X
+			case *ast.StarExpr:
+				x = y.X
+			case *ast.SelectorExpr:
+				if field, ok := s.info.Uses[y.Sel].(*types.Var); ok && !yield(named(s.info.TypeOf(y.X)), field) {
+					return
+				}
+				x = y.X
+			default:
+				return
 			}
-			x = y.X
-		default:
-			return nil
 		}
 	}
 }
 
-// mentioned returns the machine's fields that are used in a function, or in the functions
-// that it calls. The result "all" is true if the whole machine is passed on, for example
-// to an encoder.
-func (s *scan) mentioned(from *ast.FuncDecl, machine *types.TypeName, bodies map[types.Object]*ast.FuncDecl) (fields map[*types.Var]bool, all bool) {
-	fields = map[*types.Var]bool{}
-	seen := map[*ast.FuncDecl]bool{}
-	var visit func(fn *ast.FuncDecl)
-	visit = func(fn *ast.FuncDecl) {
-		if fn == nil || seen[fn] {
-			return
-		}
-		seen[fn] = true
-		selected := map[ast.Expr]bool{}
-		ast.Inspect(fn.Body, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.SelectorExpr:
-				selected[n.X] = true
-				if field, ok := s.info.Uses[n.Sel].(*types.Var); ok {
-					fields[field] = true
-				}
-			case *ast.Ident:
-				object := s.info.Uses[n]
-				if v, ok := object.(*types.Var); ok && !v.IsField() && !selected[n] && named(v.Type()) == machine {
-					all = true
-				}
-				visit(bodies[object])
+// reached returns a function, and all that it calls in its package.
+func (s *scan) reached(from *ast.FuncDecl, bodies map[types.Object]*ast.FuncDecl) []*ast.FuncDecl {
+	all := []*ast.FuncDecl{from}
+	for i := 0; i < len(all); i++ {
+		inspect(all[i:i+1], func(id *ast.Ident) {
+			if fn := bodies[s.info.Uses[id]]; fn != nil && !slices.Contains(all, fn) {
+				all = append(all, fn)
 			}
-			return true
 		})
 	}
-	visit(from)
+	return all
+}
+
+// inspect visits the nodes of one type in the bodies of functions.
+func inspect[N ast.Node](functions []*ast.FuncDecl, visit func(N)) {
+	for _, fn := range functions {
+		for n := range ast.Preorder(fn.Body) {
+			if n, ok := n.(N); ok {
+				visit(n)
+			}
+		}
+	}
+}
+
+// mentioned returns the fields that functions use. The result "all" is true if the whole machine is
+// passed on, for example to an encoder.
+func (s *scan) mentioned(functions []*ast.FuncDecl, machine *types.TypeName) (fields map[*types.Var]bool, all bool) {
+	fields = map[*types.Var]bool{}
+	selected := map[ast.Expr]bool{}
+	inspect(functions, func(n *ast.SelectorExpr) {
+		selected[n.X] = true
+		if field, ok := s.info.Uses[n.Sel].(*types.Var); ok {
+			fields[field] = true
+		}
+	})
+	inspect(functions, func(n *ast.Ident) {
+		if v, ok := s.info.Uses[n].(*types.Var); ok && !v.IsField() && !selected[n] && named(v.Type()) == machine {
+			all = true
+		}
+	})
 	return fields, all
+}
+
+// computed returns the fields that functions change, other than by resetting them.
+func (s *scan) computed(functions []*ast.FuncDecl) map[*types.Var]bool {
+	fields := map[*types.Var]bool{}
+	inspect(functions, func(n ast.Node) {
+		for i, x := range s.changed(n) {
+			_, whole := x.(*ast.SelectorExpr)
+			if a, ok := n.(*ast.AssignStmt); ok && whole && a.Tok == token.ASSIGN && i < len(a.Rhs) && !s.readsVariable(a.Rhs[i]) {
+				continue
+			}
+			for _, field := range s.path(x) {
+				fields[field] = true
+			}
+		}
+	})
+	return fields
+}
+
+func (s *scan) readsVariable(x ast.Expr) bool {
+	for n := range ast.Preorder(x) {
+		if id, ok := n.(*ast.Ident); ok {
+			if _, ok := s.info.Uses[id].(*types.Var); ok {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// hidden returns the fields that JSON or gob leaves out of the values that functions encode.
+func (s *scan) hidden(functions []*ast.FuncDecl) map[*types.Var]bool {
+	fields, seen := map[*types.Var]bool{}, map[types.Type]bool{}
+	var walk func(t types.Type, isJSON bool)
+	walk = func(t types.Type, isJSON bool) {
+		if t == nil || seen[t] || encodesItself(t) {
+			return
+		}
+		seen[t] = true
+		switch t := t.Underlying().(type) {
+		case interface{ Elem() types.Type }:
+			walk(t.Elem(), isJSON)
+		case *types.Struct:
+			for i := range t.NumFields() {
+				f := t.Field(i)
+				if fields[f] = !f.Exported() && !f.Embedded() || isJSON && reflect.StructTag(t.Tag(i)).Get("json") == "-"; !fields[f] {
+					walk(f.Type(), isJSON)
+				}
+			}
+		}
+	}
+	inspect(functions, func(call *ast.CallExpr) {
+		if isJSON := s.names(call.Fun, "fsm.SnapshotJSON", "json.Marshal", "json.Encode"); len(call.Args) == 1 && (isJSON || s.names(call.Fun, "fsm.SnapshotGob", "gob.Encode")) {
+			walk(s.info.TypeOf(call.Args[0]), isJSON)
+		}
+	})
+	return fields
+}
+
+func encodesItself(t types.Type) bool {
+	return slices.ContainsFunc([]string{"MarshalJSON", "MarshalText", "MarshalBinary", "GobEncode"}, func(name string) bool {
+		method, _, _ := types.LookupFieldOrMethod(t, true, nil, name)
+		return method != nil
+	})
 }

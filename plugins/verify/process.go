@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/fsmtest"
 	"github.com/diarchy/diarchy/internal/crowd"
 	"github.com/diarchy/diarchy/plugins"
 )
@@ -109,10 +110,17 @@ func (p *processes) start(ctx context.Context, where place) (fsm.Machine, error)
 	defer p.starting.Unlock()
 	var err error
 	if p.next, err = p.surroundingsOf(where); err != nil {
-		return nil, err
+		return nil, noVerdict(err)
 	}
-	return p.factory(ctx)
+	m, err := p.factory(ctx)
+	if err != nil {
+		return nil, noVerdict(err)
+	}
+	return m, nil
 }
+
+// noVerdict marks an error that the machine has not caused, or not for certain.
+func noVerdict(err error) error { return fmt.Errorf("%w: %w", fsmtest.ErrNoVerdict, err) }
 
 // surroundingsOf returns the surroundings for a place.
 func (p *processes) surroundingsOf(where place) (s surroundings, err error) {
@@ -185,7 +193,7 @@ func (p *processes) differed() []string {
 func (p *processes) open(ctx context.Context, m fsm.Machine) (fsm.Opened, error) {
 	dir := filepath.Join(p.disk, strconv.FormatInt(p.opened.Add(1), 10))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fsm.Opened{}, err
+		return fsm.Opened{}, noVerdict(err)
 	}
 	return m.Open(fsm.WithDir(ctx, dir))
 }

@@ -114,7 +114,7 @@ func (r *revived) crash(ctx context.Context, b fsm.Batch) (stored bool, err erro
 	// The batch may succeed or fail, depending on when the process ends.
 	_ = r.Machine.Apply(ctx, b, resultsFor(b))
 	if err := <-killed; err != nil {
-		return false, fmt.Errorf("kill the process: %w", err)
+		return false, noVerdict(fmt.Errorf("kill the process: %w", err))
 	}
 	_ = r.Machine.Close() // the process was killed, so an error is expected
 	if err := nextSecond(ctx); err != nil {

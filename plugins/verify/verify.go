@@ -182,7 +182,7 @@ func answerOf(r fsm.Result) Answer {
 }
 
 // Run checks a plugin. An error means that there is no verdict: the plugin does not
-// start, an option is invalid, or ctx has ended.
+// start, an option is invalid, a check cannot do its work, or ctx has ended.
 func Run(ctx context.Context, o Options) (*Report, error) {
 	checks, err := chosen(o.Only)
 	if err != nil {
@@ -207,9 +207,12 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	causes := map[string]string{}
 	for _, c := range checks {
 		v.progress(c.name)
-		outcome := v.try(ctx, c, causes)
+		outcome, err := v.try(ctx, c, causes)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
+		}
+		if err != nil {
+			return nil, fmt.Errorf("check %s: %w", c.name, err)
 		}
 		v.report.Checks = append(v.report.Checks, outcome)
 	}
@@ -254,12 +257,12 @@ type verifier struct {
 }
 
 // try runs a check on each of its lists of commands. It stops at the first failure.
-func (v *verifier) try(ctx context.Context, c check, causes map[string]string) Outcome {
+func (v *verifier) try(ctx context.Context, c check, causes map[string]string) (Outcome, error) {
 	out := Outcome{Name: c.name, Promise: c.promise, Result: OK}
 	if cause := causes[c.needs]; cause != "" {
 		causes[c.name] = cause
 		out.Result, out.Detail = Blocked, "cannot show anything because check "+cause+" failed"
-		return out
+		return out, nil
 	}
 	fed := 0
 	for _, list := range v.lists(c) {
@@ -267,18 +270,20 @@ func (v *verifier) try(ctx context.Context, c check, causes map[string]string) O
 		switch {
 		case errors.Is(err, fsmtest.ErrNotApplicable):
 			out.Result, out.Detail = Absent, strings.TrimPrefix(err.Error(), fsmtest.ErrNotApplicable.Error()+": ")
-			return out
+			return out, nil
+		case errors.Is(err, fsmtest.ErrNoVerdict):
+			return out, err
 		case err != nil:
 			out.Result, causes[c.name] = Failed, c.name
 			v.explain(ctx, c, list, err, &out)
-			return out
+			return out, nil
 		}
 		if out.Detail = detail; detail == "" {
 			fed += len(list)
 			out.Detail = fmt.Sprintf("%d commands", fed)
 		}
 	}
-	return out
+	return out, nil
 }
 
 // explain shortens the list of commands on which a check failed, and describes the failure

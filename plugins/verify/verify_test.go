@@ -4,6 +4,7 @@ package verify_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"reflect"
@@ -15,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/fsmtest"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
@@ -47,7 +49,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func run(t *testing.T, env []string, o verify.Options) *verify.Report {
+func withPlugin(t *testing.T, env []string, o verify.Options) verify.Options {
 	t.Helper()
 	spec, err := plugins.Self("p")
 	if err != nil {
@@ -60,7 +62,12 @@ func run(t *testing.T, env []string, o verify.Options) *verify.Report {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	o.Plugin, o.RunDir = spec, dir
-	r, err := verify.Run(t.Context(), o)
+	return o
+}
+
+func run(t *testing.T, env []string, o verify.Options) *verify.Report {
+	t.Helper()
+	r, err := verify.Run(t.Context(), withPlugin(t, env, o))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,4 +199,12 @@ func TestClockCheckWithoutMovedClocks(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestCheckThatCannotWorkGivesNoVerdict(t *testing.T) {
+	o := withPlugin(t, served.Env(planted.Sound), verify.Options{Commands: 10, Only: []string{"open"}})
+	o.Progress = func(*verify.Report, string) { t.Setenv("TMPDIR", o.RunDir+"/missing") }
+	if r, err := verify.Run(t.Context(), o); !errors.Is(err, fsmtest.ErrNoVerdict) {
+		t.Errorf("%+v, %v", r, err)
+	}
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"encoding/json"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -42,6 +43,34 @@ func (w *whole) Snapshot() any { return saved(w) }
 func saved(state any) any { return state }
 
 func (w *whole) sell() { w.sold++ }
+
+// indexed loses fields that its Snapshot seems to have, and computes one that Snapshot lacks.
+type indexed struct {
+	state struct {
+		Names []string
+		last  string
+		Count int `json:"-"`
+	}
+	known map[string]bool
+	calls int
+}
+
+func (x *indexed) Snapshot() ([]byte, error) { return json.Marshal(x.state) }
+
+func (x *indexed) Restore() {
+	x.known, x.calls = map[string]bool{}, 0
+	for _, name := range x.state.Names {
+		x.known[name] = true
+	}
+}
+
+func (x *indexed) Add(name string) {
+	x.state.Names = append(x.state.Names, name)
+	x.known[name] = true
+	x.state.last = name // state that no snapshot has
+	x.state.Count++     // state that no snapshot has
+	x.calls++           // state that no snapshot has
+}
 
 func (m *machine) apply(at int64, seed uint64) any {
 	now := time.Now()                              // the clock
