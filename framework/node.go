@@ -87,7 +87,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.room = newRoom(env, n.dir, n.others.polled)
 	n.rollCall = &rollCall{
 		nodeEnv: env, identity: n.identity, views: n.views, gossip: n.gossip, peers: peers, leapt: make(chan struct{}, 1),
-		recovered: &recoveries{byNode: map[engine.NodeID]map[engine.UUID]uint32{}}, replicas: func() *replicaTable { return n.replicas.all() },
+		recovered: newRecoveries(), replicas: func() *replicaTable { return n.replicas.all() },
 	}
 	n.replicas = newReplicaSet(&replicaHost{
 		env, n.dir, n.identity, n.views, n.gossip, n.others, &diskWatch{cfg: c, dir: n.dir}, n.room, n.rollCall, func() *catalogueClient { return n.catalogue },

@@ -159,6 +159,8 @@ func (rc *reconciler) createReplica(record groupRecord) bool {
 	return true
 }
 
+var errLeftByRecovery = errors.New("the group was recovered without this replica")
+
 // reconcileReplica stops a replica that should not run, and tells the catalogue of a
 // recovery. A tombstone is the catalogue's record of a destroyed group: if the group has one,
 // the replica is stopped. If the catalogue has neither the group nor a tombstone, there are two
@@ -221,7 +223,7 @@ func (rc *reconciler) retire(ctx context.Context, r *hosted, record groupRecord)
 	switch {
 	case engine.IsContradicted(why):
 		err = rc.dir.setAside(record.Group, "contradicted", why) // unlike unfit data, this may be the only copy of a command
-	case why != nil && !errors.Is(why, errLeftByRecovery):
+	case why != nil:
 		err = rc.dir.setAside(record.Group, "unfit", why)
 	default:
 		err = r.changeRecord(func(now *groupRecord) { now.Removed = true })

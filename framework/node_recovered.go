@@ -1,10 +1,10 @@
 package framework
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -14,15 +14,25 @@ import (
 // The members that a recovery has left behind may be a majority of the old group, and of the old system
 // group too. If they return, neither their engines nor their catalogue know of the recovery. So each
 // greeting between two nodes lists the recoveries that they know of (node_rollcall.go), and a replica
-// of an earlier incarnation is closed. Its node then has no system group to trust, fetches the new
-// catalogue, and retires the replica for good.
+// of an earlier incarnation acknowledges nothing. Its node then has no system group to trust, and fetches the new
+// catalogue. Only that retires the replica, so a recovery that never gets a leader costs no data.
 
-var errLeftByRecovery = errors.New("the group was recovered without this replica")
-
-// recoveries has the incarnations that each other node has named in its last greeting.
+// recoveries has the incarnations that the other nodes have named in their last greetings.
 type recoveries struct {
 	mu     sync.Mutex
 	byNode map[engine.NodeID]map[engine.UUID]uint32
+	latest atomic.Pointer[map[engine.UUID]testimony] // made from byNode, and never modified
+}
+
+type testimony struct {
+	incarnation uint32
+	witness     engine.NodeID
+}
+
+func newRecoveries() *recoveries {
+	rs := &recoveries{byNode: map[engine.NodeID]map[engine.UUID]uint32{}}
+	rs.publish()
+	return rs
 }
 
 // knownRecoveries returns what this node tells the others.
@@ -43,56 +53,62 @@ func knownRecoveries(v *catalogueView, own *replicaTable) (out []*peerpb.Recover
 	return out
 }
 
-// put replaces what a node has said, and returns that by group.
-func (rs *recoveries) put(from engine.NodeID, said []*peerpb.Recovery) (map[engine.UUID]uint32, error) {
+// put replaces what a node has said.
+func (rs *recoveries) put(from engine.NodeID, said []*peerpb.Recovery) error {
 	groups := map[engine.UUID]uint32{}
 	for _, r := range said {
 		id, err := wireUUID(r.Group)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		groups[id] = max(groups[id], r.Incarnation)
 	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	rs.byNode[from] = groups
-	return groups, nil
-}
-
-func (rs *recoveries) keepOnly(nodes map[engine.NodeID]bool) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	maps.DeleteFunc(rs.byNode, func(id engine.NodeID, _ map[engine.UUID]uint32) bool { return !nodes[id] })
-}
-
-// witness returns a node that knows of a later incarnation of a group, or "".
-func (rs *recoveries) witness(group engine.UUID, incarnation uint32) (node engine.NodeID) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	for id, groups := range rs.byNode {
-		if groups[group] > incarnation {
-			node = max(node, id)
-		}
-	}
-	return node
-}
-
-// checkLeftBehind returns an error if the group has a later incarnation than the given one.
-func (r *hosted) checkLeftBehind(incarnation uint32) error {
-	if node := r.rollCall.recovered.witness(r.id, incarnation); node != "" {
-		return fmt.Errorf("%w, as node %s knows (see \"Former members return\" in docs/troubleshooting.md)", errLeftByRecovery, r.views.get().nodeName(node))
+	if !maps.Equal(rs.byNode[from], groups) {
+		rs.byNode[from] = groups
+		rs.publish()
 	}
 	return nil
 }
 
-// stopIfLeftBehind makes a replica of an earlier incarnation acknowledge no further request. The method "run"
-// then closes it.
-func (r *hosted) stopIfLeftBehind() {
-	if err := r.checkLeftBehind(r.info().Incarnation); err != nil {
-		r.leftBehind.Store(&err)
-		select {
-		case r.outdated <- struct{}{}:
-		default:
+// forget drops what some nodes have said.
+func (rs *recoveries) forget(which func(engine.NodeID) bool) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for id := range rs.byNode {
+		if which(id) {
+			delete(rs.byNode, id)
+			rs.publish()
 		}
 	}
+}
+
+func (rs *recoveries) publish() {
+	latest := map[engine.UUID]testimony{}
+	for node, groups := range rs.byNode {
+		for id, incarnation := range groups {
+			if incarnation > latest[id].incarnation {
+				latest[id] = testimony{incarnation, node}
+			}
+		}
+	}
+	rs.latest.Store(&latest)
+}
+
+// witness returns a node that knows of a later incarnation of a group, or "". It takes no lock.
+func (rs *recoveries) witness(group engine.UUID, incarnation uint32) engine.NodeID {
+	if t := (*rs.latest.Load())[group]; t.incarnation > incarnation {
+		return t.witness
+	}
+	return ""
+}
+
+// leftBehindBy returns a node that knows of a recovery without this replica, or "".
+func (r *hosted) leftBehindBy() engine.NodeID {
+	return r.rollCall.recovered.witness(r.id, r.info().Incarnation)
+}
+
+func leftBehindText(witness string) string {
+	return fmt.Sprintf("it acknowledges nothing, because node %s says that the group was recovered without it (see \"Former members return\" in docs/troubleshooting.md)", witness)
 }

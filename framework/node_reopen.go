@@ -59,9 +59,9 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 	}
 }
 
-// awaitFailure waits until the engine has failed and the replica can be opened again (canReopen), or until
-// a recovery has left it behind, and returns the cause. It returns nil once the replica is halted. Meanwhile
-// the replica follows its group's switches.
+// awaitFailure waits until the engine has failed and the replica can be opened again (canReopen),
+// and returns the cause. It returns nil once the replica is halted. Meanwhile the replica follows its
+// group's switches.
 func (r *hosted) awaitFailure(g *replica.Group) error {
 	told := false
 	ctx, cancel := context.WithCancel(r.ctx)
@@ -78,11 +78,9 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 		if !r.storeContradiction(s.Err) {
 			again = time.After(reopenMax)
 		}
-		switch left := r.leftBehind.Load(); {
+		switch {
 		case r.canReopen(&s):
 			return s.Err
-		case left != nil && s.Err == nil:
-			return *left
 		case s.Err != nil && !told:
 			told = true
 			r.log.Error("replica has stopped, and is not opened again", "group", r.info().Name, "err", failureText(r.info().Name, s.Err))
@@ -94,7 +92,6 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 		select {
 		case <-changed:
 		case <-again:
-		case <-r.outdated:
 		case <-steering:
 			steering = nil
 		case <-erasChanged:
@@ -117,7 +114,6 @@ func (r *hosted) closeFailed(g *replica.Group, why error) {
 	last := r.reportOf(g)
 	r.mu.Lock()
 	r.group, r.err, r.lastReport, r.nextTry = nil, why, last, time.Time{}
-	r.noRetry = r.noRetry || r.dir.volatile // see canReopen
 	r.live.Store(nil)
 	r.mu.Unlock()
 	r.changed.Raise()
@@ -236,6 +232,9 @@ func (r *hosted) reportOf(g *replica.Group) health.Report {
 	tries, group, halted := r.tries, r.record.Group.Name, r.halted
 	r.mu.Unlock()
 	rep, es := g.Report(), g.EngineStatus()
+	if node := r.leftBehindBy(); node != "" {
+		rep.Status.Impaired, rep.Status.Warning = true, leftBehindText(r.views.get().nodeName(node))
+	}
 	if halted && es.Err == nil {
 		rep.Status.Impaired, rep.Status.Warning = true, "it is being stopped"
 	}

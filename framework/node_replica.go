@@ -46,9 +46,6 @@ type hosted struct {
 	// live has the same value as the field "group" while the replica takes requests, and is
 	// nil otherwise.
 	live atomic.Pointer[replica.Group]
-	// leftBehind says why the open group must be closed, or is nil. outdated buffers one signal that it was set.
-	leftBehind atomic.Pointer[error]
-	outdated   chan struct{}
 
 	mu         sync.Mutex
 	record     groupRecord
@@ -77,10 +74,7 @@ type hosted struct {
 }
 
 func (rs *replicaSet) newReplica(record groupRecord) *hosted {
-	return &hosted{
-		replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{}),
-		erasChanged: make(chan struct{}, 1), outdated: make(chan struct{}, 1),
-	}
+	return &hosted{replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{}), erasChanged: make(chan struct{}, 1)}
 }
 
 // running returns the open group, or an error that says why there is none.
@@ -157,10 +151,6 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 	if err := r.checkContradiction(record.Group.Incarnation); err != nil {
 		return nil, err
 	}
-	r.leftBehind.Store(nil)
-	if err := r.checkLeftBehind(record.Group.Incarnation); err != nil {
-		return nil, err
-	}
 	fsys, dir, err := r.dir.prepareReplica(record)
 	if err != nil {
 		return nil, err
@@ -212,7 +202,11 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 		Engine: driver, Era: info.Era, Switching: info.Switch != nil, MembersFrozen: func() bool { return r.info().Switch != nil }, EngineOptions: info.Options,
 		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
 		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours,
-		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now, ClusterTime: r.clusterTime,
+		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
+		ClusterTime: func(now time.Time) (time.Time, bool) {
+			now, ok := r.rollCall.clusterTime(now, r.live.Load())
+			return now, ok && r.rollCall.recovered.witness(id, info.Incarnation) == ""
+		},
 		Machines:  func(name string) (fsm.Factory, error) { return r.cfg.Machines(info.Name, name) },
 		PeerState: func(peer engine.NodeID) (service.ReplicaStatus, bool) { return r.others.polled.get(id, peer) },
 		MayLead: func(node engine.NodeID) bool {
@@ -224,17 +218,6 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 		FetchPayload: r.others.fetcher(id),
 		Logger:       r.log,
 	}, nil
-}
-
-// clusterTime implements GroupConfig.ClusterTime.
-func (r *hosted) clusterTime(now time.Time) (time.Time, bool) {
-	now, ok := r.rollCall.clusterTime(now, r.isOnlyVoter)
-	return now, ok && r.leftBehind.Load() == nil
-}
-
-func (r *hosted) isOnlyVoter() bool {
-	g := r.live.Load()
-	return g != nil && g.EngineStatus().Membership.Voters() == 1
 }
 
 // machine returns the factory for the machine that a group was created with. The factory

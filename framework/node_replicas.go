@@ -136,7 +136,7 @@ func (rs *replicaSet) systemIsLive() bool {
 		return false
 	}
 	g, err := r.running()
-	if err != nil {
+	if err != nil || r.leftBehindBy() != "" {
 		return false
 	}
 	s := g.EngineStatus()

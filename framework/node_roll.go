@@ -34,21 +34,24 @@ func newRoll(now time.Time, patience time.Duration) *roll {
 	return &roll{patience: patience, began: now, nodes: map[engine.NodeID]*called{}}
 }
 
-// advance takes the cluster's other nodes, and returns those to greet now.
+// advance takes the result of rollCall.otherNodes, and returns the nodes to greet now.
 func (r *roll) advance(now time.Time, nodes map[engine.NodeID]bool) (greet []engine.NodeID) {
-	maps.DeleteFunc(r.nodes, func(id engine.NodeID, _ *called) bool { return !nodes[id] })
-	all := true
-	for id := range nodes {
+	maps.DeleteFunc(r.nodes, func(id engine.NodeID, _ *called) bool { _, known := nodes[id]; return !known })
+	all, patience := true, r.patience
+	for id, alive := range nodes {
 		if r.nodes[id] == nil {
 			r.nodes[id] = new(called)
 		}
 		c := r.nodes[id]
+		if alive && !c.answered { // it may be far away, or a packet was lost
+			patience = 2 * r.patience
+		}
 		if all = all && c.answered; !c.calling && !now.Before(c.next) {
 			c.calling, greet = true, append(greet, id)
 		}
 	}
 	r.asked = r.asked || all || now.Sub(r.began) >= r.patience
-	r.answered = r.answered || !r.firstAnswer.IsZero() && (all || now.Sub(r.firstAnswer) >= r.patience)
+	r.answered = r.answered || !r.firstAnswer.IsZero() && (all || now.Sub(r.firstAnswer) >= patience)
 	return greet
 }
 
@@ -70,8 +73,11 @@ func (r *roll) note(now time.Time, a reply) {
 
 // pause is the longest time until advance is called again. It is short while requests may be waiting.
 func (r *roll) pause() time.Duration {
-	if r.answered || len(r.nodes) == 0 {
+	switch {
+	case r.answered || len(r.nodes) == 0:
 		return r.patience
+	case r.asked && r.firstAnswer.IsZero(): // this may last
+		return r.patience / 4
 	}
 	return r.patience / 16
 }

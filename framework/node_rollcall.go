@@ -2,7 +2,6 @@ package framework
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/replica"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -42,6 +42,7 @@ type rollCall struct {
 type bearings struct {
 	at         int64         // by the node's clock
 	correction time.Duration // from the node's clock to the cluster's time
+	agreed     bool          // a majority of the nodes has that time
 	sole       bool          // the node knows of no other
 	// asked: all nodes have answered, or have had their time. answered: the same, but that time has
 	// begun with the first answer. Until then it may be this node that reaches nobody.
@@ -56,16 +57,21 @@ func (b *bearings) holdAt(now time.Time) bool {
 const greetingTimeout = 10 * time.Second
 
 // clusterTime turns a reading of this node's clock into the cluster's time, and reports whether a replica may
-// acknowledge requests. A group's only voter may do so even if no other node answers.
-func (rc *rollCall) clusterTime(now time.Time, isOnlyVoter func() bool) (_ time.Time, ok bool) {
-	if b := rc.bearings.Load(); b.holdAt(now) {
-		return now.Add(b.correction), b.answered || b.asked && isOnlyVoter()
+// acknowledge requests. A group's only voter may do so even if no other node answers. The replica may be nil.
+func (rc *rollCall) clusterTime(now time.Time, g *replica.Group) (_ time.Time, ok bool) {
+	b := rc.bearings.Load()
+	if !b.holdAt(now) {
+		select {
+		case rc.leapt <- struct{}{}:
+		default:
+		}
+		return now, false
 	}
-	select {
-	case rc.leapt <- struct{}{}:
-	default:
+	// Without a majority, the earlier clock may be the wrong one, such as one that has begun at 1970.
+	if b.correction != 0 && (b.agreed || b.correction > 0 || g == nil || !health.IsNearer(now, now.Add(b.correction), g.Time())) {
+		now = now.Add(b.correction)
 	}
-	return now, false
+	return now, b.answered || b.asked && g != nil && g.EngineStatus().Membership.Voters() == 1
 }
 
 // clockAhead is NodeInfo.ClockAhead.
@@ -79,7 +85,11 @@ func (rc *rollCall) clockAhead() time.Duration {
 // Now returns the cluster's time. That is this node's clock, unless it is far from the others'. The second
 // result is false while the node compares them, after its start or after its clock was set.
 func (n *Node) Now() (time.Time, bool) {
-	return n.rollCall.clusterTime(n.cfg.Now(), func() bool { return true })
+	var system *replica.Group
+	if r := n.replicas.get(n.identity.systemID()); r != nil {
+		system = r.live.Load()
+	}
+	return n.rollCall.clusterTime(n.cfg.Now(), system)
 }
 
 func (rc *rollCall) run(ctx context.Context) {
@@ -98,7 +108,7 @@ func (rc *rollCall) callUntilLeap(ctx context.Context) {
 	for now := rc.cfg.Now(); ; {
 		views, own, members := rc.views.wait(), rc.changed.Wait(), rc.gossip.changed()
 		nodes := rc.otherNodes()
-		rc.recovered.keepOnly(nodes)
+		rc.recovered.forget(func(id engine.NodeID) bool { _, known := nodes[id]; return !known })
 		for _, id := range r.advance(time.Now(), nodes) {
 			calls.Go(func() {
 				select {
@@ -141,28 +151,29 @@ func (rc *rollCall) publish(r *roll, now time.Time) {
 	if correction != 0 && rc.clockAhead() == 0 {
 		rc.log.Warn("this node's clock is far from the cluster's time, and is not used: check the time service", "ahead", -correction.Round(time.Second))
 	}
-	rc.bearings.Store(&bearings{at: now.UnixNano(), correction: correction, sole: clocks.Nodes == 1, asked: r.asked, answered: r.answered})
+	rc.bearings.Store(&bearings{at: now.UnixNano(), correction: correction, agreed: agreed, sole: clocks.Nodes == 1, asked: r.asked, answered: r.answered})
 }
 
-// otherNodes returns the cluster's other nodes. The catalogue may be old or missing, so gossip and the
-// replicas' records count too.
+// otherNodes returns the cluster's other nodes, and whether gossip counts each as alive. The catalogue may be
+// old or missing, so gossip and the replicas' records count too.
 func (rc *rollCall) otherNodes() map[engine.NodeID]bool {
 	nodes, v, cluster := map[engine.NodeID]bool{}, rc.views.get(), rc.identity.cluster()
 	if cluster == (engine.UUID{}) {
 		return nil
 	}
 	for id := range v.nodes {
-		nodes[id] = true
-	}
-	for _, m := range rc.gossip.members() {
-		if m.Cluster == cluster && m.Status == "alive" && !v.state.HasDeparted(m.ID) {
-			nodes[m.ID] = true
+		if !isPast(v, id) {
+			nodes[id] = false
 		}
 	}
-	maps.DeleteFunc(nodes, func(id engine.NodeID, _ bool) bool { return v.nodes[id] != nil && v.nodes[id].Former != "" })
 	for _, r := range rc.replicas().byID {
 		for _, id := range r.info().Placed {
-			nodes[id] = true
+			nodes[id] = false
+		}
+	}
+	for _, m := range rc.gossip.members() {
+		if m.Cluster == cluster && m.Status == "alive" && !isPast(v, m.ID) {
+			nodes[m.ID] = true
 		}
 	}
 	delete(nodes, rc.cfg.ID)
@@ -184,24 +195,25 @@ func (rc *rollCall) greet(ctx context.Context, id engine.NodeID) reply {
 	own := rc.greeting()
 	theirs, err := p.Greet(ctx, own)
 	if err != nil {
+		if rc.gossip.gone(id) { // so that to stop a node ends a recovery that was a mistake
+			rc.recovered.forget(func(other engine.NodeID) bool { return other == id })
+		}
 		return reply{from: id, answered: status.Code(err) == codes.Unimplemented} // an earlier release
 	}
 	ahead := health.ReadClock(time.Unix(0, theirs.ClockNs), time.Unix(0, own.ClockNs), rc.cfg.Now())
 	return reply{from: id, answered: rc.hear(id, theirs) == nil, ahead: &ahead}
 }
 
-// hear takes the replicas out of service that a greeting shows to be left behind.
+// hear notes the recoveries in a greeting, unless its sender has left the cluster or was replaced.
 func (rc *rollCall) hear(from engine.NodeID, g *peerpb.Greeting) error {
-	if rc.views.get().state.HasDeparted(from) {
+	if isPast(rc.views.get(), from) {
 		return nil
 	}
-	groups, err := rc.recovered.put(from, g.Recoveries)
-	for id := range groups {
-		if r := rc.replicas().byID[id]; r != nil {
-			r.stopIfLeftBehind()
-		}
-	}
-	return err
+	return rc.recovered.put(from, g.Recoveries)
+}
+
+func isPast(v *catalogueView, id engine.NodeID) bool {
+	return v.state.HasDeparted(id) || v.nodes[id] != nil && v.nodes[id].Former != ""
 }
 
 // Greet implements peerpb.PeerServer.

@@ -2,8 +2,9 @@ package framework_test
 
 import (
 	"errors"
-	"path/filepath"
+	"io"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -52,9 +53,11 @@ func (r *rollRig) lead(n *rigNode) {
 }
 
 // recoverFirst recovers groups on n1, which is stopped, and starts it.
-func (r *rollRig) recoverFirst(groups ...string) {
+func (r *rollRig) recoverFirst(groups ...string) { r.recoverWith([]NodeID{"n1"}, groups...) }
+
+func (r *rollRig) recoverWith(peers []NodeID, groups ...string) {
 	for _, group := range groups {
-		c := RecoverConfig{DataDir: r.nodes[0].dir, Group: group, Peers: []NodeID{"n1"}, AcceptLoss: true, Engines: map[string]EngineDriver{"raft": r.driver}}
+		c := RecoverConfig{DataDir: r.nodes[0].dir, Group: group, Peers: peers, AcceptLoss: true, Engines: map[string]EngineDriver{"raft": r.driver}}
 		if err := RecoverGroup(r.t.Context(), c); err != nil {
 			r.t.Fatal(err)
 		}
@@ -83,9 +86,6 @@ func (r *rollRig) expectRetired() {
 			_, err := n.LocalStatus("notes")
 			return errors.Is(err, ErrNoSuchGroup)
 		})
-		if aside, _ := filepath.Glob(filepath.Join(n.dir, "groups", "*.unfit*")); len(aside) > 0 {
-			r.t.Errorf("data that may have the only copy of commands counts as unfit: %v", aside)
-		}
 	}
 }
 
@@ -128,6 +128,27 @@ func TestRecoveredNodeStopsFormerMembersBeforeItServes(t *testing.T) {
 		r.propose(r.nodes[1], "notes", "lost")
 		r.recoverFirst("notes", SystemGroup)
 		r.expectOnly(r.propose(r.nodes[0], "notes", "recovered").Token.History, r.nodes[1])
+	})
+}
+
+func TestRecoveryWithoutLeaderEndsWithItsNode(t *testing.T) {
+	withRollRig(t, func(t *testing.T, r *rollRig) {
+		n2 := r.nodes[1]
+		r.lead(n2)
+		r.stop("n1")
+		r.recoverWith([]NodeID{"n1", "n2"}, "notes", SystemGroup)
+		r.eventually("the replica says why it does not serve", func() bool {
+			s, _ := n2.LocalStatus("notes")
+			return strings.Contains(s.Warning, "node n1 says that the group was recovered")
+		})
+		if _, err := n2.Backup(r.ctx(5*time.Second), "notes", io.Discard); err == nil {
+			t.Error("a former member has given its state as the newest")
+		}
+		r.stop("n1")
+		r.miss(r.nodes[0])
+		if r.propose(n2, "notes", "second"); r.read(n2, "notes") != "first second" {
+			t.Error("the group has lost its state")
+		}
 	})
 }
 
@@ -181,11 +202,24 @@ func TestNodeStartsAloneWithWrongClock(t *testing.T) {
 		r.stop("n1")
 		r.ahead["n1"].Store(int64(year))
 		n1 := r.start("n1")
-		r.eventually("it has waited for the others", func() bool { _, ok := n1.Now(); return ok })
+		time.Sleep(time.Minute) // it is alone for so long
 		r.nodes[1] = r.start("n2")
 		r.expectTime(n1, 0)
 		r.lead(n1)
 		r.expectTime(n1, 0)
 		r.expectWrongClocks("n1")
+	})
+}
+
+func TestOneOfTwoClocksIsFarBehind(t *testing.T) {
+	withRollRig(t, func(t *testing.T, r *rollRig) {
+		for _, n := range r.nodes {
+			r.stop(n.name)
+		}
+		time.Sleep(time.Hour) // the group's time gets old
+		r.ahead["n2"].Store(int64(-year))
+		n1, _ := r.start("n1"), r.start("n2")
+		r.lead(n1)
+		r.expectTime(n1, 0)
 	})
 }

@@ -147,7 +147,7 @@ type Batch struct {
 	// Entries are the commands, oldest first.
 	Entries []Entry
 	// Time is the group's time after the batch, in Unix nanoseconds. It is equal on all
-	// replicas and never decreases.
+	// replicas and never decreases, with the same exception as Entry.Time.
 	Time int64
 	// Host is at most [HostBytesMax] bytes, opaque to the machine. A durable machine stores a
 	// copy of Host in the same transaction as the effects of this batch. Other machines

@@ -26,6 +26,7 @@ func (e Entry) When() time.Time { return time.Unix(0, e.Time).UTC() }
 
 // ID returns a UUID (version 7) for an object that the command creates. It is equal on
 // every replica and unique within the group, and IDs sort in the order of the commands.
+// A restore that corrects the time (see Time) begins that order again.
 // Two groups produce the same ID only for commands with the same number, received
 // within the same quarter of a microsecond.
 func (e Entry) ID() string {

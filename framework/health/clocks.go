@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -22,9 +21,8 @@ type Clocks struct {
 // Correction returns what the node adds to its clock to get the cluster's time, and whether a majority
 // of the nodes agrees on that time. It is 0 unless the clock is more than ClockFar off.
 //
-// Without a majority, the clock counts that is nearest to the last agreement, or that agreement itself
-// if no other clock is known. Without an agreement, the earliest clock counts: an early time only makes a
-// group's time wait, but a late one cannot be taken back.
+// Without a majority, the last agreement counts. Without that too, the earliest clock counts, because a
+// group cannot take a late time back.
 func (c Clocks) Correction() (add time.Duration, agreed bool) {
 	all := append([]time.Duration{0}, c.Others...)
 	slices.Sort(all)
@@ -35,10 +33,8 @@ func (c Clocks) Correction() (add time.Duration, agreed bool) {
 	switch median := all[(len(all)-1)/2]; {
 	case hasMajority(median):
 		add, agreed = median, true
-	case c.Agreed != nil && len(c.Others) == 0 && c.Nodes > 1:
+	case c.Agreed != nil && c.Nodes > 1:
 		add = *c.Agreed
-	case c.Agreed != nil:
-		add = slices.MinFunc(all, func(a, b time.Duration) int { return cmp.Compare((a - *c.Agreed).Abs(), (b - *c.Agreed).Abs()) })
 	default:
 		add = all[0]
 	}
@@ -56,6 +52,11 @@ func ReadClock(theirs, asked, answered time.Time) time.Duration {
 		return nearest
 	}
 	return least
+}
+
+// IsNearer reports whether the first time is nearer to a group's time than the second.
+func IsNearer(first, second, group time.Time) bool {
+	return first.Sub(group).Abs() < second.Sub(group).Abs()
 }
 
 // describeClock continues a sentence about a node whose clock is wrong.

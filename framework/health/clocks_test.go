@@ -24,6 +24,7 @@ func TestCorrection(t *testing.T) {
 		"of two, not the later":                {Clocks{Others: others{year}, Nodes: 3}, 0, false},
 		"of two, the one that was not set":     {Clocks{Others: others{-year}, Nodes: 3, Agreed: new(s)}, 0, false},
 		"two wrong clocks of five":             {Clocks{Others: others{0, -year}, Nodes: 5}, -year, false},
+		"two of five were set together":        {Clocks{Others: others{0}, Nodes: 5, Agreed: new(-year)}, -year, false},
 		"a clock was set while nobody answers": {Clocks{Nodes: 3, Agreed: new(-year)}, -year, false},
 	} {
 		if add, agreed := c.Correction(); add != c.add || agreed != c.agreed {

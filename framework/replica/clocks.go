@@ -20,12 +20,19 @@ const restoreSetsBack = 5 * time.Second
 // now returns the cluster's time, and whether this replica may acknowledge requests.
 func (c *GroupConfig) now() (time.Time, bool) { return c.ClusterTime(c.Now()) }
 
+// Time is the group's time, as far as this replica has applied the log.
+func (g *Group) Time() time.Time {
+	_, _, groupTime, _ := g.a.progress.get()
+	return time.Unix(0, groupTime)
+}
+
 // notYet is the refusal while GroupConfig.ClusterTime forbids requests.
 func (g *Group) notYet() error {
 	if err := g.MustLead(); err != nil {
 		return err
 	}
-	return engine.ErrNotLeader.Because("this node has just started, was paused, or its clock was set, and it first asks the other nodes what it has missed; retry")
+	return engine.ErrNotLeader.Because("this node must first hear from the others that its clock is right and that the group was not recovered without it; "+
+		"retry, and if this lasts see 'diarchy group status %s'", g.cfg.Identity.Name)
 }
 
 // clockView is the result of comparing this node's clock with the group's time, or with
@@ -41,7 +48,7 @@ type clockView struct {
 func (g *Group) ownClock() clockView {
 	_, _, groupTime, _ := g.a.progress.get()
 	lag := time.Duration(groupTime - g.cfg.Now().UnixNano())
-	if lag <= ClockBound {
+	if lag <= ClockBound || g.cfg.Identity.Name == service.SystemGroup { // the catalogue uses no time
 		return clockView{}
 	}
 	if now, ok := g.cfg.now(); !ok || time.Duration(groupTime-now.UnixNano()) <= ClockBound { // the node reports its clock itself

@@ -50,6 +50,9 @@ func (g *Group) awaitReadIndex(ctx context.Context) error {
 	if err := g.checkHalted(); err != nil {
 		return err // the machine would never reach the read index
 	}
+	if _, ok := g.cfg.now(); !ok {
+		return g.notYet()
+	}
 	at, err := g.consensus.awaitReadIndex(ctx)
 	if err != nil {
 		return err

@@ -196,7 +196,7 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 	if missing == nil {
 		s.Metrics.saved(f, took)
 	}
-	deleted := s.prune(ctx, f.Cluster)
+	deleted := s.prune(ctx, f.Cluster, began) // Leads has vouched for the clock then
 	if missing != nil {
 		return time.Time{}, fmt.Errorf("%s is incomplete: %w", s.store.Location(f.Name), missing)
 	}
@@ -206,9 +206,9 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 }
 
 // prune returns how many backups it has deleted. Its failure does not fail the backup.
-func (s *Schedule) prune(ctx context.Context, cluster string) int {
+func (s *Schedule) prune(ctx context.Context, cluster string, now time.Time) int {
 	gone, err := watched(ctx, s, "delete old backups", func(ctx context.Context) ([]File, error) {
-		return Prune(ctx, s.store, cluster, s.Keep, time.Now())
+		return Prune(ctx, s.store, cluster, s.Keep, now)
 	})
 	if err != nil && ctx.Err() == nil {
 		s.Metrics.pruneFailed()
