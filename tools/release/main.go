@@ -43,6 +43,9 @@ func run(source, out string, only []string) error {
 		return err
 	}
 	defer os.RemoveAll(r.work)
+	if err := r.warnOfToolchain(); err != nil {
+		return err
+	}
 	if err := r.buildBOMTool(); err != nil {
 		return fmt.Errorf("tool for bills of materials: %w", err)
 	}
