@@ -46,7 +46,7 @@ func (a *Agent) uploadDir() string { return filepath.Join(a.c.DataDir, "upload")
 // still due.
 func (a *Agent) setBackups(c config.Backup) error {
 	b := &a.backups
-	if reflect.DeepEqual(c, b.conf) && c.S3.CredentialsFile == "" { // if there is a credentials file, its keys may have changed
+	if reflect.DeepEqual(c, b.conf) {
 		return nil
 	}
 	s, err := scheduleOf(c, a.uploadDir())

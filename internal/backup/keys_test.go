@@ -54,3 +54,29 @@ func TestAgeKeysAsPeopleSaveThem(t *testing.T) {
 		t.Errorf("the private key as a recipient: %v", err)
 	}
 }
+
+func TestKeysForS3FollowTheirFile(t *testing.T) {
+	t.Setenv("AWS_PROFILE", "")
+	file := t.TempDir() + "/keys"
+	write := func(text string) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("[default]\naws_access_key_id = old\naws_secret_access_key = one\n")
+	keys, err := s3Credentials(S3Options{CredentialsFile: file})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if v, err := keys.GetWithContext(nil); v.AccessKeyID != "old" {
+		t.Errorf("at first: %+v, %v", v, err)
+	}
+	write("hunter2")
+	if _, err := keys.GetWithContext(nil); err == nil || !strings.Contains(err.Error(), file) || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("a damaged file: %v", err)
+	}
+	write("[default]\naws_access_key_id = new\naws_secret_access_key = two\naws_session_token = three\n")
+	if v, err := keys.GetWithContext(nil); v.AccessKeyID != "new" || v.SecretAccessKey != "two" || v.SessionToken != "three" {
+		t.Errorf("after the change: %+v, %v", v, err)
+	}
+}

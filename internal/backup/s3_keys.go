@@ -33,17 +33,40 @@ func (e *KeysError) Unwrap() error { return e.Err }
 // s3Credentials reads keys from a file or the environment only. It never asks the metadata
 // service of a cloud.
 func s3Credentials(o S3Options) (*credentials.Credentials, error) {
-	keys, from := credentials.NewEnvAWS(), "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+	source := &keySource{from: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", keys: credentials.NewEnvAWS()}
 	if file := cmp.Or(o.CredentialsFile, os.Getenv("AWS_SHARED_CREDENTIALS_FILE")); o.CredentialsFile != "" || os.Getenv("AWS_ACCESS_KEY_ID") == "" && file != "" {
-		text, err := textfile.Read(file, 1<<20)
+		source = &keySource{from: file, isFile: true}
+	}
+	if _, err := source.Retrieve(); err != nil {
+		return nil, err
+	}
+	return credentials.New(source), nil
+}
+
+// keySource is a credentials.Provider that reads its file for each request, so that keys can change
+// even during an upload. The S3 library makes one call at a time.
+type keySource struct {
+	from   string // see KeysError
+	isFile bool
+	text   string // of the file, when keys was made
+	keys   *credentials.Credentials
+}
+
+func (*keySource) IsExpired() bool { return true }
+
+func (s *keySource) Retrieve() (credentials.Value, error) { return s.RetrieveWithCredContext(nil) }
+
+func (s *keySource) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	if s.isFile {
+		text, err := textfile.Read(s.from, 1<<20)
 		if err != nil {
-			return nil, &KeysError{file, err}
+			return credentials.Value{}, &KeysError{s.from, err}
 		}
-		if keys, from = keysIn(text), file; keys == nil { // the profile may name a program that prints the keys
-			keys = credentials.NewFileAWSCredentials(file, "")
+		if s.keys == nil || text != s.text { // the profile may name a program that prints the keys
+			s.text, s.keys = text, cmp.Or(keysIn(text), credentials.NewFileAWSCredentials(s.from, ""))
 		}
 	}
-	v, err := keys.GetWithContext(nil)
+	v, err := s.keys.GetWithContext(cc)
 	var unreadable *fs.PathError
 	if err != nil && !errors.As(err, &unreadable) { // the error's text could contain a key
 		err = errors.New("expected the format of ~/.aws/credentials, with aws_access_key_id and aws_secret_access_key under [default]")
@@ -52,9 +75,9 @@ func s3Credentials(o S3Options) (*credentials.Credentials, error) {
 		err = errors.New("not set")
 	}
 	if err != nil {
-		return nil, &KeysError{from, err}
+		return credentials.Value{}, &KeysError{s.from, err}
 	}
-	return keys, nil
+	return v, nil
 }
 
 // keysIn returns the keys in the text of a credentials file, or nil. The S3 library reads such
