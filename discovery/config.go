@@ -36,11 +36,15 @@ type Config struct {
 	// port.
 	Bind string
 	// Advertise is the address given to other nodes, "host" or "host:port". It is required if
-	// Bind is an unspecified address (0.0.0.0) and the computer has no private address.
+	// Bind is an unspecified address (0.0.0.0) and the computer has no private address. A host name,
+	// here and in PeerAddr, is resolved again while the pool runs.
 	Advertise string
 	// PeerAddr is the "host:port" for connections from other nodes. If the host is
 	// missing or unspecified, the gossip address's host is used.
 	PeerAddr string
+	// PeerBound is the IP address at which that port listens; may be zero. A node that announces
+	// this very address keeps it when the name in PeerAddr gets another.
+	PeerBound netip.Addr
 	// ClientAddr is the "host:port" for clients, or empty if there is none. A missing host is
 	// completed as for PeerAddr. A host name is not resolved.
 	ClientAddr string

@@ -11,7 +11,8 @@
 // catalogue.
 //
 // Read pool.go first (the API), then members.go and admit.go (memberlist's callbacks),
-// join.go (the search for other nodes), departure.go (how a node that left differs from
+// join.go (the search for other nodes), names.go (addresses that change),
+// departure.go (how a node that left differs from
 // one that failed), seal.go (encryption, and how keys change), and bootstrap.go (why two
 // different sets of nodes never both form a cluster).
 package discovery

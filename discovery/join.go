@@ -52,6 +52,8 @@ type JoinTry struct {
 
 // search is the state of searchLoop.
 type search struct {
+	again chan struct{} // capacity 1: this node has a new address, so the search begins anew
+
 	mu       sync.Mutex
 	rounds   int
 	next     time.Time
@@ -88,6 +90,9 @@ func (p *Pool) searchLoop(ctx context.Context) {
 		case <-ctx.Done():
 			timer.Stop()
 			return
+		case <-p.search.again:
+			timer.Stop()
+			roundsAlone, membersContacted = 0, false
 		case <-timer.C:
 		}
 	}
@@ -248,7 +253,7 @@ func (c *collector) add(source string, addr netip.AddrPort) {
 		return
 	}
 	c.seen[addr] = true
-	if c.p.own[addr] {
+	if c.p.list.Load().own[addr] {
 		c.tries = append(c.tries, JoinTry{Source: source, Addr: addr.String(), At: time.Now(), Self: true})
 		return
 	}
@@ -259,7 +264,7 @@ func (c *collector) add(source string, addr netip.AddrPort) {
 // starts no further attempt, and waits for those that run. It then returns the results of all
 // attempts that were started.
 //
-// An address may lead back to this node although it is not in Pool.own. tryTargets notices this
+// An address may lead back to this node although it is not in presence.own. tryTargets notices this
 // because memberTable.echoes has changed.
 func (p *Pool) tryTargets(ctx context.Context, targets []target) []JoinTry {
 	tries := make([]JoinTry, len(targets))
@@ -278,7 +283,7 @@ func (p *Pool) tryTargets(ctx context.Context, targets []target) []JoinTry {
 		started++
 		wg.Go(func() {
 			defer func() { <-slots }()
-			_, err := p.list.Join([]string{t.addr.String()})
+			_, err := p.list.Load().Join([]string{t.addr.String()})
 			tries[i] = JoinTry{Source: t.source, Addr: t.addr.String(), At: time.Now(), OK: err == nil}
 			tries[i].Err, tries[i].Misfit = p.joinError(err)
 		})

@@ -43,7 +43,7 @@ func (p *Pool) Leave(ctx context.Context) error {
 	defer cancel()
 	told := p.sendDeparture(ctx, d)
 	deadline, _ := ctx.Deadline()
-	err := p.list.Leave(max(time.Until(deadline), time.Millisecond))
+	err := p.list.Load().Leave(max(time.Until(deadline), time.Millisecond))
 	if err = errors.Join(told, err); err != nil {
 		return engine.ErrMaybe.Because("leave: other members may list this node as failed instead of left: %v", err)
 	}
@@ -58,14 +58,14 @@ func (p *Pool) sendDeparture(ctx context.Context, d departure) error {
 	msg := encodeDeparture(h.self.meta.Cluster, d)
 	h.mu.Unlock()
 	var to []*memberlist.Node
-	for _, n := range p.list.Members() {
+	for _, n := range p.list.Load().Members() {
 		if n.Name != p.cfg.Name && len(to) < sendDepartureTo {
 			to = append(to, n)
 		}
 	}
 	results := make(chan error, len(to))
 	for _, n := range to {
-		if !p.tasks.run(func() { results <- p.list.SendReliable(n, msg) }) {
+		if !p.tasks.run(func() { results <- p.list.Load().SendReliable(n, msg) }) {
 			return errClosed
 		}
 	}

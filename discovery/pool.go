@@ -3,19 +3,19 @@ package discovery
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"log"
 	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/hlog"
 	"github.com/diarchy/diarchy/storage"
-	"github.com/hashicorp/memberlist"
 )
 
 // Pool is this node's membership in the gossip pool. Its methods are safe for
@@ -24,15 +24,17 @@ type Pool struct {
 	cfg     Config
 	log     *slog.Logger
 	members *memberTable
-	list    *memberlist.Memberlist
+	list    atomic.Pointer[presence]
 	// transport carries memberlist's packets and streams.
 	transport *transport
 	keyFile   keyFile
 	metrics   *metrics
-	own       map[netip.AddrPort]bool
 	ctx       context.Context
 	stop      context.CancelFunc
 	tasks     tasks
+
+	bound       netip.AddrPort // where the sockets listen
+	firstPeerIP netip.Addr     // what the host of Config.PeerAddr was at the start; zero without one
 
 	sources []Discoverer
 	rejoin  rejoinFile
@@ -41,7 +43,7 @@ type Pool struct {
 	leave      sync.Mutex // held during Leave and Close
 	left       bool
 	closed     bool
-	stopSearch context.CancelFunc // ends searchLoop when the node leaves
+	stopSearch context.CancelFunc // ends searchLoop and followNames when the node leaves
 }
 
 // Start opens the gossip port and starts the search for other nodes. It fails if the
@@ -62,6 +64,7 @@ func Start(c Config) (*Pool, error) {
 	p.tasks.run(p.maintainLoop)
 	p.tasks.run(p.publishLoop)
 	p.tasks.run(func() { p.searchLoop(searching) })
+	p.tasks.run(func() { p.followNames(searching) })
 	return p, nil
 }
 
@@ -102,6 +105,7 @@ func prepare(c Config) (*Pool, error) {
 		return nil, err
 	}
 	p := &Pool{cfg: c, log: c.Logger, rejoin: rejoinIn(cmp.Or(c.FS, storage.OS), c.DataDir)}
+	p.search.again = make(chan struct{}, 1)
 	for _, s := range c.Join {
 		d, err := parseSource(s, c.Resolver)
 		if err != nil {
@@ -139,8 +143,8 @@ func (p *Pool) open() error {
 		return err
 	}
 	t := newTransport(sockets, ring, logger, p.metrics.refused[refusedConnections])
-	t.cut, p.transport = p.cfg.Cut, t
-	if err := p.start(ctx, t, bound, logger); err != nil {
+	t.cut, p.transport, p.bound = p.cfg.Cut, t, bound
+	if err := p.start(ctx); err != nil {
 		_ = t.Shutdown()
 		return err
 	}
@@ -156,12 +160,11 @@ func (p *Pool) listen(ip netip.Addr, port uint16, logger *log.Logger) (Sockets, 
 	return s, at, err
 }
 
-func (p *Pool) start(ctx context.Context, t *transport, bound netip.AddrPort, logger *log.Logger) error {
-	advertise, err := chooseAdvertise(ctx, p.cfg.Resolver, p.cfg.Advertise, bound)
+func (p *Pool) start(ctx context.Context) error {
+	advertise, err := chooseAdvertise(ctx, p.cfg.Resolver, p.cfg.Advertise, p.bound)
 	if err != nil {
 		return err
 	}
-	p.own = ownAddrs(bound, advertise)
 	meta, err := p.ownMeta(ctx, advertise.Addr())
 	if err != nil {
 		return err
@@ -170,16 +173,10 @@ func (p *Pool) start(ctx context.Context, t *transport, bound netip.AddrPort, lo
 	if err != nil {
 		return invalid("%v", err)
 	}
-	mc := p.cfg.memberlistConfig()
-	mc.Transport, mc.Logger = t, logger
-	mc.BindAddr, mc.BindPort = bound.Addr().String(), int(bound.Port())
-	mc.AdvertiseAddr, mc.AdvertisePort = advertise.Addr().String(), int(advertise.Port())
-	mc.Delegate, mc.Events, mc.Alive, mc.Merge, mc.Conflict = p.members, p.members, p.members, p.members, p.members
-	p.list, err = memberlist.Create(mc)
-	if err != nil {
-		return fmt.Errorf("start gossip: %w", err)
+	if err := p.appear(advertise); err != nil {
+		return err
 	}
-	p.log.Info("gossip runs", "name", p.cfg.Name, "node", p.cfg.ID, "bind", bound, "advertise", advertise,
+	p.log.Info("gossip runs", "name", p.cfg.Name, "node", p.cfg.ID, "bind", p.bound, "advertise", advertise,
 		"label", p.cfg.Label, "keys", p.Keys())
 	return nil
 }
@@ -196,7 +193,7 @@ func (p *Pool) ownMeta(ctx context.Context, advertise netip.Addr) (Meta, error) 
 		m.Agreement = Agreement{Phase: PhaseFormed, Cluster: m.Cluster}
 	}
 	if p.cfg.ClientAddr != "" {
-		if m.Client, err = completeAddr("client address", p.cfg.ClientAddr, advertise); err != nil {
+		if _, err = completeAddr("client address", p.cfg.ClientAddr, advertise); err != nil {
 			return Meta{}, err
 		}
 	}
@@ -212,11 +209,21 @@ func (p *Pool) ownMeta(ctx context.Context, advertise netip.Addr) (Meta, error) 
 	if err != nil || len(ips) == 0 {
 		return Meta{}, invalid("peer address %q does not resolve: %v", p.cfg.PeerAddr, err)
 	}
-	m.Peer = netip.AddrPortFrom(ips[0], port)
-	if m.Peer.Addr() == advertise {
-		m.Peer = netip.AddrPortFrom(netip.Addr{}, port)
+	if given, _, _ := net.SplitHostPort(p.cfg.PeerAddr); given != "" && !isUnspecified(given) {
+		p.firstPeerIP = ips[0]
 	}
+	m.Peer = netip.AddrPortFrom(netip.Addr{}, port)
+	p.setAddrs(&m, advertise, p.firstPeerIP)
 	return m, nil
+}
+
+// setAddrs sets the hosts in this node's metadata. peerIP is zero if Config.PeerAddr has no host.
+func (p *Pool) setAddrs(m *Meta, gossipIP, peerIP netip.Addr) {
+	if peerIP == gossipIP {
+		peerIP = netip.Addr{}
+	}
+	m.Peer = netip.AddrPortFrom(peerIP, m.Peer.Port())
+	m.Client, _ = completeAddr("client address", p.cfg.ClientAddr, gossipIP) // ownMeta has checked it; none stays none
 }
 
 // Members returns all known nodes, including this one, sorted by name. It leaves out
@@ -308,7 +315,7 @@ func (p *Pool) publishLoop() {
 			return
 		case <-p.members.publish:
 			rounds := publishRounds + 1 + rand.IntN(publishRounds)
-			if p.list.UpdateNode(time.Duration(rounds)*p.cfg.Timing.GossipInterval) != nil {
+			if p.list.Load().UpdateNode(time.Duration(rounds)*p.cfg.Timing.GossipInterval) != nil {
 				notify(p.members.publish)
 			}
 		}
@@ -392,7 +399,7 @@ func (p *Pool) Close() error {
 	}
 	p.closed = true
 	p.stop()
-	err := p.list.Shutdown()
+	err := errors.Join(p.transport.Shutdown(), p.list.Load().Shutdown())
 	p.tasks.end()
 	p.saveRejoin(p.members.snapshot())
 	p.metrics.unregister()

@@ -39,7 +39,7 @@ func TestOneCommonKeyIsEnough(t *testing.T) {
 			if got := heard(t, a, b); got != common {
 				t.Errorf("a packet from a node with the keys %v to one with %v arrives: %v", a.Keys(), b.Keys(), got)
 			}
-			_, err := a.list.Join([]string{b.gossipAddr()})
+			_, err := a.list.Load().Join([]string{b.gossipAddr()})
 			if (err == nil) != common {
 				t.Errorf("a node with the keys %v joins one with %v: %v", a.Keys(), b.Keys(), err)
 			}
@@ -82,7 +82,7 @@ func TestMemberlistUnderstandsUs(t *testing.T) {
 			if _, err := theirs.Join([]string{ours.gossipAddr()}); err != nil || theirs.NumMembers() != 2 {
 				t.Errorf("memberlist joins our node: %v, %d members", err, theirs.NumMembers())
 			}
-			if _, err := ours.list.Join([]string{theirs.LocalNode().Address()}); err != nil {
+			if _, err := ours.list.Load().Join([]string{theirs.LocalNode().Address()}); err != nil {
 				t.Errorf("our node joins memberlist: %v", err)
 			}
 			eventually.NoError(t, "our node answers a ping by UDP", func() error {

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -181,6 +183,19 @@ func (s *Net) Close() error {
 	s.running.Wait()
 	s.metrics.unregister(s.c.Metrics)
 	return err
+}
+
+// Break breaks the connections for which "dead" returns true, so that their users dial again. TCP
+// needs many minutes to give up on data for an address that is gone.
+func (s *Net) Break(dead func(node engine.NodeID, remote net.Addr) bool) {
+	s.mu.Lock()
+	conns := slices.Collect(maps.Keys(s.conns))
+	s.mu.Unlock()
+	for _, c := range conns {
+		if dead(c.from, c.raw.RemoteAddr()) {
+			_ = c.raw.Close()
+		}
+	}
 }
 
 // Listen implements Streams.

@@ -84,6 +84,19 @@ func TestOneListenerForEachPlaneAndGroup(t *testing.T) {
 	})
 }
 
+func TestBreak(t *testing.T) {
+	eachNetwork(t, func(t *testing.T, w *streamWorld) {
+		a, b, c := w.node("a"), w.node("b"), w.node("c")
+		toB, _ := link(t, a, "b", listen(t, b, engine.PlaneRaft, someGroup), engine.PlaneRaft, someGroup)
+		toC, atC := link(t, a, "c", listen(t, c, engine.PlaneRaft, someGroup), engine.PlaneRaft, someGroup)
+		a.Break(func(node engine.NodeID, _ net.Addr) bool { return node == "b" })
+		if _, err := toB.Read(make([]byte, 1)); err == nil {
+			t.Error("the connection is open")
+		}
+		send(t, toC, atC, "not affected")
+	})
+}
+
 func TestCloseEndsEverything(t *testing.T) {
 	eachNetwork(t, func(t *testing.T, w *streamWorld) {
 		a, b := w.node("a"), w.node("b")

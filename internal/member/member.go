@@ -2,7 +2,7 @@
 // framework's node, gossip, and the bootstrap that forms the cluster. The agent and the
 // module's root package use it. The package serves no clients and contains no engine. Read
 // this file first. gossip.go passes the members of the gossip pool to the node. secrets.go
-// reports the node's keys and certificates.
+// reports the node's keys and certificates. moves.go follows nodes to new addresses.
 package member
 
 import (
@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -66,6 +67,8 @@ type Member struct {
 	boot atomic.Pointer[discovery.Bootstrapper]
 	// expiry has the metrics for the expiry of the certificates.
 	expiry []prometheus.Collector
+	// stopMoves ends followMoves, and waits for it. It is set before the pool is.
+	stopMoves func()
 }
 
 // Open starts the node and its replicas. The node finds no other nodes before Join.
@@ -91,6 +94,9 @@ func (m *Member) open(ctx context.Context) (err error) {
 		return err
 	}
 	c.PeerAddr = cmp.Or(c.PeerAddr, l.Addr().String())
+	if at, ok := l.Addr().(*net.TCPAddr); ok {
+		m.c.Gossip.PeerBound = at.AddrPort().Addr()
+	}
 	c.Version = cmp.Or(c.Version, release.This().String())
 	s := streamnet.Config{
 		Self: c.ID, Name: c.Name, Cluster: m.cluster, Listener: l, Dial: m.c.Dial, Resolve: m.gossip.resolve,
@@ -145,6 +151,10 @@ func (m *Member) Join() error {
 	if err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var following sync.WaitGroup
+	following.Go(func() { m.followMoves(ctx, pool) })
+	m.stopMoves = func() { cancel(); following.Wait() }
 	m.gossip.set(pool)
 	boot, err := discovery.StartBootstrap(discovery.BootstrapConfig{
 		Pool: pool, ID: n.ID, Dir: n.DataDir, FS: n.FS, Expect: m.c.Expect, Cluster: g.Cluster, ForceNew: m.c.ForceNew,
@@ -219,6 +229,7 @@ func (m *Member) leave(ctx context.Context) error {
 	if pool == nil {
 		return nil
 	}
+	m.stopMoves()
 	ctx, cancel := context.WithTimeout(ctx, leaveWithin)
 	defer cancel()
 	if err := pool.Leave(ctx); err != nil && m.c.Node.Logger != nil {
