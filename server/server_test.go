@@ -260,7 +260,7 @@ func TestTailOverHTTP(t *testing.T) {
 	resp, done = read("text/event-stream", "/v1/groups/orders/tail?from=4")
 	buf := make([]byte, 4096)
 	n, err := resp.Body.Read(buf)
-	if err != nil || resp.Header.Get("Content-Type") != "text/event-stream" || !bytes.HasPrefix(buf[:n], []byte("id: 4\ndata: {\"number\":4,")) {
+	if err != nil || resp.Header.Get("Content-Type") != "text/event-stream" || resp.Header.Get("X-Accel-Buffering") != "no" || !bytes.HasPrefix(buf[:n], []byte("id: 4\ndata: {\"number\":4,")) {
 		t.Errorf("event %q: %v", buf[:n], err)
 	}
 	done()

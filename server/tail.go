@@ -267,6 +267,7 @@ func (l *lines) send() error {
 		}
 		l.w.Header().Set("Content-Type", kind)
 		l.w.Header().Set("Cache-Control", "no-store")
+		l.w.Header().Set("X-Accel-Buffering", "no") // or nginx holds the lines back until its buffer is full
 		l.w.WriteHeader(http.StatusOK)
 		l.begun = true
 	}
