@@ -113,7 +113,10 @@ func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.
 	v := n.views.get()
 	nodes := n.gossip.roster(v).candidates()
 	if v.byName[spec.Name] == nil {
-		var err error
+		err := v.state.CheckFree(spec.Nodes)
+		if err != nil {
+			return service.GroupInfo{}, err
+		}
 		if nodes, err = candidatesWithRoom(v.state, nodes, reports, spec); err != nil {
 			return service.GroupInfo{}, err
 		}

@@ -98,6 +98,9 @@ func TestDrainNeedsAnotherNode(t *testing.T) {
 		if _, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "last", Machine: "builtin:notes", Replicas: 3}); err == nil {
 			t.Fatal("a node that is being drained got a new replica")
 		}
+		if _, err := nodes[0].CreateGroup(r.ctx(10*time.Second), GroupSpec{Name: "last", Machine: "builtin:notes", Replicas: 1, Nodes: []NodeID{nodes[2].id}}); !errors.Is(err, ErrConflict) {
+			t.Fatalf("a group that names the node: %v", err)
+		}
 		_, err = nodes[0].DrainNode(r.ctx(10*time.Second), service.DrainRequest{Node: "n3", Cancel: true})
 		r.must(err)
 		r.create(nodes[0], "last", 3)

@@ -72,8 +72,8 @@ func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group) ([]se
 				spec.Nodes = append(spec.Nodes, here)
 			}
 		}
-		if len(spec.Nodes) < len(g.Nodes) {
-			spec.Nodes = nil // the catalogue chooses among the nodes that exist
+		if len(spec.Nodes) < len(g.Nodes) || v.state.CheckFree(spec.Nodes) != nil {
+			spec.Nodes = nil // the catalogue chooses among the nodes that exist and stay
 		}
 		err := n.CheckSpec(spec)
 		if err == nil {

@@ -39,6 +39,20 @@ func TooFewNodes(spec service.GroupSpec, have int) *engine.Error {
 // isFree reports whether the node may get new replicas.
 func (n *Node) isFree() bool { return n.Former == "" && !n.Draining }
 
+// CheckFree returns an error if one of the nodes may get no new replicas.
+func (s *State) CheckFree(ids []engine.NodeID) error {
+	for _, id := range ids {
+		switch n := s.Node(id); {
+		case n == nil || n.isFree():
+		case n.Draining:
+			return engine.ErrConflict.Because("node %q is being drained, and gets no new replicas: choose another, or keep it with 'diarchy node drain %[1]s --cancel'", n.Name)
+		default:
+			return engine.ErrConflict.Because("node %q has been replaced by another node of its name, and gets no new replicas: choose another", n.Name)
+		}
+	}
+	return nil
+}
+
 // choose returns the best free nodes for new replicas of a group. The parameter "have"
 // lists the nodes that already have a replica. choose prefers zones with few replicas of
 // the group, then nodes with few replicas of any group, then low ids.
