@@ -23,6 +23,7 @@ import (
 type Config struct {
 	// Addresses are the client ports of some nodes, "host:port". One address is enough: the
 	// client discovers the other nodes. "https://host:port" also works, if TLS is set.
+	// The client trusts these addresses to lead to its cluster, and checks all others.
 	Addresses []string
 	// Token is sent with every request.
 	Token string
@@ -134,6 +135,7 @@ type Client struct {
 	mu           sync.Mutex
 	nodes        map[string]*node // by address; nil once closed
 	learned      []string         // discovered in addition to Config.Addresses, oldest first
+	cluster      string           // its id; "" until a node has named it: see identity.go
 	groups       map[string]*Group
 	discoveredAt time.Time // when a node was last asked for the list of nodes
 	closed       bool
@@ -319,14 +321,17 @@ func (c *Client) rememberLocked(addr string) {
 		return
 	}
 	c.learned = append(c.learned, addr)
-	if len(c.learned) <= learnedMax {
-		return
+	if len(c.learned) > learnedMax {
+		c.forgetOldestLocked(errDropped)
 	}
+}
+
+func (c *Client) forgetOldestLocked(why *Error) {
 	old := c.nodes[c.learned[0]]
 	delete(c.nodes, c.learned[0])
 	c.learned = slices.Delete(c.learned, 0, 1)
 	if old != nil {
-		c.wg.Go(func() { old.close(errDropped) })
+		c.wg.Go(func() { old.close(why) })
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"sync/atomic"
@@ -32,7 +33,7 @@ const (
 )
 
 // dialDirect opens the data path's connection. If it returns an error, no command was sent.
-func dialDirect(ctx context.Context, cfg *Config, addr string) (*upgradedConn, *Error) {
+func dialDirect(ctx context.Context, cfg *Config, addr string, header http.Header) (*upgradedConn, *Error) {
 	dialled, err := cfg.Dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, dialError(addr, err)
@@ -45,7 +46,7 @@ func dialDirect(ctx context.Context, cfg *Config, addr string) (*upgradedConn, *
 			return nil, orTimeout(ctx, addr, dialError(addr, err))
 		}
 	}
-	out, e := upgrade(conn, addr, cfg.Token)
+	out, e := upgrade(conn, addr, header)
 	if e != nil || !stop() {
 		conn.Close()
 		return nil, orTimeout(ctx, addr, e)
@@ -83,7 +84,7 @@ func tlsOver(ctx context.Context, conn net.Conn, c *tls.Config, addr string) (ne
 }
 
 // upgrade asks the node to switch the connection to the data path's protocol.
-func upgrade(conn net.Conn, addr, token string) (*upgradedConn, *Error) {
+func upgrade(conn net.Conn, addr string, header http.Header) (*upgradedConn, *Error) {
 	req, err := http.NewRequest(http.MethodGet, "http://"+addr+directPath, nil)
 	if err != nil {
 		return nil, unavailable(err)
@@ -91,7 +92,7 @@ func upgrade(conn net.Conn, addr, token string) (*upgradedConn, *Error) {
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", directProtocol)
 	req.Header.Set(frames.Header, "1")
-	tokenBearer{token}.set(req.Header)
+	maps.Copy(req.Header, header)
 	if err := req.Write(conn); err != nil {
 		return nil, dialError(addr, err)
 	}
@@ -111,7 +112,7 @@ func upgrade(conn net.Conn, addr, token string) (*upgradedConn, *Error) {
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		return nil, refusedUpgrade(resp, addr)
 	}
-	return &upgradedConn{Conn: conn, r: br, frames: resp.Header.Get(frames.Header) != ""}, nil
+	return &upgradedConn{Conn: conn, r: br, frames: resp.Header.Get(frames.Header) != "", cluster: resp.Header.Get(pb.ClusterHeader)}, nil
 }
 
 // alertRecord is the first byte of a TLS server's answer to a plaintext request.
@@ -137,8 +138,9 @@ func refusedUpgrade(resp *http.Response, addr string) *Error {
 // the buffer that the HTTP response was read through. Read returns these bytes first.
 type upgradedConn struct {
 	net.Conn
-	r      *bufio.Reader
-	frames bool // the node has agreed to use frames instead of gRPC
+	r       *bufio.Reader
+	frames  bool   // the node has agreed to use frames instead of gRPC
+	cluster string // the id that the node has named; "" from an earlier release
 }
 
 func (c *upgradedConn) Read(p []byte) (int, error) {

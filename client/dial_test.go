@@ -17,7 +17,7 @@ func TestDialTimeoutDuringHandshake(t *testing.T) {
 	}}
 	for range 300 {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Microsecond)
-		if _, err := dialDirect(ctx, cfg, "node:1"); err == nil {
+		if _, err := dialDirect(ctx, cfg, "node:1", nil); err == nil {
 			t.Error("a node that does not answer was reached")
 		}
 		cancel()

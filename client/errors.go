@@ -143,6 +143,8 @@ var (
 var (
 	errClosed  = &Error{Code: pb.CodeClosed, Message: "the client has been closed"}
 	errDropped = &Error{Code: pb.CodeUnavailable, Message: "the client dropped this node to make room for newer ones"}
+
+	errFormerCluster = &Error{Code: pb.CodeUnavailable, Message: "the client dropped this node, because its configured addresses lead to another cluster now"}
 )
 
 // HappenedOf tells whether the request that failed with err took effect. It returns Maybe for

@@ -35,7 +35,7 @@ func FuzzUpgrade(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, answer []byte) {
-		conn, e := upgrade(cannedConn{r: bytes.NewReader(answer)}, "host:1", "token")
+		conn, e := upgrade(cannedConn{r: bytes.NewReader(answer)}, "host:1", nil)
 		if (conn == nil) == (e == nil) {
 			t.Fatalf("connection %v and error %v", conn, e)
 		}

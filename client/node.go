@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,9 @@ type node struct {
 	transport *http.Transport
 	watches   watchCalls
 
+	configured bool        // addr is in Config.Addresses
+	forming    atomic.Bool // it is configured, and has last said that it has no cluster yet
+
 	mu         sync.Mutex
 	cur        *stream
 	connecting chan struct{} // closed when the current attempt ends; nil when no attempt is running
@@ -42,7 +46,7 @@ type node struct {
 const idleFor = time.Minute
 
 func newNode(c *Client, addr string) *node {
-	n := &node{c: c, addr: addr}
+	n := &node{c: c, addr: addr, configured: slices.Contains(c.cfg.Addresses, addr)}
 	p := new(http.Protocols)
 	base := "http://" + addr
 	if c.cfg.TLS != nil {
@@ -61,8 +65,7 @@ func newNode(c *Client, addr string) *node {
 	if c.cfg.TLS != nil {
 		n.transport.TLSClientConfig = c.cfg.TLS.Clone()
 	}
-	n.rpc = pb.NewDiarchyClient(&http.Client{Transport: n.transport}, base,
-		connect.WithGRPC(), connect.WithInterceptors(tokenBearer{c.cfg.Token}))
+	n.rpc = pb.NewDiarchyClient(n, base, connect.WithGRPC())
 	return n
 }
 
@@ -249,32 +252,4 @@ func backoff(least, most time.Duration, k int) time.Duration {
 		d = min(most, least<<k)
 	}
 	return d/2 + rand.N(d/2+1)
-}
-
-// tokenBearer sends the token with every call.
-type tokenBearer struct{ token string }
-
-func (t tokenBearer) set(h http.Header) {
-	if t.token != "" {
-		h.Set("Authorization", "Bearer "+t.token)
-	}
-}
-
-func (t tokenBearer) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
-		t.set(r.Header())
-		return next(ctx, r)
-	}
-}
-
-func (t tokenBearer) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
-	return func(ctx context.Context, spec connect.Spec) connect.StreamingClientConn {
-		conn := next(ctx, spec)
-		t.set(conn.RequestHeader())
-		return conn
-	}
-}
-
-func (tokenBearer) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
-	return next
 }

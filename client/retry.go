@@ -37,6 +37,7 @@ type try struct {
 	maybe     bool // an earlier attempt may have taken effect
 	forward   bool // let another node forward: the client cannot reach the leader
 	last      *Error
+	obstacle  *Error // the last error in which a node has said what is wrong
 	// leaderless is when a node first said that it has no leader, in the present series of failures.
 	// failed is the time of the last failure.
 	leaderless, failed time.Time
@@ -113,6 +114,9 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 	if t.last == nil || t.uninformative(t.last) || !t.uninformative(e) {
 		t.last = e
 	}
+	if redirect := e.Code == pb.CodeNotLeader && e.Leader != ""; !redirect && !t.uninformative(e) && !isUnanswered(e) {
+		t.obstacle = e
+	}
 	rule := pb.RowOf(e.Code).Retry
 	if t.follows && e.Code == pb.CodeDeadline { // see followReadMax
 		rule = pb.Elsewhere
@@ -181,7 +185,12 @@ func (t *try) noteLeaderless(e *Error, now time.Time) time.Duration {
 // uninformative reports whether an error says only that no node answered. An earlier error
 // from a node then tells more about the cause.
 func (t *try) uninformative(e *Error) bool {
-	return (t.readOnly || e.Happened == No) && (e.Code == pb.CodeUnavailable || contextCause(e) != nil)
+	return (t.readOnly || e.Happened == No) && (e.Code == pb.CodeUnavailable || e.Code == pb.CodeOtherCluster || contextCause(e) != nil)
+}
+
+// isUnanswered reports whether an attempt has ended only because its time ran out or its answer was lost.
+func isUnanswered(e *Error) bool {
+	return e.Code == pb.CodeDeadline || e.Code == pb.CodeOutcomeUnknown
 }
 
 // isExpiry: a node refused this attempt because the session had expired. The refusal
@@ -249,8 +258,13 @@ func (t *try) tryAnother(n *node) {
 }
 
 // finalError is the error for the caller. It covers all attempts: if an earlier attempt may
-// have taken effect, the outcome is Maybe, even if the last attempt certainly failed.
+// have taken effect, the outcome is Maybe, even if the last attempt certainly failed. If the
+// last attempt was cut short, the message also tells what the call has been waiting for.
 func (t *try) finalError(e *Error) *Error {
+	if t.obstacle != nil && isUnanswered(e) {
+		e = new(*e)
+		e.Message = e.Error() + "; before that: " + t.obstacle.Error()
+	}
 	if t.readOnly {
 		r := *e
 		r.Happened = No

@@ -16,6 +16,7 @@ const chunkBytes = 256 << 10
 // incomplete.
 func (g *Group) SaveSnapshot(ctx context.Context, w io.Writer) (*pb.SnapshotReport, error) {
 	t := g.c.newTry(g, false, true)
+	t.readOnly = true
 	for {
 		n, _, e := t.pick(g.c)
 		if e != nil {
@@ -30,7 +31,6 @@ func (g *Group) SaveSnapshot(ctx context.Context, w io.Writer) (*pb.SnapshotRepo
 			return nil, e // w already holds a part of the backup, so no retry can start over
 		}
 		if e = t.afterFailure(ctx, g.c, n, e); e != nil {
-			e.Happened = No
 			return nil, e
 		}
 	}
@@ -112,15 +112,12 @@ type RestoreOptions struct {
 
 // Restore works like RestoreSnapshot, with options.
 func (g *Group) Restore(ctx context.Context, r io.Reader, o RestoreOptions) (*pb.SnapshotReport, error) {
-	n, err := g.c.nodeAt(g.c.nextNode.Load())
+	n, err := g.c.reachAny(ctx)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if _, e := n.reach(ctx, true); e != nil {
-		return nil, e
-	}
 	s, err := n.rpc.RestoreSnapshot(ctx)
 	if err != nil {
 		return nil, fromConnect(err)
@@ -146,4 +143,19 @@ func (g *Group) Restore(ctx context.Context, r io.Reader, o RestoreOptions) (*pb
 		return nil, fromConnect(err)
 	}
 	return rep, nil
+}
+
+// reachAny returns a node for a call that cannot be repeated. It tries each known node once.
+func (c *Client) reachAny(ctx context.Context) (*node, error) {
+	for i, left := c.nextNode.Load(), c.nodeCount(); ; i, left = i+1, left-1 {
+		n, err := c.nodeAt(i)
+		if err != nil {
+			return nil, err
+		}
+		if _, e := n.reach(ctx, true); e == nil {
+			return n, nil
+		} else if left == 1 || ctx.Err() != nil {
+			return nil, e
+		}
+	}
 }

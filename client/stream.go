@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -71,10 +72,13 @@ const (
 // openStream connects and starts the stream's goroutines. If it returns an error, no request was
 // sent.
 func openStream(ctx context.Context, n *node) (*stream, *Error) {
-	conn, e := dialDirect(ctx, &n.c.cfg, n.addr)
+	header := http.Header{}
+	n.introduce(header)
+	conn, e := dialDirect(ctx, &n.c.cfg, n.addr, header)
 	if e != nil {
 		return nil, e
 	}
+	n.noteCluster(conn.cluster)
 	life, cancel := context.WithCancel(n.c.ctx)
 	s := &stream{n: n, cancel: cancel, dead: make(chan struct{})}
 	heard := &heardConn{conn, &s.heard}
@@ -89,6 +93,9 @@ func openStream(ctx context.Context, n *node) (*stream, *Error) {
 		s.start(t, 0)
 	}
 	s.wg.Go(s.watch)
+	if conn.cluster == pb.NoCluster {
+		s.wg.Go(func() { n.awaitCluster(life) })
+	}
 	return s, nil
 }
 

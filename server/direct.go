@@ -96,6 +96,7 @@ func (s *Server) accept101(conn net.Conn, buffered interface{ Flush() error }, u
 		return err
 	}
 	answer := "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + directProtocol + "\r\n"
+	answer += pb.ClusterHeader + ": " + s.clusterID() + "\r\n"
 	if useFrames {
 		answer += frames.Header + ": 1\r\n"
 	}

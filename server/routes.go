@@ -161,6 +161,9 @@ func (s *Server) serveRoute(w *statusWriter, r *http.Request, who sender) string
 
 // serveFound serves a request for a route, and notes how it ends.
 func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars, who sender) error {
+	if err := s.checkCluster(r); err != nil {
+		return err
+	}
 	if rt.need == public {
 		who = sender{}
 	}
@@ -179,7 +182,7 @@ func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars,
 	return err
 }
 
-// checkRoute checks the sender's rights to a route.
+// checkRoute checks that a request is for this cluster, and the sender's rights to a route.
 func (s *Server) checkRoute(r *http.Request, rt *route, v vars, who sender) error {
 	if rt.need == public {
 		return nil

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -43,7 +44,8 @@ type Server struct {
 	direct       *directServer
 	machineNames machineNameCache
 	page         *page.Page
-	auditLog     *auditLog // may be nil
+	auditLog     *auditLog              // may be nil
+	cluster      atomic.Pointer[string] // see clusterID
 
 	ctx       context.Context // ends when Close has stopped waiting for running requests
 	cancel    context.CancelFunc
@@ -322,12 +324,15 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string, who s
 	case !known:
 		err = engine.ErrUnsupported.Because("no method %s; see docs/http-api.md", quote(r.URL.Path))
 	default:
-		if err = s.guard.check(r); err == nil {
+		if err = cmp.Or(s.checkCluster(r), s.guard.check(r)); err == nil {
 			err = who.known(need)
 		}
 	}
 	if err == nil {
 		err = s.letIn(r, who)
+	}
+	if err == nil && r.URL.Path == pb.DiarchyVersionProcedure {
+		w.Header().Set(pb.ClusterHeader, s.clusterID())
 	}
 	s.callRPC(w, r, prefix, who, err)
 }

@@ -95,6 +95,7 @@ const (
 	CodeMediaType        = "media_type"
 	CodeMethodNotAllowed = "method_not_allowed"
 	CodeNotReady         = "not_ready"
+	CodeOtherCluster     = "other_cluster"
 
 	CodeUnavailable = "unavailable"
 	CodeClosed      = "closed"
@@ -193,6 +194,8 @@ var Table = []Row{
 		"The path does not support this method; `Allow` lists the ones it does."},
 	{CodeNotReady, no, connect.CodeUnavailable, http.StatusServiceUnavailable, 1, Elsewhere,
 		"The node is not ready; the message says what it waits for."},
+	{CodeOtherCluster, no, connect.CodeUnavailable, http.StatusMisdirectedRequest, 1, Elsewhere,
+		"The node does not belong to the cluster that the request names in `Diarchy-Cluster`. Its address was given to another cluster, or a node's `client.advertise` is wrong."},
 
 	{CodeUnavailable, no, connect.CodeUnavailable, http.StatusServiceUnavailable, 1, Elsewhere,
 		"From the client library: there was no connection to the node, so nothing was sent."},

@@ -79,6 +79,12 @@ type debugPart struct {
 // debugParts asks all nodes at once.
 func (t *target) debugParts(ctx context.Context, nodes []*pb.NodeInfo, seconds int) []debugPart {
 	parts := make([]debugPart, len(nodes))
+	cluster := "" // stays so while the cluster forms: there is no id to check
+	for _, n := range nodes {
+		if n.GetSelf() && n.GetCluster() != pb.NoCluster {
+			cluster = n.GetCluster()
+		}
+	}
 	ended := make(chan struct{})
 	for i, n := range nodes {
 		go func() {
@@ -88,7 +94,7 @@ func (t *target) debugParts(ctx context.Context, nodes []*pb.NodeInfo, seconds i
 				addr = t.addr
 			}
 			parts[i].node = cmp.Or(n.GetName(), n.GetId())
-			parts[i].data, parts[i].err = t.debugPart(ctx, addr, seconds)
+			parts[i].data, parts[i].err = t.debugPart(ctx, cluster, addr, seconds)
 		}()
 	}
 	for range nodes {
@@ -97,11 +103,11 @@ func (t *target) debugParts(ctx context.Context, nodes []*pb.NodeInfo, seconds i
 	return parts
 }
 
-func (t *target) debugPart(ctx context.Context, addr string, seconds int) ([]byte, error) {
+func (t *target) debugPart(ctx context.Context, cluster, addr string, seconds int) ([]byte, error) {
 	if addr == "" {
 		return nil, errors.New("its client address is not known")
 	}
-	return t.get(ctx, addr, fmt.Sprintf("/v1/debug?seconds=%d", seconds))
+	return t.getIn(ctx, cluster, addr, fmt.Sprintf("/v1/debug?seconds=%d", seconds))
 }
 
 // debugIndex describes the files of a node, in alphabetical order.

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -85,9 +87,16 @@ func TestDebugBundle(t *testing.T) {
 // If a node refuses to give its part, the operator sees the node's reason.
 func TestDebugTellsWhyANodeRefuses(t *testing.T) {
 	stranger := &target{token: "wrong"}
-	_, err := stranger.debugPart(t.Context(), nodeInMemory(t, nil), 0)
+	_, err := stranger.debugPart(t.Context(), "", nodeInMemory(t, nil), 0)
 	if err == nil || !strings.Contains(err.Error(), "token") {
 		t.Errorf("expected the reason of the refusal: %v", err)
+	}
+}
+
+func TestDebugLeavesOutANodeOfAnotherCluster(t *testing.T) {
+	nodes := []*pb.NodeInfo{{Name: "n1", Self: true, Cluster: "11111111-1111-1111-1111-111111111111"}, {Name: "n2", ClientAddr: nodeInMemory(t, nil)}}
+	if err := new(target).debugParts(t.Context(), nodes, 0)[1].err; client.CodeOf(err) != pb.CodeOtherCluster {
+		t.Errorf("the part of n2: %v", err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
 // answerBytesMax limits the answer of a plain HTTP route. The largest is a node's debug files.
@@ -17,6 +18,11 @@ const answerBytesMax = 256 << 20
 // get asks a plain HTTP route of the node at addr. If the node refuses, the error is a
 // *client.Error.
 func (t *target) get(ctx context.Context, addr, path string) ([]byte, error) {
+	return t.getIn(ctx, "", addr, path)
+}
+
+// getIn is get for an address that a node has told. Only a node of the given cluster answers.
+func (t *target) getIn(ctx context.Context, cluster, addr, path string) ([]byte, error) {
 	scheme := "http://"
 	if t.tls != nil {
 		scheme = "https://"
@@ -27,6 +33,9 @@ func (t *target) get(ctx context.Context, addr, path string) ([]byte, error) {
 	}
 	if t.token != "" {
 		req.Header.Set("Authorization", "Bearer "+t.token)
+	}
+	if cluster != "" {
+		req.Header.Set(pb.ClusterHeader, cluster)
 	}
 	transport := &http.Transport{TLSClientConfig: t.tls, DialContext: t.dial, DisableKeepAlives: true}
 	answer, err := transport.RoundTrip(req)

@@ -1,0 +1,71 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+)
+
+// An address that the client has learned may belong to another cluster by now. So every request to
+// such an address names the client's cluster, and nodes of other clusters refuse it. Only the nodes
+// at Config.Addresses say which cluster that is. They may name a new one, as after a restore.
+
+// introduce sets the headers that say who sends a request to this node, and for which cluster.
+func (n *node) introduce(h http.Header) {
+	c := n.c
+	if c.cfg.Token != "" {
+		h.Set("Authorization", "Bearer "+c.cfg.Token)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !n.configured && c.cluster != "" {
+		h.Set(pb.ClusterHeader, c.cluster)
+	}
+}
+
+// Do implements connect.HTTPClient, for all calls outside the data path.
+func (n *node) Do(r *http.Request) (*http.Response, error) {
+	n.introduce(r.Header)
+	res, err := (&http.Client{Transport: n.transport}).Do(r)
+	if err == nil {
+		n.noteCluster(res.Header.Get(pb.ClusterHeader))
+	}
+	return res, err
+}
+
+// noteCluster takes the id that the node has named in an answer; "" if it has named none.
+func (n *node) noteCluster(id string) {
+	if !n.configured || id == "" {
+		return
+	}
+	n.forming.Store(id == pb.NoCluster)
+	c := n.c
+	c.mu.Lock()
+	was := c.cluster
+	known := was != "" && was != pb.NoCluster
+	if id == was || id == pb.NoCluster && known {
+		c.mu.Unlock()
+		return
+	}
+	c.cluster, c.discoveredAt = id, time.Time{}
+	for known && len(c.learned) > 0 { // their open streams lead into the former cluster
+		c.forgetOldestLocked(errFormerCluster)
+	}
+	c.mu.Unlock()
+	if known {
+		c.cfg.Logger.Warn("a configured address leads to another cluster now; the client goes on with that one", "addr", n.addr, "cluster", id, "former", was)
+	}
+}
+
+// awaitCluster asks a node that had no cluster when the stream was opened, until it has one.
+func (n *node) awaitCluster(ctx context.Context) {
+	for k := 0; n.forming.Load(); k++ {
+		if !sleep(ctx, n.c.ctx, backoff(n.c.cfg.PauseMin, n.c.cfg.PauseMax, k)) {
+			return
+		}
+		n.speaksGRPC(ctx) // the answer passes noteCluster
+	}
+	n.c.discoverNodes(n)
+}
