@@ -108,19 +108,21 @@ func (cc *catalogueClient) propose(ctx context.Context, c catalogue.Command, int
 		ctx, cancel = context.WithTimeout(ctx, 2*cc.cfg.CallTimeout)
 		defer cancel()
 	}
+	var waits error
 	for pause := cc.cfg.Tick / 16; ; pause = min(2*pause, cc.cfg.Tick) {
 		r, err := cc.try(ctx, c)
 		if err == nil {
 			return r, catalogue.ReadAnswer(r, into)
 		}
+		waits = waitedFor(ctx, waits, err)
 		// Catalogue commands are idempotent: a command that may have been executed can be
 		// sent again.
 		if engine.HappenedOf(err) != engine.Maybe && !mayRetryElsewhere(err) && !peer.IsUnreachable(err) {
-			return r, err
+			return r, waits
 		}
 		sleep(ctx, pause)
 		if ctx.Err() != nil {
-			return r, err
+			return r, waits
 		}
 	}
 }

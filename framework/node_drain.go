@@ -52,11 +52,16 @@ func (pl *planner) markDraining(ctx context.Context, id engine.NodeID, draining 
 // drainOne waits until one of a node's replicas can move. It marks the node only when it knows that
 // all of them have a place to go.
 func (pl *planner) drainOne(ctx context.Context, id engine.NodeID, shrink bool) (rep service.DrainReport, err error) {
+	var waits error = engine.ErrDeadline
 	for began := time.Now(); ; {
 		v := pl.views.get()
 		groups, candidates := pl.examine(ctx, v, v.state.GroupsOn(id))
+		if ctx.Err() != nil { // then no node has answered, and every group seems to have no leader
+			return rep, engine.ErrDeadline.Because("no replica could begin to move: %v", waits)
+		}
 		evacuate := func(g plan.Group) (*catalogue.Move, error) { return g.Evacuate(id, candidates(g, ""), shrink) }
-		next, waits := plan.NextToDrain(groups, evacuate)
+		var next plan.Group
+		next, waits = plan.NextToDrain(groups, evacuate)
 		switch n := v.nodes[id]; {
 		case waits != nil && !plan.CanWait(waits):
 			return rep, waits
@@ -64,10 +69,8 @@ func (pl *planner) drainOne(ctx context.Context, id engine.NodeID, shrink bool) 
 			if err := pl.markDraining(ctx, id, true); err != nil {
 				return rep, err
 			}
-			if ctx.Err() == nil {
-				continue // until now, the node could get more replicas
-			}
 			waits = engine.ErrMaybe.Because("the time ran out when the node had been marked: repeat the command")
+			continue // until now, the node could get more replicas
 		case len(groups) == 0:
 			return service.DrainReport{Done: true}, pl.dismiss(ctx, id)
 		case waits == nil:
@@ -81,9 +84,7 @@ func (pl *planner) drainOne(ctx context.Context, id engine.NodeID, shrink bool) 
 		case !health.HasLeader(next.Status) && time.Since(began) > returnTimeout:
 			return rep, engine.ErrNoQuorum.Because("%s, so its replica cannot move: bring its quorum back, or recover or destroy it, and repeat the command", waits)
 		}
-		if sleep(ctx, pl.cfg.Tick/4); ctx.Err() != nil {
-			return rep, engine.ErrDeadline.Because("no replica could begin to move: %v", waits)
-		}
+		sleep(ctx, pl.cfg.Tick/4)
 		pl.catalogue.renew(ctx)
 	}
 }

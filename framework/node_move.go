@@ -48,6 +48,7 @@ func (mv *mover) look(ctx context.Context, t target) (plan.Group, error) {
 
 // move waits until a move can begin, and carries it out. It returns the move, nil if none was needed.
 func (mv *mover) move(ctx context.Context, t target, force bool, choose func(plan.Group) (*catalogue.Move, error)) (*catalogue.Move, error) {
+	var waits error
 	for {
 		mv.catalogue.renew(ctx)
 		g, err := mv.look(ctx, t)
@@ -67,8 +68,9 @@ func (mv *mover) move(ctx context.Context, t target, force bool, choose func(pla
 		if !plan.CanWait(err) {
 			return nil, err
 		}
+		waits = waitedFor(ctx, waits, err)
 		if sleep(ctx, mv.cfg.Tick/4); ctx.Err() != nil {
-			return nil, err
+			return nil, waits
 		}
 	}
 }

@@ -189,6 +189,7 @@ func (mv *mover) remove(ctx context.Context, t target, c engine.Change, r servic
 func (mv *mover) changeAtLeader(ctx context.Context, t target, c engine.Change, basedOn uint64, force bool) error {
 	uncertain := false // an earlier attempt may have made the step
 	var refused time.Time
+	var waits error
 	for {
 		err := mv.changeOnce(ctx, t, c, basedOn, force)
 		if err == nil {
@@ -209,12 +210,12 @@ func (mv *mover) changeAtLeader(ctx context.Context, t target, c engine.Change, 
 		if (again || e.Code == engine.CodeConflict || uncertain) && mv.isDone(ctx, t, c) {
 			return nil
 		}
-		if !again {
-			return err
+		if waits = waitedFor(ctx, waits, err); !again {
+			return waits
 		}
 		sleep(ctx, mv.cfg.Tick/4)
 		if ctx.Err() != nil {
-			return err
+			return waits
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -46,4 +47,14 @@ func mayRetryElsewhere(err error) bool {
 		return false
 	}
 	return e.Code == engine.CodeNotLeader || e.Code == engine.CodeStopped || e.Code == engine.CodeNoSuchGroup
+}
+
+// waitedFor returns what a loop that has just failed again is waiting for. An attempt that ctx has cut
+// short got no answers, and takes that for a group without a leader. So the reason before it stands,
+// unless the attempt may have had an effect.
+func waitedFor(ctx context.Context, before, now error) error {
+	if ctx.Err() != nil && before != nil && engine.HappenedOf(now) == engine.No {
+		return before
+	}
+	return now
 }

@@ -24,6 +24,7 @@ func (n *Node) Upgrade(ctx context.Context, group, machine string) (service.Upgr
 	if err != nil {
 		return service.UpgradeReport{}, err
 	}
+	var unknown error
 	for {
 		rep, err := route(ctx, n.router, t,
 			func(g *replica.Group) (service.UpgradeReport, error) {
@@ -34,9 +35,13 @@ func (n *Node) Upgrade(ctx context.Context, group, machine string) (service.Upgr
 					return p.UpgradeGroup(ctx, t.info.ID, machine)
 				})
 			})
+		if err != nil {
+			err = waitedFor(ctx, unknown, err)
+		}
 		if err == nil || engine.HappenedOf(err) != engine.Maybe || ctx.Err() != nil {
 			return rep, n.router.clientError(err)
 		}
+		unknown = err
 		n.log.Info("the outcome of an upgrade is unknown: asking again", "group", group, "err", err)
 		sleep(ctx, n.cfg.Tick/4)
 	}

@@ -104,10 +104,18 @@ func (p *rpc) longContext(ctx context.Context) (context.Context, context.CancelF
 }
 
 func within(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return answerInTime(ctx)
+	}
+	return context.WithTimeout(ctx, limit)
+}
+
+// answerInTime is for calls that need no limit unless the client has set one.
+func answerInTime(ctx context.Context) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); ok {
 		return context.WithTimeout(ctx, leaveTimeToAnswer(time.Until(end)))
 	}
-	return context.WithTimeout(ctx, limit)
+	return ctx, func() {}
 }
 
 // leaveTimeToAnswer shortens a client's timeout a little. So the server's error reaches the

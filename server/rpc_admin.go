@@ -114,6 +114,8 @@ func (p *rpc) Upgrade(ctx context.Context, m *pb.UpgradeRequest) (*pb.UpgradeRes
 }
 
 func (p *rpc) Rebuild(ctx context.Context, m *pb.RebuildRequest) (*pb.RebuildResponse, error) {
+	ctx, cancel := answerInTime(ctx)
+	defer cancel()
 	if err := p.svc.Rebuild(ctx, m.Group, m.Node); err != nil {
 		return nil, toConnect(err)
 	}
@@ -237,6 +239,8 @@ func (p *rpc) Leave(ctx context.Context, _ *pb.LeaveRequest) (*pb.LeaveResponse,
 	if p.s.cfg.Gossip == nil {
 		return nil, toConnect(errNoGossip)
 	}
+	ctx, cancel := answerInTime(ctx)
+	defer cancel()
 	if err := p.s.cfg.Gossip.Leave(ctx); err != nil {
 		return nil, toConnect(err)
 	}
@@ -259,6 +263,8 @@ func (p *rpc) ListPlugins(ctx context.Context, _ *pb.ListPluginsRequest) (*pb.Li
 	if p.s.cfg.Plugins == nil {
 		return nil, toConnect(errNoPlugins)
 	}
+	ctx, cancel := answerInTime(ctx)
+	defer cancel()
 	l, err := p.s.cfg.Plugins.List(ctx)
 	if err != nil {
 		return nil, toConnect(err)
@@ -270,6 +276,8 @@ func (p *rpc) PluginInfo(ctx context.Context, m *pb.PluginInfoRequest) (*pb.Plug
 	if p.s.cfg.Plugins == nil {
 		return nil, toConnect(errNoPlugins)
 	}
+	ctx, cancel := answerInTime(ctx)
+	defer cancel()
 	info, err := p.s.cfg.Plugins.Info(ctx, m.Name)
 	if err != nil {
 		return nil, toConnect(err)
@@ -279,6 +287,8 @@ func (p *rpc) PluginInfo(ctx context.Context, m *pb.PluginInfoRequest) (*pb.Plug
 
 func (p *rpc) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	groups, replicas := p.s.localReplicas()
+	ctx, cancel := answerInTime(ctx)
+	defer cancel()
 	missing := p.s.unready(ctx, service.ForAll)
 	return &pb.StatusResponse{
 		Node: nodePB(p.svc.Self()), Groups: groups, Replicas: each(replicas, replicaPB),

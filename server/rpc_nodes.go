@@ -57,6 +57,8 @@ func (p *rpc) DrainNode(ctx context.Context, m *pb.DrainNodeRequest) (*pb.DrainN
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := answerInTime(ctx)
+	defer cancel()
 	r, err := drainer.DrainNode(ctx, service.DrainRequest{Node: m.Node, Shrink: m.Shrink, Cancel: m.Cancel})
 	if err != nil {
 		return nil, toConnect(err)

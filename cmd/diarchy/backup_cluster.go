@@ -78,9 +78,6 @@ func (c clusterClient) DestroyGroup(ctx context.Context, group, confirm string) 
 
 func (c clusterClient) Backup(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error) {
 	r, err := c.saveTo(ctx, w, group, false, func(int64) {})
-	if errors.Is(err, errNotBegun) {
-		err = engine.ErrNoQuorum.Because("%s within --timeout %s: 'diarchy group status %s' shows whether it has a leader", errNotBegun, c.timeout, group)
-	}
 	return service.SnapshotReport{Number: r.GetNumber(), Bytes: r.GetBytes()}, nodeError(err)
 }
 

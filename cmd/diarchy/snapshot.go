@@ -103,9 +103,20 @@ func (t *target) saveTo(ctx context.Context, w io.Writer, group string, stale bo
 	}})
 	late.Stop()
 	if err != nil && context.Cause(ctx) == errNotBegun {
-		return nil, fmt.Errorf("%w within %s (--stale saves one replica's state, without a quorum): %w", errNotBegun, t.timeout, err)
+		return nil, fmt.Errorf("%w within --timeout %s: %w", errNotBegun, t.timeout, explainNoBackup(err, group))
 	}
 	return report, err
+}
+
+// explainNoBackup adds the next step to the error of a backup that has not begun in time.
+func explainNoBackup(err error, group string) error {
+	switch client.CodeOf(err) {
+	case pb.CodeNoQuorum, pb.CodeNotLeader:
+		return fmt.Errorf("%w; 'diarchy group snapshot save --stale' saves one replica's state, without a quorum", err)
+	case pb.CodeOutcomeUnknown:
+		return fmt.Errorf("%w; a large state needs more time, and 'diarchy group status %s' shows whether there is a leader (if not, see 'diarchy group snapshot save --stale')", err, group)
+	}
+	return err
 }
 
 // openBackup opens the backup of a group: a file, or standard input if the path is "-". It refuses
