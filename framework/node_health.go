@@ -37,6 +37,7 @@ type readiness struct {
 	replicas     *replicaSet
 	survey       *survey
 	registration *registration
+	reach        reach
 
 	started time.Time
 	wasBack atomic.Bool // the node has once answered service.ForRestart with yes
@@ -78,6 +79,8 @@ func (rd *readiness) unready(ctx context.Context, q service.Question) (why []str
 		return why
 	case all > 0 && led == 0:
 		return []string{"none of this node's replicas knows a leader"}
+	case all == 0 && !rd.reach.hasLeader(ctx, rd.survey):
+		return []string{"this node has no replica, and reaches no node that knows a leader"}
 	case q == service.ForClients, q == service.ForAll && rd.wasBack.Load():
 		return nil
 	}
