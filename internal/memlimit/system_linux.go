@@ -25,25 +25,44 @@ func read(root fs.FS, u usage) (limits []Limit) {
 	status, computer, process := text("/proc/self/status"), text("/proc/meminfo"), text("/proc/self/limits")
 	own := min(number(status, "RssAnon:")<<10, u.resident)
 	if total := number(computer, "MemTotal:") << 10; strings.Contains(computer, "MemAvailable:") {
-		add("the computer's memory", total, total-number(computer, "MemAvailable:")<<10-own)
+		available := number(computer, "MemAvailable:")<<10 + zfsCache(text("/proc/spl/kstat/zfs/arcstats"))
+		add("the computer's memory", total, total-available-own)
 	}
 	// These two count address space. The heap cannot have the program's, nor what Go has only reserved.
 	add("ulimit -d", number(process, "Max data size")-max(0, number(status, "VmData:")<<10-u.mapped), 0)
 	add("ulimit -v", number(process, "Max address space")-max(0, number(status, "VmSize:")<<10-u.mapped), 0)
 
 	dir, v1 := OwnGroup([]byte(text("/proc/self/cgroup")), []byte(text("/proc/self/mountinfo")))
-	file, prefix, anon := "memory.max", "", "anon "
+	// Above memory.high the kernel kills nothing, but slows the process down until it is of no use.
+	files, prefix, anon := []string{"memory.max", "memory.high"}, "", "anon "
 	if v1 {
-		file, prefix, anon = "memory.limit_in_bytes", "total_", "rss "
+		files, prefix, anon = []string{"memory.limit_in_bytes"}, "total_", "rss "
 	}
 	// The limit of each group above holds too, for all processes below that group.
 	for ; len(dir) > 1; dir = filepath.Dir(dir) {
-		if bytes := number(text(dir, file), ""); bytes > 0 && bytes < 1<<62 { // version 1 writes "none" as a huge number
-			stat := text(dir, "memory.stat")
-			add("the control group's "+file, bytes, number(stat, prefix+anon)+number(stat, prefix+"shmem ")-own)
+		for _, file := range files {
+			if bytes := number(text(dir, file), ""); bytes > 0 && bytes < 1<<62 { // version 1 writes "none" as a huge number
+				stat := text(dir, "memory.stat")
+				add("the control group's "+file, bytes, number(stat, prefix+anon)+number(stat, prefix+"shmem ")-own)
+			}
 		}
 	}
 	return limits
+}
+
+// zfsCache returns how much of its cache ZFS gives back on demand. MemAvailable does not include that.
+func zfsCache(arcstats string) int64 {
+	var size, least int64
+	for line := range strings.Lines(arcstats) {
+		switch f := strings.Fields(line); { // name, type, value
+		case len(f) != 3:
+		case f[0] == "size":
+			size = number(f[2], "")
+		case f[0] == "c_min":
+			least = number(f[2], "")
+		}
+	}
+	return max(0, size-least)
 }
 
 // number returns the number that follows the label at the start of a line, or 0.

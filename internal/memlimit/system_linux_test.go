@@ -28,6 +28,16 @@ func TestRead(t *testing.T) {
 			"sys/fs/cgroup/unit/memory.max":      "900000\n",
 			"sys/fs/cgroup/unit/memory.stat":     "anon_thp 7\nanon 302400\nfile 500000\nshmem 5\n",
 		}, []Limit{{"the control group's memory.max", 900000, 200005}}},
+		"MemoryHigh": {map[string]string{
+			"proc/self/cgroup":               "0::/unit\n",
+			"proc/self/mountinfo":            "1 2 0:3 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n",
+			"sys/fs/cgroup/unit/memory.max":  "900000\n",
+			"sys/fs/cgroup/unit/memory.high": "700000\n",
+		}, []Limit{{"the control group's memory.max", 900000, 0}, {"the control group's memory.high", 700000, 0}}},
+		"ZFS": {map[string]string{
+			"proc/meminfo":                "MemTotal:  1000 kB\nMemAvailable:  100 kB\n",
+			"proc/spl/kstat/zfs/arcstats": "9 1 0x01 147\nname  type data\nc_min    4    102400\nsize     4    716800\nl2_size  4    5\n",
+		}, []Limit{{"the computer's memory", 1000 << 10, 300 << 10}}},
 		"a container, in version 1": {map[string]string{
 			"proc/self/status":                             status,
 			"proc/self/cgroup":                             "4:memory:/docker/a/b\n0::/\n",

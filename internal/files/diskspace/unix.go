@@ -12,5 +12,5 @@ func Of(dir string) (free, size uint64, ok bool) {
 	if unix.Statfs(dir, &s) != nil {
 		return 0, 0, false
 	}
-	return uint64(s.Bavail) * uint64(s.Bsize), uint64(s.Blocks) * uint64(s.Bsize), true
+	return uint64(s.Bavail) * blockBytes(&s), uint64(s.Blocks) * blockBytes(&s), true
 }
