@@ -184,7 +184,7 @@ func (s *Server) letIn(r *http.Request, who sender) error {
 	if who.caller == nil || r.URL.Path == healthCheck {
 		return nil
 	}
-	if err := s.places.claim(r.Context(), who.caller, s.ownerOf(r, who)); err != nil {
+	if err := s.places.claim(r.Context(), who.caller, clientOf(who.caller, r.RemoteAddr)); err != nil {
 		return err
 	}
 	switch r.URL.Path {

@@ -75,8 +75,8 @@ type connection struct {
 	group atomic.Pointer[string]
 	// expected is the room that an answer of each kind gets, from the newest answers; 0 before the first.
 	expected [callKinds]atomic.Int64
-	// bodyWaits is true while the body of one of its requests waits for room.
-	bodyWaits atomic.Bool
+	// unread counts its requests whose bodies wait (window.go).
+	unread atomic.Int32
 	// refusals counts the requests that tab.begin is refusing.
 	refusals atomic.Int32
 }
@@ -98,19 +98,6 @@ func withConnection(ctx context.Context, from net.Conn) context.Context {
 func connectionOf(ctx context.Context) *connection {
 	c, _ := ctx.Value(connectionKey{}).(*connection)
 	return c
-}
-
-// ownerOf returns who shares the limits of the budget with a request's sender: those with the same
-// token, or with none. If the node has no tokens, it is those on the same host.
-func (s *Server) ownerOf(r *http.Request, who sender) string {
-	switch {
-	case s.callers.open:
-		host, _, _ := net.SplitHostPort(r.RemoteAddr)
-		return host
-	case who.caller == nil:
-		return ""
-	}
-	return who.name
 }
 
 // A tab has the leases of one HTTP request or one stream.

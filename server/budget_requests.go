@@ -27,9 +27,6 @@ func decodedBytes(n int) int { return n + min(n/2, messageCallsMax)*callBytes }
 
 // admit waits for room for a request's next message or its body, in place of the previous one. A message
 // counts for at most half of the pool, so that one alone cannot block all others.
-//
-// Of the requests that share an HTTP/2 connection, only one waits. The unread bodies of several would
-// fill the connection's window, and so block those that have room.
 func (t *tab) admit(ctx context.Context, group string, bytes int) error {
 	t.request.Release()
 	if t.upkeep != noUpkeep && bytes <= upkeepBytes {
@@ -42,11 +39,11 @@ func (t *tab) admit(ctx context.Context, group string, bytes int) error {
 	if t.request = t.s.pools.requests.Ask(t.holder(group), bytes, bytes); t.request.Ready() == nil {
 		return nil
 	}
-	if t.conn.bodyWaits.Swap(true) {
+	if !t.conn.pause() {
 		t.request.Release()
 		return errNoRoom
 	}
-	defer t.conn.bodyWaits.Store(false)
+	defer t.conn.resume()
 	if t.ping == nil { // a stream has no timeout
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
@@ -143,10 +140,15 @@ func (b *meteredBody) meterWhole(r *http.Request, room func(n int) int) {
 	}
 }
 
+// takesSeveral reports whether a method's request is a stream of messages.
+func takesSeveral(procedure string) bool {
+	return mayPause(procedure) || procedure == pb.DiarchyRestoreSnapshotProcedure
+}
+
 // meterMessages admits the messages of gRPC, gRPC-Web or a stream of the connect protocol one by one.
 func (b *meteredBody) meterMessages(procedure string) {
 	var prefix [5]byte // flags and length
-	several, first := mayPause(procedure) || procedure == pb.DiarchyRestoreSnapshotProcedure, true
+	several, first := takesSeveral(procedure), true
 	b.next = func() (int, int, error) {
 		if _, err := io.ReadFull(b.ReadCloser, prefix[:]); err != nil {
 			return 0, 0, err

@@ -87,7 +87,8 @@ type Config struct {
 	// group then applies its own limits.command_bytes. The default is the highest limit that a
 	// group can have.
 	CommandBytesMax int
-	// ConnsMax limits the open connections that have sent a request with a token; default 4096.
+	// ConnsMax limits the open connections that have sent a request with a token. The default is 4096,
+	// or an eighth of the node's file descriptors if that is less.
 	// Other connections get what is left, and a sixteenth more. The oldest of them make room for new ones.
 	ConnsMax int
 	// BudgetBytes is the memory for all requests and answers. If it is used up, requests wait, and after
@@ -122,7 +123,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, err
 	}
 	setDefault(&c.CommandBytesMax, service.CommandBytesMax)
-	setDefault(&c.ConnsMax, 4096)
+	setDefault(&c.ConnsMax, defaultConns(c.Service.Self().Files.Limit))
 	setDefault(&c.BudgetBytes, defaultBudget())
 	setDefault(&c.StreamCallsMax, 16<<10)
 	setDefault(&c.StreamBytesMax, 64<<20)

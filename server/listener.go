@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 
@@ -26,10 +25,19 @@ type places struct {
 	most, spare int
 	closed      func(c *placedConn) // called for each connection that is closed to make room
 
-	mu        sync.Mutex
-	accepted  uint64
-	strangers crowd // by the client's address
-	callers   crowd // by Server.ownerOf
+	mu                 sync.Mutex
+	accepted           uint64
+	strangers, callers crowd // by clientOf
+}
+
+// defaultConns returns Config.ConnsMax for a limit of file descriptors, which is 0 if it is unknown. New
+// replicas leave a quarter of that limit free. Connections get about half of it, and logs that grow the rest.
+func defaultConns(files int) int {
+	const most = 4096
+	if files == 0 {
+		return most
+	}
+	return min(most, max(files/8, 1))
 }
 
 func newPlaces(most int, closed func(*placedConn)) *places {
@@ -46,7 +54,7 @@ func (p *places) enter(c *placedConn) {
 	}
 	p.accepted++
 	c.number = p.accepted
-	p.strangers.add(c, networkOf(c.RemoteAddr()))
+	p.strangers.add(c, clientOf(nil, c.RemoteAddr().String()))
 	p.mu.Unlock()
 	p.evict(victim)
 }
@@ -91,18 +99,6 @@ func (p *places) evict(c *placedConn) {
 		p.closed(c)
 		c.Close()
 	}
-}
-
-// networkOf returns the host of an address. One computer usually has a whole /64 of IPv6.
-func networkOf(a net.Addr) string {
-	ap, err := netip.ParseAddrPort(a.String())
-	if err != nil {
-		return ""
-	}
-	if ip := ap.Addr().Unmap(); ip.Is4() {
-		return ip.String()
-	}
-	return netip.PrefixFrom(ap.Addr(), 64).Masked().String()
 }
 
 // crowd has a list of connections for each holder, in the order in which they were added.

@@ -114,10 +114,9 @@ func (s *Server) httpServer() *http.Server {
 		IdleTimeout:       s.cfg.IdleTimeout,
 		MaxHeaderBytes:    32 << 10,
 		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams: 1024,
-			// One body that waits for room must leave some of the connection's window to the others.
-			MaxReceiveBufferPerConnection: 1 << 20,
-			MaxReceiveBufferPerStream:     7 << 17,
+			MaxConcurrentStreams:          1024,
+			MaxReceiveBufferPerConnection: connWindow,
+			MaxReceiveBufferPerStream:     streamWindow,
 			WriteByteTimeout:              s.cfg.StallTimeout,
 			SendPingTimeout:               s.cfg.IdleTimeout,
 			PingTimeout:                   s.cfg.HeaderTimeout,
@@ -208,7 +207,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if upgraded {
 		who = *conn.upgradedBy
 	}
-	t := s.newTab(conn, s.ownerOf(r, who))
+	owner := "" // clients that lack a token get one share together, however many hosts they have
+	if who.caller != nil {
+		owner = clientOf(who.caller, r.RemoteAddr)
+	}
+	t := s.newTab(conn, owner)
 	defer t.close()
 	switch r = r.WithContext(t.in(r.Context())); {
 	case !t.begin(status, r, who, isRPC):
@@ -358,6 +361,11 @@ func (s *Server) callRPC(w *statusWriter, r *http.Request, prefix string, who se
 	r = r.WithContext(withCallInfo(ctx, call))
 	call.in = t.meterRPC(w.stallWriter, r)
 	r.Body = call.in
+	if r.ProtoMajor == 2 && takesSeveral(r.URL.Path) {
+		body := watchPauses(call.in, t.conn, w.cut)
+		defer body.end()
+		r.Body = body
+	}
 	s.rpc[prefix].ServeHTTP(w, r)
 	if !call.noted && (call.in.refusal != nil || refusedAsTooLarge(w)) {
 		gate{s}.ended(call, r.URL.Path, nil, cmp.Or(call.in.refusal, error(errMessageTooLarge)))

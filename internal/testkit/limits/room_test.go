@@ -76,6 +76,12 @@ var roomCases = map[string]limitCase{
 		if r.refused("a new group", err); !r.Failed() && !strings.Contains(err.Error(), fmt.Sprintf("keeps %d in reserve", limit/r.n)) {
 			r.Errorf("another reserve than in the table: %v", err)
 		}
+		for range limit {
+			a.connect()
+		}
+		for range 40 { // the log needs new files
+			r.works("a write beside as many connections as descriptors", a.apart().put("k", zeros[:megabyte]))
+		}
 	}},
 }
 
