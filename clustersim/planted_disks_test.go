@@ -36,11 +36,16 @@ func TestChecksOfDisksAndDisasters(t *testing.T) {
 }
 
 func TestChecksOfShortages(t *testing.T) {
-	for check, fault := range map[string]string{operator.ShortageRefuses: "everything frees room", operator.ShortageDeletes: "nothing frees room"} {
-		t.Run(fault, func(t *testing.T) {
-			p := smallPlan("vsr", plan.Step{Kind: fault, At: plan.BeforeStart}, atSecond(3, "shortage of memory"))
+	for _, c := range []struct{ check, fault, task string }{
+		{operator.ShortageRefuses, "everything frees room", "outgrown nodes"},
+		{operator.ShortageDeletes, "nothing frees room", "outgrown nodes"},
+		{operator.ShortageIsLocal, "others run short too", "shortage of memory"},
+		{operator.ShortageSpares, "memory is not measured", "shortage of memory"},
+	} {
+		t.Run(c.fault, func(t *testing.T) {
+			p := smallPlan("vsr", plan.Step{Kind: c.fault, At: plan.BeforeStart}, atSecond(3, c.task))
 			p.Length = ample
-			expect(t, check, p, planted.Disks()...)
+			expect(t, c.check, p, planted.Disks()...)
 		})
 	}
 	t.Run("unannounced shortage", func(t *testing.T) {

@@ -35,7 +35,7 @@ func filesReserve(limit int) int { return max(64, limit/4) }
 // hasRoom returns nil if a node can take one more replica of a group, or reports no limit.
 func hasRoom(info service.NodeInfo, g service.GroupSpec) error {
 	for _, r := range info.Short {
-		if r.Resource == service.Memory { // a replica there would stop the group's writes
+		if r.Resource == service.Memory { // a replica there could not run its machine
 			return engine.ErrNoRoom.Because("group %q gets no new replica where %s", g.Name, health.DescribeShortage(info.Name, r))
 		}
 	}

@@ -98,7 +98,7 @@ func (o *others) askReplica(ctx context.Context, group engine.UUID, node engine.
 func (o *others) replicaState(ctx context.Context, id engine.NodeID, group engine.UUID) (service.ReplicaStatus, error) {
 	reports, err := o.askStatus(ctx, id, []engine.UUID{group})
 	s := reports[group].Status
-	if err == nil && (s.History == (engine.UUID{}) || s.Role == engine.RoleStopped.String() || s.Machine.State == "starting") {
+	if err == nil && (s.History == (engine.UUID{}) || s.Role == engine.RoleStopped.String() || s.Machine.State == "starting" || s.Machine.Aside) {
 		err = engine.ErrStopped.Because("no replica runs on node %s", id)
 	}
 	return s, err

@@ -215,7 +215,13 @@ func (pl *planner) balanceLeaders(ctx context.Context) {
 // leadershipToGive returns a group that this node leads, and a member that should lead it instead.
 func (pl *planner) leadershipToGive() (*replica.Group, engine.NodeID) {
 	led, v := pl.replicas.led(), pl.views.get()
-	leads := func(id engine.NodeID) int { return pl.others.polled.node(id).Leads }
+	leads := func(id engine.NodeID) int {
+		info := pl.others.polled.node(id)
+		if len(info.Short) > 0 { // it would hand the leadership on, so it counts as no less busy
+			return len(led)
+		}
+		return info.Leads
+	}
 	for _, r := range led {
 		g, live := v.byID[r.id], r.live.Load()
 		if g == nil || live == nil {

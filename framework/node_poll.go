@@ -99,7 +99,7 @@ func (p *polled) shortages() (all []service.Shortage) {
 			continue
 		}
 		for _, r := range n.info.Short {
-			all = append(all, service.Shortage{Node: id, Name: n.info.Name, Room: r})
+			all = append(all, service.Shortage{Node: id, Name: n.info.Name, Room: r, StandsAside: n.info.StandsAside})
 		}
 	}
 	return all

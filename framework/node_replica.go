@@ -214,7 +214,7 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 			g := v.byID[id]
 			return g == nil || v.state.MayLead(g, node)
 		},
-		AskPeer:      func(ctx context.Context, peer engine.NodeID) { r.others.askReplica(ctx, id, peer) },
+		AskPeer:      func(ctx context.Context, peer engine.NodeID) { r.others.askReplica(ctx, id, peer); r.room.publish() },
 		FetchPayload: r.others.fetcher(id),
 		Logger:       r.log,
 	}, nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/notify"
 )
 
 // room is the part of a node that knows which nodes are short of memory or disk. It measures this
@@ -18,7 +19,7 @@ type room struct {
 	nodeEnv
 	dir    *dataDir
 	polled *polled
-	short  chan struct{} // gets an element when this node is found short
+	short  *notify.Signal // raised when this node is found short
 
 	all atomic.Pointer[[]service.Shortage] // replaced under mu
 
@@ -27,7 +28,7 @@ type room struct {
 }
 
 func newRoom(env nodeEnv, dir *dataDir, p *polled) *room {
-	r := &room{nodeEnv: env, dir: dir, polled: p, short: make(chan struct{}, 1), own: map[service.Resource]service.Room{}}
+	r := &room{nodeEnv: env, dir: dir, polled: p, short: notify.New(), own: map[service.Resource]service.Room{}}
 	r.all.Store(new([]service.Shortage))
 	return r
 }
@@ -40,6 +41,13 @@ func (r *room) measured() []service.Room {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Collect(maps.Values(r.own))
+}
+
+// memory returns this node's memory.
+func (r *room) memory() service.Room {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.own[service.Memory]
 }
 
 // lacking returns the resources that this node is short of.
@@ -59,6 +67,7 @@ func (r *room) publish() {
 	var all []service.Shortage
 	for _, resource := range [...]service.Resource{service.Memory, service.Disk} {
 		if own := r.own[resource]; own.Left() < 0 {
+			// Without StandsAside: only a leader asks for that, and a leader cannot.
 			all = append(all, service.Shortage{Node: r.cfg.ID, Name: r.cfg.Name, Room: own})
 		}
 	}
@@ -79,10 +88,7 @@ func (r *room) note(resource service.Resource, now service.Room) {
 	switch short := now.Left() < 0; {
 	case short && was.Left() >= 0:
 		r.log.Warn(health.DescribeShortage(r.cfg.Name, now))
-		select {
-		case r.short <- struct{}{}:
-		default:
-		}
+		r.short.Raise()
 	case !short && was.Left() < 0:
 		r.log.Info("the node has room again", "resource", resource)
 	}
@@ -165,23 +171,24 @@ func (r *room) freeDisk() int64 {
 // giveUp makes the replicas get rid of what they can, while this node is short. They take their
 // snapshots one after the other, and in a fifth of the time at most.
 func (r *room) giveUp(ctx context.Context, replicas *replicaSet) {
-	for {
-		select {
-		case <-r.short:
-		case <-ctx.Done():
-			return
-		}
-		for ctx.Err() == nil && len(r.lacking()) > 0 {
-			began := time.Now()
-			for _, h := range replicas.all().byID {
-				if g := h.live.Load(); g != nil {
-					awaitDisk(ctx, func() { g.GiveUpRoom(ctx, r.freeDisk()) })
-				}
-				if ctx.Err() != nil {
-					return
-				}
+	for r.awaitShortage(ctx) {
+		began := time.Now()
+		for _, h := range replicas.all().byID {
+			if g := h.live.Load(); g != nil && ctx.Err() == nil {
+				awaitDisk(ctx, func() { g.GiveUpRoom(ctx, r.freeDisk()) })
 			}
-			sleep(ctx, max(time.Second, 4*time.Since(began)))
+		}
+		sleep(ctx, max(time.Second, 4*time.Since(began)))
+	}
+}
+
+// awaitShortage waits unless this node is short. It returns false once ctx has ended.
+func (r *room) awaitShortage(ctx context.Context) bool {
+	if found := r.short.Wait(); len(r.lacking()) == 0 {
+		select {
+		case <-found:
+		case <-ctx.Done():
 		}
 	}
+	return ctx.Err() == nil
 }

@@ -30,19 +30,25 @@ type tightCluster struct {
 	nodes []*framework.Node
 	short []*atomic.Bool // of memory
 	disks []*memfs.FS
+	heaps []*heap
+	rig   *noderig.Cluster
 }
 
 func newTightCluster(t *testing.T, engineName string, nodes int, machine func() fsm.Machine) *tightCluster {
 	c, rig := &tightCluster{t: t}, noderig.New(t)
+	c.rig = rig
 	for i := range nodes {
-		short, disk := new(atomic.Bool), memfs.New()
+		short, disk, h := new(atomic.Bool), memfs.New(), new(heap)
+		h.limit.Store(8 << 30)
+		c.heaps = append(c.heaps, h)
 		m := rig.Serve(framework.NodeConfig{
 			Name: fmt.Sprint("n", i+1), FS: disk, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
 			Machines: func(string, string) (fsm.Factory, error) {
-				return func(context.Context) (fsm.Machine, error) { return machine(), nil }, nil
+				return func(context.Context) (fsm.Machine, error) { return h.holding(machine()), nil }, nil
 			},
 			Memory: func() service.Room {
-				return service.Room{Limit: "GOMEMLIMIT", Size: 8 << 30, Free: map[bool]int64{false: 7 << 30}[short.Load()], Reserve: 2 << 30}
+				size := h.limit.Load()
+				return service.Room{Limit: "GOMEMLIMIT", Size: size, Free: map[bool]int64{false: size - h.used.Load()}[short.Load()], Reserve: size / 4}
 			},
 		}, server.Config{})
 		c.nodes, c.short, c.disks = append(c.nodes, m.Node), append(c.short, short), append(c.disks, disk)
@@ -92,13 +98,15 @@ func onEngines(t *testing.T, test func(t *testing.T, engine string)) {
 	}
 }
 
-func TestShortageOfMemory(t *testing.T) {
+func TestMajorityShortOfMemory(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := newTightCluster(t, name, 3, newKV)
-		for i, n := range c.nodes { // the leader, and both followers
+		for i, n := range c.nodes { // with the leader, and without
 			c.short[i].Store(true)
+			c.short[(i+1)%3].Store(true)
+			time.Sleep(15 * time.Second)
 			err := c.awaitPut(engine.ErrNoRoom)
-			if text := err.Error(); engine.HappenedOf(err) != engine.No || !strings.Contains(text, n.Self().Name+" is short of memory") || !strings.Contains(text, "GOMEMLIMIT") {
+			if text := err.Error(); engine.HappenedOf(err) != engine.No || !strings.Contains(text, " is short of memory") || !strings.Contains(text, "GOMEMLIMIT") {
 				t.Errorf("happened: %v: %v", engine.HappenedOf(err), err)
 			}
 			if got := c.problems(); !slices.Contains(got, "no-room") || !slices.Contains(got, "short-of-memory") {
@@ -114,6 +122,7 @@ func TestShortageOfMemory(t *testing.T) {
 				t.Errorf("a new replica on the node that is short: %v", err)
 			}
 			c.short[i].Store(false)
+			c.short[(i+1)%3].Store(false)
 			c.awaitPut(nil)
 		}
 	})
@@ -221,8 +230,12 @@ func TestSnapshotThatDoesNotFitIsNotWritten(t *testing.T) {
 func TestOneShortDiskOfThreeStopsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTightCluster(t, "vsr", 3, newKV)
+		c.lead(0)
 		c.disks[0].Space(300 << 10)
 		time.Sleep(15 * time.Second)
+		if c.status(0).Role == "leader" {
+			t.Error("the node that is short still leads")
+		}
 		if got, err := c.problems(), c.propose(kv.Put("k", nil, 0)); !slices.Equal(got, []string{"short-of-disk"}) || err != nil {
 			t.Errorf("problems: %v; a put: %v", got, err)
 		}

@@ -34,6 +34,7 @@ func (sv *survey) self() service.NodeInfo {
 	}
 	info.Short, info.Engines = sv.replicas.room.lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
 	info.ClockAhead = sv.replicas.rollCall.clockAhead()
+	info.StandsAside = !sv.replicas.dir.volatile
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
 	for name := range replicas.byName {

@@ -123,6 +123,8 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 		e.add(service.Warning, name, r.Name, "replica %s: %s", r.Name, r.Warning)
 	}
 	switch m := &r.Machine; {
+	case m.Aside:
+		e.add(service.Warning, "stands-aside", r.Name, "replica %s stands aside: it stores and votes, and executes commands again when its node has the memory for the group's state", r.Name)
 	case m.State == "slow":
 		e.add(service.Warning, nameOf(service.MachineSlow), r.Name, "the machine of replica %s is slow: %s", r.Name, m.Err)
 	case m.State == "down", m.State == "halted", r.Condition == service.MachineDown && m.State != "quarantined":

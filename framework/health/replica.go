@@ -24,6 +24,8 @@ type Report struct {
 	Membership  engine.Membership     `json:"membership"`
 	// SwitchFor is how long the replica has known of the switch of engines that is under way.
 	SwitchFor time.Duration `json:"switch_for,omitempty"`
+	// Durable is true if the machine is known to keep its state on disk.
+	Durable bool `json:"durable,omitempty"`
 	// The other fields are set by a leader. Earlier releases send no Followers.
 	Peers     []engine.PeerProgress      `json:"peers,omitempty"`
 	Followers map[engine.NodeID]Follower `json:"followers,omitempty"`

@@ -29,38 +29,38 @@ func DiskReserve(size int64, replicas []Files) int64 {
 // Blocking returns the shortage because of which a leader refuses commands, or nil. The given
 // function reports whether a member is the leader or has answered it lately.
 //
-// A replica must execute whatever is committed, so any member that is short of memory counts: it
-// would die with all groups of its node. A replica whose disk fills only stops storing, so disks
-// count when the voters with room are no majority.
+// A group grows while the voters with room are a majority. The others stand aside: a full disk stops storing,
+// and a node that lacks memory closes its machines (aside.go). A member that cannot do that would die with all
+// groups of its node, so it blocks by itself.
 func Blocking(shortages []service.Shortage, m engine.Membership, answers func(engine.NodeID) bool) *service.Shortage {
-	var disk *service.Shortage
+	var first *service.Shortage
+	for i, s := range shortages {
+		switch member, ok := m.Find(s.Node); {
+		case !ok || !answers(s.Node):
+		case s.Resource == service.Memory && !s.StandsAside:
+			return &shortages[i]
+		case first == nil && member.Suffrage == engine.Voter:
+			first = &shortages[i]
+		}
+	}
 	withRoom := 0
 	for _, member := range m.Members {
-		if !answers(member.ID) {
-			continue
-		}
-		find := func(r service.Resource) int {
-			return slices.IndexFunc(shortages, func(s service.Shortage) bool { return s.Node == member.ID && s.Resource == r })
-		}
-		if i := find(service.Memory); i >= 0 {
-			return &shortages[i]
-		}
-		switch i := find(service.Disk); {
-		case member.Suffrage != engine.Voter:
-		case i >= 0:
-			disk = &shortages[i]
-		default:
+		if member.Suffrage == engine.Voter && answers(member.ID) && !slices.ContainsFunc(shortages, func(s service.Shortage) bool { return s.Node == member.ID }) {
 			withRoom++
 		}
 	}
 	if withRoom >= quorum(m.Voters()) {
 		return nil
 	}
-	return disk
+	return first
 }
 
-// DescribeShortage says what a node lacks, and what the operator can do.
+// DescribeShortage says what a node lacks, and what the operator can do. A Room without a size stands for a
+// node that is not short, but only because its replica stands aside.
 func DescribeShortage(node string, r service.Room) string {
+	if r.Size == 0 {
+		return fmt.Sprintf("node %s is short of %s for the group's state, so its replica stands aside; delete data, or give the node more", node, r.Resource)
+	}
 	mib := func(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(max(0, bytes))/(1<<20)) }
 	return fmt.Sprintf("node %s is short of %s: %s of %s are free, and it needs %s in reserve; delete data, or increase %s",
 		node, r.Resource, mib(r.Free), mib(r.Size), mib(r.Reserve), r.Limit)

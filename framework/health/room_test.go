@@ -15,16 +15,19 @@ func TestBlocking(t *testing.T) {
 	}}
 	for _, c := range []struct {
 		memory, disk, silent string // one letter for each node; x is no member
+		stays                string // the nodes that cannot stand aside
 		blocks               bool
 	}{
 		{}, {silent: "bc"},
-		{memory: "c", blocks: true}, {memory: "l", blocks: true}, {memory: "x"}, {memory: "c", silent: "c"},
+		{memory: "c"}, {memory: "clx"}, {memory: "c", disk: "c"}, {memory: "bc", blocks: true}, {memory: "c", disk: "b", blocks: true},
+		{memory: "c", silent: "b", blocks: true}, {memory: "c", stays: "c", blocks: true}, {memory: "l", stays: "l", blocks: true},
+		{memory: "x", stays: "x"}, {memory: "c", stays: "c", silent: "c"}, {disk: "c", stays: "c"},
 		{disk: "a"}, {disk: "alx"}, {disk: "ab", blocks: true}, {disk: "a", silent: "b", blocks: true}, {disk: "a", silent: "a"},
 	} {
 		var shortages []service.Shortage
 		for resource, nodes := range map[service.Resource]string{service.Memory: c.memory, service.Disk: c.disk} {
 			for _, node := range nodes {
-				shortages = append(shortages, service.Shortage{Node: engine.NodeID(node), Room: service.Room{Resource: resource}})
+				shortages = append(shortages, service.Shortage{Node: engine.NodeID(node), Room: service.Room{Resource: resource}, StandsAside: !strings.ContainsRune(c.stays, node)})
 			}
 		}
 		got := health.Blocking(shortages, m, func(id engine.NodeID) bool { return !strings.Contains(c.silent, string(id)) })

@@ -95,6 +95,7 @@ type shared struct {
 	machineDirs   dirStore
 	compared      atomic.Pointer[service.DigestReport]
 	quarantined   atomic.Bool
+	aside         atomic.Bool // the machine must be closed (aside.go)
 	lacksState    atomic.Bool // the last start of a machine has failed with errNoState
 	renumbering   atomic.Bool // the group was recovered, and its numbers may not have jumped yet (see numbers.go)
 	queried       atomic.Bool // a client has read from this replica since the last call of gather
@@ -193,10 +194,10 @@ func (a *applier) runJobs(jobs []func(*applier)) {
 func (a *applier) awaitWork() bool {
 	var retry <-chan time.Time
 	var ended <-chan struct{}
-	if a.machine == nil {
-		retry = time.After(time.Until(a.reloadAt))
-	} else {
+	if a.machine != nil {
 		ended = a.opened.Lost
+	} else if !a.aside.Load() {
+		retry = time.After(time.Until(a.reloadAt))
 	}
 	select {
 	case <-a.ring.wake:
@@ -223,6 +224,10 @@ func lostIn(call string, err error) error {
 // advance applies the entries taken from the ring and returns the emptied slice for
 // reuse.
 func (a *applier) advance(t taken) []engine.Entry {
+	if a.aside.Load() {
+		a.standAside()
+		return nil
+	}
 	if a.machine == nil || t.install > a.at {
 		if a.machine == nil && time.Now().Before(a.reloadAt) {
 			return nil
@@ -263,6 +268,9 @@ func (a *applier) catchUp() error {
 		a.runJobs(a.ring.takeJobs())
 		if a.machine == nil {
 			return nil // one of the jobs (see ring.do) has found that the machine is lost
+		}
+		if a.aside.Load() {
+			return errAside
 		}
 		entries, through, err := a.consensus.entries(a.at+1, catchUpBytes)
 		var gone *engine.CompactedError
@@ -360,6 +368,10 @@ const batchHalvings = 12 // enough to get down to one entry
 // repair the cause, and meanwhile the replica still stores and votes.
 func (a *applier) machineLost(err error) {
 	if a.ctx.Err() != nil {
+		return
+	}
+	if a.aside.Load() || errors.Is(err, errAside) {
+		a.standAside()
 		return
 	}
 	if errors.Is(err, errNoState) { // the machine is not to blame, and TakeState ends the pause

@@ -25,7 +25,8 @@
 // The other files: session.go recognises retries, payload.go and snapshots.go save the state,
 // reload.go restarts a lost machine, poison.go finds a command that crashes every machine,
 // halt.go stops the machine before that command, upgrade.go switches to another version of the
-// machine, ticks.go moves the time on, room.go refuses commands while memory or disk is short, and
+// machine, ticks.go moves the time on, room.go refuses commands while memory or disk is short,
+// aside.go closes the machine to spare memory, and
 // compare.go, diverge.go and quarantine.go find replicas that diverge. outputs.go passes a machine's
 // events and later answers to events.go and calls.go, where clients wait for them. callers.go tells the
 // machine when a session ends, and leases.go ends those that time out.

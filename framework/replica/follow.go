@@ -58,6 +58,9 @@ func isEndOf(ctx context.Context, err error) bool { return err != nil && errors.
 // seen. A zero history fits every state. The error is ErrNotLeader if this replica cannot tell
 // whether that history has ended or is still to come.
 func (g *Group) enter(ctx context.Context, seen service.Token) (service.Token, error) {
+	if g.StandsAside() {
+		return service.Token{}, errAskAnother
+	}
 	now, err := g.awaitState(ctx, func(service.Token) bool { return true })
 	if err != nil || seen.History == (engine.UUID{}) || now.History == seen.History {
 		return now, err
@@ -115,6 +118,9 @@ func (g *Group) await(ctx context.Context, one, other <-chan struct{}) error {
 // stranded returns why this replica gets no new commands, and since when. The error is nil if it
 // gets them.
 func (g *Group) stranded() (since time.Time, why error) {
+	if g.StandsAside() {
+		return time.Time{}, errAskAnother // waiting will not help
+	}
 	if since := g.leaders.noneSince(); !since.IsZero() {
 		return since, engine.ErrNoQuorum.Because("this replica of group %q has had no leader for %s: its node is cut off from the others, or the group has lost its quorum",
 			g.cfg.Identity.Name, time.Since(since).Round(time.Second))

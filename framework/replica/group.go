@@ -139,6 +139,8 @@ type Group struct {
 	catchUps  catchUps
 	screening screening
 	gaveUp    lastTry
+	// peersAside has the other members that stand aside, or is nil. The method "lead" sets it.
+	peersAside atomic.Pointer[[]service.Shortage]
 	// earlyPause counts down batches of reads. While it is above 0, the machine is not queried before
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64

@@ -47,6 +47,8 @@ func (c *catchUps) ofFollowers(s *engine.Status) map[engine.NodeID]health.Follow
 func (g *Group) Report() health.Report {
 	s := g.consensus.status()
 	r := health.Report{Status: g.statusWith(s), Incarnation: g.cfg.Identity.Incarnation, Membership: s.Membership, Peers: s.Peers}
+	opened, _ := g.a.state.openedAs()
+	r.Durable = opened.Capabilities.Durable
 	if s.Role == engine.RoleLeader {
 		r.Followers, r.NoRoom = g.catchUps.ofFollowers(&s), g.noRoom()
 	}

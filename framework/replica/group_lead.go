@@ -35,6 +35,7 @@ func (g *Group) lead(ctx context.Context) {
 		var again <-chan time.Time
 		if s := g.consensus.status(); s.Role != engine.RoleLeader {
 			g.peerClocks.Store(nil)
+			g.peersAside.Store(nil)
 			g.quiet.Store(true)
 			since = time.Now()
 		} else {
@@ -56,8 +57,9 @@ func (g *Group) lead(ctx context.Context) {
 			if change := g.nextQuota(); change != nil && g.a.state.healthy(patienceOfLeader) {
 				g.proposeControl(ctx, change)
 			}
+			aside := g.notePeersAside(&s)
 			g.considerHandOver(ctx, s, &next)
-			if g.nudge(ctx, &s, &nudged) || s.Last != last { // only a group that is not quiet learns soon that a shortage is over
+			if g.nudge(ctx, &s, &nudged) || aside || s.Last != last { // only a group that is not quiet learns soon that a shortage is over
 				last, since = s.Last, time.Now()
 			}
 			if pause == leadEvery && time.Since(since) > quietAfter && !g.a.renumbering.Load() && g.a.state.healthy(patienceOfLeader) {
@@ -170,6 +172,10 @@ func (g *Group) whyNotLead(s engine.Status) (why string, accepts func(service.Re
 		return "its disk hangs", nil
 	case c.accepts != nil:
 		return c.warning, c.accepts
+	case g.shouldMakeWay():
+		return "its node is short of memory or disk", func(r service.ReplicaStatus) bool {
+			return !g.cfg.isShort(r.Node) && (r.ClockAhead == nil || r.ClockAhead.Abs() <= ClockBound)
+		}
 	case disk.Sync >= health.SlowSync: // between similar disks, leadership would move to and fro
 		return "its disk is slow", func(r service.ReplicaStatus) bool {
 			return r.Disk.Sync <= disk.Sync/2 && (r.ClockAhead == nil || r.ClockAhead.Abs() <= ClockBound)
@@ -193,6 +199,9 @@ func (g *Group) betterLeader(accepts func(service.ReplicaStatus) bool) (engine.N
 	}
 	mine := g.judged(&own, g.cfg.Self).Condition
 	to := g.bestVoter(&own, func(p service.ReplicaStatus) bool {
+		if g.cfg.isShort(p.Node) && mine.Works() && !g.cfg.isShort(g.cfg.Self) {
+			return false // it would hand leadership back
+		}
 		return health.MayTakeOver(p.Condition, mine) && (accepts == nil || accepts(p))
 	})
 	return to, to != ""

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -41,6 +42,7 @@ type machineState struct {
 	lost        error // why the previous machine was lost
 	lostAt      time.Time
 	down        bool      // the machine was lost, and no machine has run since
+	aside       bool      // the replica has stood aside, and no machine has run or failed since
 	busy        time.Time // when the current call into the machine began
 	held        *heldMachine
 	quarantined string         // why the replica is quarantined, "" while it is not
@@ -77,7 +79,8 @@ func (s *machineState) set(p phase, err error) {
 		return
 	}
 	now := time.Now()
-	if p == phaseDown && s.now != phaseDown {
+	s.aside = errors.Is(err, errAside) || s.aside && (p == phaseStarting || p == phaseReplaying)
+	if p == phaseDown && s.now != phaseDown && !s.aside {
 		s.restarts++
 		s.lost, s.lostAt = err, now
 	}
@@ -238,6 +241,8 @@ func (s *machineState) refusal() error {
 		return nil
 	case s.now == phaseRunning:
 		return engine.ErrMachineDown.Because("this replica's machine is restoring another state")
+	case s.aside:
+		return errAskAnother
 	case s.now == phaseStopped:
 		return engine.ErrStopped
 	case s.err != nil:
@@ -257,7 +262,7 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := service.MachineStatus{
-		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version,
+		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version, Aside: s.aside,
 		Since: s.since, Restarts: s.restarts, Machine: s.active.name, UpgradedAt: s.active.since, Upgrade: s.upgrade.status(),
 	}
 	if p := s.opened.Process; p != nil && s.held != nil && s.held.serving {

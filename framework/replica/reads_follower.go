@@ -45,7 +45,7 @@ func oneQuestionIsEnough(s *engine.Status, self engine.NodeID) bool {
 // ReadsAsFollower reports whether QueryAsFollower is likely to be quicker than forwarding.
 func (g *Group) ReadsAsFollower() bool {
 	f := &g.following
-	if !f.pays.Load() {
+	if !f.pays.Load() || g.StandsAside() {
 		return false
 	}
 	if now, ok := g.cfg.now(); !ok || g.timeIsOld(now) { // only the leader can commit a newer time

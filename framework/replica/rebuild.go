@@ -50,12 +50,12 @@ func (g *Group) allAreQuarantined(ms engine.Membership) bool {
 // group, and newer than any snapshot of this replica. The archive becomes the newest
 // snapshot, from which a new machine starts. TakeState returns when the machine has caught
 // up. After an error the replica has the old state or the new one, and TakeState may be
-// called again.
+// called again. A replica that stands aside only stores the state.
 func (g *Group) TakeState(ctx context.Context, fetch func(context.Context, io.Writer) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.a.ctx, cancel)() // end ctx when the replica is closed
-	if err := g.takeState(ctx, fetch); err != nil {
+	if err := g.takeState(ctx, fetch); err != nil || g.StandsAside() {
 		return err
 	}
 	return g.awaitMachine(ctx)
@@ -74,6 +74,7 @@ func (g *Group) takeState(ctx context.Context, fetch func(context.Context, io.Wr
 	if err != nil {
 		return err
 	}
+	defer g.staged.discard(hash)
 	if err := g.awaitCommitted(ctx, at); err != nil {
 		return err
 	}
@@ -158,6 +159,8 @@ func (g *Group) awaitMachine(ctx context.Context) error {
 // Only the applier's goroutine may call it.
 func (a *applier) restartMachine() {
 	a.closeMachine()
-	a.state.set(phaseStarting, nil)
+	if !a.aside.Load() {
+		a.state.set(phaseStarting, nil)
+	}
 	a.reloadAt, a.ignoreMachineData = time.Time{}, true
 }

@@ -239,7 +239,7 @@ func (a *applier) restoreMachine(p *payloadReader, at engine.Position) error {
 	}
 	a.state.setRestoring(p)
 	defer a.state.setRestoring(nil)
-	return restoreFrom(a.ctx, a.machine, &info, p, host)
+	return restoreFrom(a.ctx, a.machine, &info, unlessAside{p, &a.aside}, host)
 }
 
 // restoreFrom restores a machine from the state in r, which info describes.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,11 +11,14 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// checkHalted returns an error if this replica leads and its machine is halted. It is
+// checkHalted returns an error if this replica leads and its machine is halted, or if it stands aside. It is
 // called before a command is proposed, so its error means that the command has not
 // happened.
 func (g *Group) checkHalted() error {
 	g.wakeLead()
+	if g.StandsAside() {
+		return cmp.Or(g.MustLead(), error(errAskAnother))
+	}
 	h := g.a.halted.Load()
 	if h == nil {
 		return nil

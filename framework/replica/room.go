@@ -17,7 +17,7 @@ import (
 )
 
 // This file is what a replica does while a node is short of memory or disk. The leader refuses the
-// commands that free no room, and each replica that is short gets rid of what it can.
+// commands that free no room unless a majority has room, and each replica that is short gets rid of what it can.
 
 func (c *GroupConfig) shortages() []service.Shortage {
 	if c.Shortages == nil {
@@ -33,25 +33,68 @@ func (c *GroupConfig) shortOf(r service.Resource) func() bool {
 	}
 }
 
+// isShort reports whether a node is known to be short of anything.
+func (c *GroupConfig) isShort(id engine.NodeID) bool {
+	return slices.ContainsFunc(c.shortages(), func(s service.Shortage) bool { return s.Node == id })
+}
+
+// notePeersAside sets peersAside, and reports whether there are any. They count as short, although their
+// nodes may have room now that their machines are closed.
+func (g *Group) notePeersAside(s *engine.Status) bool {
+	var aside []service.Shortage
+	for _, p := range s.Peers {
+		if g.cfg.PeerState == nil {
+			break
+		}
+		if r, _ := g.cfg.PeerState(p.Node); r.Machine.Aside {
+			aside = append(aside, service.Shortage{Node: p.Node, Name: r.Name, Room: service.Room{Resource: service.Memory}, StandsAside: true})
+		}
+	}
+	if aside == nil {
+		g.peersAside.Store(nil)
+		return false
+	}
+	g.peersAside.Store(new(aside))
+	return true
+}
+
 // noRoom returns why this replica leads and refuses the commands that free no room, or "".
 func (g *Group) noRoom() string {
-	shortages := g.cfg.shortages()
+	if short := g.blocking(g.cfg.shortages()); short != nil {
+		return health.DescribeShortage(short.Name, short.Room)
+	}
+	return ""
+}
+
+// shouldMakeWay reports whether this leader's node is short, and the group could grow under another leader.
+func (g *Group) shouldMakeWay() bool {
+	if !g.cfg.isShort(g.cfg.Self) {
+		return false
+	}
+	asFollower := slices.Clone(g.cfg.shortages())
+	for i, s := range asFollower {
+		asFollower[i].StandsAside = s.StandsAside || s.Node == g.cfg.Self
+	}
+	return g.blocking(asFollower) == nil
+}
+
+// blocking applies health.Blocking to what this replica knows. It returns nil unless the replica leads.
+func (g *Group) blocking(shortages []service.Shortage) *service.Shortage {
+	if aside := g.peersAside.Load(); aside != nil {
+		shortages = slices.Concat(shortages, *aside)
+	}
 	if len(shortages) == 0 {
-		return ""
+		return nil
 	}
 	s := g.consensus.status()
 	if s.Role != engine.RoleLeader {
-		return ""
+		return nil
 	}
-	short := health.Blocking(shortages, s.Membership, func(id engine.NodeID) bool {
+	return health.Blocking(shortages, s.Membership, func(id engine.NodeID) bool {
 		return id == g.cfg.Self || slices.ContainsFunc(s.Peers, func(p engine.PeerProgress) bool {
 			return p.Node == id && time.Since(p.Contact) <= health.SilenceMax
 		})
 	})
-	if short == nil {
-		return ""
-	}
-	return health.DescribeShortage(short.Name, short.Room)
 }
 
 // screening has the commands that wait while the machine is asked whether they free room. Each batch
@@ -198,6 +241,9 @@ func (l *lastTry) due(at engine.Position, state, free int64, now time.Time) bool
 // so many free bytes. It may take a snapshot, so that the engine can shorten the log. Only one goroutine
 // may call it.
 func (g *Group) GiveUpRoom(ctx context.Context, free int64) {
+	if g.shouldMakeWay() && g.MustLead() == nil {
+		g.wakeLead()
+	}
 	memory, volatile := g.cfg.shortOf(service.Memory)(), g.consensus.volatile()
 	if memory {
 		g.a.tail.trim(g.cfg.Queues.TailBytes / 8)

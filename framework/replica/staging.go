@@ -129,6 +129,15 @@ func (s *staging) noteUse(hash [32]byte, at engine.Position) {
 	s.mu.Unlock()
 }
 
+// discard removes a payload, unless a restore uses it.
+func (s *staging) discard(hash [32]byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, used := s.used[hash]; !used {
+		_ = s.fs.Remove(s.path(hash)) // or else prune does
+	}
+}
+
 // stagedKept is how many payloads are kept even if this replica no longer needs them: a
 // replica that was down may still fetch them from this replica.
 const stagedKept = 2
@@ -183,6 +192,7 @@ type trial uint8
 const (
 	onGroupsMachine    trial = iota // which must be able to read the payload's version
 	whateverItsVersion              // on the group's machine too
+	afterTheLeader                  // likewise; the leader has tried it already
 	// onItsOwnMachine is for another replica's state, which names its machine as a snapshot does. This replica
 	// may have missed an upgrade.
 	onItsOwnMachine
@@ -200,7 +210,7 @@ func (g *Group) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byt
 // StagePayload stores a payload fetched from another node, after checking it against
 // hash. The leader has already accepted the payload's version.
 func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) error {
-	_, err := g.staged.put(checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, whateverItsVersion) })
+	_, err := g.staged.put(checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, afterTheLeader) })
 	return stagingError(err)
 }
 
@@ -235,6 +245,12 @@ const trialWait = 10 * time.Second
 func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) error {
 	if how == onItsOwnMachine && s.lacksState.Load() {
 		return nil // there is no state to lose, and no machine to compare with
+	}
+	if s.aside.Load() { // there is no memory for a machine
+		if how == onItsOwnMachine || how == afterTheLeader {
+			return nil
+		}
+		return errAskAnother
 	}
 	wait, cancel := context.WithTimeout(ctx, trialWait)
 	defer cancel()

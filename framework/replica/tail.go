@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"sort"
@@ -244,6 +245,9 @@ func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(serv
 		clear(buf[:n])
 		next += uint64(n)
 		if now, err = g.awaitState(ctx, hasNext); err != nil {
+			if errors.Is(err, engine.ErrNotLeader) && (from.Number == 0 || from.History != history) { // another replica would begin elsewhere
+				return engine.ErrMachineDown.Because("%s", errAside)
+			}
 			return err
 		}
 	}

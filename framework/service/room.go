@@ -30,4 +30,6 @@ type Shortage struct {
 	Node engine.NodeID
 	Name string // of the node
 	Room
+	// StandsAside is as in NodeInfo.
+	StandsAside bool
 }

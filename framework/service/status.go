@@ -172,6 +172,8 @@ type MachineStatus struct {
 	// Lost says why the previous instance of the machine ended, and LostAt when.
 	Lost   string    `json:"lost,omitempty"`
 	LostAt time.Time `json:"lost_at,omitzero"`
+	// Aside is set from when the replica has closed its machine for lack of memory until one runs again.
+	Aside bool `json:"aside,omitempty"`
 	// Halted is set while the machine is halted before a command that crashes it.
 	Halted *HaltedCommand `json:"halted,omitempty"`
 }
@@ -213,6 +215,9 @@ type NodeInfo struct {
 	// ClockAhead is how far the node's clock is ahead of the cluster's time. It is 0 unless the clock is so
 	// far off that the node does not use it.
 	ClockAhead time.Duration `json:"clock_ahead,omitempty"`
+	// StandsAside is true if its followers close their machines in a shortage of memory. Those of earlier
+	// releases do not, nor those of a node without a data directory.
+	StandsAside bool `json:"stands_aside,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

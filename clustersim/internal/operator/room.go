@@ -15,62 +15,99 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
-// The checks of a shortage. That writes go on after it is part of the last check of the clients.
+// The checks of a shortage. That writes go on after it is part of the last check of the clients, and that all
+// replicas come back is part of the check that the cluster does.
 const (
 	ShortageRefuses = "a shortage refuses writes"
 	ShortageDeletes = "a shortage lets deletes through"
+	ShortageIsLocal = "one node without room stops nobody"
+	ShortageSpares  = "a replica without room stands aside"
 
 	shortageTried = "a shortage is tried"
+	asideTried    = "a replica stands aside"
 )
 
-// noticing is how long a leader may take to hear of a shortage: the node measures, and is asked.
+// noticing is how long a group may take to act on a shortage: the node measures, hands leadership over, and is asked.
 const noticing = 5 * time.Second
 
-// runShort uses up the memory of a node, and checks what the groups on it do.
-func (o *Operator) runShort(ctx context.Context, r *rand.Rand) {
+// crowdOne lets other programs use up the memory of one node. Its groups go on without its machines.
+func (o *Operator) crowdOne(ctx context.Context, r *rand.Rand) {
 	nodes, began := o.nodes(), time.Now()
 	if len(nodes) == 0 {
 		return
 	}
 	c, cl := plan.OneOf(r, nodes...), o.client(r)
 	defer cl.Close()
-	all, _ := statuses(ctx, cl) // before the shortage, which is a problem itself
-	o.w.Say("fault", "%s is short of memory", c.Name)
-	defer o.w.Say("fault", "%s has memory again", c.Name)
-	c.WasShort.Store(true)
-	defer c.UseUpMemory()()
-	all = slices.DeleteFunc(all, func(s *pb.GroupStatusResponse) bool {
-		return s.GetInfo().GetSystem() || len(problems(s)) > 0 || replicaOn(s, c.Name).GetSuffrage() != "voter"
+	all := slices.DeleteFunc(soundGroups(ctx, cl), func(s *pb.GroupStatusResponse) bool {
+		own := replicaOn(s, c.Name)
+		return own == nil || own.GetSuffrage() == "voter" && s.GetHealth().GetVoters() < 3
 	})
-	if len(all) > 0 {
-		o.checkShortage(ctx, cl, plan.OneOf(r, all...).GetInfo(), c.Name, began)
+	defer o.useUpMemory(c)()
+	if len(all) > 0 && world.Sleep(ctx, noticing) {
+		name := plan.OneOf(r, all...).GetInfo().GetSpec().GetName()
+		if err := proposeOnce(cl, name, kv.Put("operator", nil, 0)); errors.Is(err, client.ErrNoRoom) && o.undisturbed(began) {
+			o.w.Fail(ShortageIsLocal, "only %s is short of memory, and %s refuses a write: %v", c.Name, name, err)
+		}
+		switch s, err := status(ctx, cl, name); {
+		case err != nil:
+		case slices.ContainsFunc(s.GetProblems(), func(p string) bool { return strings.Contains(p, "replica "+c.Name+" stands aside") }):
+			o.w.Count(asideTried)
+		case replicaOn(s, c.Name).GetMachine().GetState() == "running" && o.undisturbed(began):
+			o.w.Fail(ShortageSpares, "%s is short of memory, and still runs the machine of %s", c.Name, name)
+		}
 	}
 	<-ctx.Done()
 }
 
-func (o *Operator) checkShortage(ctx context.Context, cl *client.Client, g *pb.GroupInfo, node string, began time.Time) {
-	name := g.GetSpec().GetName()
-	propose := func(ctx context.Context, command []byte) error {
-		ctx, cancel := context.WithTimeout(ctx, 2*pause) // longer than the client waits for room
-		defer cancel()
-		_, err := cl.Group(name).ProposeWithoutSession(ctx, command)
-		return err
+// outgrowAll is a state that outgrows equal nodes: they run short one soon after the other.
+func (o *Operator) outgrowAll(ctx context.Context, r *rand.Rand) {
+	nodes, began := o.nodes(), time.Now()
+	if len(nodes) == 0 {
+		return
 	}
-	for asked := time.Now(); ; {
-		err := propose(ctx, kv.Put("operator", nil, 0))
-		if errors.Is(err, client.ErrNoRoom) && strings.Contains(err.Error(), "node "+node+" is short of memory") {
-			break
+	cl := o.client(r)
+	defer cl.Close()
+	all := soundGroups(ctx, cl)
+	for _, i := range r.Perm(len(nodes)) {
+		defer o.useUpMemory(nodes[i])()
+		world.Sleep(ctx, plan.Spread(r, time.Millisecond, 2*time.Second))
+	}
+	if len(all) > 0 && world.Sleep(ctx, noticing) {
+		name := plan.OneOf(r, all...).GetInfo().GetSpec().GetName()
+		switch err := proposeOnce(cl, name, kv.Put("operator", nil, 0)); {
+		case errors.Is(err, client.ErrNoRoom):
+			o.w.Count(shortageTried)
+		case err == nil && o.undisturbed(began):
+			o.w.Fail(ShortageRefuses, "%s takes a write, and all nodes are short of memory", name)
 		}
-		if err == nil && time.Since(asked) > noticing && o.undisturbed(began) {
-			o.w.Fail(ShortageRefuses, "%s takes a write, and %s has been short of memory for %s", name, node, time.Since(began))
-			return
-		}
-		if !world.Sleep(ctx, 300*time.Millisecond) {
-			return
+		if err := proposeOnce(cl, name, kv.Delete("operator")); errors.Is(err, client.ErrNoRoom) || err != nil && o.undisturbed(began) {
+			o.w.Fail(ShortageDeletes, "%s takes no delete: %v", name, err)
 		}
 	}
-	o.w.Count(shortageTried)
-	if err := propose(context.Background(), kv.Delete("operator")); errors.Is(err, client.ErrNoRoom) {
-		o.w.Fail(ShortageDeletes, "%s refuses a delete: %v", name, err)
+	<-ctx.Done()
+}
+
+func (o *Operator) useUpMemory(c *world.Computer) (release func()) {
+	o.w.Say("fault", "%s is short of memory", c.Name)
+	c.WasShort.Store(true)
+	free := c.UseUpMemory()
+	return func() {
+		free()
+		o.w.Say("fault", "%s has memory again", c.Name)
 	}
+}
+
+// soundGroups returns the users' groups that have no problem.
+func soundGroups(ctx context.Context, cl *client.Client) []*pb.GroupStatusResponse {
+	all, _ := statuses(ctx, cl)
+	return slices.DeleteFunc(all, func(s *pb.GroupStatusResponse) bool {
+		return s == nil || s.GetInfo().GetSystem() || len(problems(s)) > 0
+	})
+}
+
+func proposeOnce(cl *client.Client, group string, command []byte) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*pause) // longer than the client waits for room
+	defer cancel()
+	_, err := cl.Group(group).ProposeWithoutSession(ctx, command)
+	return err
 }

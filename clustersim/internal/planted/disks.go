@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
@@ -34,7 +35,26 @@ func Disks() []world.Kind {
 		kind("unreadable snapshots", func(w *world.World) {
 			wrapKV(w, func(m *ledger.Machine, _ string) fsm.Machine { return unreadableSnapshots{m} })
 		}),
-		kind("unannounced shortage", func(w *world.World) { w.Computers[0].UseUpMemory() }),
+		kind("unannounced shortage", func(w *world.World) {
+			for _, c := range w.Computers {
+				c.UseUpMemory()
+			}
+		}),
+		kind("others run short too", func(w *world.World) {
+			time.AfterFunc(time.Second, func() {
+				for !w.WasShort() {
+					time.Sleep(time.Second)
+				}
+				for _, c := range w.Computers {
+					time.AfterFunc(20*time.Second, c.UseUpMemory())
+				}
+			})
+		}),
+		kind("memory is not measured", func(w *world.World) {
+			for _, c := range w.Computers {
+				c.BlindToMemory.Store(true)
+			}
+		}),
 		kind("everything frees room", func(w *world.World) {
 			wrapKV(w, func(m *ledger.Machine, _ string) fsm.Machine { return fixedMark{m, true} })
 		}),

@@ -32,7 +32,9 @@ type Computer struct {
 
 	w    *World
 	zone string
-	hogs atomic.Int32 // how many steps use up its memory
+	// BlindToMemory is a planted fault: the node measures no shortage.
+	BlindToMemory atomic.Bool
+	hogs          atomic.Int32 // how many steps use up its memory
 
 	mu      sync.Mutex
 	enabled bool

@@ -21,7 +21,7 @@ func (w *World) WasShort() bool {
 // memory is what the node measures. Nothing that it does changes that.
 func (c *Computer) memory() service.Room {
 	r := service.Room{Limit: "the computer's memory", Size: 8 << 30, Free: 7 << 30, Reserve: 2 << 30}
-	if c.hogs.Load() > 0 {
+	if c.hogs.Load() > 0 && !c.BlindToMemory.Load() {
 		r.Free = 1 << 30
 	}
 	return r

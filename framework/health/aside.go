@@ -1,0 +1,90 @@
+package health
+
+import (
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file decides when a replica stands aside for lack of memory, and when it comes back. Such a replica has
+// no machine, but stores and votes. So no decision here, however stale its reports, can cost a group its quorum.
+
+// asideAfter is how long a follower executes commands in a mild shortage. Meanwhile its node empties its
+// caches, and its leader hears who else is short.
+const asideAfter = 3 * time.Second
+
+// MustStandAside reports whether a replica closes its machine. Its node has the given memory, and busyFor is
+// the time since the replica's first command in this shortage.
+func MustStandAside(own *service.ReplicaStatus, leader *Report, memory service.Room, busyFor time.Duration) bool {
+	severe := memory.Left() < -memory.Reserve/4
+	switch c, _ := Replica(own, leader); {
+	case memory.Left() >= 0, own.Role == engine.RoleLeader.String(), !leader.Leads(), !Executes(&leader.Status):
+		return false
+	case loads(own), severe && c == service.Behind: // it grows whatever the leader refuses
+		return true
+	}
+	return leader.NoRoom == "" && own.Machine.State != "down" && own.Machine.State != "halted" && (severe || busyFor >= asideAfter)
+}
+
+// Executes reports whether a replica has a machine with the group's state.
+func Executes(s *service.ReplicaStatus) bool {
+	return s.Machine.State == "running" || s.Machine.State == "slow"
+}
+
+func loads(s *service.ReplicaStatus) bool {
+	return s.Machine.State == "starting" || s.Machine.State == "replaying"
+}
+
+// MustComeBack reports whether a replica that stands aside starts its machine even without room, because no
+// other voter could execute a delete. That falls to the one that has held the newest state.
+func MustComeBack(self engine.NodeID, reports Reports) bool {
+	leader, voters := reports.Best(), 0
+	var best service.ReplicaStatus
+	for _, m := range leader.Membership.Members {
+		r, ok := reports[m.ID]
+		s := &r.Status
+		if !ok || m.Suffrage != engine.Voter || s.Err != "" {
+			continue
+		}
+		if voters++; Executes(s) || loads(s) {
+			return false
+		}
+		if s.Machine.Aside && (best.Node == "" || s.Applied > best.Applied) {
+			best = *s
+		}
+	}
+	return leader.Leads() && voters >= quorum(leader.Membership.Voters()) && best.Node == self
+}
+
+// Returns paces the attempts of one replica to come back. Only an attempt shows whether the state fits: a
+// machine need not count its size, and other programs may take the memory again.
+type Returns struct {
+	pause    time.Duration
+	at, next time.Time // of the last attempt, and the earliest for the next
+	spare    int64     // the memory that the last attempt was expected to leave
+}
+
+const returnPauseMin, returnPauseMax = 2 * time.Second, 5 * time.Minute
+
+// Left notes that the replica stands aside. The pause doubles, unless it has been back for a long time.
+func (r *Returns) Left(now time.Time) {
+	if now.Sub(r.at) > 2*returnPauseMax {
+		*r = Returns{}
+	}
+	r.pause = min(max(2*r.pause, returnPauseMin), returnPauseMax)
+	r.next = now.Add(r.pause)
+}
+
+// Due reports whether to attempt it with a state of the given size, which is 0 if it is unknown. Much more
+// room than at the last attempt ends the pause.
+func (r *Returns) Due(now time.Time, memory service.Room, size int64) bool {
+	spare := memory.Left() - size
+	fits := spare >= memory.Reserve/8 || memory.Size == 0
+	return fits && (!now.Before(r.next) || !r.at.IsZero() && spare > r.spare+memory.Reserve/2)
+}
+
+// Attempt notes an attempt.
+func (r *Returns) Attempt(now time.Time, memory service.Room, size int64) {
+	r.at, r.spare = now, memory.Left()-size
+}

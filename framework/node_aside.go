@@ -1,0 +1,252 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// aside is the part of a node that closes the machines of its followers when it is short of memory, and
+// starts them again when their states fit. health/aside.go has the rules, and replica/aside.go the effect.
+//
+// A replica without a machine can take no snapshot. It copies its leader's state to its disk instead, so
+// that its log stays short. It also does so before it comes back: its log leads through states that did not fit.
+//
+// Only the goroutine of the method "run" uses the fields.
+type aside struct {
+	replicas *replicaSet
+	survey   *survey
+
+	notes map[engine.UUID]*asideNotes
+	// calmAt is when the memory of an attempt that was given up is free again. Until then, the shortage
+	// that it has caused closes no other machine.
+	calmAt time.Time
+	// lookAt is when to look after the replicas that stand aside.
+	lookAt time.Time
+	// idle has an element unless a goroutine copies states and starts machines.
+	idle    chan struct{}
+	working sync.WaitGroup
+}
+
+type asideReplica struct {
+	*hosted
+	g *replica.Group
+	*asideNotes
+}
+
+// asideNotes is what the node remembers of a replica.
+type asideNotes struct {
+	number  uint64    // of its newest command when the shortage began
+	short   bool      // "number" is set
+	busy    time.Time // when it was first seen past that command
+	returns health.Returns
+}
+
+const (
+	asideEvery = 100 * time.Millisecond
+	calmAfter  = 2 * time.Second
+	// copyTimeout keeps a copy that hangs from holding up the node's other replicas for ever.
+	copyTimeout = 10 * time.Minute
+)
+
+func newAside(replicas *replicaSet, sv *survey) *aside {
+	a := &aside{replicas: replicas, survey: sv, idle: make(chan struct{}, 1)}
+	a.idle <- struct{}{}
+	return a
+}
+
+func (a *aside) run(ctx context.Context) {
+	defer a.working.Wait()
+	room := a.replicas.room
+	for !a.replicas.dir.volatile && room.awaitShortage(ctx) {
+		for again := true; again && ctx.Err() == nil; {
+			short := room.memory().Left() < 0
+			executing, standing := a.watch(short)
+			if short {
+				a.closeMachines(ctx, executing)
+			} else {
+				a.calmAt = time.Time{}
+			}
+			if len(standing) > 0 && !time.Now().Before(a.lookAt) {
+				a.lookAfter(ctx, standing)
+				a.lookAt = time.Now().Add(a.replicas.cfg.Tick)
+			}
+			again = short || len(standing) > 0
+			sleep(ctx, asideEvery+time.Duration(len(executing))*time.Millisecond/4) // each costs its leader a report
+		}
+	}
+}
+
+// watch brings the field "notes" up to date, and returns the replicas with and without a machine. It leaves
+// out the system group, which is small, and which the operator needs to end a shortage.
+func (a *aside) watch(short bool) (executing, standing []*asideReplica) {
+	notes := map[engine.UUID]*asideNotes{}
+	for _, h := range a.replicas.all().byID {
+		g := h.live.Load()
+		if g == nil || h.info().System {
+			continue
+		}
+		r := &asideReplica{h, g, cmp.Or(a.notes[h.id], new(asideNotes))}
+		if notes[h.id] = r.asideNotes; !short {
+			r.short, r.busy = false, time.Time{}
+		}
+		if g.StandsAside() {
+			standing = append(standing, r)
+		} else {
+			executing = append(executing, r)
+		}
+	}
+	a.notes = notes
+	return executing, standing
+}
+
+// busyFor returns the time since the replica's first command in this shortage.
+func (r *asideNotes) busyFor(number uint64) time.Duration {
+	if !r.short {
+		r.short, r.number = true, number
+	}
+	if r.busy.IsZero() || number == r.number {
+		r.busy = time.Now()
+	}
+	return time.Since(r.busy)
+}
+
+// closeMachines lets those replicas stand aside that must. It asks only their leaders: it is in a hurry,
+// and another member may hang.
+func (a *aside) closeMachines(ctx context.Context, replicas []*asideReplica) {
+	ask, before := map[engine.NodeID][]engine.UUID{}, map[*asideReplica]uint64{}
+	for _, r := range replicas {
+		if s := r.g.Status(); s.Leader != "" && s.Leader != r.cfg.ID {
+			ask[s.Leader], before[r] = append(ask[s.Leader], r.id), s.Number
+		}
+	}
+	answers := a.survey.askEach(ctx, ask)
+	memory := a.replicas.room.memory()
+	var others []*asideReplica
+	for r, number := range before {
+		own, leader := r.g.Status(), answers.On(r.id).Best()
+		if !leader.Status.Reachable && own.Number > number && health.Executes(&own) { // it does not answer, but evidently takes commands
+			leader.Status = service.ReplicaStatus{Role: engine.RoleLeader.String(), Machine: own.Machine}
+		}
+		switch {
+		case !health.MustStandAside(&own, &leader, memory, r.busyFor(own.Number)):
+		case own.Machine.Aside:
+			r.standAside(memory)
+			a.calmAt = time.Now().Add(calmAfter)
+		default:
+			others = append(others, r)
+		}
+	}
+	for _, r := range others {
+		if time.Now().After(a.calmAt) {
+			r.standAside(memory)
+		}
+	}
+}
+
+func (r *asideReplica) standAside(memory service.Room) {
+	r.log.Warn("replica stands aside", "group", r.info().Name, "because", health.DescribeShortage(r.cfg.Name, memory))
+	r.returns.Left(time.Now())
+	r.g.StandAside()
+}
+
+// lookAfter brings those replicas back that are needed or fit, and keeps the logs of the others short.
+func (a *aside) lookAfter(ctx context.Context, replicas []*asideReplica) {
+	answers := a.ask(ctx, replicas)
+	memory, idle := a.replicas.room.memory(), len(a.idle) > 0
+	var returns, copies []func()
+	for _, r := range replicas {
+		reports := answers.On(r.id)
+		own, leader := reports[r.cfg.ID], reports.Best()
+		durable, size := own.Durable || leader.Durable, leader.Status.Usage.Size
+		if durable {
+			size = 0
+		}
+		from := &leader.Status
+		canCopy := leader.Leads() && health.Executes(from) && from.Era.ID == own.Status.Era.ID && from.Applied > own.Status.Snapshot
+		switch {
+		case health.MustComeBack(r.cfg.ID, reports):
+			r.log.Warn("replica comes back, because no other voter has a machine", "group", r.info().Name)
+			r.g.ComeBack()
+		case !idle || !r.g.StandsAside():
+		case r.returns.Due(time.Now(), memory, size):
+			r.returns.Attempt(time.Now(), memory, size)
+			memory.Free -= size
+			returns = append(returns, func() {
+				if canCopy && !durable && from.Number != own.Status.Number {
+					r.copyState(ctx, from.Node)
+				}
+				r.comeBack(ctx)
+			})
+		case canCopy && from.Snapshot > own.Status.Snapshot:
+			copies = append(copies, func() {
+				began := time.Now()
+				r.copyState(ctx, from.Node)
+				sleep(ctx, time.Since(began)) // the leader needs time for its own snapshots
+			})
+		}
+	}
+	if jobs := append(returns, copies...); len(jobs) > 0 {
+		<-a.idle
+		a.working.Go(func() {
+			for _, job := range jobs {
+				if ctx.Err() == nil {
+					awaitDisk(ctx, job)
+				}
+			}
+			a.idle <- struct{}{}
+		})
+	}
+}
+
+// ask gets the reports of all replicas of some groups. It does not wait long, because no machine is closed meanwhile.
+func (a *aside) ask(ctx context.Context, replicas []*asideReplica) health.Survey {
+	ask := map[engine.NodeID][]engine.UUID{}
+	for _, r := range replicas {
+		for _, id := range service.SortedIDs(append(memberIDs(r.g.EngineStatus().Membership), r.cfg.ID)) {
+			ask[id] = append(ask[id], r.id)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.replicas.cfg.CallTimeout/2)
+	defer cancel()
+	return a.survey.askEach(ctx, ask)
+}
+
+// copyState makes the leader's state this replica's snapshot. If that fails, the replica still has its log.
+func (r *asideReplica) copyState(ctx context.Context, leader engine.NodeID) {
+	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	defer cancel()
+	pointless := func() bool {
+		s := r.g.EngineStatus()
+		return s.Leader != leader || s.Warning != "" || !r.g.StandsAside()
+	}
+	if pointless() {
+		return
+	}
+	ctx, end := peer.WaitUnless(ctx, pointless)
+	defer end()
+	if err := r.others.takeState(ctx, r.g, r.id, leader); err != nil && ctx.Err() == nil {
+		r.log.Warn("a replica that stands aside could not copy its leader's state", "group", r.info().Name, "err", err)
+	}
+}
+
+// comeBack starts the machine, and gives it some time to load before the next one starts.
+func (r *asideReplica) comeBack(ctx context.Context) {
+	if r.room.memory().Left() < 0 {
+		return
+	}
+	r.log.Info("replica comes back", "group", r.info().Name)
+	r.g.ComeBack()
+	ctx, cancel := context.WithTimeout(ctx, 10*r.cfg.Tick)
+	defer cancel()
+	for ctx.Err() == nil && !r.g.StandsAside() && r.g.Status().Machine.Aside {
+		sleep(ctx, asideEvery/10)
+	}
+}
