@@ -99,7 +99,7 @@ func (a *aside) watch(short bool) (executing, standing []*asideReplica) {
 		}
 		if g.StandsAside() {
 			standing = append(standing, r)
-		} else {
+		} else if g.CanStandAside() {
 			executing = append(executing, r)
 		}
 	}

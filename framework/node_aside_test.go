@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -188,5 +189,20 @@ func TestReplicaComesBackWhenTheLastMachineIsLost(t *testing.T) {
 		c.awaitAside(1)
 		c.rig.Stop(c.rig.Running()[2])
 		eventually.NoError(t, "a delete", func() error { return c.propose(kv.Delete("probe")) })
+	})
+}
+
+func TestLogInMemoryDoesNotOutgrowItsNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTightCluster(t, "vsr", 3, newKV)
+		_, err := c.nodes[0].Ensure(t.Context(), service.GroupSpec{Name: "cache", Engine: "vsr", Durability: "memory", Machine: "builtin:kv", Replicas: 3})
+		c.must(err)
+		eventually.NoError(t, "transfer", func() error { return c.nodes[0].Transfer(t.Context(), "cache", "n1") })
+		c.short[2].Store(true)
+		time.Sleep(15 * time.Second)
+		_, err = c.nodes[0].Propose(t.Context(), "cache", service.Command{Data: kv.Put("k", nil, 0)})
+		if s, _ := c.nodes[2].LocalStatus("cache"); !errors.Is(err, engine.ErrNoRoom) || s.Machine.Aside {
+			t.Errorf("a put: %v; the machine: %+v", err, s.Machine)
+		}
 	})
 }

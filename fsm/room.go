@@ -2,8 +2,8 @@ package fsm
 
 import "context"
 
-// RoomFreer is for machines with commands that free room, such as a delete. While a node is short of
-// memory or disk, its groups refuse all commands but those. A machine without this interface gets no
+// RoomFreer is for machines with commands that free room, such as a delete. While a group is short of
+// memory or disk, it refuses all commands but those. A machine without this interface gets no
 // commands then.
 //
 // FreesRoom reports whether a command may be executed in a shortage. Return true only if the command

@@ -18,6 +18,10 @@ var (
 	errAskAnother = engine.ErrNotLeader.Because("%s", errAside)
 )
 
+// CanStandAside reports whether the replica stops growing in memory without its machine. A log in memory would
+// go on growing, and a replica that dropped it could not vote.
+func (g *Group) CanStandAside() bool { return !g.consensus.volatile() }
+
 // StandAside closes the machine after its present batch, also one that is loading. It does not wait.
 func (g *Group) StandAside() {
 	g.a.aside.Store(true)

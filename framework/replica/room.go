@@ -80,6 +80,12 @@ func (g *Group) shouldMakeWay() bool {
 
 // blocking applies health.Blocking to what this replica knows. It returns nil unless the replica leads.
 func (g *Group) blocking(shortages []service.Shortage) *service.Shortage {
+	if len(shortages) > 0 && !g.CanStandAside() { // then no member can
+		shortages = slices.Clone(shortages)
+		for i := range shortages {
+			shortages[i].StandsAside = false
+		}
+	}
 	if aside := g.peersAside.Load(); aside != nil {
 		shortages = slices.Concat(shortages, *aside)
 	}

@@ -40,7 +40,7 @@ func (o *Operator) crowdOne(ctx context.Context, r *rand.Rand) {
 	defer cl.Close()
 	all := slices.DeleteFunc(soundGroups(ctx, cl), func(s *pb.GroupStatusResponse) bool {
 		own := replicaOn(s, c.Name)
-		return own == nil || own.GetSuffrage() == "voter" && s.GetHealth().GetVoters() < 3
+		return own == nil || s.GetInfo().GetSpec().GetDurability() == "memory" || own.GetSuffrage() == "voter" && s.GetHealth().GetVoters() < 3
 	})
 	defer o.useUpMemory(c)()
 	if len(all) > 0 && world.Sleep(ctx, noticing) {
