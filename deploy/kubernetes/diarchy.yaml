@@ -102,7 +102,10 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            requests: {cpu: 250m, memory: 256Mi}
+            # Keep both amounts of memory equal. The node refuses writes before it reaches its
+            # limit, but Kubernetes may evict a pod as soon as it uses more than it has requested.
+            requests: {cpu: 250m, memory: 1Gi}
+            limits: {memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
