@@ -105,6 +105,14 @@ type Opened struct {
 	// only try random bytes. No node calls Commands or Queries.
 	Commands, Queries Examples `json:"-"`
 
+	// Next, if set, is like Commands, but reads the state, and makes commands that suit it: a report on a
+	// job that is running. With them a test gets further. Equal states and seeds must give equal
+	// commands. It is never called during Apply or Restore.
+	Next Examples `json:"-"`
+
+	// Invariant, if set, says what must always hold.
+	Invariant Invariant `json:"-"`
+
 	// Lost is closed when the machine is lost between two calls, because its process
 	// ended. It is nil for a machine within the host's process. Only the host sets it.
 	Lost <-chan struct{} `json:"-"`

@@ -41,6 +41,7 @@ var (
 	applying  = &call{"a batch", false}
 	capturing = &call{"snapshot", false}
 	sending   = &call{"the next part of a snapshot", false}
+	checking  = &call{"the invariant", true}
 	digesting = &call{"digest", false}
 )
 
@@ -143,6 +144,13 @@ func (m *instance) Open(ctx context.Context) (fsm.Opened, error) {
 	if err == nil {
 		pid, _ := strconv.Atoi(p.child.ID())
 		o.Lost, o.Process = p.child.done, &fsm.Process{PID: pid, SHA256: p.sha256, Started: p.started}
+		if check := o.Invariant; check != nil {
+			o.Invariant = func(ctx context.Context, last fsm.Step) error {
+				p.calls.await(checking)
+				defer p.calls.answered()
+				return check(ctx, last)
+			}
+		}
 		p.opened.Store(&o)
 	}
 	return o, err

@@ -36,6 +36,10 @@ those of --corpus, or otherwise random bytes, which prove little. The commands t
 failure are reduced to as few as possible and written to a file for --corpus. Such a file
 has one command a line, as plain text or, if it has unprintable bytes, as a Go string in "".
 
+The machine's invariant is checked after every step of random scripts, with retries,
+time, ending callers and restores. With --from, scripts begin on an older version and are
+upgraded midway. A script that fails is shortened, and written to a file for --script.
+
 The exit code is 0 if the machine is fit to be replicated. It is 1 if a check failed, or if the
 machine refused nearly all commands, which proves nothing. Warnings name source lines that
 could make replicas on different computers differ, although no check failed on this one.
@@ -44,10 +48,13 @@ They change the exit code only with --fail-on-warnings.`
 const pluginVerifyExamples = `  diarchy plugin verify ./orders
   diarchy plugin verify ./orders --corpus orders.txt --n 20000
   diarchy plugin verify ./orders --check deterministic --seed 7
+  diarchy plugin verify ./orders --from ./orders-1.2
   diarchy plugin verify ./orders --env REGION=eu -- --strict      flags for the plugin itself`
 
 type verifyFlags struct {
 	corpus, save string
+	from, script string
+	drop         []string
 	n            int
 	seed         uint64
 	checks, env  []string
@@ -74,6 +81,9 @@ func pluginVerifyCommand() *cobra.Command {
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&f.corpus, "corpus", "", "file of commands, one a line; each is used once, then random ones again until there are --n")
+	fs.StringVar(&f.from, "from", "", "also check upgrades from this older version: a program, or the directory of a Go program")
+	fs.StringVar(&f.script, "script", "", "only replay this script, which an earlier run has saved")
+	dropFieldFlag(cmd, &f.drop)
 	fs.IntVar(&f.n, "n", 100_000, "number of commands")
 	fs.Uint64Var(&f.seed, "seed", 1, "seed of all random choices; another seed tries other commands")
 	fs.StringArrayVar(&f.checks, "check", nil, "run only this check; may be repeated")
@@ -86,8 +96,12 @@ func pluginVerifyCommand() *cobra.Command {
 	return cmd
 }
 
+func dropFieldFlag(cmd *cobra.Command, fields *[]string) {
+	cmd.Flags().StringSliceVar(fields, "drop-field", nil, "a field of the JSON snapshot that the new version is meant to lose, or '*' for any; may be repeated")
+}
+
 func runVerify(ctx context.Context, cmd *cobra.Command, f *verifyFlags, path string, args []string) error {
-	o := verify.Options{Commands: f.n, Seed: f.seed, Only: f.checks, Shrink: f.shrink}
+	o := verify.Options{Commands: f.n, Seed: f.seed, Only: f.checks, Shrink: f.shrink, DropFields: f.drop}
 	if err := f.fill(&o); err != nil {
 		return err
 	}
@@ -98,6 +112,13 @@ func runVerify(ctx context.Context, cmd *cobra.Command, f *verifyFlags, path str
 	defer os.RemoveAll(dir)
 	if o.Plugin, err = f.spec(ctx, path, args, filepath.Join(dir, "built")); err != nil {
 		return err
+	}
+	if f.from != "" {
+		old, err := f.spec(ctx, f.from, args, filepath.Join(dir, "old"))
+		if err != nil {
+			return fmt.Errorf("--from: %w", err)
+		}
+		o.From = &old
 	}
 	o.RunDir = filepath.Join(dir, "run")
 	o.Source = sourceOf(path)
@@ -137,13 +158,13 @@ func (f *verifyFlags) exitError(r *verify.Report) error {
 	switch {
 	case r.Verdict != verify.Fit && r.Verdict != verify.Passed:
 		return &silent{errors.New(string(r.Verdict))}
-	case f.strict && len(r.Doubts) > 0:
+	case f.strict && (len(r.Doubts) > 0 || slices.ContainsFunc(r.Checks, func(c verify.Outcome) bool { return c.Result == verify.Differs })):
 		return &silent{errors.New("warnings")}
 	}
 	return nil
 }
 
-// fill checks the flags and reads the corpus.
+// fill checks the flags and reads their files.
 func (f *verifyFlags) fill(o *verify.Options) error {
 	if f.n < 1 || f.n > verify.CommandsMax {
 		return usagef("--n %d: expected 1 to %d", f.n, verify.CommandsMax)
@@ -151,6 +172,15 @@ func (f *verifyFlags) fill(o *verify.Options) error {
 	for _, c := range f.checks {
 		if !slices.Contains(verify.Checks(), c) {
 			return usagef("--check %q: expected one of %s", c, strings.Join(verify.Checks(), ", "))
+		}
+	}
+	if len(f.drop) > 0 && f.from == "" {
+		return usagef("--drop-field needs --from")
+	}
+	if f.script != "" {
+		var err error
+		if o.Script, err = os.ReadFile(f.script); err != nil {
+			return usagef("--script: %v", err)
 		}
 	}
 	if f.corpus == "" {
@@ -209,7 +239,7 @@ func (p *verifyPrinter) progress(r *verify.Report, next string) {
 	p.clear()
 	for i := p.printed; i < len(r.Checks); i++ {
 		c := &r.Checks[i]
-		if len(c.Shrunk) > 0 {
+		if len(c.Shrunk) > 0 || c.Script != "" && p.flags.script == "" {
 			p.save(r, c)
 		}
 		if !jsonOutput(p.cmd) {
@@ -236,6 +266,9 @@ func (p *verifyPrinter) clear() {
 func (p *verifyPrinter) introduce(r *verify.Report) {
 	out := p.cmd.OutOrStdout()
 	fmt.Fprintf(out, "%s: machine %s %s\n", p.path, orDash(r.Name), r.Version)
+	if p.flags.script != "" {
+		return
+	}
 	fmt.Fprintf(out, "%d commands, %s, seed %d: %d accepted, %d refused, %d a second\n", r.Commands, r.Source, r.Seed, r.Accepted, r.Refused, r.PerSecond)
 	const most = 3
 	for _, x := range r.Refusals[:min(len(r.Refusals), most)] {
@@ -252,8 +285,12 @@ func (p *verifyPrinter) outcome(c *verify.Outcome) {
 	out := p.cmd.OutOrStdout()
 	switch c.Result {
 	case verify.Blocked: // verifyPrinter.conclude prints the number of blocked checks
-	case verify.Failed:
-		fmt.Fprintf(out, "FAILED  %-25s broken: %s\n        %s\n", c.Name, c.Promise, strings.ReplaceAll(c.Detail, "\n", "\n        "))
+	case verify.Failed, verify.Differs:
+		format := "FAILED  %-25s broken: %s\n        %s\n"
+		if c.Result == verify.Differs {
+			format = "warning %-25s not so: %s\n        %s\n"
+		}
+		fmt.Fprintf(out, format, c.Name, c.Promise, strings.ReplaceAll(c.Detail, "\n", "\n        "))
 		for _, cause := range c.Causes {
 			fmt.Fprintf(out, "        likely cause: %s; %s%s\n", cause.Name, cause.Remedy, places("\n          ", cause))
 		}
@@ -283,6 +320,15 @@ func places(separator string, c verify.Cause) string {
 
 func (p *verifyPrinter) reproduceCommand(c *verify.Outcome) string {
 	words := []string{"diarchy plugin verify", shellQuoted(p.path), "--corpus", shellQuoted(c.Saved), "--check", c.Name, "--seed", fmt.Sprint(p.flags.seed), "--n 1"}
+	if c.Script != "" {
+		words = append(words[:2], "--script", shellQuoted(c.Saved))
+	}
+	if p.flags.from != "" {
+		words = append(words, "--from", shellQuoted(p.flags.from))
+	}
+	for _, field := range p.flags.drop {
+		words = append(words, "--drop-field", shellQuoted(field))
+	}
 	for _, v := range p.flags.env {
 		words = append(words, "--env", shellQuoted(v))
 	}
@@ -300,13 +346,14 @@ func (p *verifyPrinter) reproduceCommand(c *verify.Outcome) string {
 
 // save writes a file with the commands that cause a failure.
 func (p *verifyPrinter) save(r *verify.Report, c *verify.Outcome) {
-	path := filepath.Join(p.flags.save, p.name+"."+c.Name+".txt")
-	file, err := os.Create(path)
-	if err == nil {
+	file, ending := bytes.NewBufferString(c.Script), ".script"
+	if c.Script == "" {
 		comment := fmt.Sprintf("Commands on which %s fails, with --seed %d:\n%.1000s", c.Name, r.Seed, c.Detail)
-		err = errors.Join(verify.WriteCorpus(file, comment, c.Shrunk), file.Close())
+		_ = verify.WriteCorpus(file, comment, c.Shrunk) // a buffer does not fail
+		ending = ".txt"
 	}
-	if err != nil {
+	path := filepath.Join(p.flags.save, p.name+"."+c.Name+ending)
+	if err := os.WriteFile(path, file.Bytes(), 0o666); err != nil {
 		p.err = errors.Join(p.err, fmt.Errorf("save the commands that cause a failure: %w", err))
 		return
 	}
@@ -322,6 +369,8 @@ func (p *verifyPrinter) conclude(r *verify.Report) {
 	warned := ""
 	for _, c := range r.Doubts {
 		fmt.Fprintf(out, "\nwarning: the answers may depend on %s; a run on one computer cannot show this%s\n  to fix it, %s\n", c.Name, places("\n  ", c), c.Remedy)
+	}
+	if len(r.Doubts)+count[verify.Differs] > 0 {
 		warned = ", but see the warnings above"
 	}
 	switch r.Verdict {

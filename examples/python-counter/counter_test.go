@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -113,21 +114,42 @@ diarchy.serve(Sets())
 `
 
 func TestSetsHaveTheSameOrderOnAllReplicas(t *testing.T) {
+	if err := check(t, "deterministic", setMachine, fsmtest.Options{}); err != nil {
+		t.Error(err)
+	}
+}
+
+const wrongMachine = `#!/usr/bin/python3
+import diarchy
+
+class Echo(diarchy.Machine):
+    def apply(self, command):
+        return command.data.upper()
+
+    def invariant(self, last):
+        assert last.result.value == last.entry.data, "no echo"
+
+diarchy.serve(Echo())
+`
+
+func TestInvariantIsChecked(t *testing.T) {
+	err := check(t, "invariants", wrongMachine, fsmtest.Options{Corpus: [][]byte{[]byte("a")}, Commands: -1})
+	if err == nil || !strings.HasSuffix(err.Error(), "after step 1, an invariant is broken: no echo") {
+		t.Error(err)
+	}
+}
+
+// check runs one check of fsmtest on a program.
+func check(t *testing.T, name, program string, o fsmtest.Options) error {
 	needPython(t)
 	dir := t.TempDir()
-	for name, b := range map[string][]byte{"sets.py": []byte(setMachine), "diarchy.py": read(t, "diarchy.py"), "fsm_pb2.py": read(t, "fsm_pb2.py")} {
+	for name, b := range map[string][]byte{"main.py": []byte(program), "diarchy.py": read(t, "diarchy.py"), "fsm_pb2.py": read(t, "fsm_pb2.py")} {
 		if err := os.WriteFile(filepath.Join(dir, name), b, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, c := range fsmtest.Checks() {
-		if c.Name != "deterministic" {
-			continue
-		}
-		if err := c.Run(t.Context(), factory(t, filepath.Join(dir, "sets.py")), fsmtest.Options{}); err != nil {
-			t.Error(err)
-		}
-	}
+	i := slices.IndexFunc(fsmtest.Checks(), func(c fsmtest.Check) bool { return c.Name == name })
+	return fsmtest.Checks()[i].Run(t.Context(), factory(t, filepath.Join(dir, "main.py")), o)
 }
 
 // A program that uses hashicorp/go-plugin may check a plugin's health, and tell it to shut down.

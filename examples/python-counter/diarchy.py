@@ -62,6 +62,9 @@ class Machine:
     # A machine that enforces the group's quota keeps the size of its state here, in bytes, and
     # calls check_quota before it changes anything. Equal states must have equal sizes.
     size = None
+    # A machine may define invariant(self, last), which raises an exception if something does not
+    # hold that always must. last.entry and last.result are the last command, or empty.
+    invariant = None
 
     def apply(self, command):
         """Executes command.data and returns the answer as bytes, or raises Refused.
@@ -147,6 +150,7 @@ class _Service:
             "Apply": method(grpc.stream_stream_rpc_method_handler, self.apply, pb.ApplyRequest),
             "Query": method(grpc.unary_unary_rpc_method_handler, self.query, pb.QueryRequest),
             "FreesRoom": method(grpc.unary_unary_rpc_method_handler, self.frees_room, pb.FreesRoomRequest),
+            "Invariant": method(grpc.unary_unary_rpc_method_handler, self.invariant, pb.InvariantRequest),
             "Snapshot": method(grpc.unary_stream_rpc_method_handler, self.snapshot, pb.SnapshotRequest),
             "Restore": method(grpc.stream_unary_rpc_method_handler, self.restore, pb.RestoreRequest),
             "Close": method(grpc.unary_unary_rpc_method_handler, self.close, pb.CloseRequest),
@@ -156,7 +160,8 @@ class _Service:
     def open(self, request, context):
         threading.Thread(target=self.serve_lane, daemon=True).start()
         return pb.OpenReply(name=self.machine.name, version=self.machine.version, lane=True,
-                            capabilities=pb.Capabilities(quota=self.machine.size is not None), state_bytes=self.machine.size)
+                            capabilities=pb.Capabilities(quota=self.machine.size is not None, invariant=self.machine.invariant is not None),
+                            state_bytes=self.machine.size)
 
     def apply(self, requests, context=None):
         """Executes batches and answers each. A batch has one or more requests."""
@@ -212,6 +217,14 @@ class _Service:
     def frees_room(self, request, context):
         with self.lock:
             return pb.FreesRoomReply(frees=self.machine.frees_room(request.command))
+
+    def invariant(self, request, context):
+        try:
+            with self.lock:
+                self.machine.invariant(request)
+            return pb.InvariantReply()
+        except Exception as e:
+            return pb.InvariantReply(broken=_failure(e))
 
     def snapshot(self, request, context):
         try:

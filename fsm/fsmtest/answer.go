@@ -1,11 +1,10 @@
 package fsmtest
 
 import (
-	"bytes"
 	"fmt"
-	"slices"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // An answer is a copy of the result of a command or tick, or of a query's answer.
@@ -27,11 +26,8 @@ func (a answer) result() fsm.Result {
 
 func copied(results []fsm.Result) []answer {
 	all := make([]answer, len(results))
-	for i, r := range results {
-		all[i] = answer{value: bytes.Clone(r.Value), err: r.Err, due: r.Due, out: slices.Clone(r.Out)}
-		for k, o := range r.Out {
-			all[i].out[k].Data = bytes.Clone(o.Data)
-		}
+	for i, r := range script.Copied(results) {
+		all[i] = answer{value: r.Value, err: r.Err, due: r.Due, out: r.Out}
 	}
 	return all
 }
@@ -58,7 +54,7 @@ func sameAnswers(entries []fsm.Entry, a, b []answer, due func(i int) bool) error
 	for i, e := range entries {
 		e.Caller = a[i].caller
 		if err := sameOutputs(a[i].noticed, b[i].noticed); err != nil {
-			err = fmt.Errorf("just before it, at %s: %w", shownTick(a[i].notices), err)
+			err = fmt.Errorf("just before it, at %s: %w", script.ShownTick(a[i].notices), err)
 			return &Divergence{Entry: e, One: fsm.Result{Out: a[i].noticed}, Other: fsm.Result{Out: b[i].noticed}, err: err}
 		}
 		if err := same(a[i], b[i], due != nil && due(i)); err != nil {
@@ -69,15 +65,11 @@ func sameAnswers(entries []fsm.Entry, a, b []answer, due func(i int) bool) error
 }
 
 func same(a, b answer, due bool) error {
-	switch {
-	case a.err != b.err:
-		return fmt.Errorf("one answers with error %q, the other with %q", a.err, b.err)
-	case !bytes.Equal(a.value, b.value):
-		return fmt.Errorf("one answers %s, the other %s", shown(a.value), shown(b.value))
-	case due && a.due != b.due:
+	err := script.Same("one", a.result(), "the other", b.result())
+	if err == nil && due && a.due != b.due {
 		return fmt.Errorf("one machine is due at %d, the other at %d", a.due, b.due)
 	}
-	return sameOutputs(a.out, b.out)
+	return err
 }
 
 // sameTick compares the results of a tick, of which the host reads only Out and Due.
@@ -85,11 +77,4 @@ func sameTick(a, b answer) error {
 	return same(answer{due: a.due, out: a.out}, answer{due: b.due, out: b.out}, true)
 }
 
-func sameOutputs(a, b []fsm.Output) error {
-	for i := range max(len(a), len(b)) {
-		if i >= min(len(a), len(b)) || a[i].Call != b[i].Call || a[i].Topic != b[i].Topic || a[i].Err != b[i].Err || !bytes.Equal(a[i].Data, b[i].Data) {
-			return fmt.Errorf("as output %d, one has %s, the other %s", i+1, shownOutput(a, i), shownOutput(b, i))
-		}
-	}
-	return nil
-}
+func sameOutputs(a, b []fsm.Output) error { return same(answer{out: a}, answer{out: b}, false) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 func checkOpen(r *rig) error {
@@ -166,7 +167,7 @@ func checkResultsStand(r *rig) error {
 func unchanged(all []observed) error {
 	for _, x := range all {
 		if !bytes.Equal(x.now, x.then) {
-			return fmt.Errorf("%s was %s and is now %s", x.what, shown(x.then), shown(x.now))
+			return fmt.Errorf("%s was %s and is now %s", x.what, script.Shown(x.then), script.Shown(x.now))
 		}
 	}
 	return nil
@@ -229,7 +230,7 @@ func checkRandomBytes(r *rig) error {
 	for _, q := range r.queries() {
 		for _, q := range [][]byte{nil, Mutated(random, q), RandomBytes(random, 200)} {
 			if _, _, err := two[0].ask(q, two[0].index, two[0].time); err != nil {
-				return fmt.Errorf("query %s: %w", shown(q), err)
+				return fmt.Errorf("query %s: %w", script.Shown(q), err)
 			}
 		}
 	}

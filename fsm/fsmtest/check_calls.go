@@ -6,6 +6,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/crowd"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // checkOutputs lets a ledger read the results of commands, notices and ticks.
@@ -14,7 +15,7 @@ func checkOutputs(r *rig) error {
 	if err != nil {
 		return err
 	}
-	s.ledger = newLedger(s.opened.Capabilities)
+	s.ledger = script.NewLedger(s.opened.Capabilities)
 	if _, err := s.applyAll(r.split(r.load(), 1)); err != nil {
 		return err
 	}

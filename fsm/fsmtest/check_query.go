@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 var errNoQueries = notApplicable("the machine does not support queries")
@@ -97,7 +98,7 @@ func (h *history) allows(i int, a answer, lo, hi int) error {
 		}
 	}
 	return fmt.Errorf("query %s answers %s %s during Apply; no state after commands %d to %d gives that answer (after %d: %s %s)",
-		shown(h.queries[i]), shown(a.value), a.err, lo, hi, lo, shown(h.answers[lo][i].value), h.answers[lo][i].err)
+		script.Shown(h.queries[i]), script.Shown(a.value), a.err, lo, hi, lo, script.Shown(h.answers[lo][i].value), h.answers[lo][i].err)
 }
 
 func checkQueriesBesideApply(r *rig) error {
@@ -233,8 +234,8 @@ func checkClose(r *rig) error {
 				}
 				// Any answer or error is allowed; only a panic is a fault.
 				_, _, err := s.ask(queries[i%len(queries)], s.index, s.time)
-				if p := new(panicError); errors.As(err, &p) {
-					panics <- p
+				if errors.Is(err, script.ErrPanicked) {
+					panics <- err
 					return
 				}
 			}

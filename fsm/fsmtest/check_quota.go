@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // checkQuota gives each command to two machines. The first gets a quota that allows no growth, and gets
@@ -26,7 +27,7 @@ func checkQuota(r *rig) error {
 			e.Caller.ID = 2*e.Caller.ID - 1
 		}
 		if err := tryWithoutRoom(tight, free, e); err != nil {
-			return fmt.Errorf("command %s: %w", shown(e.Data), err)
+			return fmt.Errorf("command %s: %w", script.Shown(e.Data), err)
 		}
 	}
 	if err := r.compareStates(tight, free); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 func checkFreesRoom(r *rig) error {
@@ -20,7 +21,7 @@ func checkFreesRoom(r *rig) error {
 	for _, b := range r.split(r.load(), usualBatch) {
 		for _, command := range [][]byte{b[0].Data, Mutated(random, b[0].Data), RandomBytes(random, 64), nil} {
 			if err := s.call("FreesRoom", func(ctx context.Context) error { m.FreesRoom(ctx, command); return nil }); err != nil {
-				return fmt.Errorf("about %s: %w", shown(command), err)
+				return fmt.Errorf("about %s: %w", script.Shown(command), err)
 			}
 		}
 		if err := sameApply(b, quiet, s); err != nil {

@@ -26,10 +26,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // Options set the commands and queries for the checks. With zero Options, the commands
@@ -51,7 +53,7 @@ type Options struct {
 	// Seed is the seed for Command and Query; 0 means 1.
 	Seed uint64
 	// Commands is the approximate number of commands in a check, without the Corpus; 0
-	// means 200, -1 none.
+	// means 200, -1 none. The check "invariants" has ten times as many.
 	Commands int
 	// LargeBytes is the size of a large command; 0 means 1 MiB.
 	LargeBytes int
@@ -75,8 +77,12 @@ func InProcess(new func() fsm.Machine) fsm.Factory {
 
 // Run runs every check as a subtest. The factory must return new, empty machines that
 // share nothing. A check uses up to five machines at the same time.
+//
+// A script that fails the check "invariants" is saved in the directory testdata/NAME, where NAME is that
+// of the test. Run replays every file *.script there, also those from 'diarchy plugin verify'.
 func Run(t *testing.T, factory fsm.Factory, o Options) {
-	for _, c := range Checks() {
+	dir := filepath.Join("testdata", t.Name())
+	for _, c := range append(Checks(), savedScripts(dir)...) {
 		t.Run(c.Name, func(t *testing.T) {
 			switch err := c.Run(t.Context(), factory, o); {
 			case errors.Is(err, ErrNotApplicable):
@@ -85,6 +91,9 @@ func Run(t *testing.T, factory fsm.Factory, o Options) {
 				t.Error(err)
 			case err != nil:
 				t.Errorf("%s: %v", c.Promise, err)
+				if f, ok := errors.AsType[*script.Failure](err); ok && c.Name == invariants {
+					saveScript(t, dir, f)
+				}
 			}
 		})
 	}
@@ -121,7 +130,7 @@ func (c Check) Run(ctx context.Context, factory fsm.Factory, o Options) error {
 		return noVerdict(err)
 	}
 	r := &rig{ctx: ctx, factory: factory, o: o.withDefaults(), disk: disk}
-	own := guarded("the check", func() error { // each call of the machine has its own guard
+	own := script.Guarded("the check", func() error { // each call of the machine has its own guard
 		if err = r.askForExamples(); err == nil {
 			err = c.run(r)
 		}
@@ -160,7 +169,7 @@ type Divergence struct {
 }
 
 func (d *Divergence) Error() string {
-	return fmt.Sprintf("%s: %v", shownCommand(d.Entry), d.err)
+	return fmt.Sprintf("%s: %v", script.ShownCommand(d.Entry), d.err)
 }
 
 // Checks returns all checks, the basic ones first.
@@ -184,6 +193,7 @@ func Checks() []Check {
 		{"ticks", "ticks are deterministic, and nothing stays due after a tick", checkTicks},
 		{"outputs", "events and later answers have their capabilities, and an answer goes to a waiting command, once", checkOutputs},
 		{"waiting-calls", "a snapshot holds the calls that wait", checkWaitingCalls},
+		{invariants, "the machine's invariant holds after every step of a script", checkInvariants},
 		{"durable", "a durable machine that is opened again is in the state that its newest Batch.Host names", checkDurable},
 		{"frees-room", "FreesRoom takes any bytes and changes nothing", checkFreesRoom},
 		{"quota", "equal states have equal sizes, and a command that would grow the state beyond the quota is refused and changes nothing", checkQuota},

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // A Replica runs one machine as a host would. It is for the tests that the machine's author
@@ -21,7 +22,8 @@ type Replica struct {
 	t        testing.TB
 	m        fsm.Machine
 	has      fsm.Capabilities
-	ledger   *ledger
+	ledger   *script.Ledger
+	player   *script.Player
 	applied  int64 // the time of the last batch
 	due      int64
 	*clients // a pointer, so that Replica stays comparable
@@ -35,7 +37,7 @@ type clients struct {
 }
 
 // Start opens m and closes it at the end of the test. The test fails at once if Open or a later Apply
-// returns an error, or if a result has an event or an answer that could reach no client.
+// returns an error, if the invariant breaks, or if a result has an event or an answer that could reach no client.
 func Start(t testing.TB, m fsm.Machine) *Replica {
 	t.Helper()
 	opened, err := m.Open(t.Context())
@@ -49,7 +51,8 @@ func Start(t testing.TB, m fsm.Machine) *Replica {
 	})
 	return &Replica{
 		Time: time.Unix(0, firstTime).UTC(), t: t, m: m, has: opened.Capabilities,
-		ledger: newLedger(opened.Capabilities), clients: &clients{waiting: map[uint64]*Call{}},
+		player: &script.Player{Machine: m, Opened: opened},
+		ledger: script.NewLedger(opened.Capabilities), clients: &clients{waiting: map[uint64]*Call{}},
 	}
 }
 
@@ -81,7 +84,7 @@ func (r *Replica) tick(notices ...fsm.Notice) {
 	r.t.Helper()
 	result, err := r.apply(fsm.Batch{Time: r.Time.UnixNano(), Notices: notices})
 	if err != nil {
-		r.t.Fatalf("%s at %s lost the machine: %v", shownTick(notices), r.Time, err)
+		r.t.Fatalf("%s at %s lost the machine: %v", script.ShownTick(notices), r.Time, err)
 	}
 	r.deliver(result.Out)
 }
@@ -93,9 +96,10 @@ func (r *Replica) apply(b fsm.Batch) (fsm.Result, error) {
 	if err := r.m.Apply(r.t.Context(), b, results); err != nil {
 		return fsm.Result{}, err
 	}
-	if err := r.ledger.add(b, results); err != nil {
+	if err := r.ledger.Add(b, results); err != nil {
 		r.t.Fatal(err)
 	}
+	r.checkInvariant(b, results[0])
 	r.applied, r.due = b.Time, results[0].Due
 	return results[0], nil
 }

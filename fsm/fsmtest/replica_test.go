@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 func TestCallersOfAReplica(t *testing.T) {
@@ -82,7 +83,7 @@ func TestReplicaNamesMistakes(t *testing.T) {
 
 func TestAnswersNeedTheCapability(t *testing.T) {
 	for _, r := range []fsm.Result{{Err: fsm.Later}, {Out: []fsm.Output{fsm.Answer(1, nil, "")}}} {
-		err := newLedger(fsm.Capabilities{Events: true}).add(fsm.Batch{Entries: make([]fsm.Entry, 1)}, []fsm.Result{r})
+		err := script.NewLedger(fsm.Capabilities{Events: true}).Add(fsm.Batch{Entries: make([]fsm.Entry, 1)}, []fsm.Result{r})
 		if err == nil || !strings.Contains(err.Error(), "Capabilities.Callers") {
 			t.Errorf("%v: %v", r, err)
 		}

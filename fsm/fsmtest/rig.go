@@ -8,12 +8,12 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"strconv"
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/crowd"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // A rig holds the machines and the commands of one check.
@@ -52,7 +52,7 @@ func (r *rig) startIn(dir string) (*subject, error) {
 		return nil, noVerdict(err)
 	}
 	s := &subject{rig: r, time: firstTime}
-	err := guarded("the factory", func() (err error) {
+	err := script.Guarded("the factory", func() (err error) {
 		s.m, err = r.factory(r.ctx)
 		return err
 	})
@@ -124,7 +124,7 @@ func (r *rig) oneOf(examples fsm.Examples) (func(*rand.Rand) []byte, error) {
 	}
 	const pool = 500
 	var all [][]byte
-	err := guarded("it", func() (err error) {
+	err := script.Guarded("it", func() (err error) {
 		all, err = examples(r.ctx, r.o.Seed, pool)
 		return err
 	})
@@ -162,7 +162,7 @@ func (r *rig) commands(stream uint64, n int) [][]byte {
 }
 
 const (
-	firstTime = int64(1_700_000_000_000_000_000)
+	firstTime = script.FirstTime
 	second    = int64(1_000_000_000)
 )
 
@@ -244,24 +244,4 @@ func Mutated(random *rand.Rand, b []byte) []byte {
 		}
 		return b
 	}
-}
-
-// guarded calls f and turns a panic into an error.
-func guarded(what string, f func() error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = &panicError{what: what, value: p, stack: debug.Stack()}
-		}
-	}()
-	return f()
-}
-
-type panicError struct {
-	what  string
-	value any
-	stack []byte
-}
-
-func (e *panicError) Error() string {
-	return fmt.Sprintf("%s panicked: %v\n%s", e.what, e.value, e.stack)
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // A state is everything that can be observed of a machine from outside. A field is nil
@@ -62,7 +64,7 @@ func (r *rig) sameState(a, b state) error {
 	}
 	for i := range a.answers {
 		if err := same(a.answers[i], b.answers[i], false); err != nil {
-			return fmt.Errorf("query %s: %w", shown(a.queries[i]), err)
+			return fmt.Errorf("query %s: %w", script.Shown(a.queries[i]), err)
 		}
 	}
 	if (a.snapshot == nil) != (b.snapshot == nil) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/crowd"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // A subject is one machine under test. Its methods call the machine as a host would.
@@ -27,14 +28,14 @@ type subject struct {
 	overwrites bool
 	// standing and ledger, if set, examine the results of each Apply.
 	standing *standing
-	ledger   *ledger
+	ledger   *script.Ledger
 }
 
 // call calls one method with a timeout and turns a panic into an error.
 func (s *subject) call(name string, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(s.rig.ctx, s.rig.o.Timeout)
 	defer cancel()
-	err := guarded(name, func() error { return f(ctx) })
+	err := script.Guarded(name, func() error { return f(ctx) })
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -108,7 +109,7 @@ func (s *subject) applyBatch(b fsm.Batch) ([]fsm.Result, error) {
 	for i, e := range b.Entries {
 		own.Entries[i].Data = bytes.Clone(e.Data)
 	}
-	last, what := s.index, shownTick(b.Notices)
+	last, what := s.index, script.ShownTick(b.Notices)
 	if len(b.Entries) > 0 {
 		last = b.Entries[len(b.Entries)-1].Index
 		what = fmt.Sprintf("commands %d to %d", b.Entries[0].Index, last)
@@ -133,7 +134,7 @@ func (s *subject) applyBatch(b fsm.Batch) ([]fsm.Result, error) {
 		return nil, fmt.Errorf("%s: %w", what, err)
 	}
 	if s.index, s.time = last, b.Time; s.ledger != nil {
-		err = s.ledger.add(b, results)
+		err = s.ledger.Add(b, results)
 	}
 	return results, err
 }

@@ -148,7 +148,10 @@ type Capabilities struct {
 	// events: the machine may send outputs that are events.
 	Events bool `protobuf:"varint,8,opt,name=events,proto3" json:"events,omitempty"`
 	// callers: the machine gets callers and notices, and may answer commands later.
-	Callers       bool `protobuf:"varint,9,opt,name=callers,proto3" json:"callers,omitempty"`
+	Callers   bool `protobuf:"varint,9,opt,name=callers,proto3" json:"callers,omitempty"`
+	Invariant bool `protobuf:"varint,10,opt,name=invariant,proto3" json:"invariant,omitempty"`
+	// next: the machine supports Examples with next.
+	Next          bool `protobuf:"varint,11,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -242,6 +245,20 @@ func (x *Capabilities) GetEvents() bool {
 func (x *Capabilities) GetCallers() bool {
 	if x != nil {
 		return x.Callers
+	}
+	return false
+}
+
+func (x *Capabilities) GetInvariant() bool {
+	if x != nil {
+		return x.Invariant
+	}
+	return false
+}
+
+func (x *Capabilities) GetNext() bool {
+	if x != nil {
+		return x.Next
 	}
 	return false
 }
@@ -1551,8 +1568,10 @@ type ExamplesRequest struct {
 	// queries: return queries instead of commands.
 	Queries bool `protobuf:"varint,1,opt,name=queries,proto3" json:"queries,omitempty"`
 	// Equal seed and count must give equal examples.
-	Seed          uint64 `protobuf:"varint,2,opt,name=seed,proto3" json:"seed,omitempty"`
-	Count         uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Seed  uint64 `protobuf:"varint,2,opt,name=seed,proto3" json:"seed,omitempty"`
+	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// next: return commands that suit the present state, and so depend on it too.
+	Next          bool `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1606,6 +1625,13 @@ func (x *ExamplesRequest) GetCount() uint32 {
 		return x.Count
 	}
 	return 0
+}
+
+func (x *ExamplesRequest) GetNext() bool {
+	if x != nil {
+		return x.Next
+	}
+	return false
 }
 
 // ExamplesReply contains some of the examples, about 1 MiB at most. The end of the
@@ -1662,6 +1688,123 @@ func (x *ExamplesReply) GetFailure() *Failure {
 	return nil
 }
 
+// InvariantRequest has the command or tick that the machine has just executed. It is
+// empty if there is no single one, or if that would not fit into a message.
+type InvariantRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For a tick, entry has only the time.
+	Entry   *Entry    `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
+	Notices []*Notice `protobuf:"bytes,2,rep,name=notices,proto3" json:"notices,omitempty"`
+	Result  *Result   `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	// Each output is whole.
+	Outputs       []*Output `protobuf:"bytes,4,rep,name=outputs,proto3" json:"outputs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InvariantRequest) Reset() {
+	*x = InvariantRequest{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InvariantRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InvariantRequest) ProtoMessage() {}
+
+func (x *InvariantRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InvariantRequest.ProtoReflect.Descriptor instead.
+func (*InvariantRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *InvariantRequest) GetEntry() *Entry {
+	if x != nil {
+		return x.Entry
+	}
+	return nil
+}
+
+func (x *InvariantRequest) GetNotices() []*Notice {
+	if x != nil {
+		return x.Notices
+	}
+	return nil
+}
+
+func (x *InvariantRequest) GetResult() *Result {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *InvariantRequest) GetOutputs() []*Output {
+	if x != nil {
+		return x.Outputs
+	}
+	return nil
+}
+
+type InvariantReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// broken says what is wrong. It is absent if all holds.
+	Broken        *Failure `protobuf:"bytes,1,opt,name=broken,proto3" json:"broken,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InvariantReply) Reset() {
+	*x = InvariantReply{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InvariantReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InvariantReply) ProtoMessage() {}
+
+func (x *InvariantReply) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InvariantReply.ProtoReflect.Descriptor instead.
+func (*InvariantReply) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *InvariantReply) GetBroken() *Failure {
+	if x != nil {
+		return x.Broken
+	}
+	return nil
+}
+
 type CloseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1670,7 +1813,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1682,7 +1825,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1695,7 +1838,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 type CloseReply struct {
@@ -1707,7 +1850,7 @@ type CloseReply struct {
 
 func (x *CloseReply) Reset() {
 	*x = CloseReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1862,7 @@ func (x *CloseReply) String() string {
 func (*CloseReply) ProtoMessage() {}
 
 func (x *CloseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1875,7 @@ func (x *CloseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseReply.ProtoReflect.Descriptor instead.
 func (*CloseReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CloseReply) GetFailure() *Failure {
@@ -1750,7 +1893,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1905,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1918,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 type AttendReply struct {
@@ -1786,7 +1929,7 @@ type AttendReply struct {
 
 func (x *AttendReply) Reset() {
 	*x = AttendReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1941,7 @@ func (x *AttendReply) String() string {
 func (*AttendReply) ProtoMessage() {}
 
 func (x *AttendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1954,7 @@ func (x *AttendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendReply.ProtoReflect.Descriptor instead.
 func (*AttendReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 var File_plugins_fsmpb_fsm_proto protoreflect.FileDescriptor
@@ -1821,7 +1964,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x17plugins/fsmpb/fsm.proto\x12\x11diarchy.plugin.v1\"E\n" +
 	"\aFailure\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\bR\vunsupported\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\x84\x02\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xb6\x02\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -1831,7 +1974,10 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05quota\x18\x06 \x01(\bR\x05quota\x12.\n" +
 	"\x13queries_ignore_time\x18\a \x01(\bR\x11queriesIgnoreTime\x12\x16\n" +
 	"\x06events\x18\b \x01(\bR\x06events\x12\x18\n" +
-	"\acallers\x18\t \x01(\bR\acallers\"g\n" +
+	"\acallers\x18\t \x01(\bR\acallers\x12\x1c\n" +
+	"\tinvariant\x18\n" +
+	" \x01(\bR\tinvariant\x12\x12\n" +
+	"\x04next\x18\v \x01(\bR\x04next\"g\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
@@ -1932,20 +2078,28 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x10FreesRoomRequest\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\fR\acommand\"&\n" +
 	"\x0eFreesRoomReply\x12\x14\n" +
-	"\x05frees\x18\x01 \x01(\bR\x05frees\"U\n" +
+	"\x05frees\x18\x01 \x01(\bR\x05frees\"i\n" +
 	"\x0fExamplesRequest\x12\x18\n" +
 	"\aqueries\x18\x01 \x01(\bR\aqueries\x12\x12\n" +
 	"\x04seed\x18\x02 \x01(\x04R\x04seed\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\rR\x05count\"a\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\x12\x12\n" +
+	"\x04next\x18\x04 \x01(\bR\x04next\"a\n" +
 	"\rExamplesReply\x12\x1a\n" +
 	"\bexamples\x18\x01 \x03(\fR\bexamples\x124\n" +
-	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x0e\n" +
+	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\xdf\x01\n" +
+	"\x10InvariantRequest\x12.\n" +
+	"\x05entry\x18\x01 \x01(\v2\x18.diarchy.plugin.v1.EntryR\x05entry\x123\n" +
+	"\anotices\x18\x02 \x03(\v2\x19.diarchy.plugin.v1.NoticeR\anotices\x121\n" +
+	"\x06result\x18\x03 \x01(\v2\x19.diarchy.plugin.v1.ResultR\x06result\x123\n" +
+	"\aoutputs\x18\x04 \x03(\v2\x19.diarchy.plugin.v1.OutputR\aoutputs\"D\n" +
+	"\x0eInvariantReply\x122\n" +
+	"\x06broken\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\x06broken\"\x0e\n" +
 	"\fCloseRequest\"B\n" +
 	"\n" +
 	"CloseReply\x124\n" +
 	"\afailure\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x0f\n" +
 	"\rAttendRequest\"\r\n" +
-	"\vAttendReply2\x96\x06\n" +
+	"\vAttendReply2\xeb\x06\n" +
 	"\aMachine\x12D\n" +
 	"\x04Open\x12\x1e.diarchy.plugin.v1.OpenRequest\x1a\x1c.diarchy.plugin.v1.OpenReply\x12K\n" +
 	"\x05Apply\x12\x1f.diarchy.plugin.v1.ApplyRequest\x1a\x1d.diarchy.plugin.v1.ApplyReply(\x010\x01\x12G\n" +
@@ -1954,7 +2108,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\aRestore\x12!.diarchy.plugin.v1.RestoreRequest\x1a\x1f.diarchy.plugin.v1.RestoreReply(\x01\x12J\n" +
 	"\x06Digest\x12 .diarchy.plugin.v1.DigestRequest\x1a\x1e.diarchy.plugin.v1.DigestReply\x12S\n" +
 	"\tFreesRoom\x12#.diarchy.plugin.v1.FreesRoomRequest\x1a!.diarchy.plugin.v1.FreesRoomReply\x12R\n" +
-	"\bExamples\x12\".diarchy.plugin.v1.ExamplesRequest\x1a .diarchy.plugin.v1.ExamplesReply0\x01\x12G\n" +
+	"\bExamples\x12\".diarchy.plugin.v1.ExamplesRequest\x1a .diarchy.plugin.v1.ExamplesReply0\x01\x12S\n" +
+	"\tInvariant\x12#.diarchy.plugin.v1.InvariantRequest\x1a!.diarchy.plugin.v1.InvariantReply\x12G\n" +
 	"\x05Close\x12\x1f.diarchy.plugin.v1.CloseRequest\x1a\x1d.diarchy.plugin.v1.CloseReply\x12L\n" +
 	"\x06Attend\x12 .diarchy.plugin.v1.AttendRequest\x1a\x1e.diarchy.plugin.v1.AttendReply0\x01B*Z(github.com/diarchy/diarchy/plugins/fsmpbb\x06proto3"
 
@@ -1971,7 +2126,7 @@ func file_plugins_fsmpb_fsm_proto_rawDescGZIP() []byte {
 }
 
 var file_plugins_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_plugins_fsmpb_fsm_proto_goTypes = []any{
 	(Notice_Kind)(0),         // 0: diarchy.plugin.v1.Notice.Kind
 	(*Failure)(nil),          // 1: diarchy.plugin.v1.Failure
@@ -1997,10 +2152,12 @@ var file_plugins_fsmpb_fsm_proto_goTypes = []any{
 	(*FreesRoomReply)(nil),   // 21: diarchy.plugin.v1.FreesRoomReply
 	(*ExamplesRequest)(nil),  // 22: diarchy.plugin.v1.ExamplesRequest
 	(*ExamplesReply)(nil),    // 23: diarchy.plugin.v1.ExamplesReply
-	(*CloseRequest)(nil),     // 24: diarchy.plugin.v1.CloseRequest
-	(*CloseReply)(nil),       // 25: diarchy.plugin.v1.CloseReply
-	(*AttendRequest)(nil),    // 26: diarchy.plugin.v1.AttendRequest
-	(*AttendReply)(nil),      // 27: diarchy.plugin.v1.AttendReply
+	(*InvariantRequest)(nil), // 24: diarchy.plugin.v1.InvariantRequest
+	(*InvariantReply)(nil),   // 25: diarchy.plugin.v1.InvariantReply
+	(*CloseRequest)(nil),     // 26: diarchy.plugin.v1.CloseRequest
+	(*CloseReply)(nil),       // 27: diarchy.plugin.v1.CloseReply
+	(*AttendRequest)(nil),    // 28: diarchy.plugin.v1.AttendRequest
+	(*AttendReply)(nil),      // 29: diarchy.plugin.v1.AttendReply
 }
 var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
 	2,  // 0: diarchy.plugin.v1.OpenReply.capabilities:type_name -> diarchy.plugin.v1.Capabilities
@@ -2017,32 +2174,39 @@ var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
 	1,  // 11: diarchy.plugin.v1.RestoreReply.failure:type_name -> diarchy.plugin.v1.Failure
 	1,  // 12: diarchy.plugin.v1.DigestReply.failure:type_name -> diarchy.plugin.v1.Failure
 	1,  // 13: diarchy.plugin.v1.ExamplesReply.failure:type_name -> diarchy.plugin.v1.Failure
-	1,  // 14: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 15: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
-	7,  // 16: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
-	11, // 17: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
-	13, // 18: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
-	16, // 19: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
-	18, // 20: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
-	20, // 21: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
-	22, // 22: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
-	24, // 23: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
-	26, // 24: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
-	4,  // 25: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
-	10, // 26: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
-	12, // 27: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
-	14, // 28: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
-	17, // 29: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
-	19, // 30: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
-	21, // 31: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
-	23, // 32: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
-	25, // 33: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
-	27, // 34: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
-	25, // [25:35] is the sub-list for method output_type
-	15, // [15:25] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	5,  // 14: diarchy.plugin.v1.InvariantRequest.entry:type_name -> diarchy.plugin.v1.Entry
+	6,  // 15: diarchy.plugin.v1.InvariantRequest.notices:type_name -> diarchy.plugin.v1.Notice
+	8,  // 16: diarchy.plugin.v1.InvariantRequest.result:type_name -> diarchy.plugin.v1.Result
+	9,  // 17: diarchy.plugin.v1.InvariantRequest.outputs:type_name -> diarchy.plugin.v1.Output
+	1,  // 18: diarchy.plugin.v1.InvariantReply.broken:type_name -> diarchy.plugin.v1.Failure
+	1,  // 19: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
+	3,  // 20: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
+	7,  // 21: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
+	11, // 22: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
+	13, // 23: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
+	16, // 24: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
+	18, // 25: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
+	20, // 26: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
+	22, // 27: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
+	24, // 28: diarchy.plugin.v1.Machine.Invariant:input_type -> diarchy.plugin.v1.InvariantRequest
+	26, // 29: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
+	28, // 30: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
+	4,  // 31: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
+	10, // 32: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
+	12, // 33: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
+	14, // 34: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
+	17, // 35: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
+	19, // 36: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
+	21, // 37: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
+	23, // 38: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
+	25, // 39: diarchy.plugin.v1.Machine.Invariant:output_type -> diarchy.plugin.v1.InvariantReply
+	27, // 40: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
+	29, // 41: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
+	31, // [31:42] is the sub-list for method output_type
+	20, // [20:31] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_plugins_fsmpb_fsm_proto_init() }
@@ -2056,7 +2220,7 @@ func file_plugins_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_fsmpb_fsm_proto_rawDesc), len(file_plugins_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

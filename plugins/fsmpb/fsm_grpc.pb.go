@@ -30,6 +30,7 @@ const (
 	Machine_Digest_FullMethodName    = "/diarchy.plugin.v1.Machine/Digest"
 	Machine_FreesRoom_FullMethodName = "/diarchy.plugin.v1.Machine/FreesRoom"
 	Machine_Examples_FullMethodName  = "/diarchy.plugin.v1.Machine/Examples"
+	Machine_Invariant_FullMethodName = "/diarchy.plugin.v1.Machine/Invariant"
 	Machine_Close_FullMethodName     = "/diarchy.plugin.v1.Machine/Close"
 	Machine_Attend_FullMethodName    = "/diarchy.plugin.v1.Machine/Attend"
 )
@@ -40,8 +41,9 @@ const (
 //
 // Machine is one replica's state machine. Each process serves exactly one. The host
 // calls Open once and first, and Close last. In between it runs at most one of these at
-// a time: a batch on Apply, Snapshot up to its first message, Restore, Digest. It may
-// call Query at any time after Open. package fsm describes what each call has to do.
+// a time: a batch on Apply, Snapshot up to its first message, Restore, Digest, Invariant,
+// Examples with next. It may call Query at any time after Open.
+// package fsm describes what each call has to do.
 type MachineClient interface {
 	Open(ctx context.Context, in *OpenRequest, opts ...grpc.CallOption) (*OpenReply, error)
 	// Apply carries all batches on one stream, which stays open. The host may send
@@ -63,6 +65,9 @@ type MachineClient interface {
 	// Examples returns examples of what clients send, for tests of the machine. It
 	// changes nothing. The host calls it only if the capabilities announce it.
 	Examples(ctx context.Context, in *ExamplesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExamplesReply], error)
+	// Invariant checks what must always hold. It changes nothing. The host calls it only
+	// if the capabilities announce it: in tests, and on the new version in an upgrade.
+	Invariant(ctx context.Context, in *InvariantRequest, opts ...grpc.CallOption) (*InvariantReply, error)
 	// Close closes the machine. Then the process should end by itself once its standard
 	// input is closed. Otherwise the host kills it.
 	Close(ctx context.Context, in *CloseRequest, opts ...grpc.CallOption) (*CloseReply, error)
@@ -184,6 +189,16 @@ func (c *machineClient) Examples(ctx context.Context, in *ExamplesRequest, opts 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Machine_ExamplesClient = grpc.ServerStreamingClient[ExamplesReply]
 
+func (c *machineClient) Invariant(ctx context.Context, in *InvariantRequest, opts ...grpc.CallOption) (*InvariantReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(InvariantReply)
+	err := c.cc.Invoke(ctx, Machine_Invariant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *machineClient) Close(ctx context.Context, in *CloseRequest, opts ...grpc.CallOption) (*CloseReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CloseReply)
@@ -219,8 +234,9 @@ type Machine_AttendClient = grpc.ServerStreamingClient[AttendReply]
 //
 // Machine is one replica's state machine. Each process serves exactly one. The host
 // calls Open once and first, and Close last. In between it runs at most one of these at
-// a time: a batch on Apply, Snapshot up to its first message, Restore, Digest. It may
-// call Query at any time after Open. package fsm describes what each call has to do.
+// a time: a batch on Apply, Snapshot up to its first message, Restore, Digest, Invariant,
+// Examples with next. It may call Query at any time after Open.
+// package fsm describes what each call has to do.
 type MachineServer interface {
 	Open(context.Context, *OpenRequest) (*OpenReply, error)
 	// Apply carries all batches on one stream, which stays open. The host may send
@@ -242,6 +258,9 @@ type MachineServer interface {
 	// Examples returns examples of what clients send, for tests of the machine. It
 	// changes nothing. The host calls it only if the capabilities announce it.
 	Examples(*ExamplesRequest, grpc.ServerStreamingServer[ExamplesReply]) error
+	// Invariant checks what must always hold. It changes nothing. The host calls it only
+	// if the capabilities announce it: in tests, and on the new version in an upgrade.
+	Invariant(context.Context, *InvariantRequest) (*InvariantReply, error)
 	// Close closes the machine. Then the process should end by itself once its standard
 	// input is closed. Otherwise the host kills it.
 	Close(context.Context, *CloseRequest) (*CloseReply, error)
@@ -282,6 +301,9 @@ func (UnimplementedMachineServer) FreesRoom(context.Context, *FreesRoomRequest) 
 }
 func (UnimplementedMachineServer) Examples(*ExamplesRequest, grpc.ServerStreamingServer[ExamplesReply]) error {
 	return status.Error(codes.Unimplemented, "method Examples not implemented")
+}
+func (UnimplementedMachineServer) Invariant(context.Context, *InvariantRequest) (*InvariantReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Invariant not implemented")
 }
 func (UnimplementedMachineServer) Close(context.Context, *CloseRequest) (*CloseReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Close not implemented")
@@ -418,6 +440,24 @@ func _Machine_Examples_Handler(srv interface{}, stream grpc.ServerStream) error 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Machine_ExamplesServer = grpc.ServerStreamingServer[ExamplesReply]
 
+func _Machine_Invariant_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InvariantRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServer).Invariant(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Machine_Invariant_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServer).Invariant(ctx, req.(*InvariantRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Machine_Close_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CloseRequest)
 	if err := dec(in); err != nil {
@@ -469,6 +509,10 @@ var Machine_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FreesRoom",
 			Handler:    _Machine_FreesRoom_Handler,
+		},
+		{
+			MethodName: "Invariant",
+			Handler:    _Machine_Invariant_Handler,
 		},
 		{
 			MethodName: "Close",

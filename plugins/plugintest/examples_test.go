@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -67,5 +69,30 @@ func TestExamplesOfAnySize(t *testing.T) {
 	}
 	if o := opened(t, drawer{}); o.Commands != nil || o.Queries != nil {
 		t.Error("a machine without examples offers some")
+	}
+}
+
+// objector has an invariant that fails with the step that it gets.
+type objector struct{ drawer }
+
+func (m *objector) Open(context.Context) (fsm.Opened, error) {
+	return fsm.Opened{Next: m.commands, Invariant: func(_ context.Context, s fsm.Step) error { return fmt.Errorf("%v", s) }}, nil
+}
+
+func TestInvariantAndNextPassTheProtocol(t *testing.T) {
+	o, err := plugintest.New(t, &objector{drawer{commands: fsm.Draw(func(*rand.Rand) []byte { return []byte("next") })}}).Open(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	step := fsm.Step{
+		Entry:   fsm.Entry{Index: 1, Time: 2, Data: []byte("a"), Quota: 3, Caller: fsm.Caller{ID: 4, Name: "b"}},
+		Notices: []fsm.Notice{{Kind: 200, Caller: 5, Call: 6}},
+		Result:  fsm.Result{Value: []byte("c"), Err: "d", Due: 7, Out: []fsm.Output{{Call: 8, Topic: "e", Data: []byte("f"), Err: "g"}}},
+	}
+	if err := o.Invariant(t.Context(), step); fmt.Sprint(err) != fmt.Sprint(step) {
+		t.Errorf("the machine got %v", err)
+	}
+	if next, err := o.Next(t.Context(), 1, 1); err != nil || string(next[0]) != "next" || o.Commands != nil {
+		t.Errorf("%q, %v", next, err)
 	}
 }

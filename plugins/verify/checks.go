@@ -18,7 +18,7 @@ type check struct {
 	// anything.
 	needs string
 	// most is the largest length of a list. rounds is the number of lists, each from a
-	// different part of the commands.
+	// different part of the commands. A check that makes its own commands has neither.
 	most, rounds int
 	// prepare, if set, changes the commands of each list.
 	prepare func(random *rand.Rand, list [][]byte) [][]byte
@@ -69,6 +69,9 @@ func all() []check {
 		x.run = func(ctx context.Context, v *verifier, list [][]byte) (string, error) {
 			return "", c.Run(ctx, v.processes.alternating(), v.options(list))
 		}
+		if x.name == invariants {
+			x.most, x.rounds, x.run = 0, 0, checkInvariants
+		}
 		list = append(list, x)
 	}
 	return append(list,
@@ -83,7 +86,12 @@ func all() []check {
 		check{
 			name: "memory", promise: "memory use grows only with the state, not with the number of commands",
 			most: CommandsMax, rounds: 1, run: checkMemory,
-		})
+		},
+		check{
+			name: upgrade, promise: "the machine takes over any state of the old version, loses no field, and keeps its invariant",
+			needs: deterministic, run: checkUpgrade,
+		},
+		check{name: upgradeAnswers, promise: "after an upgrade, the machine answers as the old version would", needs: upgrade, run: checkUpgradeAnswers})
 }
 
 // contract returns a check of fsmtest by its name.
@@ -115,14 +123,17 @@ func Checks() []string {
 	return names
 }
 
-func chosen(only []string) ([]check, error) {
+func chosen(only []string, upgrades bool) ([]check, error) {
 	for _, name := range only {
 		if !slices.Contains(Checks(), name) {
 			return nil, fmt.Errorf("unknown check %q; expected one of: %s", name, strings.Join(Checks(), ", "))
 		}
+		if strings.HasPrefix(name, upgrade) && !upgrades {
+			return nil, fmt.Errorf("the check %s needs the old version: add --from", name)
+		}
 	}
 	return slices.DeleteFunc(all(), func(c check) bool {
-		return len(only) > 0 && !slices.Contains(only, c.name)
+		return len(only) > 0 && !slices.Contains(only, c.name) || strings.HasPrefix(c.name, upgrade) && !upgrades
 	}), nil
 }
 
@@ -134,6 +145,9 @@ func (v *verifier) options(list [][]byte) fsmtest.Options {
 // lists returns the lists of commands for a check: first the corpus, if there is one,
 // then parts of all commands.
 func (v *verifier) lists(c check) [][][]byte {
+	if c.most == 0 {
+		return [][][]byte{nil}
+	}
 	random := rand.New(rand.NewPCG(v.o.Seed, 0))
 	var lists [][][]byte
 	if n := len(v.o.Corpus); n > 0 {

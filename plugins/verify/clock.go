@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // clockPause is how much later the second process executes the commands.
@@ -52,7 +53,7 @@ func checkClock(ctx context.Context, v *verifier, list [][]byte) (string, error)
 	}
 	var answers []fsm.Result
 	err = feedDated(ctx, first, date, list, func(_ []fsm.Entry, results []fsm.Result) error {
-		answers = append(answers, copiedResults(results)...)
+		answers = append(answers, script.Copied(results)...)
 		return nil
 	})
 	if err != nil {

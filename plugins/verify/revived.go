@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
 	"github.com/diarchy/diarchy/internal/offspring"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // A revived machine is killed while it executes batches. Each time, it recovers in the same way
@@ -84,12 +85,12 @@ func (r *revived) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 		}
 	}
 	if stored {
-		copy(results, copiedResults(r.reference.results[string(b.Host)]))
+		copy(results, script.Copied(r.reference.results[string(b.Host)]))
 	} else if err := r.Machine.Apply(ctx, b, results); err != nil {
 		return err
 	}
 	r.since = append(r.since, copied(b))
-	r.answered = append(r.answered, copiedResults(results))
+	r.answered = append(r.answered, script.Copied(results))
 	if due(&r.snapshots, reached) {
 		return r.snapshot(ctx, reached, b.Time)
 	}
@@ -166,7 +167,7 @@ type recorder struct {
 // Apply implements fsm.Machine.
 func (w *recorder) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
 	err := w.Machine.Apply(ctx, b, results)
-	w.results[string(b.Host)] = copiedResults(results)
+	w.results[string(b.Host)] = script.Copied(results)
 	return err
 }
 
@@ -224,16 +225,4 @@ func copied(b fsm.Batch) fsm.Batch {
 		b.Entries[i].Data = bytes.Clone(b.Entries[i].Data)
 	}
 	return b
-}
-
-func copiedResults(results []fsm.Result) []fsm.Result {
-	results = slices.Clone(results)
-	for i := range results {
-		results[i].Value = bytes.Clone(results[i].Value)
-		results[i].Out = slices.Clone(results[i].Out)
-		for k, o := range results[i].Out {
-			results[i].Out[k].Data = bytes.Clone(o.Data)
-		}
-	}
-	return results
 }

@@ -3,16 +3,16 @@ package verify
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // shrink searches for a short list of commands on which a check fails, and returns the
 // short list with the error. If the error names the command at which two results differed,
 // shrink first tries the list without the commands after that one. Then it tries the end of
 // the list, in growing lengths. Finally, it removes parts without which the check still
-// fails (delta debugging): half of the list, a quarter, and so on down to single commands.
+// fails.
 //
 // A fault that depends on chance may not show in every attempt. The list then stays
 // longer than necessary.
@@ -32,16 +32,14 @@ func (v *verifier) shrink(ctx context.Context, c check, list [][]byte, err error
 			break
 		}
 	}
-	for size := (len(list) + 1) / 2; size > 0 && ctx.Err() == nil; size /= 2 {
-		for at := 0; at < len(list) && len(list) > 1 && ctx.Err() == nil; {
-			shorter := slices.Concat(list[:at], list[min(at+size, len(list)):])
-			if given, fails := v.fails(ctx, c, shorter); fails != nil {
-				list, err = shorter[:given], fails
-			} else {
-				at += size
-			}
+	list = script.Reduce(ctx, list, func(shorter [][]byte) [][]byte {
+		given, fails := v.fails(ctx, c, shorter)
+		if fails == nil {
+			return nil
 		}
-	}
+		err = fails
+		return shorter[:given]
+	})
 	return list, err
 }
 

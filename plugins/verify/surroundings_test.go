@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 	"github.com/diarchy/diarchy/internal/testkit/planted/served"
 	"github.com/diarchy/diarchy/plugins"
@@ -75,7 +76,7 @@ func lookAround(t *testing.T, p *processes, where place) (results []fsm.Result) 
 		commands = append(commands, fmt.Appendf(nil, "where key %s", what))
 	}
 	err = feed(t.Context(), m, commands, func(r []fsm.Result) error {
-		results = copiedResults(r)
+		results = script.Copied(r)
 		return nil
 	})
 	if err != nil {

@@ -39,6 +39,10 @@ func (v *verifier) survey(ctx context.Context) error {
 	v.report = Report{
 		Name: opened.Name, Version: opened.Version, SHA256: v.processes.sha256, Seed: v.o.Seed,
 	}
+	if v.opened = opened; v.script != nil {
+		v.report.Source = "a script"
+		return nil
+	}
 	if err := v.draw(ctx, opened); err != nil {
 		return err
 	}

@@ -10,7 +10,8 @@
 // Read verify.go first, then checks.go (the checks and the commands for each),
 // process.go (the processes) and surroundings.go (what differs between the processes).
 // causes.go and source.go look for the reason of a fault. revived.go is the machine
-// that is killed. shrink.go and corpus.go handle the lists of commands.
+// that is killed. shrink.go and corpus.go handle the lists of commands. scripts.go has the
+// checks of invariants and upgrades.
 package verify
 
 import (
@@ -18,12 +19,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/script"
 	"github.com/diarchy/diarchy/plugins"
 )
 
@@ -32,6 +35,12 @@ type Options struct {
 	// Plugin is the program. Environment variables that Plugin.Env sets have the same
 	// value in all processes.
 	Plugin plugins.Spec
+	// From, if set, is an older version, from which upgrades are checked. DropFields are the fields of
+	// its JSON snapshots that Plugin is meant to lose.
+	From       *plugins.Spec
+	DropFields []string
+	// Script, if set, is the Script of an earlier Outcome. It is replayed, and nothing else is checked.
+	Script []byte
 	// Source is the directory of the program's main package, if it is a Go program. The
 	// report then names suspicious lines. "" for none.
 	Source string
@@ -125,6 +134,8 @@ type Result string
 const (
 	OK     Result = "ok"
 	Failed Result = "failed"
+	// Differs: two versions answer differently, which may be meant. It does not change the verdict.
+	Differs Result = "differs"
 	// Absent: the machine does not have the feature that the check tests.
 	Absent Result = "absent"
 	// Blocked: the check cannot show anything, because another check failed.
@@ -142,9 +153,11 @@ type Outcome struct {
 	// different answers, Divergence is the first command in Shrunk with two answers.
 	Shrunk     []Text      `json:"shrunk,omitempty"`
 	Divergence *Divergence `json:"divergence,omitempty"`
+	// Script is the file that replays the fault, for a check that has no Shrunk.
+	Script string `json:"script,omitempty"`
 	// Causes lists the likely reasons.
 	Causes []Cause `json:"causes,omitempty"`
-	// Saved is the path of a file with the commands in Shrunk. The caller of Run writes the
+	// Saved is the path of a file with Shrunk or Script. The caller of Run writes the
 	// file and sets Saved.
 	Saved string `json:"saved,omitempty"`
 }
@@ -184,14 +197,17 @@ func answerOf(r fsm.Result) Answer {
 // Run checks a plugin. An error means that there is no verdict: the plugin does not
 // start, an option is invalid, a check cannot do its work, or ctx has ended.
 func Run(ctx context.Context, o Options) (*Report, error) {
-	checks, err := chosen(o.Only)
+	v := &verifier{o: o}
+	if err := v.readScript(); err != nil {
+		return nil, err
+	}
+	checks, err := chosen(v.o.Only, o.From != nil)
 	if err != nil {
 		return nil, err
 	}
 	if o.Commands < 1 || o.Commands > CommandsMax {
 		return nil, fmt.Errorf("%d commands: expected 1 to %d", o.Commands, CommandsMax)
 	}
-	v := &verifier{o: o}
 	// Ignore the error: if the source cannot be analysed, the report only lacks the suspicious
 	// lines.
 	v.suspects, _ = suspects(ctx, o.Source)
@@ -199,6 +215,12 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		return nil, err
 	}
 	defer v.processes.close()
+	if o.From != nil {
+		if v.old, err = newProcesses(Options{Plugin: *o.From, RunDir: filepath.Join(o.RunDir, "o"), Logger: o.Logger}, nil); err != nil {
+			return nil, fmt.Errorf("the old version: %w", err)
+		}
+		defer v.old.close()
+	}
 	if err := v.survey(ctx); err != nil {
 		return nil, err
 	}
@@ -235,7 +257,7 @@ func (v *verifier) verdict() Verdict {
 	switch {
 	case slices.ContainsFunc(v.report.Checks, func(o Outcome) bool { return o.Result == Failed }):
 		return Unfit
-	case v.report.Accepted*100 < v.report.Commands*provenPercent:
+	case v.script == nil && v.report.Accepted*100 < v.report.Commands*provenPercent:
 		return Unproven
 	case len(v.o.Only) > 0:
 		return Passed
@@ -247,6 +269,9 @@ func (v *verifier) verdict() Verdict {
 type verifier struct {
 	o         Options
 	processes *processes
+	old       *processes    // of Options.From
+	script    script.Script // of Options.Script
+	opened    fsm.Opened    // by a process that has ended
 	suspects  []Suspect
 	commands  [][]byte
 	queries   [][]byte
@@ -289,6 +314,13 @@ func (v *verifier) try(ctx context.Context, c check, causes map[string]string) (
 // explain shortens the list of commands on which a check failed, and describes the failure
 // on the shortened list.
 func (v *verifier) explain(ctx context.Context, c check, list [][]byte, err error, out *Outcome) {
+	if f, ok := errors.AsType[*script.Failure](err); ok {
+		out.Detail, out.Script = f.Error(), string(f.File())
+		if c.name == upgradeAnswers && errors.Is(f, script.ErrDiffers) {
+			out.Result = Differs
+		}
+		return
+	}
 	whole := list
 	if given := givenBy(err, list); given > 0 {
 		list, err = v.shrink(ctx, c, list[:given], err)

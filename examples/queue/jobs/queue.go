@@ -1,5 +1,6 @@
 // Package jobs is a replicated queue. A job stays in it until a worker reports it done, or until it is
 // dropped as a dead letter. queue.go is the machine, and commands.go has what clients send and get.
+// invariant.go says what must always hold.
 package jobs
 
 import (
@@ -53,6 +54,7 @@ func (q *Queue) Open(context.Context) (fsm.Opened, error) {
 		Capabilities: fsm.Capabilities{Ticks: true, Callers: true, Events: true, QueriesIgnoreTime: true},
 		Size:         func() int64 { return q.s.Bytes },
 		Commands:     fsm.Draw(exampleCommand), Queries: fsm.Draw(exampleQuery),
+		Next: fsm.Draw(q.next), Invariant: q.invariant,
 	}, nil
 }
 

@@ -125,8 +125,10 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 	}
 	return fsm.Opened{
 		Name: r.GetName(), Version: r.GetVersion(), Host: r.GetHost(), Size: size,
-		Commands: c.examples(r.GetCapabilities().GetCommands(), false),
-		Queries:  c.examples(r.GetCapabilities().GetQueries(), true),
+		Commands:  c.examples(r.GetCapabilities().GetCommands(), &fsmpb.ExamplesRequest{}),
+		Queries:   c.examples(r.GetCapabilities().GetQueries(), &fsmpb.ExamplesRequest{Queries: true}),
+		Next:      c.examples(r.GetCapabilities().GetNext(), &fsmpb.ExamplesRequest{Next: true}),
+		Invariant: c.invariant(r.GetCapabilities().GetInvariant()),
 		Capabilities: fsm.Capabilities{
 			Digest:  r.GetCapabilities().GetDigest(),
 			Durable: r.GetCapabilities().GetDurable(),

@@ -22,7 +22,12 @@ func (s *Server) Examples(q *fsmpb.ExamplesRequest, stream grpc.ServerStreamingS
 	if q.GetQueries() {
 		draw = s.queries
 	}
-	s.state.Unlock()
+	if q.GetNext() {
+		draw = s.next
+		defer s.state.Unlock() // it reads the state
+	} else {
+		s.state.Unlock()
+	}
 	if draw == nil || q.GetCount() > examplesMax {
 		return stream.Send(&fsmpb.ExamplesReply{Failure: failureOf(fsm.ErrUnsupported)})
 	}
@@ -44,7 +49,7 @@ func (s *Server) Examples(q *fsmpb.ExamplesRequest, stream grpc.ServerStreamingS
 }
 
 // examples returns the machine's Examples for the host; nil if it has none.
-func (c *Client) examples(has, queries bool) fsm.Examples {
+func (c *Client) examples(has bool, kind *fsmpb.ExamplesRequest) fsm.Examples {
 	if !has {
 		return nil
 	}
@@ -54,7 +59,7 @@ func (c *Client) examples(has, queries bool) fsm.Examples {
 		}
 		ctx, cancel := c.within(ctx)
 		defer cancel()
-		stream, err := c.rpc.Examples(ctx, &fsmpb.ExamplesRequest{Queries: queries, Seed: seed, Count: uint32(n)})
+		stream, err := c.rpc.Examples(ctx, &fsmpb.ExamplesRequest{Queries: kind.GetQueries(), Next: kind.GetNext(), Seed: seed, Count: uint32(n)})
 		if err != nil {
 			return nil, c.failed(ctx, "examples", err)
 		}

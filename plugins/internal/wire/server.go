@@ -35,8 +35,9 @@ type Server struct {
 	machine fsm.Machine
 	events  Events
 
-	commands, queries fsm.Examples // set by Open
-	size              func() int64 // likewise
+	commands, queries, next fsm.Examples  // set by Open
+	invariant               fsm.Invariant // likewise
+	size                    func() int64  // likewise
 
 	// Open also sets these. They decide in which portions a batch is executed.
 	durable     bool
@@ -63,7 +64,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 		l.SetLimits(int(r.GetCommandBytes()), int(r.GetResultBytes()))
 	}
 	o, err := s.machine.Open(fsm.WithDir(ctx, r.GetDir()))
-	s.commands, s.queries, s.size = o.Commands, o.Queries, o.Size
+	s.commands, s.queries, s.next, s.invariant, s.size = o.Commands, o.Queries, o.Next, o.Invariant, o.Size
 	s.durable, s.resultBytes = o.Capabilities.Durable, int(r.GetResultBytes())
 	if s.events.Lane != nil {
 		go s.serveLane(s.events.Lane)
@@ -73,7 +74,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 		StateBytes: s.stateBytes(err),
 		Capabilities: &fsmpb.Capabilities{
 			Digest: o.Capabilities.Digest, Durable: o.Capabilities.Durable, Ticks: o.Capabilities.Ticks,
-			Events: o.Capabilities.Events, Callers: o.Capabilities.Callers,
+			Events: o.Capabilities.Events, Callers: o.Capabilities.Callers, Invariant: o.Invariant != nil, Next: o.Next != nil,
 			Commands: o.Commands != nil, Queries: o.Queries != nil, Quota: o.Size != nil, QueriesIgnoreTime: o.Capabilities.QueriesIgnoreTime,
 		},
 	}, nil

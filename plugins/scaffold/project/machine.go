@@ -62,7 +62,18 @@ func New() *Machine {
 // were written under its name. Change the version when you change the format of commands
 // or snapshots, so that Restore can recognise old snapshots by fsm.SnapshotInfo.
 func (m *Machine) Open(context.Context) (fsm.Opened, error) {
-	return fsm.Opened{Name: "yourplugin", Version: "1", Commands: fsm.Draw(example), Queries: fsm.Draw(exampleQuery)}, nil
+	return fsm.Opened{Name: "yourplugin", Version: "1", Commands: fsm.Draw(example), Queries: fsm.Draw(exampleQuery), Invariant: m.invariant}, nil
+}
+
+// invariant says what must always hold. Tests and 'diarchy plugin verify' search for
+// commands that break it, and an upgrade checks it on the real state.
+func (m *Machine) invariant(context.Context, fsm.Step) error {
+	for item, s := range fsm.Sorted(m.store) {
+		if s.Count < 0 {
+			return fmt.Errorf("the stock of %q is %d", item, s.Count)
+		}
+	}
+	return nil
 }
 
 // example returns a random command, as a client might send it. Tests and 'diarchy

@@ -1,4 +1,4 @@
-package fsmtest
+package script
 
 import (
 	"errors"
@@ -7,30 +7,31 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// A ledger follows the calls of one machine, and finds results that a host could not pass on.
-type ledger struct {
+// A Ledger follows the calls of one machine, and finds results that a host could not pass on.
+type Ledger struct {
 	has      fsm.Capabilities
 	answered map[uint64]bool // has a key for each command that has returned fsm.Later
 }
 
-func newLedger(has fsm.Capabilities) *ledger { return &ledger{has: has, answered: map[uint64]bool{}} }
+// NewLedger returns the ledger of a machine without calls.
+func NewLedger(has fsm.Capabilities) *Ledger { return &Ledger{has: has, answered: map[uint64]bool{}} }
 
-// add takes the results of a batch, and describes the first mistake in them.
-func (l *ledger) add(b fsm.Batch, results []fsm.Result) error {
+// Add takes the results of a batch, and describes the first mistake in them.
+func (l *Ledger) Add(b fsm.Batch, results []fsm.Result) error {
 	if len(b.Entries) == 0 {
 		if err := l.addOutputs(results[0].Out); err != nil {
-			return fmt.Errorf("%s: %w", shownTick(b.Notices), err)
+			return fmt.Errorf("%s: %w", ShownTick(b.Notices), err)
 		}
 	}
 	for i, e := range b.Entries {
 		if err := l.addResult(e, results[i]); err != nil {
-			return fmt.Errorf("%s: %w", shownCommand(e), err)
+			return fmt.Errorf("%s: %w", ShownCommand(e), err)
 		}
 	}
 	return nil
 }
 
-func (l *ledger) addResult(e fsm.Entry, r fsm.Result) error {
+func (l *Ledger) addResult(e fsm.Entry, r fsm.Result) error {
 	switch {
 	case r.Err == fsm.ErrNoCaller.Error() && !l.has.Callers:
 		return errors.New("it needs a caller, but the machine gets none: its Open must return Capabilities.Callers")
@@ -45,7 +46,7 @@ func (l *ledger) addResult(e fsm.Entry, r fsm.Result) error {
 	return l.addOutputs(r.Out)
 }
 
-func (l *ledger) addOutputs(out []fsm.Output) error {
+func (l *Ledger) addOutputs(out []fsm.Output) error {
 	for _, o := range out {
 		answered, called := l.answered[o.Call]
 		switch {

@@ -1,0 +1,79 @@
+package census
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func of(text string) *Census { return Read(strings.NewReader(text)) }
+
+// object has n keys that look like names of fields.
+func object(n int, value string) string {
+	var all []string
+	for i := range n {
+		all = append(all, fmt.Sprintf(`"k%d":%s`, i, value))
+	}
+	return "{" + strings.Join(all, ",") + "}"
+}
+
+func TestCompare(t *testing.T) {
+	for _, c := range []struct{ name, before, after, drop, want string }{
+		{"reordered and added", `{"a":1,"b":[1,2]}`, `{"c":5,"b":[2,1],"a":1}`, "", ""},
+		{"renamed and not read", `{"Jobs":{"1":{"id":1,"body":"x"}},"n":1}`, `{"Tasks":null,"n":1}`, "", "field Jobs (2 of 2 values)."},
+		{"renamed and read", `{"Jobs":{"1":{"id":1,"body":"x"}}}`, `{"Tasks":[{"id":1,"text":"x"}]}`, "", ""},
+		{"renamed, with a default", `{"a":[{"n":2},{"n":3}]}`, `{"a":[{"m":1},{"m":1}]}`, "", "field a.*.n (2 of 2"},
+		{"one gain, two losses", `{"a":7,"b":7}`, `{"c":7}`, "", "field b "},
+		{"zeroed", `{"t":"2024-01-01T00:00:00Z"}`, `{"t":"0001-01-01T00:00:00Z"}`, "", "field t "},
+		{"some elements", `{"a":[1,2,3]}`, `{"a":[1]}`, "", "field a (2 of 3"},
+		{"a set", `{"a":{"bob":{}}}`, `{"b":{}}`, "", "field a "},
+		{"a set becomes a map", `{"a":{"bob":{}}}`, `{"a":{"bob":{"n":0}}}`, "", ""},
+		{"was empty", `{"a":{},"b":0,"c":[]}`, `{}`, "", ""},
+		{"converted in place", `{"a":1}`, `{"a":"1000ms"}`, "", ""},
+		{"meant", `{"a":[{"n":2}]}`, `{"a":[{}]}`, "n", ""},
+		{"another is meant", `{"an":1,"n":2}`, `{}`, "n", "field an (1 of 1 values)."},
+		{"all is meant", `{"a":1}`, `{}`, "*", ""},
+		{"pairs", `{"k":1,"v":{"n":5}} {"k":2,"v":{"n":6}}`, `{"k":1,"v":{"m":0}} {"k":2,"v":{"m":0}}`, "", "field v.n "},
+		{"a large map", object(1000, `{"a":1,"b":2}`), object(1000, `{"a":1}`), "", "field *.b (1000 of"},
+		{"a large map shrinks", object(1000, `1`), object(10, `1`), "", "(990 of 1000"},
+		{"a map grows large", object(10, `{"a":1}`), object(1000, `{"a":1}`), "", ""},
+		{"a large map is wrapped", object(1000, `{"a":1}`), `{"all":` + object(1000, `{"a":1}`) + `}`, "", ""},
+		{"not JSON", `{"a":1}`, "\x00", "", ""},
+	} {
+		err := Compare(of(c.before), of(c.after), strings.Fields(c.drop))
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}
+
+func TestPathsAreBounded(t *testing.T) {
+	var count func(*path) int
+	count = func(p *path) (n int) {
+		for _, q := range p.below {
+			n += 1 + count(q)
+		}
+		return n
+	}
+	text := object(50, object(50, object(50, "1")))
+	if n := count(&of(text).root); n > pathsMax+1000 {
+		t.Errorf("%d paths", n)
+	}
+	if err := Compare(of(text), of(text), nil); err != nil {
+		t.Error(err)
+	}
+}
+
+func FuzzSnapshotPassesUnchanged(f *testing.F) {
+	for _, s := range []string{`{"a":[1,{"b":{}}]}`, `{"a":`, "]", strings.Repeat("[", 20000), strings.Repeat("\xff", 9000)} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		var b bytes.Buffer
+		c, _, err := While(strings.NewReader(text), &b)
+		if lost := Compare(c, of(text), nil); err != nil || lost != nil || b.String() != text {
+			t.Error(err, lost)
+		}
+	})
+}

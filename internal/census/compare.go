@@ -1,0 +1,95 @@
+package census
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// ErrLost marks the error of [Compare].
+var ErrLost = errors.New("the new version loses data")
+
+// Compare names the fields that have fewer values after an upgrade than before. Values that have all
+// moved to one other path are not lost. "drop" has the fields that may be lost, each as its name or as
+// the end of its path, or "*" for all. If a census is nil, nothing can be said. Compare changes both.
+func Compare(before, after *Census, drop []string) error {
+	if before == nil || after == nil || slices.Contains(drop, each) {
+		return nil
+	}
+	c := comparison{before: before, after: after, drop: drop, gains: map[tally]int{}}
+	c.align(&before.root, &after.root)
+	losses, _ := c.losses("", &before.root, &after.root)
+	if len(losses) == 0 {
+		return nil
+	}
+	const most = 10
+	var list []string
+	for _, l := range losses[:min(len(losses), most)] {
+		list = append(list, fmt.Sprintf("%s (%d of %d values)", l.field(), l.lost, l.of))
+	}
+	if len(losses) > most {
+		list = append(list, fmt.Sprintf("%d more", len(losses)-most))
+	}
+	first := losses[0].field()
+	return fmt.Errorf("%w: its snapshot lacks the field %s. Let its Restore read the old form, or, if this is meant, add --drop-field '%s'",
+		ErrLost, strings.Join(list, ", "), first[strings.LastIndex(first, ".")+1:])
+}
+
+type comparison struct {
+	before, after *Census
+	drop          []string
+	gains         map[tally]int // how many paths have gained just these values
+}
+
+type loss struct {
+	path     string
+	lost, of int64
+}
+
+func (l loss) field() string {
+	return cmp.Or(strings.TrimPrefix(strings.TrimRight(l.path, ".*"), "."), each)
+}
+
+func (p *path) at(name string) *path { return cmp.Or(p.below[name], new(path)) }
+
+// align makes a map on one side a map on the other too, and notes the gains.
+func (c *comparison) align(was, is *path) {
+	if was.isMap || is.isMap {
+		c.before.makeMap(was)
+		c.after.makeMap(is)
+	}
+	if is.count > was.count {
+		c.gains[is.minus(was.tally)]++
+	}
+	for name, p := range is.below {
+		c.align(was.at(name), p)
+	}
+}
+
+// losses returns what is lost at and below a path, and how many values were there.
+func (c *comparison) losses(at string, was, is *path) (all []loss, values int64) {
+	switch gone := was.minus(is.tally); {
+	case gone.count <= 0:
+	case was.sum == 0 && len(is.below) > 0: // empty objects have got fields
+	case c.gains[gone] > 0:
+		c.gains[gone]--
+	case !slices.ContainsFunc(c.drop, func(field string) bool { return strings.Contains(at+".", "."+field+".") }):
+		all = []loss{{at, gone.count, was.count}}
+	}
+	values = was.count
+	for _, name := range slices.Sorted(maps.Keys(was.below)) {
+		some, n := c.losses(at+"."+name, was.below[name], is.at(name))
+		all, values = append(all, some...), values+n
+	}
+	whole := loss{path: at, of: values}
+	for _, l := range all {
+		whole.lost += l.lost
+	}
+	if at != "" && values > 0 && whole.lost == values && len(is.below) == 0 {
+		all = []loss{whole}
+	}
+	return all, values
+}

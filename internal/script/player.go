@@ -1,0 +1,114 @@
+package script
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/fsm"
+)
+
+// ErrBroken marks the error with which a machine's invariant has failed.
+var ErrBroken = errors.New("an invariant is broken")
+
+// A Player gives steps to one opened machine. It keeps none of them, so a history of any length can
+// pass through it.
+type Player struct {
+	Machine fsm.Machine
+	Opened  fsm.Opened
+	// Timeout limits each call; 0 for no limit.
+	Timeout time.Duration
+}
+
+// host stands for Batch.Host. No machine of a Player is opened a second time.
+const host = "script"
+
+// Apply executes a tick, or commands in one batch, and returns a copy of the results.
+func (p Player) Apply(ctx context.Context, steps ...Step) ([]fsm.Result, error) {
+	b, results := batchOf(steps...), make([]fsm.Result, len(steps))
+	if err := p.call(ctx, "Apply", func(ctx context.Context) error { return p.Machine.Apply(ctx, b, results) }); err != nil {
+		return nil, fmt.Errorf("the machine is lost: %w", err)
+	}
+	if len(b.Entries) == 0 {
+		results[0].Value, results[0].Err = nil, "" // a host does not read them
+	}
+	return Copied(results), nil
+}
+
+func batchOf(steps ...Step) fsm.Batch {
+	b := fsm.Batch{Host: []byte(host)}
+	for _, s := range steps {
+		if b.Time, b.Notices = s.Time, slices.Clone(s.Notices); s.isCommand() {
+			s.Data = bytes.Clone(s.Data)
+			b.Entries = append(b.Entries, s.Entry)
+		}
+	}
+	return b
+}
+
+// Step executes a tick or a command, and checks the invariant. With [ErrBroken], the result is valid.
+func (p Player) Step(ctx context.Context, s Step) (fsm.Result, error) {
+	results, err := p.Apply(ctx, s)
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	return results[0], p.Check(ctx, fsm.Step{Entry: s.Entry, Notices: s.Notices, Result: results[0]})
+}
+
+// Check checks the machine's invariant, if it has one.
+func (p Player) Check(ctx context.Context, last fsm.Step) error {
+	if p.Opened.Invariant == nil {
+		return nil
+	}
+	return p.call(ctx, "the invariant", func(ctx context.Context) error {
+		switch err := p.Opened.Invariant(ctx, last); {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil, errors.Is(err, fsm.ErrLost), errors.Is(err, context.DeadlineExceeded):
+			return fmt.Errorf("check the invariant: %w", err)
+		default:
+			return fmt.Errorf("%w: %.2000s", ErrBroken, err)
+		}
+	})
+}
+
+// Save returns the machine's snapshot, which must fit into memory.
+func (p Player) Save(ctx context.Context) ([]byte, error) {
+	var b bytes.Buffer
+	err := p.call(ctx, "Snapshot", func(ctx context.Context) error {
+		s, err := p.Machine.Snapshot(ctx)
+		if err != nil {
+			return err
+		}
+		defer s.Release()
+		_, err = s.WriteTo(&b)
+		return err
+	})
+	return b.Bytes(), err
+}
+
+func (p Player) call(ctx context.Context, name string, f func(context.Context) error) error {
+	if p.Timeout != 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, p.Timeout)
+		defer cancel()
+	}
+	return Guarded(name, func() error { return f(ctx) })
+}
+
+// ErrPanicked marks the errors that [Guarded] makes.
+var ErrPanicked = errors.New("panicked")
+
+// Guarded calls f and turns a panic into an error.
+func Guarded(what string, f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%s %w: %v\n%s", what, ErrPanicked, p, debug.Stack())
+		}
+	}()
+	return f()
+}
