@@ -69,8 +69,8 @@ test: ## all that takes not too long
 nightly: ## all that .ci/run leaves out, with one summary; ONLY='./server ./framework/...' picks packages
 	@ONLY='$(ONLY)' .ci/nightly
 
-# Our own code on the path of every command.
-CORE = ./vsrengine ./server ./client ./framework/replica ./framework/peer ./framework/eras ./framework/streamnet
+# Our own code on the path of every command. vsrengine takes longer than all these, so only test-race has it.
+CORE = ./server ./client ./framework/replica ./framework/peer ./framework/eras ./framework/streamnet
 test-race-core: ## the quick tests of a few packages under the race detector
 	@$(call race,$(CORE),-p 3 $(NOT_QUICK))
 
@@ -82,7 +82,7 @@ test-long: ## what make test leaves out
 	$(call gate,$(if $(filter ./$(OUTSIDE)% ./examples/... ./...,$(or $(ONLY),./...)),-C $(OUTSIDE) ./...)) || failed=1; \
 	$(call marked,alone,-p 1) && exit $$failed
 
-test-released: ## what make test leaves out of the programs and data of releases
+test-released: ## the programs of all releases, and an upgrade from the newest; make procedures upgrades from each
 	@$(call run-named,Released[A-Za-z0-9]*_long)
 	@$(call marked,releases,-long -short)
 

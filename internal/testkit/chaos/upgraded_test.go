@@ -30,15 +30,16 @@ var releasedCommits = []string{1: "1c9bfe5", 2: "c8593561", 3: "be7e05d8"}
 // simulated later release, which adds something to each format. Clients write and read all
 // the time. The raft group uses the plugin of the released commit, and the VSR group uses
 // today's plugin. From the level with quotas on, there is also a group of the built-in machine: see mixedGroup.
+// With -short it starts only from the newest release, and leaves out the later one.
 func TestUpgraded_releases_procedure(t *testing.T) {
 	if !*long {
 		t.Skip("builds other releases, so it runs only with -long")
 	}
-	later := ""
+	oldest, later := len(releasedCommits)-1, ""
 	if !testing.Short() {
-		later = buildLater(t, shortDir(t))
+		oldest, later = level.Min, buildLater(t, shortDir(t))
 	}
-	for from := level.Min; from < len(releasedCommits); from++ {
+	for from := oldest; from < len(releasedCommits); from++ {
 		t.Run(releasedCommits[from], func(t *testing.T) { upgradeFrom(t, from, later) })
 	}
 }
