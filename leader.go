@@ -15,7 +15,7 @@ import (
 // It is no lock. A leader that is cut off or paused learns late that it was replaced, so two nodes may
 // be in run at once, with different terms. Terms rise, so a resource that refuses a lower term than the
 // highest it has seen is safe. They begin anew if the group is destroyed and created again.
-// For work that must not be lost, use [Group.Work].
+// Work that must not be lost belongs into the machine's state, as in examples/queue.
 func (n *Node) WhileLeader(ctx context.Context, group string, run func(ctx context.Context, term uint64)) error {
 	n.mu.Lock()
 	opened := n.groups[group] != nil

@@ -11,7 +11,6 @@
 // machine runs inside the host, or in its own process behind plugins/sdk. Read fsm.go first,
 // then base.go (optional methods) and typed.go (commands as Go types). timers.go, output.go and
 // calls.go are for machines that act without a command, or tell their clients something later.
-// outbox.go is for work outside the machine.
 package fsm
 
 import (

@@ -56,9 +56,6 @@ type Typed[C, R any] struct {
 	// machine needs Capabilities.Callers.
 	Notice func(Notice)
 
-	// Outbox, if set, gets the commands of workers instead of Handle, with Locker locked. See [Outbox.Serve].
-	Outbox Dispatcher
-
 	// The time and the outputs of the command or tick that is being executed.
 	now int64
 	out []Output
@@ -78,7 +75,7 @@ func (t *Typed[C, R]) Apply(_ context.Context, b Batch, results []Result) error 
 		r.Out, t.out = t.out, nil
 		results[i] = r
 	}
-	if t.Due != nil || t.Timers.due != nil || t.Outbox != nil {
+	if t.Due != nil || t.Timers.due != nil {
 		results[len(results)-1].Due = t.earliestDue()
 	}
 	return nil
@@ -89,8 +86,7 @@ func (t *Typed[C, R]) Apply(_ context.Context, b Batch, results []Result) error 
 func (t *Typed[C, R]) Now() int64 { return t.now }
 
 // Emit adds an [Event] with v as JSON to the result. It panics if v cannot be written as JSON. Like
-// Now, Answer, Refuse and Send, it may be called only from Handle, Tick, Notice, and the handlers of
-// Timers and Outbox.
+// Now, Answer, Refuse and Send, it may be called only from Handle, Tick, Notice, and the handler of Timers.
 func (t *Typed[C, R]) Emit(topic string, v any) {
 	data, err := json.Marshal(v)
 	if err != nil {
@@ -115,25 +111,18 @@ func (t *Typed[C, R]) Refuse(index uint64, err error) { t.Send(Answer(index, nil
 // Send adds an output to the result.
 func (t *Typed[C, R]) Send(o Output) { t.out = append(t.out, o) }
 
-// step runs a command or tick with all that comes before and after it. It locks once, so that a query
-// sees none of these alone.
+// step runs a command or tick after the timers that are due. It locks once, so that no query comes
+// between them.
 func (t *Typed[C, R]) step(time int64, run func()) {
 	if t.Locker != nil {
 		t.Locker.Lock()
 		defer t.Locker.Unlock()
 	}
 	t.now = time
-	if t.Outbox != nil {
-		t.Outbox.Begin(time)
-	}
 	if t.Timers.fire != nil {
 		t.Timers.fire(time)
 	}
 	run()
-	if t.Outbox != nil {
-		answers := t.Outbox.End() // its handlers may add to t.out
-		t.out = append(t.out, answers...)
-	}
 }
 
 func (t *Typed[C, R]) tick(time int64, notices []Notice) {
@@ -141,12 +130,9 @@ func (t *Typed[C, R]) tick(time int64, notices []Notice) {
 		if t.Tick != nil {
 			t.Tick(time)
 		}
-		for _, n := range notices {
-			if t.Notice != nil {
+		if t.Notice != nil {
+			for _, n := range notices {
 				t.Notice(n)
-			}
-			if t.Outbox != nil {
-				t.Outbox.Notice(n)
 			}
 		}
 	})
@@ -164,20 +150,12 @@ func (t *Typed[C, R]) earliestDue() (earliest int64) {
 	if t.Timers.due != nil {
 		consider(t.Timers.due())
 	}
-	if t.Outbox != nil {
-		consider(t.Outbox.Due())
-	}
 	return earliest
 }
 
 // apply executes one command. It returns an error only if the machine is lost; all other
 // errors become Result.Err.
 func (t *Typed[C, R]) apply(e *Entry) (Result, error) {
-	if t.Outbox != nil && IsOutboxCommand(e.Data) {
-		var r Result
-		t.step(e.Time, func() { r = t.Outbox.Execute(*e) })
-		return r, nil
-	}
 	command, err := t.decode(e.Data)
 	if err != nil {
 		t.step(e.Time, func() {})
