@@ -40,17 +40,19 @@ func IsOwn(e *engine.Entry) bool {
 
 func firstSeal(entries []engine.Entry) *engine.Entry {
 	for i := range entries {
-		if _, ok := SealOf(&entries[i]); ok {
-			return &entries[i]
+		if entries[i].Kind == engine.KindControl {
+			if _, ok := SealOf(&entries[i]); ok {
+				return &entries[i]
+			}
 		}
 	}
 	return nil
 }
 
 // translate returns the entries in (after, through] as the host sees them. It may use the given buffer,
-// or return the engine's slice.
+// or return the engine's slice. No seal may be before "through".
 func (e *era) translate(buffer, entries []engine.Entry, after, through engine.Position) []engine.Entry {
-	if n := len(entries); e.Number == 0 && (n == 0 || entries[0].Position > after && entries[n-1].Position <= through && firstSeal(entries) == nil) {
+	if n := len(entries); e.Number == 0 && (n == 0 || entries[0].Position > after && entries[n-1].Position <= through && !IsOwn(&entries[n-1])) {
 		return entries
 	}
 	buffer = slices.Grow(buffer[:0], len(entries))
@@ -230,8 +232,12 @@ func (e *era) settle(at engine.Position, done func(error)) {
 // unlockAndSettle releases mu, and then answers those who wait for a position that has been settled.
 func (e *era) unlockAndSettle() {
 	e.reported.Store(uint64(e.through))
+	if len(e.unsettled) == 0 {
+		e.log.mu.Unlock()
+		return
+	}
 	var ready []unsettled
-	closed := len(e.unsettled) > 0 && e.log.ctx.Err() != nil
+	closed := e.log.ctx.Err() != nil
 	e.unsettled = slices.DeleteFunc(e.unsettled, func(u unsettled) bool {
 		over := closed || e.sealed() != 0 || u.at <= e.through
 		if over {

@@ -110,7 +110,6 @@ func (a *applier) admit(h *header, data []byte) {
 	b, number := &a.batch, a.st.number+1
 	local := h.origin == a.origin && h.ref != 0
 	hasSession := h.session.ID != (service.SessionID{})
-	var caller fsm.Caller
 	if local || hasSession {
 		s := extend(&b.steps)
 		s.number, s.seq, s.result = number, h.session.Seq, len(b.entries)
@@ -124,16 +123,15 @@ func (a *applier) admit(h *header, data []byte) {
 			b.unexecuted += len(data) + service.EntryOverhead
 			return
 		}
-		if hasSession && a.st.level >= level.Callers {
-			s.session.caller = cmp.Or(s.session.caller, number)
-			caller = fsm.Caller{ID: s.session.caller, Name: s.session.name}
-		}
 	}
 	a.st.number = number
 	e := extend(&b.entries)
 	e.Index, e.Time, e.Data, e.Quota = number, a.st.time, data, a.st.quota.bytes
-	if a.opened.Capabilities.Callers {
-		e.Caller = caller
+	if hasSession && a.st.level >= level.Callers {
+		s := b.steps[len(b.steps)-1].session
+		if s.caller = cmp.Or(s.caller, number); a.opened.Capabilities.Callers {
+			e.Caller = fsm.Caller{ID: s.caller, Name: s.name}
+		}
 	}
 	if a.opened.Capabilities.Durable {
 		b.weight += a.weigh(data)

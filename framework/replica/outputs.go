@@ -15,19 +15,22 @@ import (
 
 // reviewResults handles those of the batch's first n results that were not delivered.
 func (a *applier) reviewResults(n int) {
-	b := &a.batch
-	for i := b.doneResults; i < n; i++ {
-		e, r := &b.entries[i], &b.results[i]
-		if r.Err == fsm.Later {
-			a.beginCall(i)
-		}
-		if r.Err != fsm.Later || a.st.level < level.Callers { // a call's text must pass whatever the limit is
-			a.limitResult(r)
-		}
-		if len(r.Out) > 0 {
-			a.passOn(r.Out, service.EventPosition{Number: e.Index}, e.Time)
+	for i := a.batch.doneResults; i < n; i++ {
+		if r := &a.batch.results[i]; r.Err != "" || len(r.Out) > 0 || len(r.Value) > a.limits.ResultBytes {
+			a.reviewResult(i)
 		}
 	}
+}
+
+func (a *applier) reviewResult(i int) {
+	e, r := &a.batch.entries[i], &a.batch.results[i]
+	if r.Err == fsm.Later {
+		a.beginCall(i)
+	}
+	if r.Err != fsm.Later || a.st.level < level.Callers { // a call's text must pass whatever the limit is
+		a.limitResult(r)
+	}
+	a.passOn(r.Out, service.EventPosition{Number: e.Index}, e.Time)
 }
 
 // beginCall registers the batch's i-th command as a call, or replaces its result by an error.

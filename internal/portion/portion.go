@@ -67,6 +67,9 @@ func Apply(ctx context.Context, m fsm.Machine, b fsm.Batch, results []fsm.Result
 
 // firstCall returns how many of the entries the next call gets.
 func firstCall(brief fsm.Brief, entries []fsm.Entry, resultBytes int) int {
+	if fit := max(1, CallBytes/Weight(nil, nil, resultBytes)); brief == nil || len(entries) <= fit {
+		return min(fit, len(entries))
+	}
 	bytes := 0
 	for i := range entries {
 		if bytes += Weight(brief, entries[i].Data, resultBytes); bytes > CallBytes && i > 0 {
