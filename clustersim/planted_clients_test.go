@@ -40,8 +40,21 @@ func TestWrongAnswersAreFound(t *testing.T) {
 	}
 }
 
+func TestStaleEarlyAnswersAreFound(t *testing.T) {
+	slow := plan.Step{Kind: "slow plugins", At: 2 * time.Second, For: 18 * time.Second, Seed: 1}
+	p := smallPlan("vsr", slow)
+	p.Seed, p.Length, p.Setup.PluginDelay = 82, 20*time.Second, 100*time.Microsecond
+	t.Run("sound", func(t *testing.T) { expect(t, "", p) })
+	p.Steps = []plan.Step{{Kind: "early answers always count", At: plan.BeforeStart}, slow}
+	t.Run("planted", func(t *testing.T) { expect(t, "linearizable", p, planted.Answers()...) })
+}
+
 func TestWrongLocksAndLostJobsAreFound(t *testing.T) {
-	for fault, check := range map[string]string{"locks are never held": "a lock has one holder", "answers get lost": "no job is lost"} {
+	for fault, check := range map[string]string{
+		"locks are never held":  "a lock has one holder",
+		"a waiter is overtaken": "fencing tokens rise",
+		"answers get lost":      "no job is lost",
+	} {
 		t.Run(fault, func(t *testing.T) {
 			p := smallPlan("vsr", plan.Step{Kind: fault, At: plan.BeforeStart})
 			p.Seed = 188 // its group has a lock, and one worker

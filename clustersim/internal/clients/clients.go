@@ -91,6 +91,9 @@ func (c *Clients) Start() {
 		name, known := fmt.Sprintf("client%d", i+1), append([]*world.Computer(nil), c.w.Computers...)
 		r.Shuffle(len(known), func(a, b int) { known[a], known[b] = known[b], known[a] })
 		config := client.Config{SessionWindow: plan.OneOf(r, orderedMax, 0), SessionsMax: plan.OneOf(r, 1, 0)}
+		if i%2 == 1 {
+			config.Zone = known[0].Zone()
+		}
 		c.hosts = append(c.hosts, host{name, c.w.NewClient(name, config, known...)})
 	}
 	c.life, c.end = context.WithCancel(context.Background())
@@ -126,6 +129,7 @@ func (c *Clients) use(name string) *group {
 		g.followers = append(g.followers, f)
 		c.running.Go(func() { f.run(ways[way]) })
 	}
+	g.users.Go(c.newUser(name, r).tour)
 	c.useSessions(g, plan.Rand(c.w.Plan.Seed, "callers of "+name))
 	return g
 }

@@ -1,4 +1,4 @@
-// Package faults has the steps that break a simulated cluster's processes, disks, links and
+// Package faults has the steps that break a simulated cluster's processes, plugins, disks, links and
 // clocks.
 package faults
 
@@ -10,7 +10,7 @@ import (
 
 // Kinds returns the faults of one run.
 func Kinds() []world.Kind {
-	return slices.Concat(crashes(), disks(), damage(), links(), clocks(), switches())
+	return slices.Concat(crashes(), disks(), damage(), links(), clocks(), switches(), plugins())
 }
 
 // Counters returns the names of what the faults count.

@@ -31,6 +31,9 @@ type Setup struct {
 	// Delay is the time from one computer to another, and Sync that of a disk's sync, while
 	// there is no fault.
 	Delay, Sync time.Duration
+	// PluginDelay is the time from a node to its machines, which then answer as plugins do. With 0 they
+	// are in the node's process.
+	PluginDelay time.Duration
 	// LogFileBytes is the size of a journal's files while its log is short. The least is 16 KiB.
 	LogFileBytes int64
 
@@ -93,6 +96,7 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 	if s.Level != 0 {
 		s.Level = Between(r, earliestLevel, level.Max-1)
 	}
+	s.PluginDelay = OneOf(r, 0, Spread(r, 10*time.Microsecond, time.Millisecond))
 	return s
 }
 

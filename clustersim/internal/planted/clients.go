@@ -29,6 +29,9 @@ func Answers() []world.Kind {
 			h.Resolve([]engine.Outcome{{Ref: p.Ref, Err: engine.ErrConflict}})
 			e.Propose([]engine.Proposal{p})
 		}),
+		wrappingVSR("early answers always count", func(e engine.Engine, _ engine.Host) engine.Engine {
+			return hastyLeader{e, e.(engine.FollowerReader)}
+		}),
 		{Kind: plan.Kind{Name: "kill n1"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) { w.Computers[0].Kill() }},
 		unannounced("secret destruction", func(ctx context.Context, c *client.Client) { _ = c.DestroyGroup(ctx, "g1", "g1") }),
 		unannounced("secret restore", func(ctx context.Context, c *client.Client) {
@@ -71,12 +74,31 @@ func faultyInputs() []world.Kind {
 				_ = kv.New().Apply(context.Background(), fsm.Batch{Entries: b.Entries[:1]}, results[:1])
 			}
 		}),
+		applying("a waiter is overtaken", nil, overtaking()),
 		applying("answers get lost", nil, func(b fsm.Batch, results []fsm.Result) {
 			if b.Entries[0].Data[0] == '{' {
 				results[0].Out = nil
 			}
 		}),
 		applying("the tail has other commands", nil, func(b fsm.Batch, _ []fsm.Result) { b.Entries[0].Data = nil }),
+	}
+}
+
+// overtaking grants a lock to the second request, and when that is released, to the first.
+func overtaking() func(fsm.Batch, []fsm.Result) {
+	var grants []fsm.Output
+	return func(b fsm.Batch, results []fsm.Result) {
+		for i, e := range b.Entries {
+			switch kv.Op(e.Data[0]) {
+			case kv.OpLock:
+				_ = kv.New().Apply(context.Background(), fsm.Batch{Entries: b.Entries[i : i+1]}, results[i:i+1])
+				if grants = append(grants, fsm.Answer(e.Index, results[i].Value, "")); len(grants) != 2 {
+					results[i] = fsm.Result{Err: fsm.Later}
+				}
+			case kv.OpDeleteIf:
+				results[i].Out = grants[:1]
+			}
+		}
 	}
 }
 
@@ -168,14 +190,32 @@ func (e faultyProposer) Propose(batch []engine.Proposal) {
 	}
 }
 
-// proposing changes the engine vsr.
 func proposing(name string, propose func(engine.Engine, engine.Host, engine.Proposal)) world.Kind {
+	return wrappingVSR(name, func(e engine.Engine, h engine.Host) engine.Engine { return faultyProposer{e, h, propose} })
+}
+
+// hastyLeader has a quorum confirm each read, but then names a position that every machine has applied. So a
+// replica returns what its plugin has answered early, however far behind that was.
+type hastyLeader struct {
+	engine.Engine
+	engine.FollowerReader
+}
+
+func (e hastyLeader) ReadIndexAsync(done func(engine.Position, error)) {
+	e.Engine.(engine.AsyncReader).ReadIndexAsync(func(_ engine.Position, err error) { done(0, err) })
+}
+
+// wrappingVSR changes the engine vsr.
+func wrappingVSR(name string, wrap func(engine.Engine, engine.Host) engine.Engine) world.Kind {
 	return world.Kind{Kind: plan.Kind{Name: name}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
 		driver := w.Drivers["vsr"]
 		sound := driver.New
 		driver.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
 			e, err := sound(ctx, c)
-			return faultyProposer{e, c.Host, propose}, err
+			if err != nil {
+				return nil, err
+			}
+			return wrap(e, c.Host), nil
 		}
 		w.Drivers["vsr"] = driver
 	}}

@@ -29,6 +29,8 @@ type Computer struct {
 	Clock *Clock
 	// WasShort is set before a step takes the room of its memory or its disk.
 	WasShort atomic.Bool
+	// PluginLag is the time.Duration that steps add to each batch of its plugins.
+	PluginLag atomic.Int64
 
 	w    *World
 	zone string
@@ -52,6 +54,9 @@ func newComputer(w *World, i int) *Computer {
 	c.Disk = newDisk(w, c.Name)
 	return c
 }
+
+// Zone is "" in a cluster without zones.
+func (c *Computer) Zone() string { return c.zone }
 
 // ClientAddr is the address of the node's client port.
 func (c *Computer) ClientAddr() string { return net.JoinHostPort(c.Host, "7960") }

@@ -48,6 +48,7 @@ var rareMetrics = map[string]string{
 	"vsr installs a snapshot":            "diarchy_vsr_snapshots_installed_total",
 	"vsr drops a message":                "diarchy_vsr_messages_dropped_total",
 	"vsr changes its view":               "diarchy_vsr_view",
+	"a follower begins a read":           "diarchy_follower_reads_total",
 	"vsr changes its epoch":              "diarchy_vsr_epoch",
 	"the queue of commands is full":      "diarchy_proposals_refused_total",
 	"a node refuses another's handshake": "diarchy_peer_refused_total",

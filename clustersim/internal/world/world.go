@@ -64,9 +64,7 @@ func New(p plan.Plan, t *trace.Writer, drivers map[string]engine.Driver, engines
 		counters: map[string]int{}, failed: make(chan struct{}),
 	}
 	w.Drivers, w.Ledger = w.watchSeals(drivers), ledger.New(t, w.Fail)
-	w.Machines = func(p *Process, group, machine string) (fsm.Factory, error) {
-		return w.Ledger.Factory(p.Computer.Name, p.Alive, group, machine)
-	}
+	w.Machines = w.machines
 	for _, g := range p.Setup.Groups {
 		w.Ledger.Expect(ledger.Create, g.Name)
 	}
