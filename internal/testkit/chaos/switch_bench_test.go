@@ -24,7 +24,8 @@ const switchClients = 64
 //
 //   - pause: the longest time in which no client gets an answer, from the request until the switch is finished.
 //   - write: the longest wait of one client in that time.
-//   - calm-pause, calm-write: the same in the second before the request.
+//   - calm-pause, calm-write: the same in an equally long time afterwards, with the snapshots that the load causes.
+//   - transfer-pause: the pause for a planned change of leader, on the new engine.
 //   - switch: the time until the switch is finished.
 func BenchmarkSwitch(b *testing.B) {
 	for _, state := range []struct {
@@ -67,19 +68,19 @@ func clusterWithState(b *testing.B, bytes int) (*dev.Cluster, *client.Group) {
 
 func measureSwitches(b *testing.B, cluster *dev.Cluster, g *client.Group) {
 	w := startWriting(b, cluster)
+	time.Sleep(time.Second) // the clients connect
 	costs := map[string][]time.Duration{}
 	for i := range 2 * rounds(5, 5) {
 		to := []string{"vsr", "raft"}[i%2]
-		time.Sleep(1200 * time.Millisecond)
-		began := time.Now()
-		if _, err := g.SwitchEngine(b.Context(), client.SwitchOptions{Engine: to, Wait: true}); err != nil {
-			b.Fatal(err)
-		}
-		took := time.Since(began)
-		time.Sleep(500 * time.Millisecond) // the old engine is removed, and the last waits end
-		calmPause, calmWrite := w.longest(began.Add(-time.Second), began)
-		pause, write := w.longest(began, time.Now())
-		for what, d := range map[string]time.Duration{"pause": pause, "write": write, "calm-pause": calmPause, "calm-write": calmWrite, "switch": took} {
+		took, pause, write := w.during(b, func() error {
+			_, err := g.SwitchEngine(b.Context(), client.SwitchOptions{Engine: to, Wait: true})
+			return err
+		})
+		_, calmPause, calmWrite := w.during(b, func() error { time.Sleep(took); return nil })
+		_, transferPause, _ := w.during(b, func() error { return g.Transfer(b.Context(), "") })
+		for what, d := range map[string]time.Duration{
+			"pause": pause, "write": write, "calm-pause": calmPause, "calm-write": calmWrite, "transfer-pause": transferPause, "switch": took,
+		} {
 			costs["to-"+to+"-"+what] = append(costs["to-"+to+"-"+what], d)
 		}
 	}
@@ -141,6 +142,18 @@ func (w *writing) put(kv client.KV, key string) {
 	} else {
 		w.writes = append(w.writes, span{begun, time.Now()})
 	}
+}
+
+// during returns how long a step takes, and the results of "longest" for it.
+func (w *writing) during(b *testing.B, step func() error) (took, pause, write time.Duration) {
+	began := time.Now()
+	if err := step(); err != nil {
+		b.Fatal(err)
+	}
+	took = time.Since(began)
+	time.Sleep(500 * time.Millisecond) // an old engine is removed, and the last waits end
+	pause, write = w.longest(began, time.Now())
+	return took, pause, write
 }
 
 // longest returns the longest time without an answer, and the longest write, among those that end in a span.
