@@ -16,6 +16,7 @@
 //
 // A machine can also talk back. [Group.Events] follows its events, [Group.Propose] waits for an answer that
 // comes later, and [Group.OpenSession] opens a session whose end the machine is told of.
+// [OpenLocks] gives the program locks and elections.
 //
 // # Which package for what
 //

@@ -12,7 +12,7 @@ import (
 // group on this node first. WhileLeader returns an error when ctx ends or the node is closed, after run
 // has returned.
 //
-// It is no lock. A leader that is cut off or paused learns late that it was replaced, so two nodes may
+// It is no [Lock]. A leader that is cut off or paused learns late that it was replaced, so two nodes may
 // be in run at once, with different terms. Terms rise, so a resource that refuses a lower term than the
 // highest it has seen is safe. They begin anew if the group is destroyed and created again.
 // Work that must not be lost belongs into the machine's state, as in examples/queue.

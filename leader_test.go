@@ -11,7 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 )
 
-// onThreeNodes opens the group "tally" on three nodes.
+// onThreeNodes opens the group "kv" on three nodes.
 func onThreeNodes(t *testing.T, test func(t *testing.T, nodes []*diarchy.Node)) {
 	t.Parallel()
 	for _, name := range []string{"raft", "vsr"} {
@@ -21,11 +21,12 @@ func onThreeNodes(t *testing.T, test func(t *testing.T, nodes []*diarchy.Node)) 
 			var join []string
 			for i := range 3 {
 				c := config(t.TempDir(), fmt.Sprint("n", i), 3, join...)
+				c.Machines["kv"] = diarchy.NewKV
 				nodes = append(nodes, open(t, c))
 				join = append(join, nodes[i].Addr())
 			}
 			for _, n := range nodes {
-				if _, err := diarchy.OpenGroup[int, int](within(t), n, diarchy.GroupSpec{Name: "tally", Engine: name}); err != nil {
+				if _, err := diarchy.OpenGroup[[]byte, []byte](within(t), n, diarchy.GroupSpec{Name: "kv", Engine: name}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -42,13 +43,13 @@ func TestWhileLeaderFollowsTheLeadership(t *testing.T) {
 			over <-chan struct{}
 		}
 		ctx, began, ended := within(t), make(chan reign, 100), make(chan error, len(nodes))
-		if err := nodes[0].WhileLeader(ctx, "taly", nil); !errors.Is(err, engine.ErrNoSuchGroup) {
+		if err := nodes[0].WhileLeader(ctx, "vk", nil); !errors.Is(err, engine.ErrNoSuchGroup) {
 			t.Error(err)
 		}
 		var running atomic.Int32
 		for i, n := range nodes {
 			go func() {
-				ended <- n.WhileLeader(ctx, "tally", func(ctx context.Context, term uint64) {
+				ended <- n.WhileLeader(ctx, "kv", func(ctx context.Context, term uint64) {
 					running.Add(1)
 					defer running.Add(-1)
 					began <- reign{i, term, ctx.Done()}
@@ -58,7 +59,7 @@ func TestWhileLeaderFollowsTheLeadership(t *testing.T) {
 		}
 		first := <-began
 		to := (first.node + 1) % len(nodes)
-		for nodes[to].Framework().Transfer(ctx, "tally", fmt.Sprint("n", to)) != nil && ctx.Err() == nil {
+		for nodes[to].Framework().Transfer(ctx, "kv", fmt.Sprint("n", to)) != nil && ctx.Err() == nil {
 		}
 		<-first.over
 		for next := first; next.node != to || next.term <= first.term; {
