@@ -18,8 +18,8 @@ import (
 // position for its first snapshot.
 const (
 	ownPrefix  = "\x00diarchy era "
-	sealPrefix = ownPrefix + "S"
-	beginData  = ownPrefix + "B"
+	sealPrefix = "\x00diarchy era S"
+	beginData  = "\x00diarchy era B"
 	ownRef     = math.MaxUint64
 )
 
