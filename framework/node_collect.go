@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -167,9 +168,11 @@ func (m *nodeMetrics) collectHealth(r *hosted, peers []engine.PeerProgress, send
 	send(m.votersWanted, float64(gs.Health.Wanted), group)
 	seen := map[string]bool{}
 	for _, p := range gs.Health.Problems {
-		if !seen[p.Name] {
-			seen[p.Name] = true
-			send(m.groupProblem, 1, group, p.Name, string(p.Severity))
+		for _, s := range append([]service.Symptom{{Name: p.Name, Severity: p.Severity}}, p.Covers...) {
+			if !seen[s.Name] {
+				seen[s.Name] = true
+				send(m.groupProblem, 1, group, s.Name, string(s.Severity))
+			}
 		}
 	}
 	for _, member := range gs.Membership.Members {

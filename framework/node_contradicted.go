@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -67,7 +68,7 @@ func failureText(group string, failure error) string {
 	if !engine.IsContradicted(failure) {
 		return failure.Error()
 	}
-	return fmt.Sprintf("%v; the group has lost acknowledged commands, as after a disk was put back to an older image, and this replica keeps them; "+
+	return fmt.Sprintf("%v; "+health.LostCommands+", as after a disk was put back to an older image, and this replica keeps them; "+
 		"'diarchy group recover %s' with only its node as peer continues with them, but without the group's later commands "+
 		"(see \"A disk that was rolled back\" in docs/troubleshooting.md)", failure, group)
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
@@ -40,7 +41,7 @@ type readiness struct {
 	reach        reach
 
 	started time.Time
-	wasBack atomic.Bool // the node has once answered service.ForRestart with yes
+	wasBack atomic.Bool // the node's replicas have once held up no restart
 	// Probes need no token, so they share one survey, and there is a pause between two.
 	surveys  singleflight.Group
 	surveyed time.Time // accessed only by the function that is passed to "surveys"
@@ -86,22 +87,32 @@ func (rd *readiness) unready(ctx context.Context, q service.Question) (why []str
 	}
 	select {
 	case r := <-rd.surveys.DoChan("", func() (any, error) { return rd.notBack(), nil }):
-		why, _ = r.Val.([]string)
-		return slices.Clone(why)
+		holds, _ := r.Val.(restartHolds)
+		if q == service.ForAll { // a script may wait for this answer before it replaces the lost voters
+			holds.votes = nil
+		}
+		return slices.Concat(holds.replicas, holds.votes)
 	case <-ctx.Done():
 		return []string{"the leaders of this node's groups have not answered in time"}
 	}
 }
 
-// notBack returns the replicas for which a rolling restart must wait. It asks their leaders, and all
+// restartHolds has the reasons of health.HoldsRestart and of health.LacksVote.
+type restartHolds struct{ replicas, votes []string }
+
+// notBack returns what a rolling restart must wait for. It asks the groups' leaders, and all
 // members of a group without one.
-func (rd *readiness) notBack() (why []string) {
+func (rd *readiness) notBack() (why restartHolds) {
 	sleep(rd.ctx, surveyEvery-time.Since(rd.surveyed))
 	defer func() { rd.surveyed = time.Now() }()
 	s, ask := rd.views.get().state, map[engine.NodeID][]engine.UUID{}
-	groups := s.GroupsOn(rd.cfg.ID)
-	for _, g := range groups {
-		nodes := g.Placed
+	var groups []*catalogue.Group
+	for _, g := range s.AllGroups() {
+		if !slices.Contains(g.Placed, rd.cfg.ID) && len(health.Predecessors(s, g, rd.cfg.ID)) == 0 {
+			continue
+		}
+		groups = append(groups, g)
+		nodes := slices.DeleteFunc(slices.Clone(g.Placed), func(id engine.NodeID) bool { return s.Successor(id) != "" })
 		if r := rd.replicas.get(g.ID); r != nil {
 			if leader := r.report().Status.Leader; leader != "" {
 				nodes = service.SortedIDs([]engine.NodeID{rd.cfg.ID, leader})
@@ -114,11 +125,13 @@ func (rd *readiness) notBack() (why []string) {
 	answers := rd.survey.askEach(rd.ctx, ask)
 	for _, g := range groups {
 		status := health.Group(s, g, answers.On(g.ID))
-		if text := health.HoldsRestart(&status, rd.cfg.ID, time.Since(rd.started)); text != "" {
-			why = append(why, fmt.Sprintf("group %s: %s", g.Name, text))
+		if text := health.HoldsRestart(&status, rd.cfg.ID, time.Since(rd.started)); text != "" && slices.Contains(g.Placed, rd.cfg.ID) {
+			why.replicas = append(why.replicas, fmt.Sprintf("group %s: %s", g.Name, text))
+		} else if text := health.LacksVote(s, g, &status, rd.cfg.ID, time.Since(rd.started)); text != "" {
+			why.votes = append(why.votes, fmt.Sprintf("group %s: %s", g.Name, text))
 		}
 	}
-	if len(why) == 0 {
+	if len(why.replicas) == 0 {
 		rd.wasBack.Store(true)
 	}
 	return why

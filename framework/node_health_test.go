@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
@@ -38,7 +39,7 @@ func wellCluster(r *rig, count int) []*rigNode {
 	r.atLevel(level.Max, nodes...)
 	_, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
 	r.must(err)
-	r.eventually("all is well", func() bool { return r.health(nodes[0]).Well })
+	r.eventually("all is well", func() bool { return len(r.health(nodes[0]).Problems) == 0 })
 	return nodes
 }
 
@@ -162,4 +163,25 @@ func TestStoppedGroupFailsOnlyTheOldProbe(t *testing.T) {
 		r.stop("n2")
 		r.eventually("a node that is alone takes no clients", func() bool { return unready(service.ForClients) != "" })
 	})
+}
+
+func TestNewGroupIsNoProblem(t *testing.T) {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t, driver)
+				nodes := wellCluster(r, 3)
+				_, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "new", Machine: "builtin:notes", Replicas: 3})
+				r.must(err)
+				synctest.Wait()
+				r.eventually("the group has formed", func() bool {
+					h := r.health(nodes[0])
+					if !h.Well {
+						t.Fatalf("%+v", h.Problems)
+					}
+					return len(h.Problems) == 0
+				})
+			})
+		})
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
@@ -45,6 +46,10 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 	if err := <-early; err != nil {
 		t.Fatalf("replace, called before the node was back: %v", err)
 	}
+	unready := func(q service.Question) string { return strings.Join(fresh.Unready(r.ctx(5*time.Second), q), "\n") }
+	r.eventually("the node is ready, but not for the next restart", func() bool {
+		return unready(service.ForAll) == "" && strings.Contains(unready(service.ForRestart), "diarchy group replace notes n3 n3")
+	})
 	for _, group := range []string{"notes", SystemGroup} {
 		if err := fresh.Replace(r.ctx(30*time.Second), group, "n3", "n3", false); err != nil {
 			t.Fatalf("replace in %s: %v", group, err)
@@ -66,6 +71,7 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 		all, _ := nodes[0].Nodes(r.ctx(time.Second))
 		return len(all) == 3
 	})
+	r.eventually("the restart may go on", func() bool { return unready(service.ForRestart) == "" })
 	r.propose(fresh, "notes", "after")
 	r.eventually("the new replica has everything", func() bool {
 		a, err := fresh.Query(r.ctx(time.Second), "notes", ReadQuery{Consistency: Stale})

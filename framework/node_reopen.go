@@ -217,14 +217,17 @@ func (r *hosted) failure() error {
 }
 
 // report never blocks.
-func (r *hosted) report() health.Report {
+func (r *hosted) report() (rep health.Report) {
 	r.mu.Lock()
 	g := r.group
 	r.mu.Unlock()
 	if g != nil {
-		return r.reportOf(g)
+		rep = r.reportOf(g)
+	} else {
+		rep = r.reportDown()
 	}
-	return r.reportDown()
+	rep.New = time.Now().Before(r.newUntil)
+	return rep
 }
 
 func (r *hosted) reportOf(g *replica.Group) health.Report {

@@ -38,6 +38,7 @@ type replicaHost struct {
 type hosted struct {
 	*replicaHost
 	id          engine.UUID
+	newUntil    time.Time     // see health.Report.New
 	stop        chan struct{} // closed by the method "halt"
 	done        chan struct{} // closed when the method "run" has returned
 	once        sync.Once
@@ -74,7 +75,14 @@ type hosted struct {
 }
 
 func (rs *replicaSet) newReplica(record groupRecord) *hosted {
-	return &hosted{replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{}), erasChanged: make(chan struct{}, 1)}
+	r := &hosted{
+		replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{}),
+		erasChanged: make(chan struct{}, 1),
+	}
+	if len(record.Founders) > 0 && !record.Started {
+		r.newUntil = time.Now().Add(health.NewFor)
+	}
+	return r
 }
 
 // running returns the open group, or an error that says why there is none.

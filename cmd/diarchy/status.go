@@ -22,8 +22,8 @@ func statusCommand(stdio) *cobra.Command {
 		Use: "status", Short: "Show the cluster's problems, nodes and groups",
 		Long: "Show the whole cluster on one screen: its problems, each with the command that helps, then\n" +
 			"its nodes and groups. Long lists are cut short; -o json has everything. It needs no quorum.\n\n" +
-			"The exit code is 0 only if all is well. A note is about something that you may have chosen,\n" +
-			"and does not count.",
+			"The exit code is 0 only if all is well. A note is about something that you may have chosen\n" +
+			"or that passes by itself, and does not count.",
 		Example: "  diarchy status\n  diarchy status --addr n1.internal:7960,n2.internal:7960 -o json",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -32,6 +32,18 @@ func (sv Survey) On(group engine.UUID) Reports {
 	return out
 }
 
+// withStarting is like On. A node that has answered without its replica is yet to start it, and gets a
+// report that says so.
+func (sv Survey) withStarting(g *catalogue.Group) Reports {
+	out := sv.On(g.ID)
+	for _, id := range g.Placed {
+		if _, has := out[id]; !has && sv[id].Reached {
+			out[id] = Report{Status: service.ReplicaStatus{Reachable: true, Role: engine.RoleStopped.String()}}
+		}
+	}
+	return out
+}
+
 // Cluster judges all nodes and groups.
 func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 	out := service.ClusterHealth{Cluster: s.Cluster, Level: s.FeatureLevel(), Nodes: []service.NodeHealth{}, Groups: []service.GroupSummary{}}
@@ -49,10 +61,12 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 		}
 	}
 	at := func(id engine.NodeID) *service.NodeHealth { return cmp.Or(nodes[id], new(service.NodeHealth)) }
+	frozen := false // the catalogue cannot change
 	for i := range s.Groups {
 		g := &s.Groups[i]
-		gs := Group(s, g, sv.On(g.ID), away...)
-		out.Groups, problems = append(out.Groups, summary(s, &gs)), append(problems, gs.Health.Problems...)
+		gs := Group(s, g, sv.withStarting(g), away...)
+		frozen = frozen || g.System && !gs.Health.Serves
+		out.Groups = append(out.Groups, summary(s, &gs))
 		at(gs.Leader).Leads++
 		for _, id := range g.Placed {
 			at(id).Replicas++
@@ -62,6 +76,13 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 				n.NeededBy = append(n.NeededBy, g.Name)
 			}
 		}
+	}
+	for i := range out.Groups {
+		own := out.Groups[i].Health.Problems
+		if frozen {
+			postpone(own, needCatalogue, "the group system serves")
+		}
+		problems = append(problems, own...)
 	}
 	for _, n := range nodes {
 		out.Nodes = append(out.Nodes, *n)
@@ -89,19 +110,18 @@ func summary(s *catalogue.State, gs *service.GroupStatus) service.GroupSummary {
 
 // nodeProblems have the same names as those that they cause in groups, so that merge lists them once.
 func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
-	drain := "diarchy node drain " + n.Name
 	add := func(name, format string, args ...any) {
 		text := "node " + n.Name + " " + fmt.Sprintf(format, args...)
-		found = append(found, service.Problem{Name: name, Severity: service.Warning, Node: n.Name, Text: text, Command: drain})
+		found = append(found, service.Problem{Name: name, Severity: service.Warning, Node: n.Name, Text: text, Command: "diarchy members"})
 	}
 	switch disk := a.Info.Disk; {
 	case n.Former != "": // its groups say what to do
 	case !a.Reached:
-		add("unreachable", "cannot be reached: start it again, or drain it if it is gone for good")
+		add(unreachable, "cannot be reached: start it again, or repair the network")
 	case disk.Hangs > 0:
-		add(nameOf(service.DiskHangs), "has a disk that hangs: a write has not returned for %s; repair the disk, or drain the node", disk.Hangs.Round(time.Second))
+		add(nameOf(service.DiskHangs), "has a disk that hangs: a write has not returned for %s; repair the disk", disk.Hangs.Round(time.Second))
 	case disk.Sync >= SlowSync:
-		add(nameOf(service.DiskSlow), "has a slow disk: a small write takes %s; find what else uses the disk, or drain the node", disk.Sync.Round(time.Millisecond))
+		add(nameOf(service.DiskSlow), "has a slow disk: a small write takes %s; find what else uses the disk", disk.Sync.Round(time.Millisecond))
 	}
 	for _, r := range a.Info.Short {
 		if a.Reached {
@@ -116,24 +136,52 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 		})
 	}
 	if n.Draining {
-		add("draining", "is being drained and gets no new replicas: finish that, or end it with --cancel")
+		add("draining", "is being drained and gets no new replicas: if that was interrupted, repeat 'diarchy node drain %s', or end it with --cancel", n.Name)
 	}
 	return found
 }
 
-// merge makes one problem of all with the same name and node, and puts the worst first.
+// merge makes one problem of all with the same cause, and puts the worst first.
 func merge(all []service.Problem) []service.Problem {
-	type kind struct{ name, node string }
-	out, index := []service.Problem{}, map[kind]int{}
+	type kind struct{ name, node, text string }
+	out, index, covered, risks := []service.Problem{}, map[kind]int{}, map[kind]bool{}, map[int]int{}
 	for _, p := range all {
-		i, seen := index[kind{p.Name, p.Node}]
+		k := kind{name: p.Name, node: p.Node}
+		for _, s := range p.Covers {
+			if covered[kind{name: s.Name, node: s.Node}] = true; p.Node == "" && s.Node != "" {
+				k.text = p.Text // it names the nodes, and another group may lack others
+			}
+		}
+		i, seen := index[k]
 		if !seen {
-			index[kind{p.Name, p.Node}], p.Groups = len(out), slices.Clone(p.Groups)
-			out = append(out, p)
-			continue
+			i, index[k], out = len(out), len(out), append(out, p)
+			out[i].Groups, out[i].Covers = nil, nil
+		}
+		// Count the groups at risk, unless the text is that of one of them.
+		if slices.Contains(p.Covers, atRisk) && seen && (risks[i] > 0 || !slices.Contains(out[i].Covers, atRisk)) {
+			risks[i]++
 		}
 		out[i].Groups = append(out[i].Groups, p.Groups...)
+		for _, s := range p.Covers {
+			if !slices.Contains(out[i].Covers, s) {
+				out[i].Covers = append(out[i].Covers, s)
+			}
+		}
 	}
+	for i, groups := range risks {
+		out[i].Text += ". Until then, one more loss stops " + someOfThese(groups, len(out[i].Groups))
+	}
+	out = slices.DeleteFunc(out, func(p service.Problem) bool { return len(p.Groups) == 0 && covered[kind{name: p.Name, node: p.Node}] })
 	slices.SortStableFunc(out, worstFirst)
 	return out
+}
+
+func someOfThese(groups, of int) string {
+	switch {
+	case groups < of:
+		return fmt.Sprintf("%d of these groups", groups)
+	case groups == 1:
+		return "this group"
+	}
+	return "these groups"
 }

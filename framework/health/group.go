@@ -86,7 +86,7 @@ func Group(s *catalogue.State, g *catalogue.Group, reports Reports, away ...engi
 	if h.Serves {
 		h.Survives = max(0, h.Working-quorum(h.Voters))
 	}
-	h.Problems, gs.Problems = groupProblems(s, g, &gs, &leader, away), []string{}
+	h.Problems, gs.Problems = groupProblems(s, g, &gs, reports, &leader, away), []string{}
 	for _, p := range h.Problems {
 		gs.Problems = append(gs.Problems, p.Text)
 	}
@@ -194,14 +194,42 @@ const patience = 30 * time.Second
 // for the given time. In the end it does not wait for a group that has stopped: that may never return.
 func HoldsRestart(gs *service.GroupStatus, node engine.NodeID, uptime time.Duration) string {
 	own := Of(gs, node)
-	stopped := gs.Leader == "" || HasLeader(gs) && !Of(gs, gs.Leader).Condition.Works()
 	switch {
-	case gs.Health.Voters > 0 && !isVoter(own), stopped && uptime > patience:
+	case gs.Health.Voters > 0 && !isVoter(own), hasStopped(gs) && uptime > patience:
 		return ""
 	case !own.Condition.Works():
 		return "the replica " + describe(own)
 	case !HasLeader(gs):
 		return "no leader is known"
+	}
+	return ""
+}
+
+func hasStopped(gs *service.GroupStatus) bool {
+	return gs.Leader == "" || HasLeader(gs) && !Of(gs, gs.Leader).Condition.Works()
+}
+
+// Predecessors returns the nodes with a replica of a group whose name the given node has taken over.
+func Predecessors(s *catalogue.State, g *catalogue.Group, node engine.NodeID) []engine.NodeID {
+	name := s.NameOf(node)
+	return slices.DeleteFunc(slices.Clone(g.Placed), func(id engine.NodeID) bool { return s.Successor(id) != name })
+}
+
+// LacksVote is like HoldsRestart, for a node that has lost a voter's data. The node runs, but the group
+// is short of that vote until the replica has been replaced.
+func LacksVote(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, node engine.NodeID, uptime time.Duration) string {
+	name, m := s.NameOf(node), g.Move
+	votes := func(id engine.NodeID) bool { return gs.Health.Voters == 0 || isVoter(Of(gs, id)) }
+	lost := slices.ContainsFunc(Predecessors(s, g, node), votes)
+	switch {
+	case hasStopped(gs) && uptime > patience:
+		return ""
+	case m != nil && m.To == node && (lost || m.InPlace()):
+		return "the replica is being replaced"
+	case lost && isVoter(Of(gs, node)):
+		return "a voter was lost with this node's earlier data directory; see '" + groupCommand("status", g.Name) + "'"
+	case lost:
+		return "this node has a new data directory, and no vote; run '" + groupCommand("replace", g.Name, name, name) + "'"
 	}
 	return ""
 }

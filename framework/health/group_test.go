@@ -136,6 +136,29 @@ func TestHoldsRestart(t *testing.T) {
 	}
 }
 
+func TestLacksVote(t *testing.T) {
+	for _, x := range []struct {
+		picture     string
+		node        engine.NodeID // e has taken over the name of c
+		move        *catalogue.Move
+		early, late bool
+	}{
+		{"Lf-", "e", nil, true, true}, {"Lf-", "b", nil, false, false}, {"Lfl", "e", nil, false, false}, {"f--", "e", nil, true, false},
+		{"Lf-ll", "e", &catalogue.Move{From: "c", To: "e"}, true, true},
+		{"Llf", "b", &catalogue.Move{From: "b", To: "b"}, true, true}, {"Lffl", "d", &catalogue.Move{To: "d"}, false, false},
+	} {
+		s := state(len(x.picture))
+		takenOver("disk")(s, nil)
+		g := &s.Groups[0]
+		g.Move = x.move
+		gs := Group(s, g, reports(x.picture))
+		early, late := LacksVote(s, g, &gs, x.node, patience), LacksVote(s, g, &gs, x.node, patience+1)
+		if (early != "") != x.early || (late != "") != x.late {
+			t.Errorf("%q, later %q; expected %+v", early, late, x)
+		}
+	}
+}
+
 // survey has the answers of all nodes of a state, whose groups look like the pictures.
 func survey(s *catalogue.State, pictures ...string) Survey {
 	sv := Survey{}
@@ -150,10 +173,15 @@ func survey(s *catalogue.State, pictures ...string) Survey {
 	return sv
 }
 
-func TestClusterListsAProblemOnceAndTheWorstFirst(t *testing.T) {
-	s := state(3)
+func twoGroups(replicas int) *catalogue.State {
+	s := state(replicas)
 	s.Groups = append(s.Groups, s.Groups[0])
 	s.Groups[1].Name, s.Groups[1].ID = "h", engine.UUID{1}
+	return s
+}
+
+func TestClusterListsAProblemOnceAndTheWorstFirst(t *testing.T) {
+	s := twoGroups(3)
 	sv := survey(s, "Lf-", "ff-")
 	delete(sv, "c")
 	c := Cluster(s, sv)
@@ -164,7 +192,7 @@ func TestClusterListsAProblemOnceAndTheWorstFirst(t *testing.T) {
 	for _, n := range c.Nodes[:4] {
 		nodes += fmt.Sprintf("%s:%d/%d%v ", n.Name, n.Leads, n.Replicas, n.NeededBy)
 	}
-	if want := "no-leader()[h] unreachable(n3)[g h] quorum-at-risk()[g] "; problems != want || c.Well {
+	if want := "no-leader()[h] unreachable(n3)[g h] "; problems != want || c.Well {
 		t.Errorf("well: %t with %q, expected %q", c.Well, problems, want)
 	}
 	if want := "n1:1/2[g h] n2:0/2[g h] n3:0/2[] n4:0/0[] "; nodes != want {

@@ -18,30 +18,39 @@ import (
 // its snapshots are damaged. The engine has delivered those entries, so it asks nobody for them.
 const NotCovered = "are gone and no snapshot covers them"
 
+// LostCommands is part of the error of a replica that has stopped in order to keep such commands.
+const LostCommands = "the group has lost acknowledged commands"
+
 // examination collects the problems of one group.
 type examination struct {
 	state *catalogue.State
 	group *catalogue.Group
 	*service.GroupStatus
+	away  []engine.NodeID
 	found []service.Problem
 }
 
-func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, leader *Report, away []engine.NodeID) []service.Problem {
-	e := &examination{s, g, gs, []service.Problem{}}
+func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, reports Reports, leader *Report, away []engine.NodeID) []service.Problem {
+	e := &examination{s, g, gs, away, []service.Problem{}}
+	if e.isForming(reports) {
+		e.add(service.Note, "forming", "", "the group is new: its replicas are starting and electing a leader")
+		return e.found
+	}
 	for i := range gs.Replicas {
 		if r := &gs.Replicas[i]; !e.isMoving(r) && e.checkMember(r) {
 			e.checkReplica(r)
 		}
 	}
+	e.checkDigests(leader)
 	e.checkHalted()
 	e.checkQuorum()
 	if leader.NoRoom != "" {
 		e.add(service.Critical, "no-room", "", "the group takes only commands that free room, because %s", leader.NoRoom)
 	}
-	e.checkVoters(away)
+	e.checkVoters()
 	e.checkSwitch(leader.SwitchFor)
-	e.checkDigests(leader)
 	e.checkQuota()
+	e.postponeRefused()
 	return e.found
 }
 
@@ -51,15 +60,6 @@ func (e *examination) add(severity service.Severity, name, node, format string, 
 		Name: name, Severity: severity, Node: node, Groups: []string{e.Name}, Text: fmt.Sprintf(format, args...), Command: e.command("status"),
 	})
 	return &e.found[len(e.found)-1]
-}
-
-// advise appends a sentence with a command to a problem.
-func advise(p *service.Problem, sentence, command string) {
-	p.Text, p.Command = p.Text+fmt.Sprintf(sentence, command), command
-}
-
-func (e *examination) command(verb string, args ...string) string {
-	return strings.Join(append([]string{"diarchy group", verb, e.Name}, args...), " ")
 }
 
 func worstFirst(a, b service.Problem) int {
@@ -89,23 +89,50 @@ func (e *examination) checkMember(r *service.ReplicaStatus) bool {
 	case !member && known:
 		advise(warn("not-a-member", "node %s cannot be reached, and has a replica according to the catalogue that is not a member"), interrupted, remove)
 	case !member:
-		warn("unreachable", "node %s cannot be reached, and has a replica according to the catalogue")
+		warn(unreachable, "node %s cannot be reached, and has a replica according to the catalogue")
 	case successor == "" && !slices.Contains(e.Placed, r.Node):
 		advise(warn("not-placed", "replica %s cannot be reached, and the catalogue gives that node no replica"), ": if that lasts, run '%s'", remove)
 	case e.System && e.state.Node(r.Node) == nil:
-		advise(warn("unreachable", "replica %s cannot be reached, and its node has not been seen since the cluster formed"),
+		mention(warn(unreachable, "replica %s cannot be reached, and its node has not been seen since the cluster formed"),
 			": start it, or if it is gone for good, run '%s'", remove)
 	case successor == "":
-		warn("unreachable", "replica %s cannot be reached")
+		warn(unreachable, "replica %s cannot be reached")
 	case e.state.NodeNamed(successor) == nil:
-		advise(warn("gone", "replica %s is gone, and the node that had taken over its name has left the cluster"), "; run '%s'", "diarchy node drain "+r.Name)
+		e.adviseElsewhere(warn("gone", "replica %s is gone, and the node that had taken over its name has left the cluster"), r)
 	case isVoter(Of(e.GroupStatus, e.state.NodeNamed(successor).ID)) && e.Health.Voters <= e.Health.Wanted:
-		advise(warn("gone", "replica %s is gone, and the node that has taken over its name is another voter of the group"), "; run '%s'", "diarchy node drain "+r.Name)
+		e.adviseElsewhere(warn("gone", "replica %s is gone, and the node that has taken over its name is another voter of the group"), r)
 	default:
-		advise(warn("gone", "replica %s is gone: its node's name now belongs to a node with a new data directory, which cannot vote in its place"),
-			"; run '%s'", e.command("replace", successor, successor))
+		p := warn("gone", "replica %s is gone: its node's name now belongs to a node with a new data directory, which cannot vote in its place")
+		switch n, replace := e.state.NodeNamed(successor), e.command("replace", successor, successor); {
+		case n.Draining:
+			e.adviseElsewhere(p, r)
+		case slices.Contains(e.away, n.ID):
+			mention(p, "; start that node, and run '%s'", replace)
+		default:
+			advise(p, "; run '%s'", replace)
+		}
 	}
 	return r.Reachable
+}
+
+// adviseElsewhere is for a replica that is gone, and that its node's successor cannot replace.
+func (e *examination) adviseElsewhere(p *service.Problem, r *service.ReplicaStatus) {
+	if spare := e.spare(r.Node); spare != "" {
+		advise(p, "; run '%s'", e.command("replace", r.Name, e.state.NameOf(spare)))
+	} else {
+		mention(p, "; start another node and run '%s', or add --shrink to do without the replica", "diarchy node drain "+r.Name)
+	}
+}
+
+// spare returns the best node for a new replica among those that are not away, or "".
+func (e *examination) spare(insteadOf engine.NodeID) engine.NodeID {
+	var present []engine.NodeID
+	for i := range e.state.Nodes {
+		if id := e.state.Nodes[i].ID; !slices.Contains(e.away, id) {
+			present = append(present, id)
+		}
+	}
+	return e.state.Spare(e.group, insteadOf, present)
 }
 
 func (e *examination) checkReplica(r *service.ReplicaStatus) {
@@ -178,66 +205,42 @@ func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
 		}
 		p.Text += fmt.Sprintf(" (%d tries so far)", r.Retry.Tries)
 	}
-	if len(e.Placed) > 1 { // otherwise no other replica has the data, and a replacement would be empty
-		advise(p, "; '%s' replaces it with a new copy from the others", e.command("replace", r.Name, r.Name))
+	switch replace := e.command("replace", r.Name, r.Name); {
+	case len(e.Placed) <= 1: // no other replica has the data, and a replacement would be empty
+	case strings.Contains(r.Err, LostCommands):
+		mention(p, "; '%s' gives them up for a new copy from the others", replace)
+	default:
+		advise(p, "; '%s' replaces it with a new copy from the others", replace)
 	}
 }
 
 // checkHalted says what to do about a command that crashes the machines of a group.
 func (e *examination) checkHalted() {
 	var at *service.HaltedCommand
+	var nodes []string
 	for i := range e.Replicas {
 		if m := &e.Replicas[i].Machine; m.Halted != nil && m.State == "halted" { // in any other state, the machine has not reached the command yet, or the group has decided about it
-			at = m.Halted
+			at, nodes = m.Halted, append(nodes, e.Replicas[i].Name)
 		}
+	}
+	isSymptom := func(p service.Problem) bool {
+		return p.Name == nameOf(service.MachineDown) && slices.Contains(nodes, p.Node)
 	}
 	switch {
 	case at == nil:
 	case slices.ContainsFunc(e.Replicas, at.PassedBy):
 		e.add(service.Warning, "halted-on-some", "", "%s kills the machine on some replicas but not on others: look for a difference between their nodes (memory, versions), not at the command", at.What())
 	case at.Tick:
-		advise(e.add(service.Critical, "halted", "", "the group executes nothing: its machine dies on %s, a time update", at.What()),
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, a time update", at.What()),
 			"; '%s' switches to another version", e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION"))
 	default:
-		advise(e.add(service.Critical, "halted", "", "the group executes nothing: its machine dies on %s", at.What()),
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s", at.What()),
 			"; check the command, then run '%s' to continue without it, or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the machine",
 			e.command("resolve", "--at", fmt.Sprint(at.Number), "--skip"))
 	}
 }
 
-func (e *examination) checkQuorum() {
-	h, live, retried := &e.Health, 0, 0
-	for i := range e.Replicas {
-		switch r := &e.Replicas[i]; {
-		case !isVoter(r) || !r.Reachable:
-		case r.Err == "":
-			live++
-		case r.Retry != nil:
-			retried++
-		}
-	}
-	if e.Leader == "" {
-		e.add(service.Critical, "no-leader", "", "the group has no leader: it takes no commands now")
-		if e.SettingsAt(e.Term).Durability == "memory" && slices.ContainsFunc(e.Replicas, func(r service.ReplicaStatus) bool { return e.state.Successor(r.Node) != "" }) {
-			e.add(service.Critical, "memory-lost", "", "the group's log is in memory, and a replica that is gone cannot help to elect a leader: if none is elected, "+
-				"save the state of a replica that still runs (group snapshot save --stale) and restore it into a new group").Command = e.command("snapshot save", "FILE --stale")
-		}
-	}
-	switch need := quorum(h.Voters); {
-	case h.Voters == 0:
-	case live < need && live+retried >= need:
-		e.add(service.Critical, "quorum-lost-for-now", "", "the quorum is lost for now: %d of %d voters are live, %d are needed; it returns with the stopped replicas", live, h.Voters, need)
-	case live < need:
-		e.add(service.Critical, "quorum-lost", "", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are gone for ever see 'diarchy group recover'",
-			live, h.Voters, need).Command = "diarchy group recover --help"
-	case !h.Serves && e.Leader != "" && !slices.ContainsFunc(e.found, func(p service.Problem) bool { return p.Name == "halted" }):
-		e.add(service.Critical, "leader-down", "", "the group's leader does not serve: %s", Describe(Of(e.GroupStatus, e.Leader)))
-	case h.Serves && h.Survives == 0 && h.Voters > 2:
-		e.add(service.Warning, "quorum-at-risk", "", "the quorum is at risk: %d of %d voters work; one more lost and the group stops", h.Working, h.Voters)
-	}
-}
-
-func (e *examination) checkVoters(away []engine.NodeID) {
+func (e *examination) checkVoters() {
 	h, name := &e.Health, e.state.NameOf
 	if m := e.group.Move; m != nil {
 		e.add(service.Warning, "moving", "", "%s", DescribeMove(e.state, m, e.GroupStatus))
@@ -251,19 +254,15 @@ func (e *examination) checkVoters(away []engine.NodeID) {
 	learner := slices.IndexFunc(e.Membership.Members, func(m engine.Member) bool { return m.Suffrage == engine.Learner })
 	switch {
 	case e.group.Move != nil:
+	case learner >= 0 && !Stores(Of(e.GroupStatus, e.Membership.Members[learner].ID).Condition):
+		mention(p, "; '%s' gives it one more, once that learner keeps up", e.command("promote", name(e.Membership.Members[learner].ID)))
 	case learner >= 0:
 		advise(p, "; '%s' gives it one more", e.command("promote", name(e.Membership.Members[learner].ID)))
 	default:
-		var present []engine.NodeID
-		for i := range e.state.Nodes {
-			if id := e.state.Nodes[i].ID; !slices.Contains(away, id) {
-				present = append(present, id)
-			}
-		}
-		if spare := e.state.Spare(e.group, "", present); spare != "" {
+		if spare := e.spare(""); spare != "" {
 			advise(p, "; run '%s', and then promote the learner", e.command("add-learner", name(spare)))
-		} else if spare := e.state.Spare(e.group, "", away); spare != "" {
-			advise(p, "; a node that could take a replica cannot be reached: start it, or run '%s' if it is gone for good", "diarchy node drain "+name(spare))
+		} else if spare := e.state.Spare(e.group, "", e.away); spare != "" {
+			mention(p, "; a node that could take a replica cannot be reached: start it, or run '%s' if it is gone for good", "diarchy node drain "+name(spare))
 		}
 	}
 }
@@ -290,7 +289,7 @@ func DescribeMove(s *catalogue.State, m *catalogue.Move, gs *service.GroupStatus
 }
 
 // checkDigests describes the differences between the machines' results. A missing comparison is
-// reported only for a replica that can be reached, because the others have a problem already.
+// reported only for a replica that works, because the others have a problem already.
 func (e *examination) checkDigests(leader *Report) {
 	d := leader.Status.Digests
 	if d == nil {
@@ -306,7 +305,7 @@ func (e *examination) checkDigests(leader *Report) {
 			e.add(service.Critical, "quarantined", name, "replica %s is quarantined: %s", name, s).Command = e.command("rebuild", name)
 		case s.Disputed != 0:
 			disputed = append(disputed, name+s.AgreedUntil())
-		case s.Silent != 0 && Of(e.GroupStatus, s.Node).Reachable && len(e.Membership.Members) > 1:
+		case s.Silent != 0 && len(e.Membership.Members) > 1 && Of(e.GroupStatus, s.Node).Condition.Works() && !willBeCompared(Of(e.GroupStatus, s.Node).Digests, d):
 			e.add(service.Warning, "not-compared", name, "the results of replica %s have not been compared with the others' since command %d", name, s.Silent)
 		}
 	}
@@ -314,4 +313,20 @@ func (e *examination) checkDigests(leader *Report) {
 		e.add(service.Critical, "disputed", "", "the machines of %s compute different results, and no majority agrees on one: none is quarantined; see 'diarchy group rebuild'%s",
 			strings.Join(disputed, ", "), service.DriftHint).Command = "diarchy group rebuild --help"
 	}
+}
+
+// willBeCompared reports whether a replica that has missed a comparison, as in a restart, takes part in
+// one of the next without any further command.
+func willBeCompared(own, leader *service.DigestReport) bool {
+	switch {
+	case own == nil:
+		return false
+	case own.Blind: // the leader makes all replicas begin anew
+		return true
+	case own.Epoch != leader.Epoch || own.Marked < leader.Marked: // one of the two has yet to apply an entry
+		return true
+	}
+	return slices.ContainsFunc(own.Points, func(p service.DigestPoint) bool {
+		return p.Number > leader.Judged || p.Number == leader.Judged && leader.Right != 0
+	})
 }

@@ -34,6 +34,12 @@ func standing(st service.Standing) edit {
 	}
 }
 
+func founded(_ *catalogue.State, rs Reports) {
+	r := rs["a"]
+	r.New = true
+	rs["a"] = r
+}
+
 // takenOver gives c's name to e.
 func takenOver(durability string) edit {
 	return func(s *catalogue.State, _ Reports) {
@@ -57,21 +63,34 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 	}{
 		{"Lff", 3, nil, "", ""},
 		{"Lfs", 3, nil, "disk-slow", status},
-		{"Lfb", 3, nil, "behind quorum-at-risk", status},
-		{"Lfh", 3, nil, "disk-hangs quorum-at-risk", status},
-		{"Hff", 3, nil, "leader-down disk-hangs", status},
-		{"L--", 3, nil, "quorum-lost unreachable unreachable", "recover --help"},
+		{"Lfb", 3, nil, "behind(quorum-at-risk)", status},
+		{"Lfh", 3, nil, "disk-hangs(quorum-at-risk)", status},
+		{"Hff", 3, nil, "leader-down(disk-hangs)", status},
+		{"L--", 3, nil, "quorum-lost(unreachable)(unreachable)", status},
+		{"f--", 3, nil, "quorum-lost(unreachable)(unreachable)(no-leader)", status},
+		{"-", 1, nil, "no-leader(unreachable)", status},
+		{"Lx-", 3, takenOver("disk"), "quorum-lost stopped gone", "recover --help"},
+		{"fff", 3, nil, "no-leader", status},
+		{"fff", 3, founded, "forming", status},
+		{"f--", 3, founded, "forming", status},
+		{"Lfb", 3, founded, "forming", status},
+		{"Lff", 3, founded, "", ""},
+		{"Lf-", 3, founded, "unreachable(quorum-at-risk)", status},
+		{"ffx", 3, founded, "no-leader stopped", status},
+		{"Lfm", 3, founded, "machine-down(quorum-at-risk)", status},
+		{"Lfx", 3, ofC(func(s *service.ReplicaStatus) { s.Err = LostCommands }), "stopped(quorum-at-risk)", status},
+		{"Lfx", 3, moving, "stopped(quorum-at-risk) moving", status},
 		{"L-x", 3, retried(1), "quorum-lost-for-now unreachable stopped", status},
-		{"Lfx", 3, nil, "stopped quorum-at-risk", "replace g n3 n3"},
-		{"Lfx", 3, retried(retriesWarnMin - 1), "stopped quorum-at-risk", status},
-		{"Lfx", 3, retried(retriesWarnMin), "stopped quorum-at-risk", "replace g n3 n3"},
-		{"Lfm", 3, machineErr("entries after 0 " + NotCovered), "machine-down quorum-at-risk", "rebuild g n3"},
-		{"Lfm", 3, machineErr("it ended while idle"), "machine-down quorum-at-risk", status},
-		{"Lff", 3, halted, "halted machine-down quorum-at-risk", "resolve g --at 7 --skip"},
-		{"Lf-", 3, takenOver("disk"), "gone quorum-at-risk", "replace g n3 n3"},
+		{"Lfx", 3, nil, "stopped(quorum-at-risk)", "replace g n3 n3"},
+		{"Lfx", 3, retried(retriesWarnMin - 1), "stopped(quorum-at-risk)", status},
+		{"Lfx", 3, retried(retriesWarnMin), "stopped(quorum-at-risk)", "replace g n3 n3"},
+		{"Lfm", 3, machineErr("entries after 0 " + NotCovered), "machine-down(quorum-at-risk)", "rebuild g n3"},
+		{"Lfm", 3, machineErr("it ended while idle"), "machine-down(quorum-at-risk)", status},
+		{"Lff", 3, halted, "halted(machine-down)", status},
+		{"Lf-", 3, takenOver("disk"), "gone(quorum-at-risk)", "replace g n3 n3"},
 		{"Lfl", 3, nil, "too-few-voters even-voters", "promote g n3"},
 		{"L", 2, nil, "not-a-member too-few-voters", "remove g n2"},
-		{"Lf-", 2, nil, "not-placed quorum-at-risk", "remove g n3"},
+		{"Lf-", 2, nil, "not-placed(quorum-at-risk)", "remove g n3"},
 		{"Lf", 2, func(s *catalogue.State, _ Reports) { s.Groups[0].Replicas, s.Groups[0].Lost = 3, 1 }, "too-few-voters even-voters", "add-learner g n3"},
 		{"Lff", 4, func(s *catalogue.State, rs Reports) { moving(s, rs); s.Groups[0].Replicas = 3 }, "moving", status},
 		{"Lff", 3, standing(service.Standing{Node: "c", Differs: 5}), "quarantined", "rebuild g n3"},
@@ -87,6 +106,9 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 		found := Group(s, &s.Groups[0], rs).Health.Problems
 		var names []string
 		for _, p := range found {
+			for _, s := range p.Covers {
+				p.Name += "(" + s.Name + ")"
+			}
 			names = append(names, p.Name)
 		}
 		if strings.Join(names, " ") != x.names || len(found) > 0 && found[0].Command != "diarchy group "+x.command {
@@ -112,7 +134,7 @@ func TestGroupInMemoryWithoutALeaderNamesTheWayBack(t *testing.T) {
 func TestNoAdviceToUseANodeThatCannotHelp(t *testing.T) {
 	s := state(3)
 	s.Nodes[2].Name, s.Nodes[2].Former = "n2~c", "n2" // b has c's name now, and votes already
-	if p := Group(s, &s.Groups[0], reports("Lf-")).Health.Problems[0]; p.Command != "diarchy node drain n2~c" {
+	if p := Group(s, &s.Groups[0], reports("Lf-")).Health.Problems[0]; p.Command != "diarchy group replace g n2~c n4" {
 		t.Errorf("for a voter whose successor votes: %+v", p)
 	}
 	s = state(3)
@@ -128,7 +150,62 @@ func TestNoReplicaIsAdvisedOnANodeThatIsDown(t *testing.T) {
 	s := state(2)
 	s.Groups[0].Replicas, s.Groups[0].Lost = 3, 1
 	p := Group(s, &s.Groups[0], reports("Lf"), "c", "d", "e").Health.Problems[0]
-	if p.Name != "too-few-voters" || p.Command != "diarchy node drain n3" {
+	if p.Name != "too-few-voters" || p.Command != "diarchy group status g" || !strings.Contains(p.Text, "start it") {
 		t.Errorf("%+v", p)
+	}
+}
+
+func TestMissedComparisonCountsOnlyIfItLasts(t *testing.T) {
+	for name, x := range map[string]struct {
+		own  service.DigestReport
+		want int
+	}{
+		"it has the digest by now":  {service.DigestReport{Marked: 85, Points: []service.DigestPoint{{Number: 85}}}, 0},
+		"it has a later one":        {service.DigestReport{Marked: 90, Points: []service.DigestPoint{{Number: 90}}}, 0},
+		"it is not there yet":       {service.DigestReport{Marked: 80}, 0},
+		"all will begin anew":       {service.DigestReport{Marked: 85, Blind: true}, 0},
+		"it has passed without one": {service.DigestReport{Marked: 85, Points: []service.DigestPoint{{Number: 80}}}, 1},
+	} {
+		s, rs := state(3), reports("Lff")
+		standing(service.Standing{Node: "c", Silent: 85})(s, rs)
+		d := rs["a"].Status.Digests
+		d.Marked, d.Judged, d.Right = 85, 85, 1
+		ofC(func(s *service.ReplicaStatus) { s.Digests = &x.own })(s, rs)
+		if got := Group(s, &s.Groups[0], rs).Problems; len(got) != x.want {
+			t.Errorf("%s: %q", name, got)
+		}
+	}
+}
+
+func TestStoppedNodesAreOneProblem(t *testing.T) {
+	for picture, want := range map[string]string{
+		"Lf-":   "node n3 cannot be reached: start it again, or repair the network. Until then, one more loss stops these groups",
+		"Lfff-": "node n5 cannot be reached: start it again, or repair the network",
+		"f--":   "the quorum is lost: n2 and n3 cannot be reached; start n2 or n3, or repair the network",
+		"f----": "the quorum is lost: n2, n3, n4 and n5 cannot be reached; start 2 of them, or repair the network",
+		"-":     "no replica answers: n1 cannot be reached; start n1, or repair the network",
+	} {
+		s := twoGroups(len(picture))
+		sv := survey(s, picture, picture)
+		for i, c := range picture {
+			if c == '-' {
+				delete(sv, nodeAt(i))
+			}
+		}
+		got := Cluster(s, sv).Problems
+		if len(got) != 1 || got[0].Text != want || len(got[0].Groups) != 2 || got[0].Command != "diarchy members" && got[0].Command != "diarchy group status g" {
+			t.Errorf("%s: %+v", picture, got)
+		}
+	}
+}
+
+func TestNoChangeIsAdvisedWithoutTheLeadersThatItNeeds(t *testing.T) {
+	for pictures, want := range map[[2]string]string{{"Lfx", "Lff"}: "replace g n3 n3", {"ffx", "Lff"}: "status g", {"Lfx", "fff"}: "status g"} {
+		s := twoGroups(3)
+		s.Groups[1].System = true
+		all := Cluster(s, survey(s, pictures[:]...)).Problems
+		if p := all[slices.IndexFunc(all, named("stopped"))]; p.Command != "diarchy group "+want || !strings.Contains(p.Text, "replace g n3 n3") {
+			t.Errorf("%v: %+v", pictures, p)
+		}
 	}
 }

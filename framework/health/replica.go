@@ -26,6 +26,8 @@ type Report struct {
 	SwitchFor time.Duration `json:"switch_for,omitempty"`
 	// Durable is true if the machine is known to keep its state on disk.
 	Durable bool `json:"durable,omitempty"`
+	// New is true for NewFor after the replica was created together with its group.
+	New bool `json:"new,omitempty"`
 	// The other fields are set by a leader. Earlier releases send no Followers.
 	Peers     []engine.PeerProgress      `json:"peers,omitempty"`
 	Followers map[engine.NodeID]Follower `json:"followers,omitempty"`

@@ -24,7 +24,7 @@ const (
 	// ForClients: may clients be sent to this node? A group that has stopped does not count against it.
 	ForClients Question = "clients"
 	// ForRestart: is this node back, so that a rolling restart may go on? Its replicas must work, in
-	// all groups that serve.
+	// all groups that serve. After the loss of its disk, it must have got its votes back.
 	ForRestart Question = "restart"
 	// ForAll: the node has been back once, and now each of its replicas knows a leader and has a
 	// running machine.
@@ -89,7 +89,7 @@ const (
 	// Critical: a group takes no commands, or its replicas compute different results.
 	Critical Severity = "critical"
 	Warning  Severity = "warning"
-	// Note: the operator may have chosen this. The cluster still counts as well.
+	// Note: the operator may have chosen this, or it passes by itself. The cluster still counts as well.
 	Note Severity = "note"
 )
 
@@ -103,8 +103,18 @@ type Problem struct {
 	// Groups are the groups that have the problem. Text and Command are those of the first one.
 	Groups []string `json:"groups,omitempty"`
 	Text   string   `json:"text"`
-	// Command is the command that helps, or else the one that says more.
+	// Command is the command that helps, or else the one that says more. It never gives up a node or
+	// data: such commands, and those that would be refused now, are only in Text.
 	Command string `json:"command"`
+	// Covers has the problems with the same cause, which are not listed by themselves.
+	Covers []Symptom `json:"covers,omitempty"`
+}
+
+// A Symptom is a problem that another one covers. Its fields are those of a Problem.
+type Symptom struct {
+	Name     string   `json:"name"`
+	Severity Severity `json:"severity"`
+	Node     string   `json:"node,omitempty"`
 }
 
 // ClusterHealth is the health of all nodes and groups.

@@ -29,6 +29,7 @@ var excuses = map[string]string{
 	`"can stop" knows of a replica that is behind`:   advice,
 	`"no problem" is true`:                           advice,
 	`"no problem" knows of a replica that is behind`: advice,
+	"a restart waits for lost votes":                 advice,
 	"no intact disk is called damaged":               advice,
 
 	"goroutines are bounded":  accounting,

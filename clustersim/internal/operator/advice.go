@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // The cluster makes two claims that a node can be spared. The name of a check is a claim, and
@@ -200,6 +201,26 @@ func overlooked(before, after *pb.GroupStatusResponse, stopped string, behindSin
 		return "", ""
 	}
 	return what, who
+}
+
+// checkRestartWaits checks that a node holds a rolling restart up while a group that serves has a voter
+// on the node's lost disk.
+func (o *Operator) checkRestartWaits(ctx context.Context, cl *client.Client, s *pb.GroupStatusResponse) {
+	for _, r := range voters(s) {
+		name, _, lost := strings.Cut(r.GetName(), "~")
+		c := o.w.Computer(name)
+		if !lost || c == nil || !s.GetHealth().GetServes() {
+			continue
+		}
+		o.w.Count("the restart probe is tried after a lost disk")
+		if _, node := c.Running(); node == nil || len(node.Unready(ctx, service.ForRestart)) > 0 {
+			continue
+		}
+		after, _ := status(ctx, cl, nameOf(s))
+		if after.GetHealth().GetServes() && after.GetTerm() == s.GetTerm() && replicaOn(after, r.GetName()).GetSuffrage() == "voter" {
+			o.w.Fail("a restart waits for lost votes", "%s is ready for the next restart, and %s still counts on %s", name, nameOf(s), r.GetName())
+		}
+	}
 }
 
 // awaitReady is 'diarchy ready --wait'. It returns nil if ctx ends first.

@@ -1,0 +1,59 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// People and scripts run a problem's Command without reading on. So the cluster must accept it now,
+// and it must give up no node and no data. Any other command stands only in the problem's text.
+
+// advise appends a sentence with a command to a problem, and makes that its Command.
+func advise(p *service.Problem, sentence, command string) {
+	mention(p, sentence, command)
+	p.Command = command
+}
+
+// mention appends a sentence with a command that the operator must think about first.
+func mention(p *service.Problem, sentence, command string) { p.Text += fmt.Sprintf(sentence, command) }
+
+func (e *examination) command(verb string, args ...string) string {
+	return groupCommand(verb, e.Name, args...)
+}
+
+func groupCommand(verb, group string, args ...string) string {
+	return strings.Join(append([]string{"diarchy group", verb, group}, args...), " ")
+}
+
+// The verbs of 'diarchy group', by what they need.
+var (
+	changeMembers = []string{"add-learner", "promote", "remove", "replace"}
+	needCatalogue = append([]string{"quota"}, changeMembers...)
+	needLeader    = append([]string{"rebuild"}, needCatalogue...)
+)
+
+// postpone takes back the commands with these verbs from a group's problems, and says when they will work.
+func postpone(problems []service.Problem, verbs []string, when string) {
+	for i := range problems {
+		p := &problems[i]
+		if slices.ContainsFunc(verbs, func(verb string) bool { return strings.HasPrefix(p.Command, groupCommand(verb, p.Groups[0])+" ") }) {
+			quoted := "'" + p.Command + "'"
+			p.Text, p.Command = strings.Replace(p.Text, quoted, quoted+" (once "+when+")", 1), groupCommand("status", p.Groups[0])
+		}
+	}
+}
+
+// postponeRefused takes back the commands that the group would refuse now.
+func (e *examination) postponeRefused() {
+	switch {
+	case !HasLeader(e.GroupStatus) || e.countVoters().live < quorum(e.Health.Voters):
+		postpone(e.found, needLeader, "the group has a leader and a quorum")
+	case e.Switch != nil:
+		postpone(e.found, changeMembers, "the switch has ended")
+	case e.group.Move != nil:
+		postpone(e.found, changeMembers, "the move has ended")
+	}
+}
