@@ -110,5 +110,10 @@ func TestLivePageStandsStill(t *testing.T) {
 	standsStill()
 	s.until("the legend has the colour of the bar",
 		`getComputedStyle(document.querySelector(".key .applied")).backgroundColor == getComputedStyle(document.querySelector(".log .applied")).fill`)
+	turn(true)
+	const shown = `[...document.querySelectorAll(".problems li")].filter((p) => p.checkVisibility({visibilityProperty: true})).length`
+	s.until("the problems that do not fit are counted", `document.getElementById("more").textContent == (9 - `+shown+`) + " more"`)
+	s.press("more")
+	s.until("all problems are shown", shown+" == 9")
 	s.silent()
 }

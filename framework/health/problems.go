@@ -33,7 +33,7 @@ type examination struct {
 func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, reports Reports, leader *Report, away []engine.NodeID) []service.Problem {
 	e := &examination{s, g, gs, away, []service.Problem{}}
 	if e.isForming(reports) {
-		e.add(service.Note, "forming", "", "the group is new: its replicas are starting and electing a leader")
+		e.add(service.Note, Forming, "", "the group is new: its replicas are starting and electing a leader")
 		return e.found
 	}
 	for i := range gs.Replicas {

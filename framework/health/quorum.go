@@ -157,6 +157,9 @@ func (e *examination) addRisk() {
 	e.add(service.Warning, quorumAtRisk, "", "the %s", text)
 }
 
+// Forming is the name of the note that a new group has in place of its problems.
+const Forming = "forming"
+
 // NewFor is how long a new group may take to start its replicas and to elect its first leader.
 const NewFor = 10 * time.Second
 

@@ -75,3 +75,5 @@ func problemsOf(s *service.GroupStatus) (out []service.Problem) {
 	}
 	return out
 }
+
+func isForming(p service.Problem) bool { return p.Name == health.Forming }

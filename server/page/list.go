@@ -21,8 +21,7 @@ type listView struct {
 // rowView is one group in the list.
 type rowView struct {
 	Name, Engine, Class, Leader string
-	Voters, Rate, State         string
-	Bad                         bool
+	Voters, Rate, State, Tone   string
 }
 
 // list has the groups that match the filter, those with the worst problems first. The filter does
@@ -67,7 +66,7 @@ func urgency(g *service.GroupSummary) int {
 }
 
 func (v *view) row(g *service.GroupSummary, rates map[string]uint64) rowView {
-	r := rowView{Name: g.Name, Engine: g.Engine, Class: v.colour[g.Engine], Leader: g.Leader, Voters: "–", Rate: "–", State: "well", Bad: urgency(g) > 0}
+	r := rowView{Name: g.Name, Engine: g.Engine, Class: v.colour[g.Engine], Leader: g.Leader, Voters: "–", Rate: "–", State: "well"}
 	if h := &g.Health; h.Voters > 0 {
 		r.Voters = fmt.Sprintf("%d of %d", h.Working, h.Voters)
 	}
@@ -75,7 +74,7 @@ func (v *view) row(g *service.GroupSummary, rates map[string]uint64) rowView {
 		r.Rate = count(rate)
 	}
 	if p := g.Health.Problems; len(p) > 0 {
-		r.State = p[0].Text
+		r.State, r.Tone = p[0].Text, toneOf(p[0].Severity)
 	}
 	return r
 }

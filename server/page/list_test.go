@@ -101,3 +101,16 @@ func TestNoSuchGroup(t *testing.T) {
 		t.Errorf("%v, status %d:\n%s", err, w.Code, w.Body)
 	}
 }
+
+func TestOnlyACriticalProblemIsRed(t *testing.T) {
+	for severity, headline := range map[service.Severity]string{service.Note: "All is well", service.Warning: "1 warning", service.Critical: "1 problem"} {
+		src := thousand()
+		src.health.Problems = []service.Problem{{Severity: severity, Text: "the moon is full"}}
+		src.health.Groups = src.health.Groups[:27]
+		src.health.Groups[26].Name, src.health.Groups[0].Health.Problems = service.SystemGroup, src.health.Problems
+		html := whole(t, Config{Source: src}, "/")
+		if !strings.Contains(text(html), headline+" 27 groups") || !strings.Contains(html, "of 27") || strings.Contains(html, `bad"`) != (severity == service.Critical) {
+			t.Errorf("with a problem that is %s:\n%s", severity, html)
+		}
+	}
+}

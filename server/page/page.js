@@ -43,6 +43,28 @@
     for (const extra of have.slice(wanted.length)) extra.remove();
   };
 
+  // fold hides the problems that their box would cut off, and counts them on the button that unfolds it.
+  const fold = () => {
+    const box = document.querySelector(".problems");
+    if (!box) return;
+    const folded = document.body.classList.toggle("folded", !document.body.matches(".unfolded"));
+    const end = box.getBoundingClientRect().bottom + 1;
+    const isCut = (row) => row.getBoundingClientRect().bottom - parseFloat(getComputedStyle(row).paddingBottom) > end;
+    const [first, ...others] = box.children;
+    const more = others.filter((row) => row.classList.toggle("beyond", isCut(row))).reduce((n, row) => n + Number(row.dataset.count ?? 1), 0);
+    const button = document.getElementById("more");
+    if (!folded) button.textContent = "Show less";
+    else if (more) button.textContent = `${more} more`;
+    else button.textContent = first && isCut(first) ? "Show all" : "";
+  };
+  fold();
+  addEventListener("resize", fold);
+  document.addEventListener("click", (e) => {
+    if (e.target.id !== "more") return;
+    document.body.classList.toggle("unfolded");
+    fold();
+  });
+
   const show = () => {
     for (const [id, html] of newest) {
       const part = document.getElementById(id);
@@ -51,6 +73,7 @@
       want.innerHTML = html;
       morph(part, want);
     }
+    fold();
     asked = false;
   };
 

@@ -46,7 +46,8 @@ type view struct {
 	Group        string // on the page of a group
 	Absent       bool   // there is no such group
 	Facts        string
-	Count        int // of the problems that are more than notes
+	Count        int    // of the problems that are more than notes
+	Tone         string // of the worst of them
 	Problems     []problemView
 	MoreProblems int
 	Groups       []groupView
@@ -83,7 +84,7 @@ func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 		v.front(k, q, listed)
 		problems = append(problems, k.health.Problems...)
 		for _, text := range k.missing {
-			problems = append(problems, service.Problem{Text: "this node is not ready: " + text})
+			problems = append(problems, service.Problem{Severity: service.Warning, Text: "this node is not ready: " + text})
 		}
 	case len(groups) > 0:
 		v.Facts, v.Members = groupFacts(&groups[0].status.Health), v.memberView(groups[0])
@@ -100,10 +101,9 @@ func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 
 // front fills in what only the front page has.
 func (v *view) front(k *clusterState, q query, listed bool) {
-	groups, reachable := len(k.health.Groups), 0
+	reachable := 0
 	for i := range k.health.Groups {
 		if g := &k.health.Groups[i]; g.Name == service.SystemGroup {
-			groups--
 			row := v.row(g, k.rates)
 			v.System = &row
 		}
@@ -113,7 +113,7 @@ func (v *view) front(k *clusterState, q query, listed bool) {
 			reachable++
 		}
 	}
-	v.Facts = plural(groups, "group")
+	v.Facts = plural(len(k.health.Groups), "group")
 	if n := len(k.health.Nodes); n > 0 {
 		v.Facts += fmt.Sprintf(", %d of %s reachable", reachable, plural(n, "node"))
 	}
@@ -205,10 +205,30 @@ const (
 	problemGroupsShown = 3
 )
 
+// The tones are classes in page.css.
+const (
+	outage  = "bad"
+	warning = "warn"
+)
+
+// toneOf assumes the worst of a problem without a severity, such as a node that cannot be asked.
+func toneOf(s service.Severity) string {
+	switch s {
+	case service.Note:
+		return ""
+	case service.Warning:
+		return warning
+	}
+	return outage
+}
+
 func (v *view) problems(all []service.Problem) {
 	for _, p := range all {
 		if p.Severity != service.Note {
 			v.Count++
+			if v.Tone != outage {
+				v.Tone = toneOf(p.Severity)
+			}
 		}
 		if len(v.Problems) == problemsShown {
 			v.MoreProblems++

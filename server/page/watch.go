@@ -2,6 +2,7 @@ package page
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 )
@@ -112,7 +113,7 @@ func (p *Page) pollHealth(ctx context.Context, k *clusterState) time.Duration {
 	k.updateNodes(nodes, err)
 	h, err := healthOf(ctx, p.cfg.Source, nodes)
 	var missing []string
-	if err == nil && h.Well && p.cfg.Missing != nil { // otherwise the problems explain why the node is not ready
+	if err == nil && h.Well && !slices.ContainsFunc(h.Problems, isForming) && p.cfg.Missing != nil { // otherwise the problems explain why the node is not ready
 		missing = p.cfg.Missing()
 	}
 	k.updateHealth(h, missing, err)
