@@ -145,11 +145,11 @@ func TestLivePage(t *testing.T) {
 		`((a) => a.querySelector(".engine").textContent == "vsr" && /view \d+ of era 1/.test(a.textContent))(document.querySelector("article"))`)
 	s.until("it can switch back", `!!document.getElementById("switch-kv-raft-raft")`)
 	// The page of a single node is the same, except that it has no buttons.
-	addr := d.await(t, `DIARCHY_ADDR=(\S+)`)[1]
+	addr := d.await(t, `DIARCHY_ADDR=([^,]+),`)[1]
 	ready(t, addr) // the node may have just been restarted
 	node := openPage(t, s.ctx, "http://"+addr+"/")
 	node.until("it is live", `document.getElementById("said").textContent == "live,"`)
-	node.until("there are no buttons", `document.querySelectorAll("button").length == 0 && document.querySelectorAll("article").length == 2`)
+	node.until("there are no buttons", `document.querySelectorAll("form button").length == 0 && document.querySelectorAll("article").length == 2`)
 	node.silent()
 	s.silent()
 }

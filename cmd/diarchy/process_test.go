@@ -302,7 +302,7 @@ func TestDevContinuesFromItsDirectory(t *testing.T) {
 	tmp := tempHere(t)
 	for i, want := range []string{"revision 1\n", "revision 2\n"} {
 		d := start(t, nil, "dev", "--any-ports", "--data-dir", tmp+"/d")
-		addr := d.await(t, `DIARCHY_ADDR=(\S+)`)[1]
+		addr := d.await(t, `DIARCHY_ADDR=(\S+,\S+,\S+)`)[1] // so commands work while any node is down
 		d.await(t, "Ctrl-C ends it")
 		if i == 1 {
 			if got := must(t, "kv", "get", "kept", "-g", "kv-raft", "--addr", addr); got != "first\n" {

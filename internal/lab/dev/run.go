@@ -292,9 +292,12 @@ func (r *Run) introduce(ctx context.Context, statuses []*pb.GroupStatusResponse,
 		}
 	}
 	_ = w.Flush()
-	first := r.cluster.Nodes[0].ClientAddr()
-	fmt.Fprintf(r.Out, "\nHTTP     http://%s/v1/status  (metrics: /metrics)\nlogs     %s\n", first, r.Dir+"/n*/node.log")
-	fmt.Fprintf(r.Out, "\nIn another shell:\n\n  export DIARCHY_ADDR=%s\n", first)
+	var addrs []string
+	for _, n := range r.cluster.Nodes {
+		addrs = append(addrs, n.ClientAddr())
+	}
+	fmt.Fprintf(r.Out, "\nHTTP     http://%s/v1/status  (metrics: /metrics)\nlogs     %s\n", addrs[0], r.Dir+"/n*/node.log")
+	fmt.Fprintf(r.Out, "\nIn another shell:\n\n  export DIARCHY_ADDR=%s\n", strings.Join(addrs, ","))
 	for _, c := range r.commands(lab) {
 		fmt.Fprintf(r.Out, "  %s %s\n", r.Command, c)
 	}
