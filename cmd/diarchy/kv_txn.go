@@ -24,7 +24,8 @@ func kvTxnCommand(io stdio) *cobra.Command {
 			"Conditions: exists KEY, absent KEY, rev KEY REVISION, value KEY VALUE.\n" +
 			"Operations: put KEY VALUE [ttl=30s], delete KEY, append KEY VALUE, add KEY NUMBER, get KEY.\n" +
 			"Quote words that have spaces or semicolons like \"this\". Without TRANSACTION it is read\n" +
-			"from standard input, on any number of lines, or as the JSON of the HTTP API.",
+			"from standard input: with one condition or operation on each line, or as the JSON of the\n" +
+			"HTTP API. Lines that begin with # are comments. Without conditions, 'then' may be left out.",
 		Example: "  diarchy kv txn 'if value stock 10; absent order/1 then add stock -1; put order/1 ann'\n" +
 			"  diarchy kv txn 'then put a 1; put b 2' -o json",
 		Args: between(nil, []string{"TRANSACTION"}),

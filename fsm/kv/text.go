@@ -27,10 +27,7 @@ list [PREFIX] [after=KEY] [limit=N] [keys]`
 // ParseCommand encodes a command given as text (see CommandUsage). Its errors wrap
 // ErrInvalid and say what was expected.
 func ParseCommand(text string) ([]byte, error) {
-	p, err := newParser(text)
-	if err != nil {
-		return nil, err
-	}
+	p := newParser(text)
 	var b []byte
 	if p.peek() == "txn" {
 		b = p.transaction().Command()
@@ -45,6 +42,9 @@ func ParseCommand(text string) ([]byte, error) {
 
 // ParseTxn reads a transaction given as text (see CommandUsage; the word txn may be missing)
 // or as JSON (see docs/http-api.md). Its errors wrap ErrInvalid and say what was expected.
+//
+// The text may also have one guard or command on each line, and lines with a comment after #. Without
+// guards, it needs no "then". Errors in a text of several lines name the line.
 func ParseTxn(text string) (Txn, error) {
 	if err := checkUTF8(text); err != nil {
 		return Txn{}, err
@@ -57,11 +57,14 @@ func ParseTxn(text string) (Txn, error) {
 		}
 		return t, err
 	}
-	p, err := newParser(text)
-	if err != nil {
-		return Txn{}, err
-	}
+	// Line breaks are either all spaces or all separators. With a mixture, a command that lacks its value
+	// could take the next line for it.
+	p := newParser(text)
 	t := p.transaction()
+	if p.end() != nil {
+		p = newLineParser(text)
+		t = p.transaction()
+	}
 	if err := p.end(); err != nil {
 		return Txn{}, err
 	}
@@ -71,10 +74,7 @@ func ParseTxn(text string) (Txn, error) {
 // ParseQuery encodes a query given as text (see QueryUsage). Its errors wrap ErrInvalid
 // and say what was expected.
 func ParseQuery(text string) ([]byte, error) {
-	p, err := newParser(text)
-	if err != nil {
-		return nil, err
-	}
+	p := newParser(text)
 	var b []byte
 	switch verb := p.word("get or list"); verb {
 	case "get":
@@ -94,60 +94,102 @@ func ParseQuery(text string) ([]byte, error) {
 type token struct {
 	text   string
 	quoted bool
+	line   int32
 }
 
 // A parser consumes tokens from the front. It keeps the first error.
 type parser struct {
 	tokens []token
 	err    error
+	byLine bool  // see newLineParser
+	line   int32 // that an error is about, from 1; 0 if errors name none
 }
 
 // tokensMax is more than any valid text has: an element of a transaction's three lists has at most
 // five. A token takes far more memory than text.
 const tokensMax = 16 * MaxTxnParts
 
-func newParser(text string) (*parser, error) {
+func newParser(text string) *parser {
 	p := new(parser)
-	for {
+	p.scan(text)
+	return p
+}
+
+// newLineParser reads the end of a line as a ";", and leaves comments out.
+func newLineParser(text string) *parser {
+	p := &parser{byLine: true}
+	text = strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
+	several := strings.Contains(strings.TrimSpace(text), "\n")
+	for line := range strings.Lines(text) {
+		if several {
+			p.line++
+		}
+		if line = strings.Trim(line, " \t\n"); line != "" && line[0] != '#' {
+			p.scan(strings.TrimSuffix(line, ";"))
+			p.scan(";")
+		}
+	}
+	return p
+}
+
+// scan appends the tokens of a text.
+func (p *parser) scan(text string) {
+	for p.err == nil {
 		text = strings.TrimLeft(text, " \t\r\n")
 		switch {
 		case text == "":
-			return p, nil
+			return
 		case len(p.tokens) == tokensMax:
-			return nil, invalid("the text has more than %d words: a transaction has at most %d elements in each of its lists", tokensMax, MaxTxnParts)
-		case text[0] == ';':
-			p.tokens = append(p.tokens, token{text: ";"})
-			text = text[1:]
+			p.fail("the text has more than %d words: a transaction has at most %d elements in each of its lists", tokensMax, MaxTxnParts)
 		case text[0] == '"':
-			quoted, err := strconv.QuotedPrefix(text)
-			if err != nil {
-				return nil, invalid("a quoted string has no closing \": %.40s", text)
-			}
-			if err := checkUTF8(quoted); err != nil {
-				return nil, err
-			}
-			word, err := strconv.Unquote(quoted)
-			if err != nil {
-				return nil, invalid("%s is not a string: %v", quoted, err)
-			}
-			p.tokens = append(p.tokens, token{text: word, quoted: true})
-			text = text[len(quoted):]
+			text = text[p.scanQuoted(text):]
 		default:
 			n := strings.IndexAny(text, " \t\r\n;")
 			if n < 0 {
 				n = len(text)
 			}
-			p.tokens = append(p.tokens, token{text: text[:n]})
+			n = max(n, 1) // a ";" is a token
+			p.tokens = append(p.tokens, token{text: text[:n], line: p.line})
 			text = text[n:]
 		}
 	}
 }
 
+// scanQuoted appends the quoted word at the beginning of a text, and returns its length there.
+func (p *parser) scanQuoted(text string) int {
+	quoted, err := strconv.QuotedPrefix(text)
+	if err != nil {
+		p.fail("a quoted string has no closing \": %.40s", text)
+		return 0
+	}
+	word, _ := strconv.Unquote(quoted) // QuotedPrefix has checked it
+	p.tokens = append(p.tokens, token{text: word, quoted: true, line: p.line})
+	p.check(checkUTF8(quoted))
+	return len(quoted)
+}
+
 func (p *parser) fail(format string, args ...any) {
+	if p.line > 0 {
+		format, args = "line %d: "+format, append([]any{p.line}, args...)
+	}
 	if p.err == nil {
 		p.err = invalid(format, args...)
 	}
 	p.tokens = nil
+}
+
+// check records an error that wraps ErrInvalid, unless it is nil.
+func (p *parser) check(err error) {
+	if err != nil {
+		p.fail("%s", strings.TrimPrefix(err.Error(), ErrInvalid.Error()+": "))
+	}
+}
+
+// next consumes and returns the next token's text.
+func (p *parser) next() string {
+	t := p.tokens[0]
+	p.tokens, p.line = p.tokens[1:], t.line
+	return t.text
 }
 
 // peek returns the next word, or "" if it is quoted or there is none.
@@ -163,7 +205,7 @@ func (p *parser) skip(word string) bool {
 	if p.peek() != word {
 		return false
 	}
-	p.tokens = p.tokens[1:]
+	p.next()
 	return true
 }
 
@@ -174,23 +216,21 @@ func (p *parser) word(expected string) string {
 		p.fail("expected %s", expected)
 		return ""
 	}
-	w := p.tokens[0].text
-	p.tokens = p.tokens[1:]
-	return w
+	return p.next()
 }
 
 // option consumes a word of the form name=VALUE and returns VALUE.
 func (p *parser) option(name string) (string, bool) {
 	v, ok := strings.CutPrefix(p.peek(), name+"=")
 	if ok {
-		p.tokens = p.tokens[1:]
+		p.next()
 	}
 	return v, ok
 }
 
 func (p *parser) end() error {
 	if p.err == nil && len(p.tokens) > 0 {
-		p.fail("did not expect %q", p.tokens[0].text)
+		p.fail("did not expect %q", p.next())
 	}
 	return p.err
 }
@@ -240,16 +280,19 @@ func (p *parser) command(conditional bool) []byte {
 }
 
 func (p *parser) transaction() Txn {
-	p.skip("txn")
+	p.keyword("txn")
 	var t Txn
-	if p.skip("if") {
+	if p.keyword("if") {
 		p.each(func() { t.If = append(t.If, p.guard()) })
 	}
-	if p.skip("then") {
-		p.each(func() { t.Then = append(t.Then, p.command(false)) })
+	if p.keyword("then") || p.byLine && len(t.If) == 0 && !p.endsList() {
+		p.each(func() { t.Then = append(t.Then, p.operation()) })
 	}
-	if p.skip("else") {
-		p.each(func() { t.Else = append(t.Else, p.command(false)) })
+	if p.keyword("else") {
+		p.each(func() { t.Else = append(t.Else, p.operation()) })
+	}
+	if p.byLine {
+		_ = p.end() // a word too many in a guard says more than the next error
 	}
 	if len(t.Then)+len(t.Else) == 0 {
 		p.fail("a transaction needs then, else or both, each with a command: txn [if GUARD; …] then COMMAND; … [else COMMAND; …]")
@@ -257,11 +300,31 @@ func (p *parser) transaction() Txn {
 	return t
 }
 
+// keyword is like skip, for a word that may have a line of its own.
+func (p *parser) keyword(word string) bool {
+	found := p.skip(word)
+	if found && p.byLine {
+		p.skip(";")
+	}
+	return found
+}
+
+func (p *parser) endsList() bool {
+	return len(p.tokens) == 0 || p.peek() == "then" || p.peek() == "else"
+}
+
+// operation parses a command of a transaction.
+func (p *parser) operation() []byte {
+	b := p.command(false)
+	p.check(CheckCommand(b))
+	return b
+}
+
 // each calls the given function for each element of a list. There is a ";" between the
 // elements.
 func (p *parser) each(read func()) {
 	read()
-	for p.err == nil && p.skip(";") {
+	for p.err == nil && p.skip(";") && !(p.byLine && p.endsList()) {
 		read()
 	}
 }

@@ -17,7 +17,7 @@ const lineBytesMax = 4*fsmpb.EntryBytesMax + 2
 
 // ReadCorpus reads one command a line. A line that begins with a double quote is a Go
 // string, for commands with line breaks or unprintable bytes. A line that begins with
-// # is a comment. Empty lines are ignored.
+// # is a comment, also if it is indented. Blank lines are ignored.
 func ReadCorpus(r io.Reader) ([][]byte, error) {
 	var commands [][]byte
 	lines := bufio.NewScanner(r)
@@ -25,7 +25,7 @@ func ReadCorpus(r io.Reader) ([][]byte, error) {
 	for n := 1; lines.Scan(); n++ {
 		line := bytes.TrimSuffix(lines.Bytes(), []byte("\r"))
 		switch {
-		case len(line) == 0 || line[0] == '#':
+		case isIgnored(line):
 		case line[0] == '"' && !utf8.Valid(line): // Unquote would replace the bytes
 			return nil, fmt.Errorf(`line %d is not UTF-8: save the file as UTF-8, or write bytes like \xfc`, n)
 		case line[0] == '"':
@@ -39,6 +39,12 @@ func ReadCorpus(r io.Reader) ([][]byte, error) {
 		}
 	}
 	return commands, lines.Err()
+}
+
+// isIgnored reports whether a line is blank or a comment.
+func isIgnored(line []byte) bool {
+	line = bytes.TrimSpace(line)
+	return len(line) == 0 || line[0] == '#'
 }
 
 // WriteCorpus writes commands in the format of ReadCorpus, after a comment.
@@ -68,7 +74,7 @@ func (t Text) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
 
 // isLine reports whether a command can be written unquoted.
 func isLine(c []byte) bool {
-	if len(c) == 0 || c[0] == '"' || c[0] == '#' || !utf8.Valid(c) {
+	if isIgnored(c) || c[0] == '"' || !utf8.Valid(c) {
 		return false
 	}
 	for _, r := range string(c) {
