@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/bytesize"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
@@ -64,8 +65,16 @@ func Check(durability string, options map[string]string) error {
 }
 
 func checkConfig(c engine.Config) error {
-	_, err := settingsOf(&c)
-	return err
+	if _, err := settingsOf(&c); err != nil || c.Level == 0 || c.Level >= level.OptionUnits {
+		return err
+	}
+	for _, key := range []string{optBatchBytes, optSegmentBytes, optSnapshotRate} {
+		value, set := c.Options[key]
+		if _, err := strconv.Atoi(value); set && err != nil {
+			return fmt.Errorf("option %s = %q: nodes of earlier releases read no unit; give the number of bytes, or see 'diarchy upgrade status'", key, value)
+		}
+	}
+	return nil
 }
 
 // settingsOf merges configuration and options. An option overrides the configuration
@@ -115,12 +124,12 @@ func (s *settings) set(key, value string) (err error) {
 		s.pipeline, err = parseNumber(key, value, 1, 64)
 		s.fullBatches = s.pipeline
 	case optBatchBytes:
-		s.batchBytes, err = parseNumber(key, value, 4<<10, batchBytesCeiling)
+		s.batchBytes, err = parseSize(key, value, 4<<10, batchBytesCeiling)
 	case optSnapshotRate:
-		s.snapshotRate, err = parseNumber(key, value, 1<<20, 1<<40)
+		s.snapshotRate, err = parseSize(key, value, 1<<20, 1<<40)
 	case optSegmentBytes:
 		var n int
-		n, err = parseNumber(key, value, 1<<20, 1<<30)
+		n, err = parseSize(key, value, 1<<20, 1<<30)
 		s.segmentBytes = int64(n)
 	default:
 		err = fmt.Errorf("option %q: engine vsr has no such option; it has %s", key, strings.Join(optionKeys, ", "))
@@ -184,4 +193,12 @@ func parseNumber(key, value string, low, high int) (int, error) {
 		return 0, fmt.Errorf("option %s = %q: expected a whole number from %d to %d", key, value, low, high)
 	}
 	return n, nil
+}
+
+func parseSize(key, value string, low, high int64) (int, error) {
+	n, err := bytesize.Parse(value)
+	if err != nil || n < low || n > high {
+		return 0, fmt.Errorf("option %s = %q: expected a size from %d to %d bytes, such as \"16MiB\"", key, value, low, high)
+	}
+	return int(n), nil
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -235,9 +236,13 @@ func banner(out io.Writer, c *config.Config, id engine.NodeID) {
 	for _, g := range c.Groups {
 		groups = append(groups, fmt.Sprintf("%s (%s on %s)", g.Name, g.Machine, g.Engine))
 	}
+	data, err := filepath.Abs(c.DataDir)
+	if err != nil {
+		data = c.DataDir
+	}
 	fmt.Fprintf(w, "diarchy %s\n\n", release.This())
 	for _, l := range [][2]string{
-		{"node", c.Name + " (" + string(id) + ")"}, {"data", c.DataDir},
+		{"node", c.Name + " (" + string(id) + ")"}, {"data", data},
 		{"client", scheme + "://" + c.Client.Advertise + " (" + safety + ")"},
 		{"peer", c.Peer.Advertise}, {"gossip", c.Gossip.Advertise},
 		{"groups", orDash(strings.Join(groups, ", "))},

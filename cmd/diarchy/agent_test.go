@@ -296,6 +296,8 @@ func TestCommands(t *testing.T) {
 		{"group quota orders 0", 2, `"0" is no quota`},
 		{"group quota system 1GiB", 2, `cannot have a quota`},
 		{"group quota orders 100B", 0, `a new quota: its state has .* of 100 bytes`},
+		{"group quota orders", 0, `a quota of 100 bytes: its state has`},
+		{"group quota orders 1,5GB", 2, `comma is ambiguous`},
 		{"kv put more data", 1, `over the group's quota.*nothing was changed`},
 		{"group status orders", 0, `(?s)state: .* of 100 bytes.*'diarchy group quota orders 1MiB'`},
 		{"group quota orders none", 0, `has no quota`},

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/bytesize"
 	"github.com/diarchy/diarchy/internal/config"
 )
 
@@ -43,8 +44,8 @@ func groupCreateCommand() *cobra.Command {
 	f.StringSliceVar(&spec.Nodes, "node", nil, "put a replica on this node; may be repeated (default: the cluster chooses)")
 	f.StringVar(&spec.Durability, "durability", "disk", "disk, or memory if the engine supports it: then data is lost when a majority of the replicas stop at once")
 	f.StringToStringVar(&spec.Options, "option", nil, "a setting of the engine, KEY=VALUE; may be repeated")
-	f.Int64Var(&spec.Limits.CommandBytes, "command-bytes", 0, "maximum size of a command (default 1 MiB, at most 32 MiB)")
-	f.Int64Var(&spec.Limits.ResultBytes, "result-bytes", 0, "maximum size of a result (default: same as for commands, at least 1 MiB)")
+	f.Var(bytesize.Flag[int64]{To: &spec.Limits.CommandBytes}, "command-bytes", "maximum size of a command (default 1 MiB, at most 32 MiB)")
+	f.Var(bytesize.Flag[int64]{To: &spec.Limits.ResultBytes}, "result-bytes", "maximum size of a result (default: same as for commands, at least 1 MiB)")
 	f.StringVar(&quota, "quota", "none", "maximum size of the group's state, such as 2GiB; 'diarchy group quota' changes it")
 	complete(cmd, "engine", engineNames()...)
 	complete(cmd, "durability", "disk", "memory")

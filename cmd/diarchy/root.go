@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/config"
 	"github.com/diarchy/diarchy/internal/display"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/spf13/cobra"
@@ -182,11 +183,27 @@ func wrap(cmd *cobra.Command) {
 		if o, err := cmd.Flags().GetString("output"); err == nil && o != "table" && o != "json" {
 			return usagef("--output %q: expected table or json", o)
 		}
+		if err := expandDirectories(cmd); err != nil {
+			return err
+		}
 		if err := body(cmd, args); err != nil {
 			return &failure{err}
 		}
 		return nil
 	}
+}
+
+// expandDirectories keeps a flag such as --data-dir=~/d from making a directory named ~.
+func expandDirectories(cmd *cobra.Command) error {
+	for _, name := range []string{"data-dir", "dir", "out"} {
+		if f := cmd.Flags().Lookup(name); f != nil && f.Changed {
+			path, err := config.ExpandHome(f.Value.String())
+			if err = errors.Join(err, f.Value.Set(path)); err != nil {
+				return usagef("--%s %s", name, err)
+			}
+		}
+	}
+	return nil
 }
 
 // exactly is cobra.ExactArgs, but its error names the missing arguments.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/compare/report"
+	"github.com/diarchy/diarchy/internal/bytesize"
 	"github.com/spf13/pflag"
 )
 
@@ -51,7 +52,8 @@ func (f *Flags) Add(fs *pflag.FlagSet, engines []string) {
 	fs.IntVar(&w.Nodes, "nodes", 3, "number of nodes of each engine")
 	fs.IntSliceVar(&f.clients, "clients", nil, "closed loop: number of clients that each wait for their answers (default 1,64 without --rate)")
 	fs.StringSliceVar(&f.rates, "rate", nil, "open loop: operations a second, or auto to double the rate until an engine cannot keep up")
-	fs.IntVar(&w.SizeBytes, "size", 256, "size of a value in bytes")
+	w.SizeBytes = 256
+	fs.Var(bytesize.Flag[int]{To: &w.SizeBytes}, "size", "size of a value, in bytes or such as 4KiB")
 	fs.Float64Var(&w.ReadPercent, "reads", 0, "percentage of operations that are reads")
 	fs.StringVar(&w.ReadLevel, "consistency", "linearizable", "consistency of the reads: linearizable, leader, stale")
 	fs.IntVar(&w.Keys, "keys", 10_000, "number of keys")

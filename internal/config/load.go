@@ -57,6 +57,7 @@ func Load(src Sources) (*Config, Problems) {
 	root := c.DataDir
 	c.DataDir = dataDirIn(root, ofFiles)
 	c.flags(src.Flags, &ps)
+	c.expandHomes(&ps)
 	if c.DataDir == root && isIn(root, ofFiles) && holdsNode(root) && holdsNode(ofFiles) {
 		ps.warn(c.where["data_dir"], "both %s and %s hold a node's data, and this node uses the first: remove the data that is out of date", root, ofFiles)
 	}

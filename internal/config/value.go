@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/bytesize"
 	"github.com/zclconf/go-cty/cty"
 )
 
@@ -81,11 +82,11 @@ func setText(into any, s string) error {
 		*to = n
 		return err
 	case size:
-		n, err := ParseSize(s)
+		n, err := parseSize(s)
 		*to.to = n
 		return err
 	case sizeInt:
-		n, err := ParseSize(s)
+		n, err := parseSize(s)
 		*to.to = int(n)
 		return err
 	case *time.Duration:
@@ -150,30 +151,12 @@ func wholeNumber(into any, s string) (int64, error) {
 	return n, nil
 }
 
-var sizeUnits = []struct {
-	suffix string
-	factor int64
-}{
-	{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30},
-	{"kB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"B", 1},
-}
-
-const sizeMax = 1 << 40
-
-// ParseSize reads a number of bytes with a unit, such as 64MiB or 2GB.
-func ParseSize(s string) (int64, error) {
-	text, factor := strings.TrimSpace(s), int64(1)
-	for _, u := range sizeUnits {
-		if rest, ok := strings.CutSuffix(text, u.suffix); ok {
-			text, factor = strings.TrimSpace(rest), u.factor
-			break
-		}
+func parseSize(s string) (int64, error) {
+	n, err := bytesize.Parse(s)
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", s, err)
 	}
-	f, ok := new(big.Int).SetString(text, 10)
-	if !ok || f.Sign() < 0 || !f.IsInt64() || f.Int64() > sizeMax/factor {
-		return 0, fmt.Errorf("%s: expected %s, at most 1 TiB", s, expects(size{}))
-	}
-	return f.Int64() * factor, nil
+	return n, nil
 }
 
 func stringList(v cty.Value) ([]string, error) {

@@ -69,6 +69,8 @@ const (
 	BackupReads = 4
 	// LongPipeline: groups on vsr that were created at this level or a higher one have more batches in flight.
 	LongPipeline = 4
+	// OptionUnits: sizes in the options of a group on vsr may have a unit.
+	OptionUnits = 4
 	// Callers: sessions have a number, a name and perhaps a timeout, machines get notices and may answer
 	// later, and snapshots and digests cover calls and events.
 	Callers = 4
