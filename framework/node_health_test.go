@@ -39,7 +39,9 @@ func wellCluster(r *rig, count int) []*rigNode {
 	r.atLevel(level.Max, nodes...)
 	_, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: "builtin:notes", Nodes: []NodeID{nodes[0].id, nodes[1].id, nodes[2].id}, Replicas: 3})
 	r.must(err)
-	r.eventually("all is well", func() bool { return len(r.health(nodes[0]).Problems) == 0 })
+	r.eventually("all is well", func() bool {
+		return !slices.ContainsFunc(r.health(nodes[0]).Problems, func(p service.Problem) bool { return p.Name != "even-voters" })
+	})
 	return nodes
 }
 
@@ -182,6 +184,22 @@ func TestNewGroupIsNoProblem(t *testing.T) {
 					return len(h.Problems) == 0
 				})
 			})
+		})
+	}
+}
+
+// On vsr the last replica warns of its own, in one way as the leader and in another as a follower.
+func TestTwoStoppedNodesAreOneProblem(t *testing.T) {
+	for last := range 3 {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, vsrengine.Driver())
+			nodes := wellCluster(r, 3)
+			r.stop(nodes[(last+1)%3].name)
+			r.stop(nodes[(last+2)%3].name)
+			time.Sleep(time.Minute)
+			if got := r.health(nodes[last]).Problems; len(got) != 1 || got[0].Name != "quorum-lost" {
+				t.Errorf("%+v", got)
+			}
 		})
 	}
 }

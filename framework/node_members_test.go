@@ -232,7 +232,7 @@ func TestGroupStatusNamesProblems(t *testing.T) {
 			t.Errorf("one down: %s", got)
 		}
 		r.stop("n2")
-		if got := problems(); !strings.Contains(got, "no leader") || strings.Contains(got, "at risk") {
+		if got := problems(); !strings.Contains(got, "start n2 or n3") || strings.Contains(got, "at risk") {
 			t.Errorf("two down: %s", got)
 		}
 		_, err := nodes[0].Propose(r.ctx(500*time.Millisecond), "notes", Command{Data: []byte("y")})

@@ -130,7 +130,7 @@ func (e *replica) warning(st *vsr.Status) string {
 	case st.Trouble == "" && st.Damaged && st.Phase != vsr.Normal && e.silence() >= e.set.leaderGoneAfter():
 		return "entries of the log are damaged on this disk, and the replicas that answer cannot replace them: start the group's other replicas; if none has a good copy, recover the group from the best one"
 	case st.Trouble == "" && e.follows(st) && e.silence() >= e.set.leaderGoneAfter():
-		return fmt.Sprintf("the leader has been silent for %s, and too few replicas agree on that to elect another", e.silence().Round(time.Second))
+		return fmt.Sprintf("the leader has been silent for %s, and too few replicas agree on that to elect another: this one is "+engine.WarningNoQuorum, e.silence().Round(time.Second))
 	}
 	return st.Trouble
 }

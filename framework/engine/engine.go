@@ -304,6 +304,9 @@ const (
 	WarningDiskFull  = "the disk is full"
 )
 
+// WarningNoQuorum is how Status.Warning ends if the replica lacks only its peers.
+const WarningNoQuorum = "out of contact with a quorum"
+
 // Features lists optional functions. For a function that the engine lacks, the framework
 // returns ErrUnsupported.
 type Features struct {

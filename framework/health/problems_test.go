@@ -178,11 +178,12 @@ func TestMissedComparisonCountsOnlyIfItLasts(t *testing.T) {
 }
 
 func TestStoppedNodesAreOneProblem(t *testing.T) {
+	const lastResort = ". If that can never be done, see 'diarchy group recover --help'"
 	for picture, want := range map[string]string{
 		"Lf-":   "node n3 cannot be reached: start it again, or repair the network. Until then, one more loss stops these groups",
 		"Lfff-": "node n5 cannot be reached: start it again, or repair the network",
-		"f--":   "the quorum is lost: n2 and n3 cannot be reached; start n2 or n3, or repair the network",
-		"f----": "the quorum is lost: n2, n3, n4 and n5 cannot be reached; start 2 of them, or repair the network",
+		"f--":   "the quorum is lost: n2 and n3 cannot be reached; start n2 or n3, or repair the network" + lastResort,
+		"f----": "the quorum is lost: n2, n3, n4 and n5 cannot be reached; start 2 of them, or repair the network" + lastResort,
 		"-":     "no replica answers: n1 cannot be reached; start n1, or repair the network",
 	} {
 		s := twoGroups(len(picture))

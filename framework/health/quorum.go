@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -49,19 +50,22 @@ func (e *examination) checkQuorum() {
 		e.add(service.Critical, noLeader, "", "the group has no leader: it takes no commands now")
 	}
 	isSymptom := func(p service.Problem) bool {
-		return p.Name == noLeader || p.Name == unreachable && slices.Contains(c.absent, p.Node)
+		return lacksQuorum(p) || p.Name == unreachable && slices.Contains(c.absent, p.Node)
 	}
 	switch {
 	case h.Voters == 0 && (c.live > 0 || len(c.absent) == 0):
 	case h.Voters == 0:
 		e.addInstead(isSymptom, noLeader, "no replica answers: %s", bringBack(c.absent, len(c.absent), inMemory))
 	case c.live < need && c.live+c.retried >= need:
-		e.addInstead(named(noLeader), "quorum-lost-for-now",
+		e.addInstead(lacksQuorum, "quorum-lost-for-now",
 			"the quorum is lost for now: %d of %d voters are live, %d are needed; it returns with the stopped replicas", c.live, h.Voters, need)
 	case c.live < need && c.live+c.retried+len(c.absent) >= need:
-		e.addInstead(isSymptom, "quorum-lost", "the quorum is lost: %s", bringBack(c.absent, need-c.live-c.retried, inMemory))
+		p := e.addInstead(isSymptom, "quorum-lost", "the quorum is lost: %s", bringBack(c.absent, need-c.live-c.retried, inMemory))
+		if !inMemory {
+			mention(p, ". If that can never be done, see '%s'", "diarchy group recover --help")
+		}
 	case c.live < need:
-		e.addInstead(named(noLeader), "quorum-lost", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are gone for ever see 'diarchy group recover'",
+		e.addInstead(lacksQuorum, "quorum-lost", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are gone for ever see 'diarchy group recover'",
 			c.live, h.Voters, need).Command = "diarchy group recover --help"
 	case slices.ContainsFunc(e.found, named("halted")):
 	case !h.Serves && e.Leader != "":
@@ -73,6 +77,11 @@ func (e *examination) checkQuorum() {
 		e.addInstead(named(noLeader), "memory-lost", "the group has no leader. Its log is in memory, and a replica that is gone cannot help to elect one: if none is elected, "+
 			"save the state of a replica that still runs (group snapshot save --stale) and restore it into a new group").Command = e.command("snapshot save", "FILE --stale")
 	}
+}
+
+// lacksQuorum reports whether a problem follows from any loss of the quorum.
+func lacksQuorum(p service.Problem) bool {
+	return p.Name == noLeader || strings.HasSuffix(p.Text, engine.WarningNoQuorum)
 }
 
 // bringBack tells the operator to start enough of the absent nodes.
@@ -124,7 +133,7 @@ func (e *examination) addInstead(isSymptom func(service.Problem) bool, name, for
 // causeOf returns the problem that says why a replica does not work, or nil.
 func (e *examination) causeOf(r *service.ReplicaStatus) *service.Problem {
 	for i := range e.found {
-		if p := &e.found[i]; p.Node == r.Name && slices.Contains([]string{nameOf(r.Condition), "gone", "not-placed", "quarantined"}, p.Name) {
+		if p := &e.found[i]; p.Node == r.Name && slices.Contains([]string{nameOf(r.Condition), "gone", "not-placed", "quarantined", "stands-aside"}, p.Name) {
 			return p
 		}
 	}
