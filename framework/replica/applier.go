@@ -71,7 +71,7 @@ type shared struct {
 	ring      *ring
 	pending   *pending
 	tail      *tail
-	events    eventRing
+	events    eventFeed
 	calls     *callTable
 	home      home
 	staged    *staging
@@ -83,10 +83,7 @@ type shared struct {
 	progress      appliedProgress
 	state         machineState
 	usage         usage
-	due           deadline
-	leases        leases
-	emits         atomic.Bool   // the machine has Capabilities.Events
-	timeless      atomic.Bool   // the machine has Capabilities.QueriesIgnoreTime
+	timekeeper    *timekeeper
 	snapshotBytes atomic.Int64  // bytes written so far of the current snapshot; -1 for none
 	snapshotSlot  chan struct{} // holds one token while a snapshot is written
 	changed       func()
@@ -141,12 +138,12 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func(
 	s := &shared{
 		cfg: c, limits: c.Limits, log: c.Logger, origin: origin, openedAt: c.Now(),
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), tail: newTail(c.Queues.TailBytes),
-		events: eventRing{max: c.Queues.TailBytes}, calls: newCallTable(),
+		events: eventFeed{eventRing: eventRing{max: c.Queues.TailBytes}}, calls: newCallTable(),
 		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}), snapshotSlot: make(chan struct{}, 1),
 		changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{home: h},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.due.earlier = make(chan struct{}, 1)
+	s.timekeeper = newTimekeeper(s)
 	s.progress.awaited = s.ring.endGathering
 	s.snapshotBytes.Store(-1)
 	s.state.set(phaseStarting, nil)

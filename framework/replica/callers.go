@@ -100,8 +100,8 @@ func (a *applier) sessionControl(kind control, d *decoder, at engine.Position) (
 	switch kind {
 	case controlOpenSession:
 		if ended, refusal = a.st.sessions.open(id, o); refusal == nil && o.Timeout != 0 && a.isNew(at) {
-			a.leases.add(a.st.sessions.byID[id])
-			a.due.wake()
+			a.timekeeper.leases.add(a.st.sessions.byID[id])
+			a.timekeeper.due.wake()
 		}
 	case controlCloseSession:
 		ended, refusal = a.st.sessions.close(id, o.Owner)
@@ -132,7 +132,7 @@ func (a *applier) giveUp(id service.SessionID, sender service.Owner, call uint64
 // endSession is called for a session that has left the table.
 func (a *applier) endSession(s *session, at engine.Position) error {
 	if a.isNew(at) {
-		a.leases.remove(s.id)
+		a.timekeeper.leases.remove(s.id)
 		a.calls.endSession(s.id, a.endNow(service.SessionEnded))
 	}
 	if s.caller == 0 {
@@ -144,7 +144,7 @@ func (a *applier) endSession(s *session, at engine.Position) error {
 // endAllSessions is called when the table has been emptied.
 func (a *applier) endAllSessions(at engine.Position) error {
 	if a.isNew(at) {
-		a.leases.replace(a.st.sessions)
+		a.timekeeper.leases.replace(a.st.sessions)
 		a.calls.endAll(a.endNow(service.SessionEnded))
 	}
 	if a.st.level < level.Callers {

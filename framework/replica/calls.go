@@ -33,7 +33,7 @@ func (g *Group) AwaitCalls(ctx context.Context, c service.Calls) ([]service.Call
 
 func (g *Group) awaitCalls(ctx context.Context, c *service.Calls) ([]service.CallEnd, error) {
 	newest := slices.Max(c.Numbers)
-	now, err := g.enter(ctx, service.Token{History: c.History, Number: newest})
+	now, err := g.lookout.enter(ctx, service.Token{History: c.History, Number: newest})
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (g *Group) awaitCalls(ctx context.Context, c *service.Calls) ([]service.Cal
 			return ends, nil
 		}
 		g.a.progress.awaited()
-		err := g.await(ctx, woken, moved)
+		err := g.lookout.await(ctx, woken, moved)
 		if g.a.calls.leave(c, woken); err != nil {
 			return nil, err
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -17,7 +18,7 @@ import (
 
 // NextEvents waits for events of this replica's machine (see service.EventSource).
 func (g *Group) NextEvents(ctx context.Context, q service.EventQuery) (service.EventPage, error) {
-	page, err := g.nextEvents(ctx, q)
+	page, err := g.a.events.next(ctx, &g.lookout, q)
 	switch {
 	case g.closing.Load():
 		return service.EventPage{}, engine.ErrStopped
@@ -29,42 +30,50 @@ func (g *Group) NextEvents(ctx context.Context, q service.EventQuery) (service.E
 	return page, err
 }
 
-func (g *Group) nextEvents(ctx context.Context, q service.EventQuery) (page service.EventPage, err error) {
+// An eventFeed has the events of a replica's machine, and serves those who follow them.
+type eventFeed struct {
+	eventRing
+	emits atomic.Bool // the machine has Capabilities.Events
+}
+
+// next waits for a page. With an error, the page has the position up to which nothing matches.
+func (f *eventFeed) next(ctx context.Context, l *lookout, q service.EventQuery) (page service.EventPage, err error) {
+	progress, group := &l.replica.progress, l.replica.cfg.Identity.Name
 	page.Position = q.After
-	now, err := g.enter(ctx, service.Token{History: q.After.History, Number: q.After.Number})
+	now, err := l.enter(ctx, service.Token{History: q.After.History, Number: q.After.Number})
 	if err != nil {
 		return page, err
 	}
-	if err := g.a.state.awaitLoaded(ctx); err != nil { // during a replay, the state and perhaps the machine are old
+	if err := l.replica.state.awaitLoaded(ctx); err != nil { // during a replay, the state and perhaps the machine are old
 		return page, err
 	}
-	if !g.a.emits.Load() {
-		return page, engine.ErrUnsupported.Because("the machine of group %q has no events: its Open does not return Capabilities.Events", g.cfg.Identity.Name)
+	if !f.emits.Load() {
+		return page, engine.ErrUnsupported.Because("the machine of group %q has no events: its Open does not return Capabilities.Events", group)
 	}
 	if q.After == (service.EventPosition{}) {
-		return service.EventPage{Position: g.presentEvent()}, nil
+		return service.EventPage{Position: progress.presentEvent()}, nil
 	}
 	q.After.History = now.History
 	for {
-		page, w, err := g.a.events.read(&q, g.presentEvent())
+		page, w, err := f.read(&q, progress.presentEvent())
 		if errors.Is(err, engine.ErrOtherHistory) {
-			err = service.HistoryEnded(g.cfg.Identity.Name)
+			err = service.HistoryEnded(group)
 		}
 		if w == nil {
 			return page, err
 		}
-		g.a.progress.awaited()
-		err = g.await(ctx, w.woken, nil)
+		progress.awaited()
+		err = l.await(ctx, w.woken, nil)
 		var matched bool
-		if q.After, matched = g.a.events.leave(w, g.presentEvent()); err != nil || !matched {
+		if q.After, matched = f.leave(w, progress.presentEvent()); err != nil || !matched {
 			return service.EventPage{Position: q.After}, err
 		}
 	}
 }
 
 // presentEvent returns a position up to which the ring has got all events.
-func (g *Group) presentEvent() service.EventPosition {
-	at, number, _, history := g.a.progress.get()
+func (p *appliedProgress) presentEvent() service.EventPosition {
+	at, number, _, history := p.get()
 	return service.EventPosition{History: history, Number: number, Tick: at, Count: service.AllOutputs}
 }
 

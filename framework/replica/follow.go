@@ -7,18 +7,16 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/notify"
 )
-
-// Whoever follows this replica's commands, events or calls waits in the method "await". It also ends
-// the wait if nothing will come, because this replica no longer hears of the group's commands.
 
 // strandedAfter is how long a replica may lack a leader or a machine before its subscribers
 // are told. An election or the restart of a machine is normally over sooner.
 const strandedAfter = 3 * time.Second
 
 // patience is strandedAfter, or longer if the node's timeouts make elections take longer.
-func (g *Group) patience() time.Duration {
-	return max(strandedAfter, 3*g.cfg.Heartbeat, 3*g.cfg.Election)
+func (c *GroupConfig) patience() time.Duration {
+	return max(strandedAfter, 3*c.Heartbeat, 3*c.Election)
 }
 
 // WaitIndex is WaitAfter for a caller that knows no history. It returns only the number.
@@ -30,7 +28,7 @@ func (g *Group) WaitIndex(ctx context.Context, after uint64) (uint64, error) {
 // WaitAfter waits until this replica has applied a command after the given state, or until ctx ends
 // (see service.Follower).
 func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Token, error) {
-	now, err := g.enter(ctx, after)
+	now, err := g.lookout.enter(ctx, after)
 	switch {
 	case isEndOf(ctx, err) && after.History != (engine.UUID{}):
 		return after, nil
@@ -40,7 +38,7 @@ func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Tok
 		return service.Token{}, err
 	}
 	history := now.History
-	now, err = g.awaitState(ctx, func(t service.Token) bool { return t.History != history || t.Number > after.Number })
+	now, err = g.lookout.awaitState(ctx, func(t service.Token) bool { return t.History != history || t.Number > after.Number })
 	switch {
 	case g.closing.Load():
 		return service.Token{}, engine.ErrStopped
@@ -54,47 +52,56 @@ func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Tok
 
 func isEndOf(ctx context.Context, err error) bool { return err != nil && errors.Is(err, ctx.Err()) }
 
+// A lookout waits for whoever follows this replica's commands, events or calls. It also ends the wait if
+// nothing will come, because this replica no longer hears of the group's commands.
+type lookout struct {
+	replica    *shared
+	leaders    *leaderships
+	changes    *notify.Signal
+	checkEnded func(context.Context, service.Token) error // of Group
+}
+
 // enter returns this replica's state, if it is of the history of the state that a subscriber has
 // seen. A zero history fits every state. The error is ErrNotLeader if this replica cannot tell
 // whether that history has ended or is still to come.
-func (g *Group) enter(ctx context.Context, seen service.Token) (service.Token, error) {
-	if g.StandsAside() {
+func (l *lookout) enter(ctx context.Context, seen service.Token) (service.Token, error) {
+	if l.replica.aside.Load() {
 		return service.Token{}, errAskAnother
 	}
-	now, err := g.awaitState(ctx, func(service.Token) bool { return true })
+	now, err := l.awaitState(ctx, func(service.Token) bool { return true })
 	if err != nil || seen.History == (engine.UUID{}) || now.History == seen.History {
 		return now, err
 	}
-	if err := g.checkEnded(ctx, seen); errors.Is(err, engine.ErrNotLeader) {
+	if err := l.checkEnded(ctx, seen); errors.Is(err, engine.ErrNotLeader) {
 		return now, err
 	}
-	if _, now.Number, _, now.History = g.a.progress.get(); now.History != seen.History {
-		return now, service.HistoryEnded(g.cfg.Identity.Name)
+	if _, now.Number, _, now.History = l.replica.progress.get(); now.History != seen.History {
+		return now, service.HistoryEnded(l.replica.cfg.Identity.Name)
 	}
 	return now, nil
 }
 
 // awaitState waits until the function accepts this replica's state. It returns the newest
 // state, also with an error. It only listens, so it does not wake a group that rests.
-func (g *Group) awaitState(ctx context.Context, accepts func(service.Token) bool) (service.Token, error) {
+func (l *lookout) awaitState(ctx context.Context, accepts func(service.Token) bool) (service.Token, error) {
 	for {
-		now, moved := g.a.progress.watch(accepts)
+		now, moved := l.replica.progress.watch(accepts)
 		if moved == nil {
 			return now, nil
 		}
-		if err := g.await(ctx, moved, nil); err != nil {
+		if err := l.await(ctx, moved, nil); err != nil {
 			return now, err
 		}
 	}
 }
 
 // await waits for a signal on one of two channels, which the applier gives.
-func (g *Group) await(ctx context.Context, one, other <-chan struct{}) error {
+func (l *lookout) await(ctx context.Context, one, other <-chan struct{}) error {
 	for {
-		changed := g.Changed()
+		changed := l.changes.Wait()
 		var due <-chan time.Time
-		if since, why := g.stranded(); why != nil {
-			rest := g.patience() - time.Since(since)
+		if since, why := l.stranded(); why != nil {
+			rest := l.replica.cfg.patience() - time.Since(since)
 			if rest <= 0 {
 				return why
 			}
@@ -107,7 +114,7 @@ func (g *Group) await(ctx context.Context, one, other <-chan struct{}) error {
 			return nil
 		case <-changed:
 		case <-due:
-		case <-g.a.ctx.Done():
+		case <-l.replica.ctx.Done():
 			return engine.ErrStopped
 		case <-ctx.Done():
 			return ctx.Err()
@@ -117,16 +124,16 @@ func (g *Group) await(ctx context.Context, one, other <-chan struct{}) error {
 
 // stranded returns why this replica gets no new commands, and since when. The error is nil if it
 // gets them.
-func (g *Group) stranded() (since time.Time, why error) {
-	if g.StandsAside() {
+func (l *lookout) stranded() (since time.Time, why error) {
+	if l.replica.aside.Load() {
 		return time.Time{}, errAskAnother // waiting will not help
 	}
-	if since := g.leaders.noneSince(); !since.IsZero() {
+	if since := l.leaders.noneSince(); !since.IsZero() {
 		return since, engine.ErrNoQuorum.Because("this replica of group %q has had no leader for %s: its node is cut off from the others, or the group has lost its quorum",
-			g.cfg.Identity.Name, time.Since(since).Round(time.Second))
+			l.replica.cfg.Identity.Name, time.Since(since).Round(time.Second))
 	}
-	if g.a.state.phase() == phaseDown {
-		return g.a.state.status(g.cfg.MachineStallAfter).Since, g.a.state.checkServing()
+	if l.replica.state.phase() == phaseDown {
+		return l.replica.state.status(l.replica.cfg.MachineStallAfter).Since, l.replica.state.checkServing()
 	}
 	return time.Time{}, nil
 }

@@ -145,7 +145,7 @@ type Group struct {
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64
 	following  followerReads
-	freshening freshening
+	lookout    lookout
 	// peerClocks is the warning to show if this leader's clock differs from the clocks of the
 	// other voters. The method "lead" sets it.
 	peerClocks atomic.Pointer[string]
@@ -200,7 +200,8 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	if err != nil {
 		return nil, fmt.Errorf("group %s: start engine: %w", c.Identity.Name, err)
 	}
-	g.a.consensus = g.consensus
+	g.a.consensus, g.a.timekeeper.leader = g.consensus, g
+	g.lookout = lookout{replica: g.a, leaders: &g.leaders, changes: g.changes, checkEnded: g.checkEnded}
 	a := newApplier(g.a)
 	if g.unregister, err = g.registerMetrics(); err != nil {
 		return nil, errors.Join(fmt.Errorf("group %s: %w", c.Identity.Name, err), g.consensus.close(ctx))
@@ -212,7 +213,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.loops.Add(2)
 	go func() { defer g.loops.Done(); g.relayChanges(loopCtx) }()
 	go func() { defer g.loops.Done(); g.lead(loopCtx) }()
-	g.loops.Go(func() { g.keepTime(loopCtx) })
+	g.loops.Go(func() { g.a.timekeeper.run(loopCtx, g.changes) })
 	return g, nil
 }
 

@@ -66,7 +66,7 @@ func (g *Group) awaitToken(ctx context.Context, t service.Token) error {
 		if err := g.awaitApplied(ctx, g.checkHalted); err != nil {
 			return err
 		}
-		limited, cancel := context.WithTimeout(ctx, g.patience())
+		limited, cancel := context.WithTimeout(ctx, g.cfg.patience())
 		defer cancel()
 		_ = g.a.progress.waitAt(limited, max(g.consensus.status().Commit, g.a.ring.committed()))
 	}
@@ -87,7 +87,7 @@ func (g *Group) checkEnded(ctx context.Context, t service.Token) error {
 	// Numbers never fall within a group. So only a replica that has not passed the token's number
 	// can still come to its history. A follower does not know how much it lacks.
 	if _, number, _, history := g.a.progress.get(); t.History != (engine.UUID{}) && history != t.History && number <= t.Number {
-		limited, cancel := context.WithTimeout(ctx, g.patience())
+		limited, cancel := context.WithTimeout(ctx, g.cfg.patience())
 		defer cancel()
 		if g.awaitReadIndex(limited) != nil && g.sameHistory(t.History) != nil {
 			return engine.ErrNotLeader.Because("this replica of group %q does not have the history %s, perhaps because it is behind", g.cfg.Identity.Name, t.History)

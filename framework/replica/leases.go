@@ -25,14 +25,14 @@ func (g *Group) KeepAlive(ctx context.Context, id service.SessionID, owner servi
 		return NotLeader(s)
 	}
 	// If the session is unknown here, its timeout starts when this replica executes its opening.
-	g.a.leases.extend(uint64(s.Term), id, owner)
+	g.a.timekeeper.leases.extend(uint64(s.Term), id, owner)
 	if err := g.awaitReadIndex(ctx); err != nil {
 		return err
 	}
 	if now := g.consensus.status(); now.Role != engine.RoleLeader || now.Term != s.Term {
 		return NotLeader(now)
 	}
-	return g.a.leases.confirm(id, owner)
+	return g.a.timekeeper.leases.confirm(id, owner)
 }
 
 var errNotAlive = &engine.Error{Code: engine.CodeSessionExpired,
@@ -40,9 +40,9 @@ var errNotAlive = &engine.Error{Code: engine.CodeSessionExpired,
 
 // expireSessions proposes the end of the sessions that have timed out. It returns how long it is until
 // the next may, and false if there is no session with a timeout.
-func (g *Group) expireSessions(ctx context.Context, term uint64) (next time.Duration, some bool) {
-	expired, next, some := g.a.leases.expire(term)
-	if len(expired) == 0 || g.canPropose(ctx) != nil {
+func (k *timekeeper) expireSessions(ctx context.Context, term uint64) (next time.Duration, some bool) {
+	expired, next, some := k.leases.expire(term)
+	if len(expired) == 0 || k.leader.canPropose(ctx) != nil {
 		return next, some
 	}
 	closes := make([]service.Command, len(expired))
@@ -51,7 +51,7 @@ func (g *Group) expireSessions(ctx context.Context, term uint64) (next time.Dura
 	}
 	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
 	time.AfterFunc(patienceOfLeader, cancel)
-	g.submit(ctx, engine.KindControl, closes, map[int]error{}, func(int, service.Receipt, error) {})
+	k.leader.submit(ctx, engine.KindControl, closes, map[int]error{}, func(int, service.Receipt, error) {})
 	return next, some
 }
 
@@ -160,7 +160,7 @@ func (ls *leases) live(id service.SessionID, sender service.Owner) *lease {
 }
 
 // expire returns the sessions whose end is to be proposed now. The other results are those of
-// Group.expireSessions.
+// timekeeper.expireSessions.
 func (ls *leases) expire(term uint64) (expired []service.SessionID, next time.Duration, some bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

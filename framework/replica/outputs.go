@@ -85,11 +85,28 @@ func limitOutput(o fsm.Output, resultBytes int) fsm.Output {
 	return o
 }
 
+// noteCapabilities is called for each new machine.
+func (a *applier) noteCapabilities() {
+	a.toldOf = map[string]bool{}
+	a.events.emits.Store(a.opened.Capabilities.Events)
+	a.timekeeper.serve(a.opened.Capabilities)
+}
+
+// noteDue records the deadline in the last result of a batch.
+func (a *applier) noteDue(at int64) {
+	switch {
+	case a.opened.Capabilities.Ticks:
+		a.timekeeper.due.set(at)
+	case at != 0:
+		a.lacks("Ticks", "sets a deadline")
+	}
+}
+
 // lacks logs, once for each machine, that it does something without the capability.
 func (a *applier) lacks(capability, does string) {
 	if !a.toldOf[capability] {
 		a.toldOf[capability] = true
-		a.log.Error("the machine " + does + ", which has no effect: its Open must return Capabilities." + capability)
+		a.log.Warn("the machine " + does + ", which has no effect: its Open must return Capabilities." + capability)
 	}
 }
 

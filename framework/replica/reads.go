@@ -92,7 +92,7 @@ func (b *readBatch) confirmWithFreshTime() {
 		b.fail(b.g.notYet())
 		return
 	}
-	fresh := b.g.freshenTime(now)
+	fresh := b.g.a.timekeeper.freshenTime(now)
 	if fresh == nil {
 		b.confirm()
 		return

@@ -48,7 +48,7 @@ func (g *Group) ReadsAsFollower() bool {
 	if !f.pays.Load() || g.StandsAside() {
 		return false
 	}
-	if now, ok := g.cfg.now(); !ok || g.timeIsOld(now) { // only the leader can commit a newer time
+	if now, ok := g.cfg.now(); !ok || g.a.timekeeper.timeIsOld(now) { // only the leader can commit a newer time
 		return false
 	}
 	if r := f.rest.Load(); r != nil {

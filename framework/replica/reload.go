@@ -208,8 +208,8 @@ func (a *applier) adoptState(info *payloadInfo, at engine.Position) error {
 		a.st.newestEvent = service.EventPosition{Number: info.number, Tick: at, Count: service.AllOutputs}
 	}
 	if err == nil && a.isNew(at) {
-		a.leases.replace(a.st.sessions)
-		a.due.wake()
+		a.timekeeper.leases.replace(a.st.sessions)
+		a.timekeeper.due.wake()
 		err = a.calls.replace(info.calls)
 	}
 	return errors.Join(err, a.st.digests.decode(info.digest))

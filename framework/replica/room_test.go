@@ -34,7 +34,7 @@ func TestTailShrinksInAShortageOfMemory(t *testing.T) {
 	<-g.a.loaded
 	for i := range uint64(8) {
 		g.a.tail.add([]fsm.Entry{{Index: i + 1, Data: make([]byte, 100<<10)}})
-		g.a.events.add(service.EventPosition{History: g.presentEvent().History, Number: i + 1}, 0, &fsm.Output{Data: make([]byte, 100<<10)})
+		g.a.events.add(service.EventPosition{History: g.a.progress.presentEvent().History, Number: i + 1}, 0, &fsm.Output{Data: make([]byte, 100<<10)})
 	}
 	g.GiveUpRoom(t.Context(), 0)
 	if tail, events := g.a.tail.bytes, g.a.events.bytes; min(tail, events) == 0 || max(tail, events) > 128<<10 {

@@ -206,7 +206,7 @@ func (g *Group) Tail(ctx context.Context, from uint64, each func(service.TailEnt
 // TailFrom passes the applied commands to a function, beginning with the given one (see
 // service.Follower).
 func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(service.TailEntry) error) error {
-	now, err := g.enter(ctx, from)
+	now, err := g.lookout.enter(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(serv
 		}
 		clear(buf[:n])
 		next += uint64(n)
-		if now, err = g.awaitState(ctx, hasNext); err != nil {
+		if now, err = g.lookout.awaitState(ctx, hasNext); err != nil {
 			if errors.Is(err, engine.ErrNotLeader) && (from.Number == 0 || from.History != history) { // another replica would begin elsewhere
 				return engine.ErrMachineDown.Because("%s", errAside)
 			}

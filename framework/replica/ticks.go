@@ -7,11 +7,10 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/notify"
 )
-
-// The group's time moves only with the log. This file has the two reasons for which a leader
-// proposes a tick, an entry that has nothing but the time: a deadline of the machine has come, or a
-// read finds the time too old.
 
 const (
 	// tickGap is the least time between two ticks for deadlines. Deadlines that are closer share a tick.
@@ -23,6 +22,31 @@ const (
 	// freshenPause is how long reads take the old time after a tick for them has failed.
 	freshenPause = 5 * time.Second
 )
+
+// A timekeeper moves the group's time, which moves only with the log. While its replica leads, it proposes
+// a tick, an entry that has nothing but the time, for two reasons: a deadline of the machine has come, or
+// a read finds the time too old. It also ends the sessions that time out (leases.go).
+type timekeeper struct {
+	replica    *shared
+	leader     proposer // set once, before run starts
+	due        deadline
+	leases     leases
+	timeless   atomic.Bool // the machine has Capabilities.QueriesIgnoreTime
+	freshening freshening
+}
+
+// proposer is a timekeeper's way into the log. Group implements it.
+type proposer interface {
+	MustLead() error
+	noRoom() string
+	canPropose(context.Context) error
+	control(ctx context.Context, body []byte) (service.Receipt, error)
+	submit(ctx context.Context, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error))
+}
+
+func newTimekeeper(of *shared) *timekeeper {
+	return &timekeeper{replica: of, due: deadline{earlier: make(chan struct{}, 1)}}
+}
 
 // deadline is the earliest time that the machine waits for.
 type deadline struct {
@@ -38,7 +62,7 @@ func (d *deadline) set(at int64) {
 	}
 }
 
-// wake makes keepTime look at its deadlines again.
+// wake makes the timekeeper look at its deadlines again.
 func (d *deadline) wake() {
 	select {
 	case d.earlier <- struct{}{}:
@@ -46,40 +70,29 @@ func (d *deadline) wake() {
 	}
 }
 
-// noteCapabilities is called for each new machine.
-func (a *applier) noteCapabilities() {
-	a.emits.Store(a.opened.Capabilities.Events)
-	a.timeless.Store(a.opened.Capabilities.QueriesIgnoreTime)
-	a.due.set(0)
-	if a.toldOf = map[string]bool{}; a.opened.Capabilities.Ticks {
-		a.due.set(1) // make a tick due now: in its answer the machine reports its next deadline
+// serve is called for each new machine.
+func (k *timekeeper) serve(can fsm.Capabilities) {
+	k.timeless.Store(can.QueriesIgnoreTime)
+	k.due.set(0)
+	if can.Ticks {
+		k.due.set(1) // make a tick due now: in its answer the machine reports its next deadline
 	}
 }
 
-// noteDue records the deadline in the last result of a batch.
-func (a *applier) noteDue(at int64) {
-	switch {
-	case a.opened.Capabilities.Ticks:
-		a.due.set(at)
-	case at != 0:
-		a.lacks("Ticks", "sets a deadline")
-	}
-}
-
-// keepTime is the goroutine that proposes a tick whenever a deadline has come, and ends the sessions
+// run is the goroutine that proposes a tick whenever a deadline has come, and ends the sessions
 // that time out (leases.go). In between it sleeps, and the group may rest.
-func (g *Group) keepTime(ctx context.Context) {
+func (k *timekeeper) run(ctx context.Context, changes *notify.Signal) {
 	gap := tickGap
 	for ctx.Err() == nil {
-		changed, due := g.changes.Wait(), g.a.due.at.Load()
+		changed, due := changes.Wait(), k.due.at.Load()
 		var earlier <-chan struct{}
 		var alarm <-chan time.Time
-		if s := g.consensus.status(); s.Role == engine.RoleLeader {
-			wait, waits := g.expireSessions(ctx, uint64(s.Term))
-			if earlier = g.a.due.earlier; due != 0 {
-				untilDue := g.untilDue(due)
+		if s := k.replica.consensus.status(); s.Role == engine.RoleLeader {
+			wait, waits := k.expireSessions(ctx, uint64(s.Term))
+			if earlier = k.due.earlier; due != 0 {
+				untilDue := k.untilDue(due)
 				if untilDue <= 0 {
-					gap = g.tickFor(ctx, due, gap)
+					gap = k.tickFor(ctx, due, gap)
 					continue
 				}
 				wait, waits = min(wait, untilDue, untilNext(quietEvery)), true // the clock may be set meanwhile
@@ -98,22 +111,24 @@ func (g *Group) keepTime(ctx context.Context) {
 }
 
 // untilDue returns how long it is until a tick for a deadline, by this leader's clock or by the group's time.
-func (g *Group) untilDue(due int64) time.Duration {
-	now, ok := g.cfg.now()
-	if !ok || !g.a.state.healthy(patienceOfLeader) {
+func (k *timekeeper) untilDue(due int64) time.Duration {
+	now, ok := k.replica.cfg.now()
+	if !ok || !k.replica.state.healthy(patienceOfLeader) {
 		return leadEvery
 	}
-	_, _, groupTime, _ := g.a.progress.get()
+	_, _, groupTime, _ := k.replica.progress.get()
 	return time.Unix(0, due).Sub(time.Unix(0, max(now.UnixNano(), groupTime)))
 }
 
 // tickFor proposes a tick, and returns when the next may follow. It gets and returns the gap between them.
-func (g *Group) tickFor(ctx context.Context, due int64, gap time.Duration) time.Duration {
+func (k *timekeeper) tickFor(ctx context.Context, due int64, gap time.Duration) time.Duration {
 	began := time.Now()
-	g.proposeControl(ctx, []byte{byte(controlTick)})
+	if err := k.tick(ctx); err != nil {
+		k.replica.log.Debug("a tick has failed", "err", err)
+	}
 	gap = min(2*gap, tickGapMax)
-	_, _, groupTime, _ := g.a.progress.get()
-	if next := g.a.due.at.Load(); next == 0 || next > max(due, groupTime) {
+	_, _, groupTime, _ := k.replica.progress.get()
+	if next := k.due.at.Load(); next == 0 || next > max(due, groupTime) {
 		gap = tickGap
 	}
 	select {
@@ -121,6 +136,14 @@ func (g *Group) tickFor(ctx context.Context, due int64, gap time.Duration) time.
 	case <-ctx.Done():
 	}
 	return gap
+}
+
+// tick returns when a tick has been applied.
+func (k *timekeeper) tick(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
+	defer cancel()
+	_, err := k.leader.control(ctx, []byte{byte(controlTick)})
+	return err
 }
 
 // freshening lets the reads that find the group's time too old share one tick.
@@ -131,35 +154,33 @@ type freshening struct {
 }
 
 // timeIsOld reports whether a linearizable read should first commit a newer time.
-func (g *Group) timeIsOld(now time.Time) bool {
-	if g.a.timeless.Load() {
+func (k *timekeeper) timeIsOld(now time.Time) bool {
+	if k.timeless.Load() {
 		return false
 	}
-	_, _, groupTime, _ := g.a.progress.get()
+	_, _, groupTime, _ := k.replica.progress.get()
 	return groupTime < now.Add(-queryTimeAge).UnixNano()
 }
 
 // freshenTime returns nil if a linearizable read can begin. Otherwise it returns a channel that is closed when
 // a tick has been applied, or has failed. Reads go on with the old time while nothing can be stored.
-func (g *Group) freshenTime(now time.Time) <-chan struct{} {
-	if !g.timeIsOld(now) || g.noRoom() != "" || !g.a.state.healthy(patienceOfLeader) || g.MustLead() != nil {
+func (k *timekeeper) freshenTime(now time.Time) <-chan struct{} {
+	if !k.timeIsOld(now) || k.leader.noRoom() != "" || !k.replica.state.healthy(patienceOfLeader) || k.leader.MustLead() != nil {
 		return nil
 	}
-	f := &g.freshening
+	f := &k.freshening
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.done == nil && time.Since(f.failed) > freshenPause && g.timeIsOld(now) { // a tick may have ended meanwhile
+	if f.done == nil && time.Since(f.failed) > freshenPause && k.timeIsOld(now) { // a tick may have ended meanwhile
 		f.done = make(chan struct{})
-		go g.tickForReads()
+		go k.tickForReads()
 	}
 	return f.done
 }
 
-func (g *Group) tickForReads() {
-	ctx, cancel := context.WithTimeout(g.a.ctx, patienceOfLeader)
-	defer cancel()
-	_, err := g.control(ctx, []byte{byte(controlTick)})
-	f := &g.freshening
+func (k *timekeeper) tickForReads() {
+	err := k.tick(k.replica.ctx)
+	f := &k.freshening
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err != nil && engine.AsError(err).Code != engine.CodeNotLeader {
