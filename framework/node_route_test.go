@@ -128,6 +128,7 @@ func TestStreamPassesByAReplicaThatIsNoMember(t *testing.T) {
 		r.create(nodes[0], "notes", 3)
 		r.propose(nodes[0], "notes", "x")
 		_, followers, _ := hosts(t, r, nodes, "notes")
+		r.eventually("the follower has started its engine", func() bool { _, ok := out.Load(followers[0].ID()); return ok })
 		is, _ := out.Load(followers[0].ID())
 		is.(*atomic.Bool).Store(true)
 		answer := make(chan error, 1)
