@@ -192,9 +192,21 @@ func (g *Group) Transfer(ctx context.Context, toNode string) error {
 
 // Upgrade switches the group to another version of its state machine, named as in
 // GroupSpec, without downtime. All replicas switch at the same place in the log, or
-// none does. A retry is safe.
+// none does. It is refused if the new version loses a field of a JSON snapshot, or if its
+// invariant does not hold. A retry is safe.
 func (g *Group) Upgrade(ctx context.Context, machine string) (*pb.UpgradeResponse, error) {
-	return unary(ctx, g.c, true, &pb.UpgradeRequest{Group: g.name, Machine: machine}, pb.DiarchyClient.Upgrade)
+	return g.UpgradeDropping(ctx, machine)
+}
+
+// UpgradeDropping is Upgrade to a version that is meant to lose the given fields, or any with "*".
+func (g *Group) UpgradeDropping(ctx context.Context, machine string, fields ...string) (*pb.UpgradeResponse, error) {
+	return unary(ctx, g.c, true, &pb.UpgradeRequest{Group: g.name, Machine: machine, DropFields: fields}, pb.DiarchyClient.Upgrade)
+}
+
+// TryUpgrade is the dry run of UpgradeDropping. It changes nothing. The answer's Trial has the new
+// version's faults, and the recent commands that it answers differently.
+func (g *Group) TryUpgrade(ctx context.Context, machine string, dropFields ...string) (*pb.UpgradeResponse, error) {
+	return unary(ctx, g.c, true, &pb.UpgradeRequest{Group: g.name, Machine: machine, DropFields: dropFields}, pb.DiarchyClient.TryUpgrade)
 }
 
 // Rebuild replaces the state of a node's replica by the leader's state, and ends the replica's
@@ -217,7 +229,12 @@ func (g *Group) Skip(ctx context.Context, at uint64) error {
 // command's number as in Skip. Every reachable replica tries the new version first. If one of them
 // refuses it, nothing changes. If the answer is lost, look at Status.
 func (g *Group) UpgradeAt(ctx context.Context, at uint64, machine string) error {
-	_, err := unary(ctx, g.c, false, &pb.ResolveRequest{Group: g.name, At: at, Upgrade: machine}, pb.DiarchyClient.Resolve)
+	return g.UpgradeAtDropping(ctx, at, machine)
+}
+
+// UpgradeAtDropping is UpgradeAt with the fields of UpgradeDropping.
+func (g *Group) UpgradeAtDropping(ctx context.Context, at uint64, machine string, fields ...string) error {
+	_, err := unary(ctx, g.c, false, &pb.ResolveRequest{Group: g.name, At: at, Upgrade: machine, DropFields: fields}, pb.DiarchyClient.Resolve)
 	return err
 }
 

@@ -11,13 +11,19 @@ import (
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/fsm"
 )
+
+var _ service.Upgrader = (*Node)(nil)
 
 // Upgrade implements Service. If an answer is lost, Upgrade asks again. If the first
 // request has committed the upgrade, the second request succeeds without another
 // upgrade.
 func (n *Node) Upgrade(ctx context.Context, group, machine string) (service.UpgradeReport, error) {
+	return n.UpgradeWith(ctx, group, machine, service.UpgradeOptions{})
+}
+
+// UpgradeWith implements service.Upgrader.
+func (n *Node) UpgradeWith(ctx context.Context, group, machine string, o service.UpgradeOptions) (service.UpgradeReport, error) {
 	ctx, cancel := withDefaultTimeout(ctx, replaceTimeout)
 	defer cancel()
 	t, err := n.catalogue.resolve(ctx, group)
@@ -28,11 +34,11 @@ func (n *Node) Upgrade(ctx context.Context, group, machine string) (service.Upgr
 	for {
 		rep, err := route(ctx, n.router, t,
 			func(g *replica.Group) (service.UpgradeReport, error) {
-				return n.coordinator.upgrade(ctx, t.info, g, machine)
+				return n.coordinator.upgrade(ctx, t.info, g, machine, o)
 			},
 			func(p *peer.Peer) (service.UpgradeReport, error) {
 				return peer.AskLeader(ctx, n.others.peers, t.info.ID, p.Node, false, func(ctx context.Context) (service.UpgradeReport, error) {
-					return p.UpgradeGroup(ctx, t.info.ID, machine)
+					return p.UpgradeGroupWith(ctx, t.info.ID, machine, o)
 				})
 			})
 		if err != nil {
@@ -49,7 +55,7 @@ func (n *Node) Upgrade(ctx context.Context, group, machine string) (service.Upgr
 
 // upgrade runs on the leader. The machine is tried on the leader, then on every
 // member that can be reached, and only then is the upgrade committed.
-func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *replica.Group, machine string) (rep service.UpgradeReport, err error) {
+func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *replica.Group, machine string, o service.UpgradeOptions) (rep service.UpgradeReport, err error) {
 	s := g.EngineStatus()
 	switch {
 	case info.System:
@@ -59,30 +65,35 @@ func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *
 	}
 	m := g.Status().Machine
 	rep.Machine, rep.Name, rep.Version = machine, m.Name, m.Version
-	if m.Machine != machine || m.Upgrade != nil {
+	if m.Machine != machine || m.Upgrade != nil || o.DryRun {
 		began := time.Now()
-		opened, untried, err := co.tryMachine(ctx, g, &peerpb.MachineRequest{Group: info.ID[:], Machine: machine})
-		if err != nil {
+		if rep, err = co.tryMachine(ctx, g, &peerpb.MachineRequest{Group: info.ID[:], Machine: machine}, o); err != nil || o.DryRun {
 			return rep, err
 		}
-		rep.Name, rep.Version, rep.Untried = opened.Name, opened.Version, untried
 		if rep.Number, err = g.CommitUpgrade(ctx, machine, upgradeTimeoutFactor*time.Since(began)); err != nil {
 			return rep, err
 		}
 	}
 	co.catalogue.tellUpgrade(ctx, info, g.Status().Machine)
+	if path := g.KeptState(ctx); path != "" {
+		rep.Kept = co.cfg.Name + ":" + path
+	}
 	return rep, nil
 }
 
 // tryMachine tries a machine on the leader, then on every member that can be reached (see
 // tryOnMembers).
-func (co *coordinator) tryMachine(ctx context.Context, g *replica.Group, q *peerpb.MachineRequest) (opened fsm.Opened, untried []engine.NodeID, err error) {
-	if opened, err = g.TryMachine(ctx, q.Machine, q.At); err != nil {
-		return opened, nil, refusedUpgrade(co.cfg.Name, err)
+func (co *coordinator) tryMachine(ctx context.Context, g *replica.Group, q *peerpb.MachineRequest, o service.UpgradeOptions) (rep service.UpgradeReport, err error) {
+	opened, trial, err := replica.Trial{Machine: q.Machine, At: q.At, CompareFields: true, UpgradeOptions: o}.Run(ctx, g)
+	if err != nil {
+		return rep, refusedUpgrade(co.cfg.Name, err)
 	}
-	want := peerpb.MachineReply{Name: opened.Name, Version: opened.Version}
-	untried, err = co.tryOnMembers(ctx, q, &want, g.EngineStatus().Membership)
-	return opened, untried, err
+	rep = service.UpgradeReport{Machine: q.Machine, Name: opened.Name, Version: opened.Version, Trial: &trial}
+	if len(trial.Faults) == 0 { // or a member's refusal would hide the report of a dry run
+		want := peerpb.MachineReply{Name: opened.Name, Version: opened.Version}
+		rep.Untried, err = co.tryOnMembers(ctx, q, &want, g.EngineStatus().Membership)
+	}
+	return rep, err
 }
 
 // upgradeTimeoutFactor sets the timeout for the upgrade itself, as a multiple of the time
@@ -132,6 +143,15 @@ func (co *coordinator) tryOnMembers(ctx context.Context, q *peerpb.MachineReques
 
 // Upgrade implements peerpb.PeerServer.
 func (s *peerService) Upgrade(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.ReportReply, error) {
+	return s.upgrade(ctx, q, false)
+}
+
+// TryUpgrade implements peerpb.PeerServer.
+func (s *peerService) TryUpgrade(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.ReportReply, error) {
+	return s.upgrade(ctx, q, true)
+}
+
+func (s *peerService) upgrade(ctx context.Context, q *peerpb.MachineRequest, dryRun bool) (*peerpb.ReportReply, error) {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return nil, peer.WireStatus(err)
@@ -140,7 +160,7 @@ func (s *peerService) Upgrade(ctx context.Context, q *peerpb.MachineRequest) (*p
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	rep, err := s.coordinator.upgrade(ctx, t.info, g, q.Machine)
+	rep, err := s.coordinator.upgrade(ctx, t.info, g, q.Machine, service.UpgradeOptions{DropFields: q.DropFields, DryRun: dryRun})
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}

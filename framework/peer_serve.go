@@ -198,7 +198,7 @@ func (s *peerService) Resolve(ctx context.Context, q *peerpb.ResolveRequest) (*p
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	return &peerpb.Empty{}, peer.WireStatus(s.coordinator.resolve(ctx, engine.UUID(q.Group), g, service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade}))
+	return &peerpb.Empty{}, peer.WireStatus(s.coordinator.resolve(ctx, engine.UUID(q.Group), g, service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade}, q.DropFields))
 }
 
 // Stage implements peerpb.PeerServer: the caller has a backup, which this node fetches.

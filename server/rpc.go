@@ -33,6 +33,7 @@ var procedures = map[string]need{
 	pb.DiarchyChangeMembershipProcedure: {admin, groupData},
 	pb.DiarchyReplaceProcedure:          {admin, groupData},
 	pb.DiarchyTransferProcedure:         {admin, groupData},
+	pb.DiarchyTryUpgradeProcedure:       {admin, groupData},
 	pb.DiarchyUpgradeProcedure:          {admin, groupData},
 	pb.DiarchyRebuildProcedure:          {admin, groupData},
 	pb.DiarchyResolveProcedure:          {admin, groupData},

@@ -103,16 +103,6 @@ func (p *rpc) Transfer(ctx context.Context, m *pb.TransferRequest) (*pb.Transfer
 	return &pb.TransferResponse{}, nil
 }
 
-func (p *rpc) Upgrade(ctx context.Context, m *pb.UpgradeRequest) (*pb.UpgradeResponse, error) {
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
-	rep, err := p.svc.Upgrade(ctx, m.Group, m.Machine)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.UpgradeResponse{Name: rep.Name, Version: rep.Version, Number: rep.Number, Untried: each(rep.Untried, text)}, nil
-}
-
 func (p *rpc) Rebuild(ctx context.Context, m *pb.RebuildRequest) (*pb.RebuildResponse, error) {
 	ctx, cancel := answerInTime(ctx)
 	defer cancel()
@@ -120,15 +110,6 @@ func (p *rpc) Rebuild(ctx context.Context, m *pb.RebuildRequest) (*pb.RebuildRes
 		return nil, toConnect(err)
 	}
 	return &pb.RebuildResponse{}, nil
-}
-
-func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (*pb.ResolveResponse, error) {
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
-	if err := p.svc.Resolve(ctx, m.Group, service.Resolution{At: m.At, Skip: m.Skip, Upgrade: m.Upgrade}); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.ResolveResponse{}, nil
 }
 
 func (p *rpc) TakeSnapshot(ctx context.Context, m *pb.TakeSnapshotRequest) (*pb.SnapshotReport, error) {

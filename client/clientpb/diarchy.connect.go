@@ -76,6 +76,8 @@ const (
 	DiarchyTransferProcedure = "/diarchy.v1.Diarchy/Transfer"
 	// DiarchyUpgradeProcedure is the fully-qualified name of the Diarchy's Upgrade RPC.
 	DiarchyUpgradeProcedure = "/diarchy.v1.Diarchy/Upgrade"
+	// DiarchyTryUpgradeProcedure is the fully-qualified name of the Diarchy's TryUpgrade RPC.
+	DiarchyTryUpgradeProcedure = "/diarchy.v1.Diarchy/TryUpgrade"
 	// DiarchyRebuildProcedure is the fully-qualified name of the Diarchy's Rebuild RPC.
 	DiarchyRebuildProcedure = "/diarchy.v1.Diarchy/Rebuild"
 	// DiarchyResolveProcedure is the fully-qualified name of the Diarchy's Resolve RPC.
@@ -171,6 +173,8 @@ type DiarchyClient interface {
 	Transfer(context.Context, *TransferRequest) (*TransferResponse, error)
 	// Upgrade switches a group to another version of its state machine without downtime.
 	Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
+	// TryUpgrade is its dry run: it changes nothing, and reports on the new version.
+	TryUpgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
 	// Rebuild replaces a node's replica by the leader's state and ends its quarantine.
 	Rebuild(context.Context, *RebuildRequest) (*RebuildResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
@@ -354,6 +358,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("Upgrade")),
 			connect.WithClientOptions(opts...),
 		),
+		tryUpgrade: connect.NewClient[UpgradeRequest, UpgradeResponse](
+			httpClient,
+			baseURL+DiarchyTryUpgradeProcedure,
+			connect.WithSchema(diarchyMethods.ByName("TryUpgrade")),
+			connect.WithClientOptions(opts...),
+		),
 		rebuild: connect.NewClient[RebuildRequest, RebuildResponse](
 			httpClient,
 			baseURL+DiarchyRebuildProcedure,
@@ -523,6 +533,7 @@ type diarchyClient struct {
 	replace          *connect.Client[ReplaceRequest, ReplaceResponse]
 	transfer         *connect.Client[TransferRequest, TransferResponse]
 	upgrade          *connect.Client[UpgradeRequest, UpgradeResponse]
+	tryUpgrade       *connect.Client[UpgradeRequest, UpgradeResponse]
 	rebuild          *connect.Client[RebuildRequest, RebuildResponse]
 	resolve          *connect.Client[ResolveRequest, ResolveResponse]
 	takeSnapshot     *connect.Client[TakeSnapshotRequest, SnapshotReport]
@@ -707,6 +718,15 @@ func (c *diarchyClient) Transfer(ctx context.Context, req *TransferRequest) (*Tr
 // Upgrade calls diarchy.v1.Diarchy.Upgrade.
 func (c *diarchyClient) Upgrade(ctx context.Context, req *UpgradeRequest) (*UpgradeResponse, error) {
 	response, err := c.upgrade.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// TryUpgrade calls diarchy.v1.Diarchy.TryUpgrade.
+func (c *diarchyClient) TryUpgrade(ctx context.Context, req *UpgradeRequest) (*UpgradeResponse, error) {
+	response, err := c.tryUpgrade.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -966,6 +986,8 @@ type DiarchyHandler interface {
 	Transfer(context.Context, *TransferRequest) (*TransferResponse, error)
 	// Upgrade switches a group to another version of its state machine without downtime.
 	Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
+	// TryUpgrade is its dry run: it changes nothing, and reports on the new version.
+	TryUpgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
 	// Rebuild replaces a node's replica by the leader's state and ends its quarantine.
 	Rebuild(context.Context, *RebuildRequest) (*RebuildResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
@@ -1143,6 +1165,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		DiarchyUpgradeProcedure,
 		svc.Upgrade,
 		connect.WithSchema(diarchyMethods.ByName("Upgrade")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyTryUpgradeHandler := connect.NewUnaryHandlerSimple(
+		DiarchyTryUpgradeProcedure,
+		svc.TryUpgrade,
+		connect.WithSchema(diarchyMethods.ByName("TryUpgrade")),
 		connect.WithHandlerOptions(opts...),
 	)
 	diarchyRebuildHandler := connect.NewUnaryHandlerSimple(
@@ -1331,6 +1359,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyTransferHandler.ServeHTTP(w, r)
 		case DiarchyUpgradeProcedure:
 			diarchyUpgradeHandler.ServeHTTP(w, r)
+		case DiarchyTryUpgradeProcedure:
+			diarchyTryUpgradeHandler.ServeHTTP(w, r)
 		case DiarchyRebuildProcedure:
 			diarchyRebuildHandler.ServeHTTP(w, r)
 		case DiarchyResolveProcedure:
@@ -1466,6 +1496,10 @@ func (UnimplementedDiarchyHandler) Transfer(context.Context, *TransferRequest) (
 
 func (UnimplementedDiarchyHandler) Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Upgrade is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) TryUpgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.TryUpgrade is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) Rebuild(context.Context, *RebuildRequest) (*RebuildResponse, error) {

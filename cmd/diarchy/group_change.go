@@ -172,40 +172,6 @@ func groupPlaceLeaderCommand() *cobra.Command {
 	return cmd
 }
 
-func groupUpgradeCommand() *cobra.Command {
-	var plugin string
-	cmd := &cobra.Command{
-		Use: "upgrade GROUP --plugin NAME@VERSION", Short: "Upgrade a group's state machine without downtime",
-		Long: "Switch a group's state machine to another version while the group keeps serving.\n" +
-			"First every replica tests whether the new version can load its state. Then all\n" +
-			"replicas switch at the same command, or, if a test failed, none does. The nodes need\n" +
-			"a plugin block for the new version; send SIGHUP to an agent to load added blocks.",
-		Example: "  diarchy group upgrade orders --plugin orders@1.3.0", Args: exactly("GROUP"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if plugin == "" {
-				return usagef("'diarchy group upgrade' needs --plugin NAME@VERSION")
-			}
-			return call(cmd, func(ctx context.Context, t *target) error {
-				up, err := t.Group(args[0]).Upgrade(ctx, "plugin:"+plugin)
-				if err != nil {
-					return err
-				}
-				names, untried := t.nodeNames(ctx), []string{}
-				for _, id := range up.GetUntried() {
-					untried = append(untried, names(id))
-				}
-				if len(untried) > 0 {
-					fmt.Fprintf(cmd.ErrOrStderr(), "not tested, because the node or its state machine was down: %s; see 'diarchy group status %s'\n", strings.Join(untried, ", "), args[0])
-				}
-				value := map[string]any{"group": args[0], "plugin": plugin, "name": up.GetName(), "version": up.GetVersion(), "number": up.GetNumber(), "untried": untried}
-				return done(cmd, value, "group %s runs %s: %s, version %s", args[0], plugin, up.GetName(), up.GetVersion())
-			})
-		},
-	}
-	cmd.Flags().StringVar(&plugin, "plugin", "", "name and version of the plugin block to switch to: NAME@VERSION")
-	return cmd
-}
-
 func groupRebuildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "rebuild GROUP NODE", Short: "Rebuild a quarantined replica from the leader's state",
@@ -227,6 +193,7 @@ func groupRebuildCommand() *cobra.Command {
 func groupResolveCommand() *cobra.Command {
 	var at uint64
 	var skip bool
+	var drop []string
 	var plugin string
 	cmd := &cobra.Command{
 		Use: "resolve GROUP --at N {--skip | --upgrade NAME@VERSION}", Short: "Unblock a group halted by a command that crashes its state machine",
@@ -245,7 +212,7 @@ func groupResolveCommand() *cobra.Command {
 			}
 			return call(cmd, func(ctx context.Context, t *target) error {
 				if plugin != "" {
-					if err := t.Group(args[0]).UpgradeAt(ctx, at, "plugin:"+plugin); err != nil {
+					if err := t.Group(args[0]).UpgradeAtDropping(ctx, at, "plugin:"+plugin, drop...); err != nil {
 						return err
 					}
 					return done(cmd, map[string]any{"group": args[0], "at": at, "plugin": plugin}, "group %s switches to %s at command %d", args[0], plugin, at)
@@ -258,6 +225,7 @@ func groupResolveCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().Uint64Var(&at, "at", 0, "number of the command ('group status' shows it)")
+	dropFieldFlag(cmd, &drop)
 	cmd.Flags().BoolVar(&skip, "skip", false, "continue without the command")
 	cmd.Flags().StringVar(&plugin, "upgrade", "", "execute the command with this version of the state machine: NAME@VERSION of a plugin block")
 	return cmd

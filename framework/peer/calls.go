@@ -119,10 +119,19 @@ func (p *Peer) TailGroup(ctx context.Context, group engine.UUID, from uint64, ea
 
 // UpgradeGroup asks the peer, which leads the group, to upgrade its machine.
 func (p *Peer) UpgradeGroup(ctx context.Context, group engine.UUID, machine string) (rep service.UpgradeReport, err error) {
+	return p.UpgradeGroupWith(ctx, group, machine, service.UpgradeOptions{})
+}
+
+// UpgradeGroupWith is UpgradeGroup with options.
+func (p *Peer) UpgradeGroupWith(ctx context.Context, group engine.UUID, machine string, o service.UpgradeOptions) (rep service.UpgradeReport, err error) {
+	call := p.PeerClient.Upgrade
+	if o.DryRun {
+		call = p.TryUpgrade
+	}
 	ctx, sent := WatchSent(ctx)
-	reply, err := p.PeerClient.Upgrade(ctx, &peerpb.MachineRequest{Group: group[:], Machine: machine})
+	reply, err := call(ctx, &peerpb.MachineRequest{Group: group[:], Machine: machine, DropFields: o.DropFields})
 	if err != nil {
-		return rep, CallError(p.Node, err, true, sent.Load())
+		return rep, CallError(p.Node, err, !o.DryRun, sent.Load())
 	}
 	if err := json.Unmarshal(reply.Report, &rep); err != nil {
 		return rep, engine.ErrMaybe.Because("the leader's report cannot be read: %s", err)

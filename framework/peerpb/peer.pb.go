@@ -1996,7 +1996,8 @@ type MachineRequest struct {
 	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
 	// The command that a machine on trial is to execute too where the group's is
 	// halted at it; 0 none.
-	At            uint64 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`
+	At            uint64   `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`
+	DropFields    []string `protobuf:"bytes,4,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2050,6 +2051,13 @@ func (x *MachineRequest) GetAt() uint64 {
 		return x.At
 	}
 	return 0
+}
+
+func (x *MachineRequest) GetDropFields() []string {
+	if x != nil {
+		return x.DropFields
+	}
+	return nil
 }
 
 type MachineReply struct {
@@ -2206,6 +2214,7 @@ type ResolveRequest struct {
 	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`
 	Skip          bool                   `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
 	Upgrade       string                 `protobuf:"bytes,4,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	DropFields    []string               `protobuf:"bytes,5,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2266,6 +2275,13 @@ func (x *ResolveRequest) GetUpgrade() string {
 		return x.Upgrade
 	}
 	return ""
+}
+
+func (x *ResolveRequest) GetDropFields() []string {
+	if x != nil {
+		return x.DropFields
+	}
+	return nil
 }
 
 type PayloadRequest struct {
@@ -2696,11 +2712,13 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\rR\x02op\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x19\n" +
 	"\bbased_on\x18\x04 \x01(\x04R\abasedOn\x12\x14\n" +
-	"\x05force\x18\x05 \x01(\bR\x05force\"P\n" +
+	"\x05force\x18\x05 \x01(\bR\x05force\"q\n" +
 	"\x0eMachineRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x0e\n" +
-	"\x02at\x18\x03 \x01(\x04R\x02at\"<\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1f\n" +
+	"\vdrop_fields\x18\x04 \x03(\tR\n" +
+	"dropFields\"<\n" +
 	"\fMachineReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\":\n" +
@@ -2708,12 +2726,14 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"(\n" +
 	"\x10TakeStateRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\fR\x05group\"d\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\"\x85\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
 	"\x04skip\x18\x03 \x01(\bR\x04skip\x12\x18\n" +
-	"\aupgrade\x18\x04 \x01(\tR\aupgrade\":\n" +
+	"\aupgrade\x18\x04 \x01(\tR\aupgrade\x12\x1f\n" +
+	"\vdrop_fields\x18\x05 \x03(\tR\n" +
+	"dropFields\":\n" +
 	"\x0ePayloadRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\"8\n" +
@@ -2732,7 +2752,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xda\r\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xa7\x0e\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -2748,7 +2768,9 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x06Status\x12\x1e.diarchy.peer.v1.StatusRequest\x1a\x1c.diarchy.peer.v1.StatusReply\x12O\n" +
 	"\tCatalogue\x12!.diarchy.peer.v1.CatalogueRequest\x1a\x1f.diarchy.peer.v1.CatalogueReply\x12@\n" +
 	"\x06Member\x12\x1e.diarchy.peer.v1.MemberRequest\x1a\x16.diarchy.peer.v1.Empty\x12H\n" +
-	"\aUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12L\n" +
+	"\aUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12K\n" +
+	"\n" +
+	"TryUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12L\n" +
 	"\n" +
 	"TryMachine\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12B\n" +
 	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
@@ -2844,44 +2866,46 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	28, // 22: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
 	30, // 23: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
 	31, // 24: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
-	31, // 25: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	33, // 26: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	34, // 27: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	35, // 28: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	36, // 29: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	37, // 30: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	38, // 31: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	39, // 32: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 33: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	3,  // 34: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	0,  // 35: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	7,  // 36: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	12, // 37: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	11, // 38: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	3,  // 39: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	21, // 40: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	24, // 41: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	15, // 42: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	18, // 43: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	18, // 44: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	3,  // 45: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	26, // 46: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	29, // 47: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	3,  // 48: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	40, // 49: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	32, // 50: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	3,  // 51: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	3,  // 52: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	3,  // 53: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	39, // 54: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	3,  // 55: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	39, // 56: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	40, // 57: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 58: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	3,  // 59: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	0,  // 60: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	36, // [36:61] is the sub-list for method output_type
-	11, // [11:36] is the sub-list for method input_type
+	31, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	31, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
+	33, // 27: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	34, // 28: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	35, // 29: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	36, // 30: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	37, // 31: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	38, // 32: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	39, // 33: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 34: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	3,  // 35: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	0,  // 36: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	7,  // 37: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	12, // 38: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	11, // 39: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	3,  // 40: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	21, // 41: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	24, // 42: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	15, // 43: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	18, // 44: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	18, // 45: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	3,  // 46: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	26, // 47: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	29, // 48: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	3,  // 49: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	40, // 50: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	40, // 51: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	32, // 52: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	3,  // 53: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	3,  // 54: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	3,  // 55: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	39, // 56: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	3,  // 57: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	39, // 58: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	40, // 59: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 60: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	3,  // 61: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	0,  // 62: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	37, // [37:63] is the sub-list for method output_type
+	11, // [11:37] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
 	11, // [11:11] is the sub-list for extension extendee
 	0,  // [0:11] is the sub-list for field type_name

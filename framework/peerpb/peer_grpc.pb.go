@@ -39,6 +39,7 @@ const (
 	Peer_Catalogue_FullMethodName    = "/diarchy.peer.v1.Peer/Catalogue"
 	Peer_Member_FullMethodName       = "/diarchy.peer.v1.Peer/Member"
 	Peer_Upgrade_FullMethodName      = "/diarchy.peer.v1.Peer/Upgrade"
+	Peer_TryUpgrade_FullMethodName   = "/diarchy.peer.v1.Peer/TryUpgrade"
 	Peer_TryMachine_FullMethodName   = "/diarchy.peer.v1.Peer/TryMachine"
 	Peer_Rebuild_FullMethodName      = "/diarchy.peer.v1.Peer/Rebuild"
 	Peer_TakeState_FullMethodName    = "/diarchy.peer.v1.Peer/TakeState"
@@ -87,6 +88,8 @@ type PeerClient interface {
 	Member(ctx context.Context, in *MemberRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Upgrade changes a group's machine, on the leader.
 	Upgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*ReportReply, error)
+	// TryUpgrade is its dry run. An earlier release would ignore a field that said so.
+	TryUpgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// TryMachine finds out whether this node's replica can change to a machine.
 	TryMachine(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*MachineReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
@@ -279,6 +282,16 @@ func (c *peerClient) Upgrade(ctx context.Context, in *MachineRequest, opts ...gr
 	return out, nil
 }
 
+func (c *peerClient) TryUpgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*ReportReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportReply)
+	err := c.cc.Invoke(ctx, Peer_TryUpgrade_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) TryMachine(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*MachineReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MachineReply)
@@ -445,6 +458,8 @@ type PeerServer interface {
 	Member(context.Context, *MemberRequest) (*Empty, error)
 	// Upgrade changes a group's machine, on the leader.
 	Upgrade(context.Context, *MachineRequest) (*ReportReply, error)
+	// TryUpgrade is its dry run. An earlier release would ignore a field that said so.
+	TryUpgrade(context.Context, *MachineRequest) (*ReportReply, error)
 	// TryMachine finds out whether this node's replica can change to a machine.
 	TryMachine(context.Context, *MachineRequest) (*MachineReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
@@ -523,6 +538,9 @@ func (UnimplementedPeerServer) Member(context.Context, *MemberRequest) (*Empty, 
 }
 func (UnimplementedPeerServer) Upgrade(context.Context, *MachineRequest) (*ReportReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Upgrade not implemented")
+}
+func (UnimplementedPeerServer) TryUpgrade(context.Context, *MachineRequest) (*ReportReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method TryUpgrade not implemented")
 }
 func (UnimplementedPeerServer) TryMachine(context.Context, *MachineRequest) (*MachineReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method TryMachine not implemented")
@@ -801,6 +819,24 @@ func _Peer_Upgrade_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_TryUpgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).TryUpgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_TryUpgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).TryUpgrade(ctx, req.(*MachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_TryMachine_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MachineRequest)
 	if err := dec(in); err != nil {
@@ -1024,6 +1060,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Upgrade",
 			Handler:    _Peer_Upgrade_Handler,
+		},
+		{
+			MethodName: "TryUpgrade",
+			Handler:    _Peer_TryUpgrade_Handler,
 		},
 		{
 			MethodName: "TryMachine",

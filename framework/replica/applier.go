@@ -90,6 +90,7 @@ type shared struct {
 	factoryMu     sync.Mutex     // held while the factory is called
 	closing       sync.WaitGroup // counts the goroutines that close replaced machines
 	machineDirs   dirStore
+	kept          atomic.Pointer[keptState] // of the last upgrade
 	compared      atomic.Pointer[service.DigestReport]
 	quarantined   atomic.Bool
 	aside         atomic.Bool // the machine must be closed (aside.go)

@@ -69,21 +69,26 @@ func (g *Group) BackupHere(ctx context.Context, w io.Writer) (rep service.Snapsh
 // archive writes the state. A backup leaves out the digests, so that it has the same
 // bytes on every engine. An archive for another replica includes them.
 func (g *Group) archive(ctx context.Context, w io.Writer, digests bool) (rep service.SnapshotReport, err error) {
+	return g.a.archiveOf(w, digests, func(write captureFunc) error { return g.a.captureNow(ctx, write) })
+}
+
+// archiveOf writes the state that the function "capture" passes to its argument.
+func (s *shared) archiveOf(w io.Writer, digests bool, capture func(captureFunc) error) (rep service.SnapshotReport, err error) {
 	// tar needs the size first, so write the payload to a temporary file.
-	spool, err := g.staged.temp()
+	spool, err := s.staged.temp()
 	if err != nil {
 		return rep, fmt.Errorf("backup: %w", err)
 	}
-	defer g.staged.fs.Remove(spool.Name())
+	defer s.staged.fs.Remove(spool.Name())
 	defer spool.Close()
 	sum := sha256.New()
-	err = g.a.captureNow(ctx, func(_ context.Context, pw *payloadWriter, at engine.Position) error {
+	err = capture(func(_ context.Context, pw *payloadWriter, at engine.Position) error {
 		defer pw.machine.Release()
 		if !digests {
 			pw.info.digest = nil
 		}
 		n, err := pw.WriteTo(io.MultiWriter(spool, sum))
-		rep = g.a.snapshotReport(&pw.info, at)
+		rep = s.snapshotReport(&pw.info, at)
 		rep.Bytes = n
 		return err
 	})
@@ -93,13 +98,13 @@ func (g *Group) archive(ctx context.Context, w io.Writer, digests bool) (rep ser
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {
 		return rep, fmt.Errorf("backup: %w", err)
 	}
-	return rep, g.writeArchive(w, rep, spool, sum.Sum(nil))
+	return rep, s.writeArchive(w, rep, spool, sum.Sum(nil))
 }
 
-func (g *Group) writeArchive(w io.Writer, rep service.SnapshotReport, payload io.Reader, payloadSum []byte) error {
+func (s *shared) writeArchive(w io.Writer, rep service.SnapshotReport, payload io.Reader, payloadSum []byte) error {
 	meta, err := json.MarshalIndent(backupMeta{
-		Format: backupFormat, Group: g.cfg.Identity.Name, GroupID: g.cfg.Identity.ID, Taken: g.cfg.Now().UTC(),
-		Members: g.consensus.status().Membership.Members, SnapshotReport: rep,
+		Format: backupFormat, Group: s.cfg.Identity.Name, GroupID: s.cfg.Identity.ID, Taken: s.cfg.Now().UTC(),
+		Members: s.consensus.status().Membership.Members, SnapshotReport: rep,
 	}, "", "  ")
 	if err != nil {
 		return err

@@ -37,7 +37,7 @@ func foreignArchive(t *testing.T, g *Group, machine string, size int64) []byte {
 		t.Fatal(err)
 	}
 	sum := sha256.Sum256(payload.Bytes())
-	if err := g.writeArchive(&archive, service.SnapshotReport{Bytes: n}, &payload, sum[:]); err != nil {
+	if err := g.a.writeArchive(&archive, service.SnapshotReport{Bytes: n}, &payload, sum[:]); err != nil {
 		t.Fatal(err)
 	}
 	return archive.Bytes()

@@ -100,7 +100,7 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 // the replica tries again.
 func (a *applier) switchMachine(d decision) error {
 	defer a.ring.notify() // notify again: switching may have consumed a wake-up that was meant for the method "run"
-	next, err := a.prepareSuccessor(activeMachine{d.machine, d.at})
+	next, err := a.prepareSuccessor(activeMachine{d.machine, d.at}, false)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (a *applier) switchMachine(d decision) error {
 }
 
 // tryHalted tests whether the new machine m can execute the command at which the group's
-// machine is halted. TryMachine has started m and loaded it with w, a copy of the group's
+// machine is halted. A Trial has started m and loaded it with w, a copy of the group's
 // state. There is nothing to test if the machine is not halted at the command with number at.
 func (g *Group) tryHalted(ctx context.Context, m fsm.Machine, w *payloadWriter, at uint64) error {
 	stop := g.a.halted.Load()

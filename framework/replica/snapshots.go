@@ -21,6 +21,9 @@ func (a *applier) snapshotIfDue() {
 	if a.noSnapshots || a.quarantined.Load() || a.sinceSnapshot.entries < p.Entries && a.sinceSnapshot.bytes < p.Bytes || a.state.phase() != phaseRunning {
 		return
 	}
+	if a.kept.Load().isUnfinished() {
+		return // after a crash, only a replay from the last snapshot could finish it
+	}
 	select {
 	case a.snapshotSlot <- struct{}{}:
 	default:
@@ -106,10 +109,13 @@ func (s *shared) snapshotReport(info *payloadInfo, at engine.Position) service.S
 	}
 }
 
+// A captureFunc gets a captured state, and must release it.
+type captureFunc func(context.Context, *payloadWriter, engine.Position) error
+
 // captureNow captures the current state and calls the given function with it. No other
 // snapshot is written until the function returns. The function's context ends when ctx ends
 // or the replica is closed.
-func (s *shared) captureNow(ctx context.Context, f func(context.Context, *payloadWriter, engine.Position) error) error {
+func (s *shared) captureNow(ctx context.Context, f captureFunc) error {
 	select {
 	case s.snapshotSlot <- struct{}{}:
 	case <-ctx.Done():

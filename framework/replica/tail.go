@@ -196,6 +196,21 @@ func (t *tail) from(want uint64, buf []service.TailEntry) (n int, oldest uint64)
 	return n, 0
 }
 
+// newest returns up to n of the last commands that were executed, in their order.
+func (t *tail) newest(n int) (all []fsm.Entry) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, b := range slices.Backward(t.blocks) {
+		for i := len(b.entries) - 1; i >= 0 && len(all) < n; i-- {
+			if b.entries[i].Time != skippedTime {
+				all = append(all, b.entries[i])
+			}
+		}
+	}
+	slices.Reverse(all)
+	return all
+}
+
 const tailBurst = 256
 
 // Tail is TailFrom for a caller that knows no history.

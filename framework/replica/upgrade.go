@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // A group switches to another machine at one place of its log, in two steps.
@@ -86,7 +87,7 @@ func (a *applier) upgrade(h *header, d *decoder, at engine.Position) (refusal, e
 	}
 	defer a.ring.notify() // notify again: the wait for the outcome may have consumed a wake-up that was meant for the method "run"
 	defer a.state.setUpgrade(nil)
-	next, err := a.prepareSuccessor(activeMachine{up.Machine, at})
+	next, err := a.prepareSuccessor(activeMachine{up.Machine, at}, outcome == outcomePending)
 	if err != nil {
 		return nil, err
 	}
@@ -95,6 +96,7 @@ func (a *applier) upgrade(h *header, d *decoder, at engine.Position) (refusal, e
 		return engine.ErrNotUpgraded, err
 	}
 	if next.err != nil {
+		a.kept.Store(nil)
 		a.answerControl(h, nil) // the group has switched, even if this replica has not
 		a.discardSuccessor(next)
 		return nil, fmt.Errorf("the group has switched to machine %s at position %d, but this replica cannot: %w", up.Machine, at, next.err)
@@ -183,7 +185,8 @@ func (s *outcomeScanner) read(e *engine.Entry) upgradeOutcome {
 // "cancel" ends the preparation.
 type successor struct {
 	active  activeMachine
-	dir     string // where the new machine keeps its data
+	dir     string      // where the new machine keeps its data
+	state   payloadInfo // of the state that it takes over
 	machine fsm.Machine
 	opened  fsm.Opened
 	err     error
@@ -206,8 +209,9 @@ func (a *applier) discardSuccessor(s *successor) {
 }
 
 // prepareSuccessor captures the machine's state and starts to copy it to a new
-// machine. An error means that the old machine is lost.
-func (a *applier) prepareSuccessor(runs activeMachine) (*successor, error) {
+// machine. An error means that the old machine is lost. With "check", the new machine's invariant must
+// hold, because the state has changed since its trial. Once the group has decided, it no longer counts.
+func (a *applier) prepareSuccessor(runs activeMachine, check bool) (*successor, error) {
 	for claimed := false; !claimed; {
 		select {
 		case a.snapshotSlot <- struct{}{}: // only one state is written at a time
@@ -247,6 +251,9 @@ func (a *applier) prepareSuccessor(runs activeMachine) (*successor, error) {
 		defer func() { <-a.snapshotSlot }()
 		defer w.machine.Release()
 		s.machine, s.opened, s.err = a.startSuccessor(ctx, runs.name, s.dir, w)
+		if s.state = w.info; s.err == nil && check {
+			s.err = script.Player{Machine: s.machine, Opened: s.opened}.Check(ctx, fsm.Step{})
+		}
 	}()
 	return s, nil
 }
@@ -296,14 +303,20 @@ func copyState(ctx context.Context, from *payloadWriter, to fsm.Machine, durable
 }
 
 // activate replaces the machine by its successor. The old machine is closed when its
-// queries have ended.
+// state is saved (upgrade_kept.go) and its queries have ended.
 func (a *applier) activate(s *successor) {
 	old, remove := a.state.replace(s.machine, s.opened), a.machineDirs.abandon(a.machineDir)
+	previous, kept := a.machine, &keptState{since: s.active.since, done: make(chan struct{})}
+	a.kept.Store(kept)
 	a.machineDir = s.dir
 	a.machine, a.opened, a.st.active, a.noSnapshots = s.machine, s.opened, s.active, false
 	a.noteCapabilities()
 	a.sinceSnapshot.entries = a.cfg.Snapshots.Entries // take a snapshot soon, so that the old machine is not needed any more
 	a.log.Info("another machine has taken over", "machine", s.active.name, "version", s.opened.Version, "number", a.st.number)
-	a.closing.Go(func() { a.closeHeld(old); remove() })
+	a.closing.Go(func() {
+		kept.save(a.shared, previous, s.state)
+		a.closeHeld(old)
+		remove()
+	})
 	a.changed()
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/fsm"
 )
 
 const (
@@ -18,32 +17,6 @@ const (
 	// upgradePollEvery is how often a leader checks whether the replicas are ready.
 	upgradePollEvery = 20 * time.Millisecond
 )
-
-// TryMachine finds out whether this replica could switch to another version of its state machine
-// now. It starts the new machine, restores a copy of the state into it, and closes it again. The
-// group is not affected. If the group's machine is halted, "at" is the number of the
-// command that halted it, and the new machine must also execute this command. Otherwise
-// "at" is 0. TryMachine returns what the new machine reported from Open.
-func (g *Group) TryMachine(ctx context.Context, machine string, at uint64) (opened fsm.Opened, err error) {
-	err = g.a.captureNow(ctx, func(ctx context.Context, w *payloadWriter, _ engine.Position) error {
-		defer w.machine.Release()
-		dir, err := g.a.machineDirs.create(trialDirPrefix)
-		if err != nil {
-			return err
-		}
-		defer g.a.machineDirs.abandon(dir)()
-		var m fsm.Machine
-		if m, opened, err = g.a.startSuccessor(ctx, machine, dir, w); err != nil {
-			return engine.ErrInvalid.Because("%s", err)
-		}
-		failed, err := g.tryHalted(ctx, m, w, at), m.Close()
-		if failed != nil {
-			return engine.ErrInvalid.Because("%s", failed)
-		}
-		return err
-	})
-	return opened, err
-}
 
 // CommitUpgrade, called on the leader, switches all replicas to another machine at the same
 // position of the log. It returns when this replica has switched, with the number of the

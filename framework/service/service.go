@@ -242,6 +242,10 @@ type UpgradeReport struct {
 	// Untried are the members that could not try the machine before the upgrade. A
 	// member without the new machine stays down until it gets that machine.
 	Untried []engine.NodeID `json:"untried,omitempty"`
+	// Trial is nil if the group ran the new machine already, or its leader runs an earlier release.
+	Trial *TrialReport `json:"trial,omitempty"`
+	// Kept is the leader's backup of the state from before the upgrade, as NODE:PATH; "" if it has none yet.
+	Kept string `json:"kept,omitempty"`
 }
 
 // ChangeRequest is one step of a membership change, with the node's name or id.

@@ -2,15 +2,10 @@
 // the values at each path of the snapshot, in one pass and in bounded memory, and compares two such
 // counts. It knows no schema, so it cannot tell whether a value that has changed is right.
 //
-// census.go counts, and compare.go compares.
+// scan.go reads, census.go counts, and compare.go compares.
 package census
 
 import (
-	"cmp"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"hash/maphash"
 	"io"
 	"strings"
 	"unicode"
@@ -48,23 +43,6 @@ type Census struct {
 	paths int
 }
 
-var seed = maphash.MakeSeed()
-
-// Read counts a series of JSON values. It returns nil as soon as r has anything else, or fails.
-func Read(r io.Reader) *Census {
-	c, in := new(Census), json.NewDecoder(r)
-	in.UseNumber()
-	for in.More() {
-		if c.read(in, &c.root, 0) != nil {
-			return nil
-		}
-	}
-	if _, err := in.Token(); err != io.EOF {
-		return nil
-	}
-	return c
-}
-
 // While counts a snapshot while it is written to w.
 func While(snapshot io.WriterTo, w io.Writer) (c *Census, n int64, err error) {
 	from, to := io.Pipe()
@@ -77,43 +55,6 @@ func While(snapshot io.WriterTo, w io.Writer) (c *Census, n int64, err error) {
 	n, err = snapshot.WriteTo(io.MultiWriter(w, to))
 	_ = to.CloseWithError(err)
 	return <-counted, n, err
-}
-
-func (c *Census) read(in *json.Decoder, p *path, depth int) error {
-	token, err := in.Token()
-	if err != nil || depth > nestingMax {
-		return cmp.Or(err, errors.New("too deep"))
-	}
-	switch token {
-	case nil, false, "", json.Number("0"), json.Number("0.0"), "0001-01-01T00:00:00Z":
-		return nil
-	case json.Delim('['):
-	case json.Delim('{'):
-		if !in.More() && depth > 1 {
-			p.count++ // a member of a set
-		}
-	default:
-		p.tally = p.plus(tally{1, maphash.String(seed, fmt.Sprint(token))})
-		return nil
-	}
-	for in.More() {
-		name, next := each, p
-		if token == json.Delim('{') {
-			key, err := in.Token()
-			if err != nil {
-				return err
-			}
-			name, _ = key.(string)
-		}
-		if depth < depthMax {
-			next = c.enter(p, name)
-		}
-		if err := c.read(in, next, depth+1); err != nil {
-			return err
-		}
-	}
-	_, err = in.Token()
-	return err
 }
 
 // enter returns the path of a key below p.

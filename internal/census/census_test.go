@@ -2,6 +2,7 @@ package census
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -66,14 +67,22 @@ func TestPathsAreBounded(t *testing.T) {
 }
 
 func FuzzSnapshotPassesUnchanged(f *testing.F) {
-	for _, s := range []string{`{"a":[1,{"b":{}}]}`, `{"a":`, "]", strings.Repeat("[", 20000), strings.Repeat("\xff", 9000)} {
+	for _, s := range []string{`{"a":[1,{"b":{}}]}`, ` { "\"\\" : [ -1.5E+3 , true , "ü" , [ ] ] } `, `{"a":`, "]", strings.Repeat("[", 20000), strings.Repeat("\xff", 9000)} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		var b bytes.Buffer
 		c, _, err := While(strings.NewReader(text), &b)
-		if lost := Compare(c, of(text), nil); err != nil || lost != nil || b.String() != text {
+		if lost := Compare(c, of(text), nil); err != nil || lost != nil || b.String() != text || c == nil && json.Valid(b.Bytes()) {
 			t.Error(err, lost)
 		}
 	})
+}
+
+func BenchmarkRead(b *testing.B) {
+	text := object(20000, `{"id":46,"body":"job 93","timeout_ms":3447,"tries":3,"state":"ready","attempt":0}`)
+	b.SetBytes(int64(len(text)))
+	for b.Loop() {
+		of(text)
+	}
 }

@@ -24,12 +24,20 @@ type Player struct {
 	Timeout time.Duration
 }
 
-// host stands for Batch.Host. No machine of a Player is opened a second time.
-const host = "script"
+// Host stands for Batch.Host. No machine of a Player is opened a second time.
+const Host = "script"
 
 // Apply executes a tick, or commands in one batch, and returns a copy of the results.
 func (p Player) Apply(ctx context.Context, steps ...Step) ([]fsm.Result, error) {
 	b, results := batchOf(steps...), make([]fsm.Result, len(steps))
+	if has := p.Opened.Capabilities; !has.Callers { // the steps may be another version's
+		for i := range b.Entries {
+			b.Entries[i].Caller = fsm.Caller{}
+		}
+		if b.Notices = nil; len(b.Entries) == 0 && !has.Ticks {
+			return results, nil
+		}
+	}
 	if err := p.call(ctx, "Apply", func(ctx context.Context) error { return p.Machine.Apply(ctx, b, results) }); err != nil {
 		return nil, fmt.Errorf("the machine is lost: %w", err)
 	}
@@ -40,7 +48,7 @@ func (p Player) Apply(ctx context.Context, steps ...Step) ([]fsm.Result, error) 
 }
 
 func batchOf(steps ...Step) fsm.Batch {
-	b := fsm.Batch{Host: []byte(host)}
+	b := fsm.Batch{Host: []byte(Host)}
 	for _, s := range steps {
 		if b.Time, b.Notices = s.Time, slices.Clone(s.Notices); s.isCommand() {
 			s.Data = bytes.Clone(s.Data)

@@ -183,7 +183,7 @@ func (x *run) move(ctx context.Context, upgrade bool) error {
 	if x.player, x.ledger.has = to, to.Opened.Capabilities; to.Opened.Name != from.Opened.Name {
 		return x.fail(fmt.Errorf("the machine is called %q, so it gets no snapshot of %q", to.Opened.Name, from.Opened.Name))
 	}
-	info := fsm.SnapshotInfo{Index: x.index, Time: x.time, Name: from.Opened.Name, Version: from.Opened.Version, Size: -1, Host: []byte(host)}
+	info := fsm.SnapshotInfo{Index: x.index, Time: x.time, Name: from.Opened.Name, Version: from.Opened.Version, Size: -1, Host: []byte(Host)}
 	if err := to.call(ctx, "Restore", func(ctx context.Context) error { return to.Machine.Restore(ctx, info, bytes.NewReader(before)) }); err != nil {
 		return x.fail(fmt.Errorf("the restore fails: %w", err))
 	}

@@ -79,6 +79,8 @@ func tooMany(dir string, names []string, s service.ReplicaStatus) string {
 		return "snapshots"
 	case count("*.seg") > max(0, int(s.Last)-int(s.First)+1)+2*spareSegments:
 		return fmt.Sprintf("files for the entries %d to %d", s.First, s.Last)
+	case count("before-upgrade-*") > 3: // two, and one that a crash has left
+		return "states from before upgrades"
 	case count("machine-*") > 2:
 		return "directories of machines"
 	}

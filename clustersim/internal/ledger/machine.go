@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/script"
 )
 
 // The names of the machines that groups can run. They differ only in their versions, "1" and "2".
@@ -19,7 +21,10 @@ const (
 	NewMachine = "builtin:kv2"
 )
 
-var versions = map[string]string{OldMachine: "1", NewMachine: "2"}
+// BrokenMachine has an invariant that never holds, so no group may change to it.
+const BrokenMachine = "builtin:kv3"
+
+var versions = map[string]string{OldMachine: "1", NewMachine: "2", BrokenMachine: "3"}
 
 // Machine is the key-value machine, which tells the ledger all that it is given. Its snapshots
 // begin with the serial number of their entry, and the states of its sides.
@@ -65,7 +70,9 @@ func (m *Machine) record(f func()) {
 // Open implements fsm.Machine.
 func (m *Machine) Open(ctx context.Context) (fsm.Opened, error) {
 	o, err := m.Machine.Open(ctx)
-	o.Version = m.version
+	if o.Version = m.version; m.version == versions[BrokenMachine] {
+		o.Invariant = func(context.Context, fsm.Step) error { return errors.New("it never holds") }
+	}
 	return o, err
 }
 
@@ -73,6 +80,9 @@ func (m *Machine) Open(ctx context.Context) (fsm.Opened, error) {
 func (m *Machine) WitnessHistory(group engine.GroupIdentity, id engine.UUID) {
 	m.record(func() {
 		m.l.trace.Printf(trace.Input, m.node, "%s: a machine of version %s begins at #%d in history %x", m.group, m.version, m.at.serial, id[:4])
+		if m.version == versions[BrokenMachine] {
+			m.l.fail(Agree, "%s serves, although its invariant is broken", m)
+		}
 		m.history = m.l.enter(m, group, id)
 		m.l.place(m)
 	})
@@ -82,6 +92,9 @@ func (m *Machine) WitnessHistory(group engine.GroupIdentity, id engine.UUID) {
 func (m *Machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
 	if err := m.sides.apply(ctx, b, results); err != nil || len(b.Entries) == 0 {
 		return err
+	}
+	if string(b.Host) == script.Host && m.history == nil {
+		return nil // a copy in the dry run of an upgrade
 	}
 	digest, err := m.Digest(ctx)
 	m.record(func() {

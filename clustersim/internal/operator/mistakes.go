@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 )
@@ -44,6 +45,7 @@ func (o *Operator) mistakes(r *rand.Rand, s *pb.GroupStatusResponse) []command {
 	stale := commandf(func(ctx context.Context, cl *client.Client) error {
 		return cl.Group(name).ChangeMembership(ctx, op, node, 1<<60, false)
 	}, "group %s %s %s --based-on %d", verbs[op], name, node, 1<<60)
+	machine := plan.OneOf(r, "builtin:none", ledger.BrokenMachine, ledger.BrokenMachine)
 	return []command{
 		stale, stale, stale,
 		o.switchCommand(name, plan.OneOf(r, client.SwitchOptions{Engine: "none"}, client.SwitchOptions{Durability: "paper"}, client.SwitchOptions{Engine: "raft", Cancel: true})),
@@ -53,9 +55,10 @@ func (o *Operator) mistakes(r *rand.Rand, s *pb.GroupStatusResponse) []command {
 			return cl.Group(name).Replace(ctx, "n9", node, false)
 		}, "group replace %s n9 %s", name, node),
 		commandf(func(ctx context.Context, cl *client.Client) error {
-			_, err := cl.Group(name).Upgrade(ctx, "builtin:none")
+			_, _ = cl.Group(name).TryUpgrade(ctx, ledger.NewMachine) // a dry run must change nothing either
+			_, err := cl.Group(name).Upgrade(ctx, machine)
 			return err
-		}, "group upgrade %s to builtin:none", name),
+		}, "group upgrade %s to %s", name, machine),
 	}
 }
 

@@ -124,10 +124,19 @@ func hang(ctx context.Context, _ fsm.Query, _ []byte) ([]byte, error) {
 type faultyMachine struct {
 	*ledger.Machine
 	node   string
+	lax    bool // it hides its invariant
 	before func(*faultyMachine, *fsm.Batch)
 	after  func(fsm.Batch, []fsm.Result)
 	query  kv.Op
 	answer func(ctx context.Context, q fsm.Query, right []byte) ([]byte, error)
+}
+
+func (m *faultyMachine) Open(ctx context.Context) (fsm.Opened, error) {
+	o, err := m.Machine.Open(ctx)
+	if m.lax {
+		o.Invariant = nil
+	}
+	return o, err
 }
 
 func (m *faultyMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {

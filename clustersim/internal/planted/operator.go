@@ -44,6 +44,11 @@ func Operator() []world.Kind {
 				b.Entries[i].Quota = 1 << 40
 			}
 		}, nil),
+		faultyMachine{lax: true}.kind("invariants are not checked"),
+		{Kind: plan.Kind{Name: "stranger upgrades to the broken machine"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
+			_, err := g.Upgrade(ctx, ledger.BrokenMachine)
+			return err
+		})},
 		{Kind: plan.Kind{Name: "stranger upgrades the machine"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
 			_, err := g.Upgrade(ctx, ledger.NewMachine)
 			return err

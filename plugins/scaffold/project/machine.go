@@ -62,7 +62,10 @@ func New() *Machine {
 // were written under its name. Change the version when you change the format of commands
 // or snapshots, so that Restore can recognise old snapshots by fsm.SnapshotInfo.
 func (m *Machine) Open(context.Context) (fsm.Opened, error) {
-	return fsm.Opened{Name: "yourplugin", Version: "1", Commands: fsm.Draw(example), Queries: fsm.Draw(exampleQuery), Invariant: m.invariant}, nil
+	return fsm.Opened{
+		Name: "yourplugin", Version: "1",
+		Commands: fsm.Draw(example), Queries: fsm.Draw(exampleQuery), Invariant: m.invariant,
+	}, nil
 }
 
 // invariant says what must always hold. Tests and 'diarchy plugin verify' search for

@@ -1,0 +1,120 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+)
+
+// After an upgrade, the old machine still has the state from just before it. The replica saves that as a
+// backup before it closes the machine, while the new one already serves.
+
+const (
+	// keptName has the number of the old machine's last command, and the position of the upgrade.
+	keptName = "before-upgrade-%d-%d.backup"
+	// keptMax is two, because the way back begins with another upgrade.
+	keptMax = 2
+)
+
+// keptState is the backup of one upgrade.
+type keptState struct {
+	since engine.Position
+	done  chan struct{}
+	path  string // set before "done" is closed; "" if nothing was saved
+}
+
+func (k *keptState) isUnfinished() bool {
+	if k == nil {
+		return false
+	}
+	select {
+	case <-k.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// save writes the backup of a machine that was replaced at the state that info describes.
+func (k *keptState) save(s *shared, old fsm.Machine, info payloadInfo) {
+	defer s.ring.notify() // a snapshot is due
+	defer close(k.done)
+	if info.number == 0 || s.cfg.Dir == "" || s.consensus.volatile() {
+		return
+	}
+	select {
+	case s.snapshotSlot <- struct{}{}:
+		defer func() { <-s.snapshotSlot }()
+	case <-s.ctx.Done():
+		return
+	}
+	path := s.home.path(fmt.Sprintf(keptName, info.number, k.since))
+	if _, err := s.home.fs.Stat(path); err != nil { // otherwise this is a replay
+		if err := k.write(s, path, old, info); err != nil {
+			s.log.Warn("the state from before the upgrade is not kept", "err", err)
+			return
+		}
+		s.log.Info("the state from before the upgrade is kept", "file", path)
+	}
+	k.path = path
+	pruneKept(s.home)
+}
+
+func (k *keptState) write(s *shared, path string, old fsm.Machine, info payloadInfo) error {
+	if s.cfg.shortOf(service.Disk)() {
+		return errors.New("the node is short of disk")
+	}
+	file, err := s.staged.temp()
+	if err != nil {
+		return err
+	}
+	defer s.home.fs.Remove(file.Name())
+	_, err = s.archiveOf(ctxWriter{s.ctx, file}, false, func(write captureFunc) error {
+		state, err := old.Snapshot(s.ctx)
+		if err != nil {
+			return err
+		}
+		return write(s.ctx, &payloadWriter{ctx: s.ctx, info: info, machine: state, bytesPerSec: s.cfg.Snapshots.BytesPerSec}, k.since-1)
+	})
+	if err := cmp.Or(err, file.Sync(), file.Close()); err != nil {
+		return err
+	}
+	return cmp.Or(s.home.fs.Rename(file.Name(), path), s.home.fs.SyncDir(s.home.dir))
+}
+
+// pruneKept removes the older backups. What it cannot remove stays until the next upgrade.
+func pruneKept(h home) {
+	files, _ := h.fs.List(h.dir)
+	var all [][]uint64
+	for _, f := range files {
+		var number, at uint64
+		if _, err := fmt.Sscanf(f.Name(), keptName+"\n", &number, &at); err == nil {
+			all = append(all, []uint64{at, number})
+		}
+	}
+	slices.SortFunc(all, slices.Compare)
+	for _, old := range all[:max(0, len(all)-keptMax)] {
+		_ = h.fs.Remove(h.path(fmt.Sprintf(keptName, old[1], old[0])))
+	}
+}
+
+// KeptState waits for the backup of the state from before the last upgrade, and returns its path. It
+// returns "" if there is none, or none yet.
+func (g *Group) KeptState(ctx context.Context) string {
+	if k := g.a.kept.Load(); k != nil {
+		select {
+		case <-k.done:
+			return k.path
+		case <-time.After(withinHalf(ctx, upgradeTimeoutMin)):
+		case <-ctx.Done():
+		}
+	}
+	return ""
+}
