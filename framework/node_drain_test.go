@@ -109,6 +109,24 @@ func TestDrainNeedsAnotherNode(t *testing.T) {
 	})
 }
 
+// When the time has run out, a look at the groups gets no answers. That must not become the reason.
+func TestDrainOutOfTimeBlamesNoLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, vsrengine.Driver())
+		nodes := wellCluster(r, 3)
+		r.create(nodes[0], "first", 3)
+		q := service.DrainRequest{Node: "n3", Shrink: true}
+		_, err := nodes[0].DrainNode(r.ctx(time.Minute), q)
+		r.must(err)
+		time.Sleep(time.Second) // in the bubble: all nodes learn of the drain
+		for _, n := range nodes {
+			if _, err := n.DrainNode(r.ctx(0), q); !errors.Is(err, ErrDeadline) || strings.Contains(err.Error(), "leader") {
+				t.Errorf("through %s: %v", n.name, err)
+			}
+		}
+	})
+}
+
 func TestDrainOfADeadNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
