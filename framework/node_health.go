@@ -127,7 +127,7 @@ func (rd *readiness) notBack() (why restartHolds) {
 		status := health.Group(s, g, answers.On(g.ID))
 		if text := health.HoldsRestart(&status, rd.cfg.ID, time.Since(rd.started)); text != "" && slices.Contains(g.Placed, rd.cfg.ID) {
 			why.replicas = append(why.replicas, fmt.Sprintf("group %s: %s", g.Name, text))
-		} else if text := health.LacksVote(s, g, &status, rd.cfg.ID, time.Since(rd.started)); text != "" {
+		} else if text := health.LacksVote(s, g, &status, rd.cfg.ID); text != "" {
 			why.votes = append(why.votes, fmt.Sprintf("group %s: %s", g.Name, text))
 		}
 	}

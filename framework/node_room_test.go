@@ -109,7 +109,7 @@ func TestMajorityShortOfMemory(t *testing.T) {
 			if text := err.Error(); engine.HappenedOf(err) != engine.No || !strings.Contains(text, " is short of memory") || !strings.Contains(text, "GOMEMLIMIT") {
 				t.Errorf("happened: %v: %v", engine.HappenedOf(err), err)
 			}
-			if got := c.problems(); !slices.Contains(got, "no-room") || !slices.Contains(got, "short-of-memory") {
+			if got := c.problems(); !slices.Contains(got, "no-room") {
 				t.Errorf("problems: %v", got)
 			}
 			ctx := t.Context()
@@ -190,7 +190,7 @@ func TestShortageOfDisk(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		if got := c.problems(); !slices.Equal(got, []string{"no-room", "short-of-disk"}) {
+		if got := c.problems(); !slices.Equal(got, []string{"no-room"}) {
 			t.Errorf("problems: %v", got)
 		}
 		for step := range slices.Chunk(deletes, 1000) {

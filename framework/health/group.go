@@ -194,8 +194,9 @@ const patience = 30 * time.Second
 // for the given time. In the end it does not wait for a group that has stopped: that may never return.
 func HoldsRestart(gs *service.GroupStatus, node engine.NodeID, uptime time.Duration) string {
 	own := Of(gs, node)
+	stopped := gs.Leader == "" || HasLeader(gs) && !Of(gs, gs.Leader).Condition.Works()
 	switch {
-	case gs.Health.Voters > 0 && !isVoter(own), hasStopped(gs) && uptime > patience:
+	case gs.Health.Voters > 0 && !isVoter(own), stopped && uptime > patience:
 		return ""
 	case !own.Condition.Works():
 		return "the replica " + describe(own)
@@ -205,10 +206,6 @@ func HoldsRestart(gs *service.GroupStatus, node engine.NodeID, uptime time.Durat
 	return ""
 }
 
-func hasStopped(gs *service.GroupStatus) bool {
-	return gs.Leader == "" || HasLeader(gs) && !Of(gs, gs.Leader).Condition.Works()
-}
-
 // Predecessors returns the nodes with a replica of a group whose name the given node has taken over.
 func Predecessors(s *catalogue.State, g *catalogue.Group, node engine.NodeID) []engine.NodeID {
 	name := s.NameOf(node)
@@ -216,17 +213,16 @@ func Predecessors(s *catalogue.State, g *catalogue.Group, node engine.NodeID) []
 }
 
 // LacksVote is like HoldsRestart, for a node that has lost a voter's data. The node runs, but the group
-// is short of that vote until the replica has been replaced.
-func LacksVote(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, node engine.NodeID, uptime time.Duration) string {
+// is short of that vote until the replica has been replaced. That needs an operator in any case, so
+// there is no end to the patience: a moment without a leader would let the restart go on.
+func LacksVote(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, node engine.NodeID) string {
 	name, m := s.NameOf(node), g.Move
 	votes := func(id engine.NodeID) bool { return gs.Health.Voters == 0 || isVoter(Of(gs, id)) }
 	lost := slices.ContainsFunc(Predecessors(s, g, node), votes)
 	switch {
-	case hasStopped(gs) && uptime > patience:
-		return ""
 	case m != nil && m.To == node && (lost || m.InPlace()):
 		return "the replica is being replaced"
-	case lost && isVoter(Of(gs, node)):
+	case lost && (!gs.Health.Serves || isVoter(Of(gs, node))):
 		return "a voter was lost with this node's earlier data directory; see '" + groupCommand("status", g.Name) + "'"
 	case lost:
 		return "this node has a new data directory, and no vote; run '" + groupCommand("replace", g.Name, name, name) + "'"

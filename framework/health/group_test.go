@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -138,23 +139,22 @@ func TestHoldsRestart(t *testing.T) {
 
 func TestLacksVote(t *testing.T) {
 	for _, x := range []struct {
-		picture     string
-		node        engine.NodeID // e has taken over the name of c
-		move        *catalogue.Move
-		early, late bool
+		picture string
+		node    engine.NodeID // e has taken over the name of c
+		move    *catalogue.Move
+		want    string
 	}{
-		{"Lf-", "e", nil, true, true}, {"Lf-", "b", nil, false, false}, {"Lfl", "e", nil, false, false}, {"f--", "e", nil, true, false},
-		{"Lf-ll", "e", &catalogue.Move{From: "c", To: "e"}, true, true},
-		{"Llf", "b", &catalogue.Move{From: "b", To: "b"}, true, true}, {"Lffl", "d", &catalogue.Move{To: "d"}, false, false},
+		{"Lf-", "e", nil, "replace g n3 n3"}, {"f--", "e", nil, "status g"}, {"Lf-", "b", nil, ""}, {"Lfl", "e", nil, ""},
+		{"Lf-ll", "e", &catalogue.Move{From: "c", To: "e"}, "being replaced"},
+		{"Llf", "b", &catalogue.Move{From: "b", To: "b"}, "being replaced"}, {"Lffl", "d", &catalogue.Move{To: "d"}, ""},
 	} {
 		s := state(len(x.picture))
 		takenOver("disk")(s, nil)
 		g := &s.Groups[0]
 		g.Move = x.move
 		gs := Group(s, g, reports(x.picture))
-		early, late := LacksVote(s, g, &gs, x.node, patience), LacksVote(s, g, &gs, x.node, patience+1)
-		if (early != "") != x.early || (late != "") != x.late {
-			t.Errorf("%q, later %q; expected %+v", early, late, x)
+		if got := LacksVote(s, g, &gs, x.node); !strings.Contains(got, x.want) || x.want == "" && got != "" {
+			t.Errorf("%q; expected %+v", got, x)
 		}
 	}
 }

@@ -44,9 +44,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkDigests(leader)
 	e.checkHalted()
 	e.checkQuorum()
-	if leader.NoRoom != "" {
-		e.add(service.Critical, "no-room", "", "the group takes only commands that free room, because %s", leader.NoRoom)
-	}
+	e.checkRoom(leader.NoRoom)
 	e.checkVoters()
 	e.checkSwitch(leader.SwitchFor)
 	e.checkQuota()
@@ -237,6 +235,20 @@ func (e *examination) checkHalted() {
 		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s", at.What()),
 			"; check the command, then run '%s' to continue without it, or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the machine",
 			e.command("resolve", "--at", fmt.Sprint(at.Number), "--skip"))
+	}
+}
+
+// checkRoom takes a text of DescribeShortage, which is all that a leader reports. The problem covers
+// that of the node.
+func (e *examination) checkRoom(shortage string) {
+	if shortage == "" {
+		return
+	}
+	p := e.add(service.Critical, "no-room", "", "the group takes only commands that free room, because %s", shortage)
+	head, _, _ := strings.Cut(strings.TrimPrefix(shortage, "node "), ":")
+	if node, resource, ok := strings.Cut(head, " is short of "); ok {
+		p.Node, p.Command = node, "diarchy kv delete --help"
+		p.Covers = []service.Symptom{{Name: "short-of-" + resource, Severity: service.Warning, Node: node}}
 	}
 }
 
