@@ -1,0 +1,47 @@
+"""The errors of docs/errors.md."""
+
+import enum
+
+# The refusals of a machine that have a meaning for the node.
+LATER = "the answer comes later: wait for this call"
+OVER_QUOTA = "over the group's quota:"
+
+
+class Happened(enum.StrEnum):
+    """Whether a request took effect. After MAYBE it may still do so."""
+
+    NO = "no"
+    MAYBE = "maybe"
+    YES = "yes"
+
+
+class Error(Exception):
+    """A request has failed. `happened` covers all attempts; the meaning of `index` depends on `code`."""
+
+    def __init__(self, message: str, code: str = "internal", happened: Happened = Happened.NO, index: int = 0) -> None:
+        super().__init__(message)
+        self.message = message
+        self.code = code
+        self.happened = happened
+        self.index = index
+
+    def __str__(self) -> str:
+        return f"{self.message} ({self.code}; happened: {self.happened})"
+
+
+class Refused(Error):
+    """The machine's own answer to a command that it does not carry out. A machine raises it, and its client gets it."""
+
+    def __init__(self, message: str, index: int = 0, value: bytes = b"") -> None:
+        super().__init__(message, "over_quota" if message.startswith(OVER_QUOTA) else "refused", Happened.YES, index)
+        self.value = value
+
+    def __str__(self) -> str:
+        return self.message
+
+
+class Conflict(Error):
+    """A key has another revision than expected, or a lock is another's. `index` is that revision, if it is known."""
+
+    def __init__(self, message: str, index: int = 0) -> None:
+        super().__init__(message, "conflict", Happened.NO, index)

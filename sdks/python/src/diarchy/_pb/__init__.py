@@ -1,0 +1,1 @@
+"""The messages of both protocols, as `make proto` generates them."""

@@ -1,0 +1,48 @@
+"""The client, which owns all connections and sessions."""
+
+import asyncio
+from typing import Self
+
+from .._values import TLS
+from ._cluster import Cluster
+from ._group import Group
+from ._retry import Route
+from ._session import Session
+from ._store import KV
+
+
+class Client:
+    """A client of one cluster, for one event loop. One address (host:port) is enough: it learns the others.
+
+    `timeout` is for requests without their own. A node that leaves a ping unanswered for `dead_after` is left.
+    """
+
+    def __init__(
+        self, *addresses: str, token: str | None = None, tls: TLS | None = None, timeout: float = 10, dead_after: float = 1
+    ) -> None:
+        self._cluster = Cluster(addresses, token, tls, timeout, dead_after)
+        self._groups: dict[str, Group] = {}
+        self._unclosed: set[Session] = set()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def group(self, name: str) -> Group:
+        """The group with this name. Nothing is sent yet."""
+        return self._groups.get(name) or self._groups.setdefault(name, Group(Route(self._cluster, name), self._unclosed))
+
+    def kv(self, name: str) -> KV:
+        """The group with this name, as a key-value store."""
+        return KV(self.group(name))
+
+    async def close(self) -> None:
+        """Closes all sessions, and so releases all locks. Requests that are under way fail."""
+        try:
+            await asyncio.gather(*(session.close() for session in self._unclosed))
+        finally:
+            for session in list(self._unclosed):  # opened meanwhile
+                session._end("the client has been closed")
+            await self._cluster.close()

@@ -1,0 +1,157 @@
+"""The nodes that a client knows, and its links to them."""
+
+import asyncio
+import contextlib
+import logging
+import random
+import re
+from collections.abc import Coroutine, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+import grpc
+
+from .._errors import Error, Happened
+from .._pb import diarchy_pb2 as pb
+from .._values import TLS
+from ._link import CLUSTER_HEADER, Link
+
+T = TypeVar("T")
+
+_ADDRESS = re.compile(r"(\[[0-9a-fA-F:.]+\]|[\w.-]+):\d{1,5}")
+_NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
+_LEARNED_MAX = 64
+_CONNECT_TIMEOUT = 5.0
+_RECONNECT_AFTER = 0.25
+
+_log = logging.getLogger("diarchy")
+
+
+class Cluster:
+    """A learned address may belong to another cluster by now, so requests to it name the client's cluster.
+
+    Only the configured addresses say which cluster that is. They may name a new one, as after a restore.
+    """
+
+    def __init__(self, addresses: Sequence[str], token: str | None, tls: TLS | None, timeout: float, dead_after: float) -> None:
+        if not addresses or not all(map(_ADDRESS.fullmatch, addresses)):
+            raise ValueError(f"expected the client ports of some nodes as host:port, not {addresses!r}")
+        if token and not (token.isascii() and token.isprintable()):
+            raise ValueError("the token has a line break or another character that no token has")
+        if not (timeout > 0 and dead_after > 0):
+            raise ValueError("timeout and dead_after must be above 0")
+        self.timeout, self.dead_after = timeout, dead_after
+        self.closed = False
+        self._configured = random.sample(sorted(set(addresses)), len(set(addresses)))
+        self._learned: list[str] = []  # oldest first
+        self._id = ""
+        self._links: dict[str, Link] = {}  # for new requests
+        self._open: set[Link] = set()  # also the spent ones
+        self._down: set[str] = set()  # until a new link works
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._headers = [("authorization", f"Bearer {token}")] if token else []
+        self._credentials = tls and grpc.ssl_channel_credentials(
+            *(p and Path(p).read_bytes() for p in (tls.ca, tls.key, tls.cert))
+        )
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise Error("the client has been closed", "closed")
+
+    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Runs work that must outlive its caller, but not the client."""
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def after(self, address: str) -> str:
+        """The next node in turn; one that is down only if all are."""
+        known = self._configured + self._learned
+        start = known.index(address) + 1 if address in known else 0
+        turn = known[start:] + known[:start]
+        return next(filter(self.usable, turn), turn[0])
+
+    def usable(self, address: str) -> bool:
+        """Whether a node is worth an attempt. If it is down, this finds out in the background when it is back."""
+        if address in self._down and not self.closed:
+            self._link(address)
+            return False
+        return address in self._configured or address in self._learned
+
+    def learn(self, address: str) -> None:
+        if address not in self._configured + self._learned and _ADDRESS.fullmatch(address):
+            self._learned.append(address)
+            if len(self._learned) > _LEARNED_MAX:
+                self._forget_oldest()
+
+    def _forget_oldest(self) -> None:
+        address = self._learned.pop(0)
+        self._down.discard(address)
+        self._links.pop(address, None)
+        for link in self._open:
+            if link.address == address:
+                link.fail(Error(f"the client no longer uses {address}", "unavailable"))
+
+    async def connect(self, address: str, within: float) -> Link:
+        """Returns a link that works or knows its failure. Nothing is sent to a node before it has answered."""
+        self.check_open()
+        link = self._link(address)
+        if not link.settled.is_set():
+            try:
+                async with asyncio.timeout(min(within, self.dead_after)):
+                    await link.settled.wait()
+            except TimeoutError:
+                if not link.settled.is_set():
+                    self._down.add(address)
+                    raise Error(f"no answer from {address} yet", "unavailable") from None
+            if link.spent:
+                raise Error(f"the connection to {address} takes no more requests", "unavailable")
+        return link
+
+    def _link(self, address: str) -> Link:
+        link = self._links.get(address)
+        if link is None or link.spent:
+            named = [(CLUSTER_HEADER, self._id)] if self._id and address not in self._configured else []
+            link = self._links[address] = Link(address, self._credentials, self._headers + named)
+            self._open.add(link)
+            self.spawn(self._run(link))
+        return link
+
+    async def _run(self, link: Link) -> None:
+        try:
+            self._note_id(link.address, await link.greet(max(_CONNECT_TIMEOUT, self.dead_after)))
+            with contextlib.suppress(Error):
+                for node in (await link.ask("ListNodes", pb.ListNodesRequest(), self.dead_after)).nodes:
+                    self.learn(node.client_addr)
+            self._down.discard(link.address)
+            link.settled.set()
+            await link.attend(self.dead_after)
+        except Error as error:
+            link.fail(error if error.happened is Happened.NO else Error(error.message, "unavailable"))
+            if self._links.get(link.address) is link:
+                self._down.add(link.address)
+                await asyncio.sleep(_RECONNECT_AFTER)
+        finally:
+            if self._links.get(link.address) is link:
+                del self._links[link.address]
+            self._open.discard(link)
+            await link.close()
+
+    def _note_id(self, address: str, named: str) -> None:
+        if named == _NO_CLUSTER:
+            raise Error(f"the node at {address} has not formed or joined a cluster yet", "not_ready")
+        if named and named != self._id and address in self._configured:
+            if self._id:
+                _log.warning("%s leads to cluster %s now, not to %s; the client goes on with that one", address, named, self._id)
+            self._id = named
+            while self._learned:
+                self._forget_oldest()
+
+    async def close(self) -> None:
+        self.closed = True
+        for link in list(self._open):
+            await link.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)

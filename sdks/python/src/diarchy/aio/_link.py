@@ -1,0 +1,153 @@
+"""One connection to one node."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Iterator
+from typing import Any
+
+import grpc
+from google.protobuf import any_pb2, empty_pb2, message, unknown_fields
+
+from .._errors import Error, Happened
+from .._pb import diarchy_pb2 as pb
+
+CLUSTER_HEADER = "diarchy-cluster"
+
+_METHODS = pb.DESCRIPTOR.services_by_name["Diarchy"].methods_by_name
+_REQUESTS_MAX = 1000  # a node takes 1,024 on a connection, and a ping must never wait for a place
+_PING = b"\x0a\x07clients"  # a HealthCheckRequest for the probe that asks no other node
+_OPTIONS = (
+    ("grpc.max_receive_message_length", -1),  # the group has the limit; gRPC's error would look like "did not happen"
+    ("grpc.use_local_subchannel_pool", 1),  # a new link inherits neither a dead connection nor its backoff
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.enable_retries", 0),
+)
+# The statuses that prove, even without a node's own error, that no group got the request.
+_NOT_RECEIVED = {
+    grpc.StatusCode.UNAUTHENTICATED: "unauthenticated",
+    grpc.StatusCode.PERMISSION_DENIED: "denied",
+    grpc.StatusCode.UNIMPLEMENTED: "unsupported",
+    grpc.StatusCode.INVALID_ARGUMENT: "invalid",
+    grpc.StatusCode.RESOURCE_EXHAUSTED: "too_large",
+}
+
+
+class NodeError(Error):
+    """An error that a node has sent."""
+
+    def __init__(self, detail: Any) -> None:
+        happened = {pb.HAPPENED_NO: Happened.NO, pb.HAPPENED_YES: Happened.YES}.get(detail.happened, Happened.MAYBE)
+        super().__init__(detail.message, detail.code, happened, detail.index)
+        self.has_leader = bool(detail.leader)
+        self.leader: str = detail.leader_addr
+
+
+class Link:
+    """A link is never mended: after a failure the cluster makes a new one, and asks again who is at its end."""
+
+    def __init__(self, address: str, credentials: Any, headers: list[tuple[str, str]]) -> None:
+        self.address = address
+        self.settled = asyncio.Event()  # the node has answered the greeting, or there is a failure
+        self.failure: Error | None = None
+        self._headers = tuple(headers)
+        self._calls: set[Any] = set()
+        self._heard = 0
+        self._full = False
+        target = f"dns:///{address}"  # or a host called "unix" would be a scheme
+        self._channel = (
+            grpc.aio.secure_channel(target, credentials, _OPTIONS) if credentials else grpc.aio.insecure_channel(target, _OPTIONS)
+        )
+
+    @property
+    def spent(self) -> bool:
+        """Whether new requests need a new link. On a broken connection they would end as "may have happened"."""
+        if self.failure or not self.settled.is_set():
+            return False
+        return self._full or self._channel.get_state() != grpc.ChannelConnectivity.READY
+
+    async def greet(self, timeout: float) -> str:
+        """Returns the id of the node's cluster; earlier releases name none."""
+        with self.call("Version", pb.VersionRequest(), timeout) as call:
+            await self.receive(call)
+            return str(dict(tuple(await self.receive(call.initial_metadata()))).get(CLUSTER_HEADER, ""))
+
+    async def ask(self, method: str, request: Any, timeout: float) -> Any:
+        with self.call(method, request, timeout) as call:
+            return await self.receive(call)
+
+    @contextlib.contextmanager
+    def call(self, method: str, request: Any, timeout: float | None = None) -> Iterator[Any]:
+        """Starts a call of any kind. Pass whatever you await of it through receive."""
+        if self.failure:
+            raise Error(self.failure.message, self.failure.code)
+        kind = {"Events": self._channel.unary_stream, "WatchKeys": self._channel.stream_stream}.get(
+            method, self._channel.unary_unary
+        )
+        answer = getattr(pb, _METHODS[method].output_type.name)
+        start = kind(f"/diarchy.v1.Diarchy/{method}", lambda m: m.SerializeToString(), answer.FromString)
+        call = start(request, timeout=timeout, metadata=self._headers)
+        self._calls.add(call)
+        self._full |= len(self._calls) >= _REQUESTS_MAX
+        try:
+            yield call
+        finally:
+            self._calls.discard(call)
+            call.cancel()
+
+    async def receive(self, step: Awaitable[Any]) -> Any:
+        task = asyncio.current_task()
+        assert task
+        cancellations = task.cancelling()
+        try:
+            answer = await step
+        except grpc.aio.AioRpcError as status:
+            if (detail := _detail(status)) is not None:
+                self._heard += 1
+                raise NodeError(detail) from None
+            if code := _NOT_RECEIVED.get(status.code()):
+                raise Error(status.details(), code) from None
+            raise self._lost(status.details()) from None
+        except asyncio.CancelledError:
+            if not self.failure or task.cancelling() > cancellations:
+                raise
+            raise self._lost("the connection was given up") from None  # fail has cancelled the call, and nobody the task
+        if answer is grpc.aio.EOF or answer is None:
+            raise self._lost("the node ended the call")
+        self._heard += 1
+        return answer
+
+    def _lost(self, why: str) -> Error:
+        return Error(f"no answer from {self.address}: {why}", "outcome_unknown", Happened.MAYBE)
+
+    async def attend(self, dead_after: float) -> None:
+        """Returns when the link is of no more use, or raises if the node is silent. A slow node still answers pings."""
+        ping = self._channel.unary_unary("/grpc.health.v1.Health/Check")  # the one call that no rate limit counts
+        while not self.failure and (self._calls or not self.spent):
+            heard = self._heard
+            await asyncio.sleep(dead_after / 2)
+            if self._calls and self._heard == heard:
+                try:
+                    await self.receive(ping(_PING, timeout=dead_after, metadata=self._headers))
+                except Error:
+                    if self._heard == heard:
+                        raise
+
+    def fail(self, why: Error) -> None:
+        self.failure = self.failure or why
+        self.settled.set()
+        for call in list(self._calls):
+            call.cancel()
+
+    async def close(self) -> None:
+        self.fail(Error(f"the connection to {self.address} was closed", "unavailable"))
+        await self._channel.close()
+
+
+def _detail(status: Any) -> Any:
+    """The node's error in field 3 of a google.rpc.Status, whose own class would need two more packages."""
+    data = dict(tuple(status.trailing_metadata() or ())).get("grpc-status-details-bin", b"")
+    with contextlib.suppress(message.DecodeError, TypeError):
+        for field in unknown_fields.UnknownFieldSet(empty_pb2.Empty.FromString(data)):
+            if field.field_number == 3 and any_pb2.Any.FromString(field.data).Unpack(detail := pb.Error()):
+                return detail
+    return None

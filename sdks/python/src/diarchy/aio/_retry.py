@@ -1,0 +1,138 @@
+"""Repeats a request until a node answers it. All requests are safe to repeat, since every command has a session."""
+
+import asyncio
+import contextlib
+import math
+import random
+import time
+from collections.abc import AsyncGenerator, Callable
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from .._errors import Error, Happened
+from ._cluster import Cluster
+from ._link import Link, NodeError
+
+T = TypeVar("T")
+
+# The rules of docs/errors.md. A test compares them with the node's table.
+ELSEWHERE = {"machine_down", "no_quorum", "not_leader", "not_ready", "other_cluster", "stopped", "unavailable"}
+AFTER_PAUSE = {"busy", "rate_limited", "session_order", "session_window"}
+BRIEFLY = {"no_room"}
+
+_OUTLASTED = {"group_down", "machine_halted", "no_room"}  # these end a program's request, but not a session
+_BRIEFLY_FOR = 2.0
+_REDIRECTS_MAX = 3  # without a pause
+_ATTEMPT_MAX = 600.0
+
+
+@dataclass
+class Route:
+    """The way to a group: its requests begin at the node that has answered last."""
+
+    cluster: Cluster
+    group: str
+    address: str = ""
+
+
+class Attempts:
+    """One request with its retries. `writes`: a lost answer leaves doubt. `upkeep`: it is a session's own."""
+
+    def __init__(self, route: Route, timeout: float | None, *, writes: bool = False, upkeep: bool = False) -> None:
+        self.maybe = False  # an attempt may have taken effect
+        self.sent = time.monotonic()  # the start of the last attempt
+        self._route, self._cluster = route, route.cluster
+        self._writes, self._upkeep = writes, upkeep
+        self._deadline = self.sent + (route.cluster.timeout if timeout is None else timeout)
+        self._address = route.address
+        self._forward = False  # the client does not reach the leader, but another node may
+        self._failures = 0
+        self._brief_until = math.inf
+        self._cause = Error("nothing was sent", "deadline")
+
+    @property
+    def left(self) -> float:
+        return self._deadline - time.monotonic()
+
+    async def ask(self, method: str, request: Any, *, waits: float = 0, before: Callable[[], None] = lambda: None) -> Any:
+        """Returns the answer, for which the node may wait `waits` seconds. `before` may change or end each attempt."""
+        # A node may forward to a leader that hangs, and still answer pings. So such attempts have a limit of their own.
+        patience = self._cluster.dead_after
+        while True:
+            limit = math.inf
+            try:
+                link = await self._connect()
+                before()
+                limit = waits + patience
+                if method in ("Propose", "Query"):
+                    request.no_forward = not self._forward
+                    limit = limit if self._forward else _ATTEMPT_MAX
+                self.sent = time.monotonic()
+                try:
+                    answer = await link.ask(method, request, min(limit, self.left))
+                except asyncio.CancelledError:
+                    self.maybe = self._writes
+                    raise
+            except Error as error:
+                if time.monotonic() - self.sent > limit / 2:
+                    patience = min(patience * 1.5, _ATTEMPT_MAX)
+                await self._after(error)
+            else:
+                self._route.address = self._address
+                return answer
+
+    async def follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[T, None]:
+        """Yields from one node after another. `read` goes on where it has stopped, and ends only by an error."""
+        self._deadline = time.monotonic() + self._cluster.timeout  # from the start of the iteration, until the first page
+        while True:
+            self.sent = time.monotonic()
+            try:
+                async with contextlib.aclosing(read(await self._connect())) as pages:
+                    async for page in pages:
+                        self._deadline = math.inf
+                        for value in page:
+                            yield value
+            except Error as error:
+                if time.monotonic() - self.sent > self._cluster.dead_after:
+                    self._failures = 0
+                await self._after(error)
+
+    async def _connect(self) -> Link:
+        if self.left <= 0:
+            raise Error(self._cause.message, self._cause.code)
+        if not self._cluster.usable(self._address):
+            self._address = self._cluster.after(self._address)
+        return await self._cluster.connect(self._address, self.left)
+
+    async def _after(self, error: Error) -> None:
+        """Prepares the next attempt, or raises the error for the caller."""
+        self._failures += 1
+        # An expired session has refused this attempt, and says nothing about earlier ones.
+        lost = error.happened is Happened.MAYBE and error.code != "session_expired"
+        self.maybe |= lost and self._writes
+        if self._failures == 1 or (isinstance(error, NodeError) and error.code != "deadline"):
+            self._cause = error  # what a node has said tells more than that another is away
+        if error.code == "not_leader" and isinstance(error, NodeError) and error.has_leader and not self._forward:
+            self._cluster.learn(error.leader)
+            if error.leader != self._address and self._cluster.usable(error.leader):
+                self._address = error.leader
+            else:
+                self._forward = True
+            if self._failures <= _REDIRECTS_MAX:
+                return
+        elif lost or error.code in ELSEWHERE or error.code == "deadline" or (self._upkeep and error.code in _OUTLASTED):
+            self._address, self._forward = self._cluster.after(self._address), False
+        elif error.code in BRIEFLY:
+            self._brief_until = min(self._brief_until, time.monotonic() + _BRIEFLY_FOR)
+            if time.monotonic() > self._brief_until and not self.maybe:
+                raise self._final(error) from None
+        elif error.code not in AFTER_PAUSE:
+            raise self._final(error) from None
+        pause = min(0.005 * 2 ** min(self._failures, 7), 0.5) * random.uniform(0.5, 1)
+        await asyncio.sleep(min(pause, self.left))
+        if self.left <= 0:
+            raise self._final(self._cause, "the time ran out: ") from None
+
+    def _final(self, error: Error, prefix: str = "") -> Error:
+        happened = Happened.YES if error.happened is Happened.YES else Happened.MAYBE if self.maybe else Happened.NO
+        return Error(prefix + error.message, error.code, happened, error.index)

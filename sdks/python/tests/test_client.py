@@ -1,0 +1,135 @@
+"""What the suite for all clients cannot see: asyncio, and Python's own interface. LiveTest needs a node: see python_test.go."""
+
+import asyncio
+import contextlib
+import os
+import random
+import re
+import time
+import unittest
+from pathlib import Path
+from unittest import mock
+
+import diarchy
+from diarchy import If, Op, _kv, aio
+from diarchy.aio import _link, _retry
+
+NODE = os.environ.get("DIARCHY_TEST_NODE", "")
+
+
+class PureTest(unittest.TestCase):
+    def test_retries_follow_the_table_of_errors(self):
+        rows = re.findall(r"(?m)^\| `(\w+)` \|(?:[^|]*\|){4} ([^|]*)", (Path(__file__).parents[3] / "docs/errors.md").read_text())
+        for rule, codes in (
+            ("at the leader", _retry.ELSEWHERE),
+            ("after a pause", _retry.AFTER_PAUSE),
+            ("for 2 s", _retry.BRIEFLY),
+        ):
+            self.assertEqual({code for code, text in rows if rule in text}, codes)
+
+    def test_blocking_client_has_every_method(self):
+        for name in aio.__all__:
+            blocking, other = ({m for m in dir(getattr(module, name)) if m[0] != "_"} for module in (diarchy, aio))
+            self.assertEqual(blocking, other)
+
+    def test_another_machines_answer_is_only_an_error(self):
+        draw = random.Random(1)
+        for _ in range(5000):
+            data = bytes([draw.randint(7, 10), *draw.choices([0, 1, 1, 2, 7, 255], k=draw.randrange(30))])
+            with contextlib.suppress(diarchy.Error):
+                match data[0]:
+                    case _kv.WATCH:
+                        _kv.Watch("", False, "now").advance(data, bytes(16))
+                    case _kv.LIST:
+                        _kv.Reader(data).page()
+                    case code:
+                        _kv.Reader(data).outcome(None, code)
+
+    def test_wrong_arguments(self):
+        self.assertRaisesRegex(ValueError, "host:port", diarchy.Client, "no port")
+        self.assertRaisesRegex(TypeError, "not int", Op.put, "k", 5)
+        self.assertRaisesRegex(ValueError, "ttl", Op.put, "k", "", ttl=0)
+        self.assertRaisesRegex(ValueError, "64 bits", Op.add, "k", 1 << 63)
+        self.assertRaisesRegex(diarchy.Error, "no position", _kv.Watch, "", False, "1.ab")
+
+
+@unittest.skipUnless(NODE, "needs a node")
+class LiveTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        asyncio.get_running_loop().set_debug(False)
+        self.client = await self.enterAsyncContext(aio.Client(NODE, timeout=60))
+        self.kv, self.queue = self.client.kv("kv"), self.client.group("queue")
+        await self.until_waiting(0)
+
+    async def until_waiting(self, takes):
+        async with asyncio.timeout(60):
+            while (await self.queue.query()).json()["waiting"] != takes:
+                await asyncio.sleep(0.01)
+
+    async def test_many_commands_at_once(self):
+        outcomes = await asyncio.gather(*(self.kv.add("many") for _ in range(700)))
+        self.assertEqual(sorted(outcome.number for outcome in outcomes), list(range(1, 701)))
+
+    async def test_keys(self):
+        key = "odd/\udcff"
+        await self.kv.put(key, b"a", ttl=3600)
+        written = await self.kv.append(key, "b")
+        item = await self.kv.get(key, consistency="stale", after=written.token)
+        self.assertEqual((item.key, item.value, written.number, bool(item.expires)), (key, b"ab", 2, True))
+        self.assertTrue((await self.kv.transact([If.exists(key)], [])).ok)
+        outcome = await self.kv.transact([If.absent(key)], [], [Op.get(key), Op.delete(key)])
+        self.assertEqual((outcome.ok, outcome.results[0].item, await self.kv.get(key)), (False, item, None))
+
+    async def test_key_ends_with_its_session(self):
+        async with contextlib.aclosing(self.kv.watch("here", after="now")) as changes:
+            self.assertEqual((await anext(changes)).kind, "progress")
+            async with self.client.group("kv").session(ttl=3600) as session:
+                await self.kv.put_in_session(session, "here", "")
+                self.assertEqual((await anext(changes)).kind, "written")
+        self.assertIsNone(await self.kv.get("here"))
+
+    async def test_cancelled_call_is_given_up(self):
+        async with self.queue.session(ttl=3600) as session:
+            take = asyncio.create_task(session.propose({"take": {}}))
+            await self.until_waiting(1)
+            take.cancel()
+            await self.until_waiting(0)
+            self.assertTrue(take.cancelled() and session.alive)
+
+    async def test_call_is_given_up_if_cancelled_before_its_receipt(self):
+        ask = _link.Link.ask
+
+        async def cancelled(link, method, *args):
+            answer = await ask(link, method, *args)
+            if method == "Propose":
+                raise asyncio.CancelledError
+            return answer
+
+        async with self.queue.session(ttl=3600) as session:
+            with mock.patch.object(_link.Link, "ask", cancelled), self.assertRaises(asyncio.CancelledError):
+                await session.propose({"take": {}})
+            await self.until_waiting(0)
+
+    async def test_lock_fences_and_knows_of_a_blocked_loop(self):
+        async with self.kv.lock("fence", ttl=3600) as lock:
+            self.assertTrue((await self.kv.transact([lock.condition], [])).ok)
+            with self.assertRaises(TimeoutError):
+                await asyncio.wait_for(self.kv.lock("fence", ttl=3600).acquire(), 0.1)
+            with mock.patch("time.monotonic", return_value=time.monotonic() + 3300):
+                self.assertFalse(lock.held)
+        self.assertFalse((await self.kv.transact([lock.condition], [])).ok)
+        await self.kv.lock("fence", wait=60).acquire()
+
+    async def test_close_ends_all_that_waits(self):
+        before = asyncio.all_tasks()
+        async with aio.Client(NODE, timeout=60) as client:
+            streams = [client.group("queue").events("none", progress=True), client.kv("kv").watch("none")]
+            for stream in streams:
+                await anext(stream)
+            ends = asyncio.gather(client.group("queue").propose({"take": {}}), *map(anext, streams), return_exceptions=True)
+            await self.until_waiting(1)
+        self.assertEqual([error.code for error in await ends], ["session_expired", "closed", "closed"])
+        with self.assertRaisesRegex(diarchy.Error, "closed"):
+            await client.kv("kv").put("k", "")
+        await self.until_waiting(0)
+        await asyncio.wait_for(asyncio.gather(*asyncio.all_tasks() - before, return_exceptions=True), 60)
