@@ -1,0 +1,82 @@
+"""The Python client in the suite for all clients. sdks/suite/driver_test.go has the protocol."""
+
+import json
+import sys
+import threading
+import traceback
+from types import SimpleNamespace
+
+import diarchy
+
+named = {}
+printing = threading.Lock()
+
+
+def serve(client, r):
+    group, kv = client.group(r.group), client.kv(r.group)
+    match r.op:
+        case "put" | "cas":
+            return {"number": kv.put(r.key, r.value, revision=r.number if r.op == "cas" else None, timeout=r.timeout).revision}
+        case "get":
+            item = kv.get(r.key, timeout=r.timeout)
+            return item and {"value": item.value, "number": item.revision}
+        case "delete":
+            kv.delete(r.key, timeout=r.timeout)
+        case "add":
+            return {"number": kv.add(r.key, r.number, timeout=r.timeout).number}
+        case "swap":
+            return {
+                "ok": kv.transact([diarchy.If.value(r.key, r.expect)], [diarchy.Op.put(r.key, r.value)], timeout=r.timeout).ok
+            }
+        case "list":
+            return {"value": " ".join(item.key for item in kv.items(r.key))}
+        case "propose":
+            return {"value": group.propose(r.value, timeout=r.timeout, wait=r.wait or None).value}
+        case "query":
+            return {"value": group.query(r.value, timeout=r.timeout).value}
+        case "lock" | "trylock":
+            lock = named[r.name] = kv.lock(r.key, ttl=r.ttl, wait=0 if r.op == "trylock" else r.wait or None)
+            lock.acquire()
+            assert lock.held
+            return {"number": lock.token}
+        case "lost":
+            named[r.name].wait_lost()
+            assert not named[r.name].held
+        case "unlock":
+            named[r.name].release()
+        case "events":
+            named[r.name] = (
+                {"kind": "progress" if e.progress else "event", "key": e.topic, "value": e.data, "position": e.position}
+                for e in group.events(r.key, after=r.after or None, progress=True)
+            )
+        case "watch":
+            named[r.name] = (
+                {"kind": c.kind, "key": c.item and c.item.key, "value": c.item and c.item.value, "position": c.position}
+                for c in kv.watch(r.key, after=r.after or None)
+            )
+        case "next":
+            return next(named[r.name])
+
+
+def answer(client, request):
+    try:
+        reply = serve(client, request) or {}
+    except diarchy.Error as e:
+        reply = {"code": e.code, "happened": e.happened, "message": e.message, "index": e.index}
+    except BaseException:
+        reply = {"code": "exception", "message": traceback.format_exc()}
+    with printing:
+        print(json.dumps({"id": request.id, **reply}, default=bytes.decode), flush=True)
+
+
+def main():
+    lines = (SimpleNamespace(**json.loads(line)) for line in sys.stdin.buffer)
+    s = next(lines)
+    tls = diarchy.TLS(s.ca, s.cert or None, s.key or None) if s.ca else None
+    with diarchy.Client(*s.addresses, token=s.token, tls=tls, timeout=60) as client:
+        for request in lines:
+            threading.Thread(target=answer, args=(client, request), daemon=True).start()
+
+
+if __name__ == "__main__":
+    main()

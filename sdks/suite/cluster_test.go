@@ -1,0 +1,203 @@
+//go:build unix
+
+package suite
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+)
+
+// A subject is a client and the nodes that it is tested with.
+type subject struct {
+	command        []string
+	binary, engine string
+}
+
+// A cluster has the groups "kv" and "desk". Clients under test reach each node through a relay.
+type cluster struct {
+	subject
+	*dev.Cluster
+	relays map[*dev.Node]*relay
+	// witness goes past the relays. It says what has really happened.
+	witness *client.Client
+}
+
+// start adds "more" to each node's configuration. If that turns TLS on, it needs the settings of a client.
+func (s subject) start(t *testing.T, nodes int, more string, secure *tls.Config) *cluster {
+	dir, err := os.MkdirTemp(dev.ShortTemp(), "suite")
+	check(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	self, err := os.Executable()
+	check(t, err)
+	sum, err := filehash.SHA256(self)
+	check(t, err)
+	blocks := fmt.Sprintf("plugin \"desk\" {\n path = %q\n sha256 = %q\n args = [\"desk\"]\n}\n", self, sum)
+	for _, g := range [][2]string{{"kv", "builtin:kv"}, {"desk", "plugin:desk"}} {
+		blocks += fmt.Sprintf("group %q {\n engine = %q\n machine = %q\n replicas = %d\n}\n", g[0], s.engine, g[1], nodes)
+	}
+	c := &cluster{subject: s, relays: map[*dev.Node]*relay{}}
+	c.Cluster, err = dev.NewCluster(dev.ClusterConfig{Binary: s.binary, Dir: dir, Nodes: nodes, Blocks: blocks, AnyPorts: true, Faults: true, TLS: secure})
+	check(t, err)
+	t.Cleanup(func() {
+		c.Kill()
+		for _, n := range c.Nodes {
+			check(t, dev.PanicIn(n.Log))
+		}
+	})
+	cfg, behind := client.Config{TLS: secure}, map[string]string{}
+	for _, n := range c.Nodes {
+		r := startRelay(t, n.ClientAddr())
+		c.relays[n], behind[r.addr], cfg.Addresses = r, n.ClientAddr(), append(cfg.Addresses, r.addr)
+		for i, text := range []string{fmt.Sprintf("client { advertise = %q }", r.addr), more} {
+			file := filepath.Join(n.Dir, fmt.Sprintf("more%d.hcl", i))
+			check(t, os.WriteFile(file, []byte(text+"\n"), 0o600))
+			n.AddConfig(file)
+		}
+	}
+	cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, behind[addr])
+	}
+	check(t, c.Start(eventually.Context(t)))
+	c.witness, err = client.New(cfg)
+	check(t, err)
+	t.Cleanup(func() { c.witness.Close() })
+	return c
+}
+
+// connect starts a client that is given the addresses of some nodes, or else of all.
+func (c *cluster) connect(t *testing.T, nodes ...*dev.Node) *driver {
+	var s settings
+	for n, r := range c.relays {
+		if len(nodes) == 0 || slices.Contains(nodes, n) {
+			s.Addresses = append(s.Addresses, r.addr)
+		}
+	}
+	return startDriver(t, c.command, s)
+}
+
+// roles waits until all replicas of a group work.
+func (c *cluster) roles(t *testing.T, group string) (leader, follower *dev.Node) {
+	status, err := c.AwaitGroup(eventually.Context(t), group, dev.AllRunning(len(c.Nodes)))
+	check(t, err)
+	leader, err = c.Leader(status)
+	check(t, err)
+	return leader, c.Nodes[(slices.Index(c.Nodes, leader)+1)%len(c.Nodes)]
+}
+
+// killLeader kills a group's leader until the end of the test.
+func (c *cluster) killLeader(t *testing.T, group string) {
+	leader, _ := c.roles(t, group)
+	leader.Process().Kill()
+	t.Cleanup(func() { check(t, leader.Start()) })
+}
+
+func (c *cluster) value(t *testing.T, key string) string {
+	item, _, _, err := c.witness.Group("kv").KV().Get(eventually.Context(t), key, client.ReadOptions{})
+	check(t, err)
+	return string(item.Value)
+}
+
+// mute makes the relays lose all answers, from the first request on that contains the text.
+func (c *cluster) mute(text string) {
+	for _, r := range c.relays {
+		r.muteAt.Store(&text)
+	}
+}
+
+// mend ends the relays' faults, and their connections.
+func (c *cluster) mend() {
+	for n, r := range c.relays {
+		r.lead(n.ClientAddr())
+	}
+}
+
+// A relay passes TCP connections on.
+type relay struct {
+	addr   string
+	muteAt atomic.Pointer[string]
+
+	mu     sync.Mutex
+	target string
+	conns  []net.Conn // since the last call of lead
+}
+
+func startRelay(t *testing.T, target string) *relay {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	r := &relay{addr: l.Addr().String(), target: target}
+	t.Cleanup(func() { l.Close(); r.lead("") })
+	go func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go r.pass(conn)
+		}
+	}()
+	return r
+}
+
+// lead ends all connections, and passes new ones to another address; "" for none.
+func (r *relay) lead(target string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, conn := range r.conns {
+		conn.Close()
+	}
+	r.target, r.conns = target, nil
+	r.muteAt.Store(nil)
+}
+
+func (r *relay) used() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.conns) > 0
+}
+
+func (r *relay) pass(conn net.Conn) {
+	defer conn.Close()
+	r.mu.Lock()
+	target := r.target
+	r.conns = append(r.conns, conn)
+	r.mu.Unlock()
+	node, err := net.Dial("tcp", target)
+	if err != nil {
+		return
+	}
+	var muted atomic.Bool
+	go func() {
+		defer node.Close()
+		_, _ = io.Copy(writer(func(b []byte) (int, error) {
+			if text := r.muteAt.Load(); text != nil && bytes.Contains(b, []byte(*text)) {
+				muted.Store(true)
+			}
+			return node.Write(b)
+		}), conn)
+	}()
+	_, _ = io.Copy(writer(func(b []byte) (int, error) {
+		if muted.Load() {
+			return len(b), nil
+		}
+		return conn.Write(b)
+	}), node)
+}
+
+type writer func([]byte) (int, error)
+
+func (w writer) Write(b []byte) (int, error) { return w(b) }

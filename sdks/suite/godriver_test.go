@@ -1,0 +1,149 @@
+//go:build unix
+
+package suite
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"iter"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/certs"
+)
+
+type goDriver struct {
+	*client.Client
+	named sync.Map // locks and streams
+}
+
+func driveGo() error {
+	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	var s settings
+	if err := in.Decode(&s); err != nil {
+		return err
+	}
+	cfg := client.Config{Addresses: s.Addresses, Token: s.Token}
+	if s.CA != "" {
+		source, err := certs.Load(certs.Files{CA: s.CA, Cert: s.Cert, Key: s.Key}, slog.Default())
+		if err != nil {
+			return err
+		}
+		cfg.TLS = source.Client()
+	}
+	c, err := client.New(cfg)
+	if err != nil {
+		return err
+	}
+	d := &goDriver{Client: c}
+	var printing sync.Mutex
+	for {
+		var r request
+		if in.Decode(&r) != nil {
+			return c.Close()
+		}
+		go func() {
+			a, err := d.serve(r)
+			if e, ok := errors.AsType[*client.Error](err); ok {
+				a = reply{Code: e.Code, Happened: e.Happened.String(), Message: e.Message, Index: int64(e.Index)}
+			} else if err != nil {
+				panic(err)
+			}
+			a.ID = r.ID
+			printing.Lock()
+			defer printing.Unlock()
+			_ = out.Encode(a)
+		}()
+	}
+}
+
+func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+func (d *goDriver) serve(r request) (reply, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), seconds(cmp.Or(r.Wait, r.Timeout)))
+	defer cancel()
+	g, value := d.Group(r.Group), []byte(r.Value)
+	k := g.KV()
+	named, _ := d.named.Load(r.Name)
+	switch r.Op {
+	case "put":
+		w, err := k.Put(ctx, r.Key, value, 0)
+		return reply{Number: int64(w.Revision)}, err
+	case "cas":
+		w, err := k.CAS(ctx, r.Key, uint64(r.Number), value, 0)
+		return reply{Number: int64(w.Revision)}, err
+	case "get":
+		item, _, _, err := k.Get(ctx, r.Key, client.ReadOptions{})
+		return reply{Value: string(item.Value), Number: int64(item.Revision)}, err
+	case "delete":
+		_, err := k.Delete(ctx, r.Key)
+		return reply{}, err
+	case "add":
+		w, err := k.Add(ctx, r.Key, r.Number)
+		return reply{Number: w.Number}, err
+	case "swap":
+		o, _, err := k.Txn(ctx, kv.Txn{If: []kv.Guard{kv.ValueIs(r.Key, []byte(r.Expect))}, Then: [][]byte{kv.Put(r.Key, value, 0)}})
+		return reply{OK: o.OK}, err
+	case "list":
+		var keys []string
+		for l := (kv.List{Prefix: r.Key}); ; {
+			items, more, err := k.List(ctx, l, client.ReadOptions{})
+			for _, item := range items {
+				keys, l.After = append(keys, item.Key), item.Key
+			}
+			if !more {
+				return reply{Value: strings.Join(keys, " ")}, err
+			}
+		}
+	case "propose":
+		res, err := g.Propose(ctx, value)
+		return reply{Value: string(res.Value)}, err
+	case "query":
+		a, err := g.Query(ctx, value, client.ReadOptions{})
+		return reply{Value: string(a.Value)}, err
+	case "lock", "trylock":
+		acquire := k.Lock
+		if r.Op == "trylock" {
+			acquire = k.TryLock
+		}
+		l, err := acquire(ctx, r.Key, client.LockOptions{Timeout: seconds(r.TTL)})
+		if err != nil {
+			return reply{}, err
+		}
+		d.named.Store(r.Name, l)
+		return reply{Number: int64(l.Token())}, nil
+	case "lost":
+		<-named.(*client.Lock).Context().Done()
+	case "unlock":
+		return reply{}, named.(*client.Lock).Unlock(ctx)
+	case "events":
+		d.named.Store(r.Name, pull(g.Events(context.Background(), r.Key, client.EventOptions{After: r.After, Progress: true}), func(e client.TopicEvent) reply {
+			if e.Progress {
+				return reply{Kind: "progress", Position: e.Position}
+			}
+			return reply{Kind: "event", Key: e.Topic, Value: string(e.Data), Position: e.Position}
+		}))
+	case "watch":
+		d.named.Store(r.Name, pull(k.WatchPrefix(context.Background(), r.Key, client.WatchOptions{From: r.After}), func(c kv.Change) reply {
+			return reply{Kind: c.Kind.String(), Key: c.Item.Key, Value: string(c.Item.Value), Position: c.Position.String()}
+		}))
+	case "next":
+		return named.(func() (reply, error))()
+	}
+	return reply{}, nil
+}
+
+func pull[T any](stream iter.Seq2[T, error], convert func(T) reply) func() (reply, error) {
+	next, _ := iter.Pull2(stream) // it ends with the process
+	return func() (reply, error) {
+		v, err, _ := next()
+		return convert(v), err
+	}
+}
