@@ -1,0 +1,63 @@
+"""Commands that are answered later, and the ends of their callers."""
+
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import NoReturn
+
+from .._errors import LATER, Refused
+from ._entry import current
+
+CALLER_ENDED, CALL_GIVEN_UP, ALL_CALLERS_ENDED = 1, 2, 3
+
+
+@dataclass(frozen=True)
+class Call:
+    """A command, by the index and the caller of its entry."""
+
+    index: int
+    caller: int
+
+
+@dataclass(frozen=True)
+class Notice:
+    """A client no longer waits, or is gone. The machine may never have heard of it."""
+
+    kind: int
+    caller: int = 0
+    call: int = 0
+
+    def ends_caller(self, caller: int) -> bool:
+        return self.kind == ALL_CALLERS_ENDED or (self.kind == CALLER_ENDED and self.caller == caller)
+
+    def ends_call(self, call: Call) -> bool:
+        return self.ends_caller(call.caller) or (self.kind == CALL_GIVEN_UP and call == Call(self.call, self.caller))
+
+
+@dataclass
+class Calls:
+    """A queue of waiting commands. As a field of the machine, it loses by itself those for which nobody waits."""
+
+    waiting: deque[Call] = field(default_factory=deque)
+
+    def wait(self) -> NoReturn:
+        """Ends the present command without an answer, and adds it to the queue."""
+        entry = current()
+        if not entry.caller:
+            raise Refused("this command would have to wait for its answer, which needs a session, and feature level 4")
+        self.waiting.append(Call(entry.index, entry.caller))
+        raise Refused(LATER)
+
+    def pop(self) -> Call:
+        """Removes the oldest call, for Machine.answer."""
+        return self.waiting.popleft()
+
+    def drop(self, notice: Notice) -> None:
+        """Removes the calls that a notice ends. For a queue deeper in the state, call it in Machine.on_notice."""
+        self.waiting = deque(call for call in self.waiting if not notice.ends_call(call))
+
+    def __len__(self) -> int:
+        return len(self.waiting)
+
+    def __iter__(self) -> Iterator[Call]:
+        return iter(self.waiting)

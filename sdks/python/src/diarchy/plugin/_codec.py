@@ -1,0 +1,298 @@
+"""Converts between JSON and annotated types, for commands and snapshots.
+
+Both directions check the types, so a snapshot that was written can be restored, and gives the same state.
+The texts of errors become answers, so they never quote Python's own, which change between versions.
+"""
+
+import base64
+import dataclasses
+import enum
+import json
+import math
+import types
+import typing
+from collections import deque
+from collections.abc import Callable
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from typing import Annotated, Any, Literal
+from uuid import UUID
+
+from ._timers import Timers
+
+# A converter reads JSON if its second argument is None. Otherwise it writes JSON, and collects there the ids of
+# the mutable objects that it has met.
+Seen = set[int] | None
+Converter = Callable[[Any, Seen], Any]
+
+_DEPTH_MAX = 64
+_SCALARS = {str: "a string", int: "an integer", float: "a number", bool: "true or false", types.NoneType: "null"}
+
+
+class Misfit(ValueError):
+    """A value is not of its type."""
+
+    path = ""
+
+    def __str__(self) -> str:
+        return f"{self.path[1:]}: {self.args[0]}" if self.path else str(self.args[0])
+
+
+def _finite(text: str) -> Decimal:
+    if not (number := Decimal(text)).is_finite():
+        raise ValueError
+    return number
+
+
+# The types that are strings in JSON: how to read them, and how to write them.
+_TEXTS: dict[type, tuple[Callable[[str], Any], Callable[[Any], str]]] = {
+    bytes: (lambda text: base64.b64decode(text, validate=True), lambda data: base64.b64encode(data).decode()),
+    datetime: (datetime.fromisoformat, datetime.isoformat),
+    date: (date.fromisoformat, date.isoformat),
+    Decimal: (_finite, str),
+    UUID: (UUID, str),
+}
+
+
+def parse(data: bytes) -> Any:
+    """Reads a client's JSON, without the values on which ordinary code would crash."""
+    try:
+        value = json.loads(data.decode())
+        _screen(value, _DEPTH_MAX)
+    except (ValueError, RecursionError):
+        raise Misfit(f"expected JSON in UTF-8, with numbers of 64 bits and at most {_DEPTH_MAX} levels") from None
+    return value
+
+
+def _screen(value: Any, depth: int) -> None:
+    kind = type(value)
+    if kind is str:
+        value.encode()  # fails on half a surrogate pair
+    elif depth < 0 or (kind is int and value.bit_length() > 64) or (kind is float and not math.isfinite(value)):
+        raise ValueError
+    elif kind is dict or kind is list:
+        for each in (*value, *value.values()) if kind is dict else value:
+            _screen(each, depth - 1)
+
+
+def _plain(value: Any) -> Any:
+    if dataclasses.is_dataclass(value):
+        fields = dataclasses.fields(value)
+        return {f.name: each for f in fields if (each := getattr(value, f.name)) is not None or f.default is not None}
+    if isinstance(value, enum.Enum):
+        return value.value
+    if isinstance(value, deque):
+        return list(value)
+    if type(value) in _TEXTS:
+        return _TEXTS[type(value)][1](value)
+    raise TypeError(f"a {type(value).__name__} cannot be written as JSON")
+
+
+_write = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, default=_plain).encode
+
+
+def dump(value: object) -> bytes:
+    """An answer or event. Bytes stay as they are. A dataclass leaves out the fields that are None by default, and are None."""
+    return value if isinstance(value, bytes) else _write(value).encode(errors="backslashreplace")
+
+
+def inside(name: object, convert: Converter, value: Any, seen: Seen) -> Any:
+    try:
+        return convert(value, seen)
+    except Misfit as misfit:
+        misfit.path = f".{name!s:.60}{misfit.path}"
+        raise
+
+
+def converter(hint: Any, records: dict[type, Converter]) -> Converter:
+    """Raises TypeError for an unsupported type. `records` has the dataclasses so far, which may contain themselves."""
+    kind, args = typing.get_origin(hint) or hint, typing.get_args(hint)
+    if kind is Any:
+        return _anything
+    if isinstance(kind, typing.NewType):
+        return converter(kind.__supertype__, records)
+    if type(kind).__name__ == "TypeAliasType":  # the statement `type` of Python 3.12
+        return converter(kind.__value__, records)
+    if kind in _SCALARS:
+        return _scalar(kind)
+    if kind in _TEXTS:
+        return records.get(kind) or _text(kind)
+    if kind is Annotated:
+        return _ranged(converter(args[0], records), [each for each in args[1:] if isinstance(each, range)])
+    if kind is Literal:
+        return _choice([(each.value if isinstance(each, enum.Enum) else each, each) for each in args])
+    if isinstance(kind, type) and issubclass(kind, enum.Enum):
+        return _choice([(each.value, each) for each in kind])
+    if kind in (typing.Union, types.UnionType) and len(args) == 2 and types.NoneType in args:
+        present = converter(args[args[0] is types.NoneType], records)
+        return lambda value, seen: None if value is None else present(value, seen)
+    if kind in (list, deque, tuple) and args:
+        return _sequence(kind, [converter(each, records) for each in args if each is not ...], kind is tuple and ... not in args)
+    if kind is dict and args and args[0] in (str, int):
+        return _mapping(args[0], converter(args[1], records))
+    if isinstance(kind, type) and dataclasses.is_dataclass(kind):
+        return records.get(kind) or record(kind, records)
+    if kind in (set, frozenset):
+        raise TypeError(f"{hint} has another order after a restore: use a dict, which keeps its order")
+    if kind is Timers:
+        raise TypeError("Timers fire only as a field of the machine itself, with the type of their values: Timers[int]")
+    if hint is None:
+        return _scalar(types.NoneType)
+    raise TypeError(f"{hint} has no form in JSON: see the types in docs/python-plugins.md")
+
+
+def argument(hint: Any) -> Converter:
+    """The converter for what a client sends. A time without a zone would crash the first comparison with the entry's."""
+
+    def moment(value: Any, seen: Seen) -> Any:
+        if (parsed := _text(datetime)(value, seen)).tzinfo is None:
+            raise Misfit("expected a time with its zone, such as 2026-01-05T09:30:00Z")
+        return parsed
+
+    return converter(hint, {datetime: moment})
+
+
+def _expect(value: Any, kind: type, name: str, seen: Seen) -> None:
+    if type(value) is not kind:
+        raise Misfit(f"expected {name}" if seen is None else f"is a {type(value).__name__}, but is declared as {kind.__name__}")
+
+
+def _once(value: object, seen: Seen) -> None:
+    if seen is not None:
+        if id(value) in seen:
+            raise Misfit("is in the state twice, and would be two objects after a restore: keep a key or a copy here")
+        seen.add(id(value))
+
+
+def _scalar(kind: type) -> Converter:
+    def convert(value: Any, seen: Seen) -> Any:
+        if type(value) is not kind and not (kind is float and type(value) is int):
+            _expect(value, kind, _SCALARS[kind], seen)
+        return value
+
+    return convert
+
+
+def _text(kind: type) -> Converter:
+    read, write = _TEXTS[kind]
+
+    def convert(value: Any, seen: Seen) -> Any:
+        _expect(value, str if seen is None else kind, "a string", seen)
+        if seen is not None and kind is datetime and not isinstance(value.tzinfo or UTC, type(UTC)):
+            raise Misfit("would lose the rules of its time zone in a restore: keep it in UTC")
+        text = value if seen is None else write(value)
+        try:
+            parsed = read(text)
+        except (ValueError, ArithmeticError):
+            raise Misfit(f"expected {'base64' if kind is bytes else 'a ' + kind.__name__}") from None
+        return parsed if seen is None else text
+
+    return convert
+
+
+def _ranged(inner: Converter, ranges: list[range]) -> Converter:
+    def convert(value: Any, seen: Seen) -> Any:
+        result = inner(value, seen)
+        for allowed in ranges:
+            if type(value) is not int or value not in allowed:
+                raise Misfit(f"expected an integer from {allowed[0]} to {allowed[-1]}")
+        return result
+
+    return convert
+
+
+def _choice(pairs: list[tuple[Any, Any]]) -> Converter:
+    if any(type(written) not in _SCALARS for written, _ in pairs):
+        raise TypeError(f"the values of {pairs[0][1]!r} and its like must be strings or numbers")
+
+    def convert(value: Any, seen: Seen) -> Any:
+        for pair in pairs:
+            source, target = pair if seen is None else pair[::-1]
+            if type(value) is type(source) and value == source:
+                return target
+        raise Misfit("expected one of " + ", ".join(json.dumps(written) for written, _ in pairs))
+
+    return convert
+
+
+def _sequence(kind: type, elements: list[Converter], fixed: bool) -> Converter:
+    def convert(value: Any, seen: Seen) -> Any:
+        _expect(value, list if seen is None else kind, "an array", seen)
+        if fixed and len(value) != len(elements):
+            raise Misfit(f"expected {len(elements)} elements")
+        if getattr(value, "maxlen", None) is not None:
+            raise Misfit("would lose its maxlen in a restore: remove old elements yourself")
+        if kind is not tuple:
+            _once(value, seen)
+        result = [inside(i, elements[i if fixed else 0], each, seen) for i, each in enumerate(value)]
+        return kind(result) if seen is None else result
+
+    return convert
+
+
+def _mapping(keys: type, values: Converter) -> Converter:
+    def key(name: Any, seen: Seen) -> Any:
+        _expect(name, str if seen is None else keys, "a string", seen)
+        try:
+            return keys(name)
+        except ValueError:
+            raise Misfit("expected an integer as the key") from None
+
+    def convert(value: Any, seen: Seen) -> Any:
+        _expect(value, dict, "an object", seen)
+        _once(value, seen)
+        return {inside(name, key, name, seen): inside(name, values, each, seen) for name, each in value.items()}
+
+    return convert
+
+
+def _anything(value: Any, seen: Seen) -> Any:
+    if seen is None or type(value) in _SCALARS:
+        return value
+    if type(value) not in (list, dict):
+        raise Misfit(f"is a {type(value).__name__}, but Any stands for the types of JSON")
+    return (_sequence(list, [_anything], False) if type(value) is list else _mapping(str, _anything))(value, seen)
+
+
+def members(fields: dict[str, Converter], required: list[str], value: Any, seen: Seen = None) -> dict[str, Any]:
+    """Converts the fields of a dataclass, or the arguments of a method."""
+    _expect(value, dict, "an object", seen)
+    for name in value:
+        if name not in fields:
+            raise Misfit(f"there is no field {json.dumps(name[:60])}" + (f", only {', '.join(fields)}" if fields else ""))
+    for name in required:
+        if name not in value:
+            raise Misfit(f'the field "{name}" is missing')
+    return {name: inside(name, convert, value[name], seen) for name, convert in fields.items() if name in value}
+
+
+def record(kind: Any, records: dict[type, Converter]) -> Converter:
+    """The converter of a dataclass. Only the outermost one may have Timers."""
+    fields: dict[str, Converter] = {}
+    required = [f.name for f in dataclasses.fields(kind) if f.default is f.default_factory is dataclasses.MISSING]
+
+    def convert(value: Any, seen: Seen) -> Any:
+        if seen is None:
+            return kind(**members(fields, required, value))
+        _expect(value, kind, "an object", seen)
+        if not kind.__dataclass_params__.frozen:
+            _once(value, seen)
+        names = [*fields, *(name for name in getattr(value, "__dict__", ()) if not name.startswith("_"))]
+        return members(fields, required, {name: getattr(value, name) for name in names}, seen)
+
+    outermost = not records
+    records[kind] = convert
+    hints = typing.get_type_hints(kind, include_extras=True)
+    for field in dataclasses.fields(kind):
+        hint = hints[field.name]
+        try:
+            if not field.init:
+                raise TypeError("a field with init=False cannot be restored")
+            if outermost and typing.get_origin(hint) is Timers:
+                timer = _sequence(tuple, [converter(each, records) for each in (int, str, *typing.get_args(hint))], True)
+                fields[field.name] = _sequence(Timers, [timer], False)
+            else:
+                fields[field.name] = converter(hint, records)
+        except TypeError as error:
+            raise TypeError(f"{kind.__name__}.{field.name}: {error}") from None
+    return convert

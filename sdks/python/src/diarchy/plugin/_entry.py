@@ -1,0 +1,59 @@
+"""What a machine gets in place of a clock, unique ids and random numbers."""
+
+import functools
+from contextvars import ContextVar
+from dataclasses import dataclass
+from datetime import datetime
+from random import Random
+from uuid import UUID
+
+from .._errors import OVER_QUOTA, Refused
+from .._values import to_datetime
+
+
+@dataclass
+class Entry:
+    """The command, tick or query that is being executed. A tick has only a time, in Unix nanoseconds.
+
+    `caller` identifies the client's session, and is 0 without one. `caller_name` is from the access rules.
+    """
+
+    index: int = 0
+    time: int = 0
+    data: bytes = b""
+    quota: int = 0
+    caller: int = 0
+    caller_name: str = ""
+
+    @property
+    def when(self) -> datetime:
+        """The time, in UTC."""
+        return to_datetime(self.time)
+
+    @property
+    def id(self) -> UUID:
+        """A UUID of version 7 for what the command creates, as in Go. These sort in the order of the commands."""
+        milliseconds, rest = divmod(self.time, 10**6)
+        return UUID(int=(milliseconds << 16 | 7 << 12 | (rest << 12) // 10**6) << 64 | 2 << 62 | self.index)
+
+    @functools.cached_property
+    def random(self) -> Random:
+        """Numbers that follow from the index and the time. They are no secret."""
+        return Random(self.index << 64 | self.time)
+
+    def check_quota(self, size: int, after: int) -> None:
+        """Raises Refused if the state may not grow from one size to the other. Call it before you change anything."""
+        if self.quota and after > max(self.quota, size):
+            raise Refused(
+                f"{OVER_QUOTA} the state would grow from {size} to {after} bytes, and the quota is {self.quota}; "
+                "nothing was changed: delete data, or raise the quota with 'diarchy group quota'"
+            )
+
+
+executing = ContextVar[Entry | None]("executing", default=None)
+
+
+def current() -> Entry:
+    if (entry := executing.get()) is None:
+        raise RuntimeError("there is an entry only in a command, query, timer or notice; in a test, use Replica.propose")
+    return entry

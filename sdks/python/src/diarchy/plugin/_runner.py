@@ -1,0 +1,78 @@
+"""Executes entries on a machine, for a node and for tests alike."""
+
+import dataclasses
+from collections.abc import Iterable
+from typing import Any
+
+from .._errors import Refused
+from . import _codec, _guard
+from ._calls import Calls, Notice
+from ._entry import Entry, executing
+from ._machine import Machine, Step, methods, reason, state_converter
+from ._timers import Timers
+
+
+class Runner:
+    """It finds what is wrong with a machine's class at the start, and not at the first snapshot."""
+
+    def __init__(self, machine: Machine) -> None:
+        self.machine = machine
+        kind: type = type(machine)
+        if not machine.name:
+            raise TypeError(f'{kind.__name__} needs a name for its snapshots: name = "{kind.__name__.lower()}"')
+        methods(kind, "command")
+        methods(kind, "query")
+        if not self.has("snapshot"):
+            state_converter(kind)
+        fields = [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else []
+        if taken := [name for name in fields if hasattr(Machine, name)]:
+            raise TypeError(f"the field {kind.__name__}.{taken[0]} hides a part of Machine: rename it, or remove its type")
+        names = dict.fromkeys([*fields, *vars(machine)])
+        self._calls = [name for name in names if isinstance(getattr(machine, name), Calls)]
+        self._timers = [name for name in names if isinstance(getattr(machine, name), Timers)]
+        if len(self._timers) != self.has("on_timer"):
+            raise TypeError(f"for timers, {kind.__name__} needs both on_timer and exactly one field of type Timers")
+        _guard.rebind(kind.__module__)
+
+    def has(self, method: str) -> bool:
+        return getattr(type(self.machine), method) is not getattr(Machine, method)
+
+    def due(self) -> int:
+        return self._the_timers()._due() if self._timers else 0
+
+    def _the_timers(self) -> Timers[Any]:
+        timers: Timers[Any] = getattr(self.machine, self._timers[0])
+        return timers
+
+    def execute(self, entry: Entry, notices: tuple[Notice, ...] = ()) -> Step:
+        """An entry without an index is a tick. After an exception the machine is lost."""
+        machine, step = self.machine, Step(entry, notices)
+        machine._outputs = step.outputs
+        outside = executing.set(entry)
+        try:
+            while 0 < self.due() <= entry.time:
+                machine.on_timer(*self._the_timers()._pop())
+            for notice in notices:
+                for name in self._calls:
+                    getattr(machine, name).drop(notice)
+                machine.on_notice(notice)
+            if entry.index:
+                try:
+                    step.value = _codec.dump(machine.on_command(entry.data))
+                except Refused as refusal:
+                    step.value, step.error = refusal.value, reason(refusal)
+        finally:
+            executing.reset(outside)
+            machine._outputs = None
+        return step
+
+    def query(self, entry: Entry) -> bytes:
+        outside = executing.set(entry)
+        try:
+            return _codec.dump(self.machine.on_query(entry.data))
+        finally:
+            executing.reset(outside)
+
+    def snapshot(self) -> Iterable[bytes]:
+        state = self.machine.snapshot()
+        return [state] if isinstance(state, bytes) else state

@@ -1,0 +1,206 @@
+"""The service Machine of docs/plugin-protocol.md: messages in, messages out. Its methods have the protocol's names."""
+
+import tempfile
+import threading
+import traceback
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from .._errors import Refused
+from .._pb import fsm_pb2 as pb
+from .._values import to_bytes, to_text
+from ._calls import Notice
+from ._entry import Entry
+from ._machine import Machine, Output, Step, reason
+from ._runner import Runner
+
+_CHUNK_BYTES = 1 << 20
+_RESULT_BYTES_MAX = 4 << 20
+_TOPIC_BYTES_MAX = 4096
+_FIELD_BYTES = 64  # more than what surrounds a result or output in its message
+_SPOOL_BYTES = 64 << 20
+
+
+class Service:
+    def __init__(self, machine: Machine) -> None:
+        self._machine, self._runner = machine, Runner(machine)
+        self._lock = threading.Lock()  # around every call of the machine
+        self._lost = False  # the state may be half changed, so no query may see it
+        self._directory: str | None = None
+
+    def Open(self, request: Any) -> Any:
+        machine, has = self._machine, self._runner.has
+        self._directory = request.dir or None
+        host = machine.on_open(Path(request.dir) if request.dir else None, request.command_bytes, request.result_bytes)
+        capabilities = pb.Capabilities(
+            digest=has("digest"),
+            durable=has("on_commit"),
+            ticks=has("on_timer"),
+            commands=has("example_command"),
+            queries=has("example_query"),
+            next=has("next_command"),
+            invariant=has("invariant"),
+            quota=has("state_bytes"),
+            queries_ignore_time=machine.queries_ignore_time,
+            events=True,
+            callers=True,
+        )
+        return pb.OpenReply(
+            name=machine.name, version=machine.version, capabilities=capabilities, host=host,
+            lane=True, lane_queries=True, state_bytes=machine.state_bytes(),
+        )  # fmt: skip
+
+    def Apply(self, requests: Iterable[Any]) -> Iterator[Any]:
+        entries: list[Entry] = []
+        for request in requests:
+            entries += map(_entry, request.entries)
+            if request.last:
+                try:
+                    replies = self._batch(request, entries or [Entry(time=request.time)])
+                    yield from list(replies) if self._runner.has("on_commit") else replies  # no answer before it is stored
+                except Exception as error:
+                    yield pb.ApplyReply(batch=request.batch, last=True, failure=failure(error))
+                    return
+                entries = []
+
+    def _batch(self, request: Any, entries: list[Entry]) -> Iterator[Any]:
+        """Sends results as they are made, because thousands of them can be large."""
+        reply, size, notices = pb.ApplyReply(batch=request.batch), 0, _notices(request)
+        for place, entry in enumerate(entries):
+            with self._lock:
+                self._lost = True
+                step = self._runner.execute(entry, notices)
+                self._lost = False
+            for field, length, part in _parts(place, step):
+                if size and size + length + _FIELD_BYTES > _CHUNK_BYTES:
+                    yield reply
+                    reply, size = pb.ApplyReply(batch=request.batch), 0
+                getattr(reply, field).add(**part)
+                size += length + _FIELD_BYTES
+        with self._lock:
+            self._machine.on_commit(request.host)
+            reply.last, reply.results[-1].due, reply.state_bytes = True, self._runner.due(), self._machine.state_bytes()
+        yield reply
+
+    def Query(self, request: Any) -> Any:
+        try:
+            with self._lock:
+                if self._lost:
+                    raise Refused("the machine has failed, and is about to be replaced")
+                value = self._runner.query(Entry(request.index, request.time, request.data))
+            if len(value) > _RESULT_BYTES_MAX:
+                raise Refused(f"answer too large ({len(value)} > {_RESULT_BYTES_MAX})")
+        except Exception as error:
+            return pb.QueryReply(id=request.id, failure=failure(error))
+        return pb.QueryReply(id=request.id, value=value)
+
+    def Snapshot(self, _: Any) -> Iterator[Any]:
+        with self._lock:
+            parts = self._runner.snapshot()
+        yield pb.SnapshotReply(captured=True)
+        size = 0
+        for part in parts:
+            size += len(part)
+            for start in range(0, len(part), _CHUNK_BYTES):
+                yield pb.SnapshotReply(chunk=part[start : start + _CHUNK_BYTES])
+        yield pb.SnapshotReply(end=True, size=size)
+
+    def Restore(self, requests: Iterable[Any]) -> Any:
+        """The machine sees a snapshot only when it is whole."""
+        with tempfile.SpooledTemporaryFile(_SPOOL_BYTES, dir=self._directory) as file:
+            info, whole = pb.SnapshotInfo(), False
+            for request in requests:
+                if request.abort:
+                    raise Refused(request.abort)
+                info.MergeFrom(request.info)
+                file.write(request.chunk)
+                whole = request.end and request.size == file.tell()
+            if not whole:
+                raise Refused("the snapshot was cut short")
+            file.seek(0)
+            with self._lock:
+                self._lost = True
+                self._machine.restore(file, info.version)
+                self._machine.on_commit(info.host)
+                self._lost = False
+                return pb.RestoreReply(state_bytes=self._machine.state_bytes())
+
+    def Digest(self, _: Any) -> Any:
+        with self._lock:
+            return pb.DigestReply(digest=self._machine.digest())
+
+    def FreesRoom(self, request: Any) -> Any:
+        with self._lock:
+            return pb.FreesRoomReply(frees=self._machine.frees_room(request.command))
+
+    def Examples(self, request: Any) -> Iterator[Any]:
+        machine, random = self._machine, Random(request.seed)
+        draw = machine.next_command if request.next else machine.example_query if request.queries else machine.example_command
+        reply, size = pb.ExamplesReply(), 0
+        for _ in range(request.count):
+            with self._lock:
+                example = to_bytes(draw(random))
+            if size and size + len(example) > _CHUNK_BYTES:
+                yield reply
+                reply, size = pb.ExamplesReply(), 0
+            reply.examples.append(example)
+            size += len(example) + _FIELD_BYTES
+        yield reply
+
+    def Invariant(self, request: Any) -> Any:
+        outputs = [Output(to_text(o.topic), o.data, o.call, to_text(o.err)) for o in request.outputs]
+        last = Step(_entry(request.entry), _notices(request), request.result.value, to_text(request.result.err), outputs)
+        try:
+            with self._lock:
+                self._machine.invariant(last if last.entry != Entry() else None)
+        except Exception as error:
+            return pb.InvariantReply(broken=pb.Failure(message=_described(error)))
+        return pb.InvariantReply()
+
+    def Close(self, _: Any) -> Any:
+        if self._runner.has("on_close"):  # else a command that hangs need not hold this up
+            with self._lock:
+                self._machine.on_close()
+        return pb.CloseReply()
+
+
+def _entry(e: Any) -> Entry:
+    return Entry(e.index, e.time, e.data, e.quota, e.caller, to_text(e.caller_name))
+
+
+def _notices(request: Any) -> tuple[Notice, ...]:
+    return tuple(Notice(n.kind, n.caller, n.call) for n in request.notices)
+
+
+def _parts(place: int, step: Step) -> Iterator[tuple[str, int, dict[str, Any]]]:
+    """A step's outputs and then its result: the field of ApplyReply, the size and the content."""
+    for output in step.outputs:
+        topic, error = to_bytes(output.topic)[:_TOPIC_BYTES_MAX], to_bytes(output.error)
+        for start in range(0, max(len(output.data), len(error), 1), _CHUNK_BYTES):
+            data, err = output.data[start : start + _CHUNK_BYTES], error[start : start + _CHUNK_BYTES]
+            head = {"continues": True} if start else {"call": output.call, "topic": topic}
+            yield "outputs", len(topic) + len(data) + len(err), {"result": place, "data": data, "err": err, **head}
+    value, err = step.value, to_bytes(step.error) if step.error else b""
+    if len(value) + len(err) > _RESULT_BYTES_MAX:
+        value, err = b"", b"result too large (%d > %d)" % (len(value) + len(err), _RESULT_BYTES_MAX)
+    yield "results", len(value) + len(err), {"value": value, "err": err}
+
+
+def failure(error: Exception) -> Any:
+    if not isinstance(error, Refused):
+        traceback.print_exception(error)  # into the node's log
+    return pb.Failure(message=_described(error))
+
+
+def _described(error: Exception) -> str:
+    """The error's text, with the author's line that it came from."""
+    if isinstance(error, Refused):
+        text = reason(error)
+    else:
+        text = traceback.format_exception_only(error)[-1].strip()
+        libraries = str(Path(__file__).parent), str(Path(traceback.__file__).parent)
+        if own := [f for f in traceback.extract_tb(error.__traceback__) if not f.filename.startswith(libraries)]:
+            text += f" ({Path(own[-1].filename).name}:{own[-1].lineno}: {own[-1].line})"
+    return text[:65536].encode(errors="replace").decode()

@@ -1,0 +1,61 @@
+"""Named timers in the group's time."""
+
+import heapq
+from collections.abc import Iterable, Iterator
+from datetime import datetime, timedelta
+from typing import Generic, TypeVar
+
+from .._values import EPOCH
+from ._entry import current
+
+T = TypeVar("T")
+
+_MICROSECOND = timedelta(microseconds=1)
+
+
+class Timers(Generic[T]):
+    """One field of a machine may have this type. Machine.on_timer gets them by time, and then by key."""
+
+    def __init__(self, timers: Iterable[tuple[int, str, T]] = ()) -> None:
+        self._set = {key: (at, value) for at, key, value in timers}
+        self._compact()
+
+    def set(self, key: str, when: timedelta | datetime, value: T) -> None:
+        """Sets or replaces a timer. A timedelta counts from the entry's time."""
+        start, span = (0, when - EPOCH) if isinstance(when, datetime) else (current().time, when)
+        at = min(max(start + span // _MICROSECOND * 1000, 1), (1 << 63) - 1)
+        self._set[key] = at, value
+        heapq.heappush(self._heap, (at, key))
+        if len(self._heap) > 2 * len(self._set) + 64:
+            self._compact()
+
+    def cancel(self, key: str) -> bool:
+        """Removes a timer, and says whether it was set."""
+        return self._set.pop(key, None) is not None
+
+    def __contains__(self, key: str) -> bool:
+        return key in self._set
+
+    def __len__(self) -> int:
+        return len(self._set)
+
+    def __iter__(self) -> Iterator[tuple[int, str, T]]:
+        """The time in Unix nanoseconds, the key and the value of each timer, in the order in which they fire."""
+        return iter(sorted((at, key, value) for key, (at, value) in self._set.items()))
+
+    def _compact(self) -> None:
+        """The heap keeps cancelled and replaced timers until now, or until they are its first."""
+        self._heap = sorted((at, key) for key, (at, _) in self._set.items())
+
+    def _due(self) -> int:
+        while self._heap:
+            at, key = self._heap[0]
+            if key in self._set and self._set[key][0] == at:
+                return at
+            heapq.heappop(self._heap)
+        return 0
+
+    def _pop(self) -> tuple[str, T]:
+        """Removes the timer that _due has just found."""
+        _, key = heapq.heappop(self._heap)
+        return key, self._set.pop(key)[1]

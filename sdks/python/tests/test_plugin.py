@@ -1,0 +1,168 @@
+import enum
+import io
+import itertools
+import logging
+import random
+import secrets
+import time
+import unittest
+import uuid
+from collections import defaultdict, deque
+from dataclasses import dataclass, field, make_dataclass
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from time import time_ns
+from typing import Annotated, Any, Literal
+
+from diarchy.plugin import Calls, Machine, NotDeterministic, Refused, Timers, command
+from diarchy.plugin.testing import Replica
+
+
+class Colour(enum.Enum):
+    RED = "red"
+
+
+@dataclass
+class Tree:
+    branches: list["Tree"]
+
+
+def holding(hint, value=None, **methods):
+    """A machine with one field, x."""
+    fields = [("x", hint, field(default_factory=value if callable(value) else lambda: value))]
+    return make_dataclass("M", fields, bases=(Machine,), namespace={"name": "m", "__module__": __name__, **methods})
+
+
+def in_command(function):
+    return Replica(holding(int, 0, on_command=lambda self, data: function(self))).propose("")
+
+
+class SnapshotTest(unittest.TestCase):
+    def test_restores_values_with_their_types_and_order(self):
+        for hint, value in [
+            (dict[int, bytes], {9: b"\xff", -1: b""}),
+            (tuple[float, float, float, int], (1, -0.0, float("inf"), 1 << 99)),
+            (deque[tuple[str, ...]], deque([(), ("\udcff", "ü")])),
+            (list[Colour | None], [None, Colour.RED]),
+            (tuple[datetime, date, Decimal, uuid.UUID], (datetime.now(UTC), date.today(), Decimal("1.10"), uuid.uuid4())),
+            (Tree, Tree([Tree([])])),
+            (Any, {"b": [1, None], "a": {}}),
+        ]:
+            with self.subTest(hint):
+                restored = holding(hint)()
+                restored.restore(io.BytesIO(holding(hint, value)().snapshot()), "1")
+                self.assertEqual(repr(restored.x), repr(value))
+
+    def test_refuses_what_a_restore_would_change(self):
+        for hint, value, why in [
+            (list[list[int]], [[]] * 2, "x.1: is in the state twice"),
+            (dict[str, int], defaultdict(int), "defaultdict"),
+            (dict[str, int], {1: 1}, "x.1: is a int"),
+            (deque[int], deque(maxlen=2), "maxlen"),
+            (Any, [(1,)], "tuple"),
+        ]:
+            with self.subTest(why), self.assertRaisesRegex(ValueError, why):
+                holding(hint, value)().snapshot()
+
+    def test_refuses_a_wrong_class_at_the_start(self):
+        for machine, why in [
+            (holding(set[int]), "M.x.*use a dict"),
+            (holding(list[Timers[int]]), "field of the machine"),
+            (holding(Timers[int], Timers), "on_timer"),
+            (holding(int, name=""), "needs a name"),
+            (holding(int, go=command(lambda self, n: 0)), "n must be"),
+            (holding(int, answer=command(lambda self: 0)), "hides"),
+            (type("M", (Machine,), {"name": "m"}), "@dataclass"),
+        ]:
+            with self.subTest(why), self.assertRaisesRegex(TypeError, why):
+                Replica(machine)
+
+    def test_renamed_field_needs_a_migration(self):
+        with self.assertRaisesRegex(ValueError, 'no field "old"'):
+            holding(int, 0, version="2")().restore(io.BytesIO(b'{"old":7}'), "1")
+        machine = holding(int, 0, version="2", migrate=lambda self, state, version: state.update(x=state.pop("old")))()
+        machine.restore(io.BytesIO(b'{"old":7}'), "1")
+        self.assertEqual(machine.x, 7)
+
+
+class CommandTest(unittest.TestCase):
+    def test_bad_input_is_refused(self):
+        @command
+        def go(self, n: Annotated[int, range(3)], more: Any = None, at: datetime | None = None, kind: Literal[1] = 1):
+            return n
+
+        replica = Replica(holding(int, 0, go=go))
+        self.assertEqual(replica.propose({"go": {"n": 2}}), 2)
+        odd = ["NaN", "1e999", "9" * 30, "9" * 5000, '"\\ud800"', '{"\\ud800":1}', "[" * 99 + "]" * 99, "[" * 99999]
+        for data, why in [
+            *(('{"go":{"n":1,"more":' + text + "}}", "expected JSON") for text in odd),
+            (b"\xff", "expected JSON"),
+            ({"snapshot": {}}, "one of the fields go"),
+            ({"go": []}, "go: expected an object"),
+            ({"go": {}}, '"n" is missing'),
+            ({"go": {"n": True}}, "go.n: expected an integer"),
+            ({"go": {"n": 3}}, "from 0 to 2"),
+            ({"go": {"n": 1, "m": 1}}, 'no field "m"'),
+            ({"go": {"n": 1, "at": "soon"}}, "expected a datetime"),
+            ({"go": {"n": 1, "at": "2026-01-05T09:30"}}, "with its zone"),
+            ({"go": {"n": 1, "kind": True}}, "one of 1"),
+        ]:
+            with self.subTest(str(data)[:40]), self.assertRaisesRegex(Refused, why):
+                replica.propose(data)
+
+    def test_clocks_are_the_entrys(self):
+        self.assertEqual(in_command(lambda _: [time.time(), time.monotonic(), time_ns() / 1e9]), [1.7e9] * 3)
+        days = in_command(lambda _: [datetime.now(), datetime.now(tz=UTC), datetime.today(), date.today(), time.strftime("%F")])
+        self.assertEqual({day[:10] for day in days}, {"2023-11-14"})
+
+    def test_random_numbers_are_the_entrys(self):
+        replica = Replica(holding(int, 0, on_command=lambda *_: [random.random(), random.random(), random.Random().random()]))
+        self.assertEqual(len({*replica.propose(""), *replica.propose("")}), 6)  # Replica compares them with a twin's
+        for source in (uuid.uuid4, secrets.token_hex, time.process_time):
+            with self.subTest(source), self.assertRaisesRegex(NotDeterministic, "use self.entry"):
+                in_command(lambda _, source=source: source())
+
+    def test_nothing_changes_outside_of_commands(self):
+        in_command(lambda _: None)
+        self.assertGreater(min(time.time(), datetime.now().timestamp()), 1.71e9)
+        formatter = type("InUTC", (logging.Formatter,), {"converter": time.gmtime})("%(asctime)s")
+        self.assertIn("1970", formatter.format(logging.makeLogRecord({"created": 0})))
+
+    def test_timers_fire_once_and_in_order(self):
+        def arm(self, data):
+            for seconds in range(1000, 0, -1):
+                self.x.set("b", timedelta(seconds=seconds), None)
+            for key in "ca":
+                self.x.set(key, self.entry.when + timedelta(seconds=1), None)
+            self.x.cancel("c")
+            self.x.set("never", timedelta.max, None)
+
+        replica = Replica(holding(Timers[None], Timers, on_command=arm, on_timer=lambda self, key, _: self.emit(key, None)))
+        replica.propose("")
+        self.assertLess(len(replica.machine.x._heap), 100)
+        replica.advance(timedelta(days=1))
+        self.assertEqual([event.topic for event in replica.events], ["a", "b"])
+
+    def test_later_refusal(self):
+        replica = Replica(
+            holding(Calls, Calls, on_command=lambda m, data: m.answer(m.x.pop(), Refused("")) if data else m.x.wait())
+        )
+        call = replica.send("")
+        replica.propose("refuse")
+        self.assertRaisesRegex(Refused, "without a reason", call.result)
+
+
+class ReplicaTest(unittest.TestCase):
+    def test_finds_faults(self):
+        outside = itertools.count()
+        for fault, why in [
+            (lambda m: next(outside), "answers differently"),
+            (lambda m: setattr(m, "x", next(outside)), "another state"),
+            (lambda m: setattr(m, "y", 1), 'no field "y"'),
+        ]:
+            with self.subTest(why), self.assertRaisesRegex((AssertionError, ValueError), why):
+                in_command(fault)
+        with self.assertRaisesRegex(AssertionError, "query has changed"):
+            Replica(holding(int, 0, on_query=lambda m, _: setattr(m, "x", 1))).query()
+        replica = Replica(holding(int, 0, invariant=lambda m, last: self.assertIsNone(last)))
+        self.assertRaises(AssertionError, replica.send, "")
