@@ -40,7 +40,7 @@ func pluginCommand(stdio) *cobra.Command {
 		},
 	}
 	return parent(&cobra.Command{Use: "plugin", Short: "Create, verify and list plugins (state machines in their own processes)", Example: "  diarchy plugin new orders\n  diarchy plugin verify ./orders\n  diarchy plugin list"},
-		pluginNewCommand(), pluginVerifyCommand(), targetFlags(list), targetFlags(info))
+		pluginNewCommand(), pluginBuildCommand(), pluginVerifyCommand(), targetFlags(list), targetFlags(info))
 }
 
 type pluginRow struct {

@@ -1,5 +1,5 @@
-// Command release builds the files of a release: archives for each system, Debian packages
-// and container images, with their checksums and bills of materials.
+// Command release builds the files of a release: archives for each system, Debian packages,
+// container images and the Python wheel, with their checksums and bills of materials.
 //
 // The result depends only on the commit and the version of Go, so anybody can repeat it
 // and compare SHA256SUMS.
@@ -57,6 +57,9 @@ func run(source, out string, only []string) error {
 		if err := r.publish(&target{release: r, os: system, arch: arch}); err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}
+	}
+	if _, err := r.output(plainBuild, "go", "run", "./sdks/python/internal/wheel", r.version, r.out); err != nil {
+		return fmt.Errorf("wheel: %w", err)
 	}
 	return r.writeSums()
 }

@@ -1,0 +1,135 @@
+//go:build unix
+
+package python_test
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/examples/queue/jobs"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/plugins"
+	"github.com/diarchy/diarchy/sdks/python"
+)
+
+func packed(t testing.TB, project string) string {
+	program, err := python.Pack(project, interpreter(t))
+	check(t, err)
+	path := filepath.Join(t.TempDir(), "plugin")
+	check(t, os.WriteFile(path, program, 0o700))
+	return path
+}
+
+func factory(t testing.TB, path string) fsm.Factory {
+	host, err := plugins.New(plugins.Options{RunDir: shortDir(t), Specs: []plugins.Spec{{Name: "m", Path: path, AllowUnpinned: true}}})
+	check(t, err)
+	t.Cleanup(func() { host.Close() })
+	f, err := host.Factory("m")
+	check(t, err)
+	return f
+}
+
+func open(t testing.TB, f fsm.Factory) (fsm.Machine, fsm.Opened) {
+	m, err := f(t.Context())
+	check(t, err)
+	opened, err := m.Open(t.Context())
+	check(t, err)
+	return m, opened
+}
+
+func apply(t testing.TB, m fsm.Machine, b fsm.Batch) []fsm.Result {
+	results := make([]fsm.Result, max(len(b.Entries), 1))
+	check(t, m.Apply(t.Context(), b, results))
+	return results
+}
+
+func TestContract_long_python(t *testing.T) {
+	for _, project := range []string{queue, "tests/ledger"} {
+		t.Run(filepath.Base(project), func(t *testing.T) { fsmtest.Run(t, factory(t, packed(t, project)), fsmtest.Options{}) })
+	}
+}
+
+func TestQueuesAgree_python(t *testing.T) {
+	t.Parallel()
+	inGo, model := open(t, fsmtest.InProcess(func() fsm.Machine { return jobs.New() }))
+	inPython, opened := open(t, factory(t, packed(t, queue)))
+	r, now := rand.New(rand.NewPCG(1, 1)), int64(1e18)
+	for index := uint64(1); index < 2000; index++ {
+		now += r.Int64N(int64(2 * time.Second))
+		commands, err := []fsm.Examples{model.Commands, model.Next}[r.IntN(2)](t.Context(), index, 1)
+		check(t, err)
+		caller := r.Uint64N(4)
+		b := fsm.Batch{Time: now, Entries: []fsm.Entry{{Index: index, Time: now, Data: commands[0], Quota: 3000, Caller: fsm.Caller{ID: caller}}}}
+		if r.IntN(10) == 0 {
+			b = fsm.Batch{Time: now, Notices: []fsm.Notice{{Kind: fsm.NoticeKind(1 + r.IntN(3)), Caller: caller, Call: index - 1}}}
+		}
+		step := func(m fsm.Machine, o fsm.Opened) string {
+			result := apply(t, m, b)[0]
+			status, err := m.Query(t.Context(), fsm.Query{})
+			check(t, err)
+			return fmt.Sprintf("%s %q, due %d, %s, %d bytes, %v", result.Value, result.Err, result.Due, status, o.Size(), result.Out)
+		}
+		if want, got := step(inGo, model), step(inPython, opened); got != want {
+			t.Fatalf("step %d, %s %v:\nGo:     %s\nPython: %s", index, commands[0], b.Notices, want, got)
+		}
+	}
+	check(t, opened.Invariant(t.Context(), fsm.Step{}))
+}
+
+func TestEdgesOfTheProtocol_python(t *testing.T) {
+	t.Parallel()
+	m, _ := open(t, factory(t, packed(t, "tests/ledger")))
+	const now = 1_700_000_000_123_456_789
+	entries := []fsm.Entry{{Index: 1, Time: now, Data: []byte("long")}, {Index: 2, Time: now, Data: []byte("id")}, {Index: 3, Time: now, Data: []byte("entropy")}}
+	results := apply(t, m, fsm.Batch{Time: now, Entries: entries[:2]})
+	var pattern []byte
+	for b := range byte(251) {
+		pattern = append(pattern, b)
+	}
+	if r := results[0]; r.Err != "result too large (5242880 > 4194304)" || len(r.Out) != 1 || !bytes.Equal(r.Out[0].Data, slices.Repeat(pattern, 25_000)) {
+		t.Errorf("a long result has the error %q, and %d outputs", r.Err, len(r.Out))
+	}
+	if got := string(results[1].Value); got != entries[1].ID() {
+		t.Errorf("the id is %s, and in Go %s", got, entries[1].ID())
+	}
+	if f := m.(fsm.RoomFreer); !f.FreesRoom(t.Context(), []byte("id")) || f.FreesRoom(t.Context(), nil) {
+		t.Error("frees_room is not asked")
+	}
+	err := m.Apply(t.Context(), fsm.Batch{Time: now, Entries: entries[2:]}, make([]fsm.Result, 1))
+	if text := fmt.Sprint(err); !strings.Contains(text, "use self.entry") || !strings.Contains(text, "machine.py:") {
+		t.Errorf("real randomness gave %v", err)
+	}
+}
+
+// BenchmarkQueue puts, takes and finishes jobs, in batches of two sizes. Both queues run as plugins.
+func BenchmarkQueue(b *testing.B) {
+	inGo := filepath.Join(b.TempDir(), "queue")
+	run(b, ".", "go", "build", "-o", inGo, "../../examples/queue")
+	for _, plugin := range [][2]string{{"go", inGo}, {"python", packed(b, queue)}} {
+		for _, size := range []int{1, 96} {
+			b.Run(fmt.Sprint(plugin[0], "/", size), func(b *testing.B) {
+				m, _ := open(b, factory(b, plugin[1]))
+				batch, index := fsm.Batch{Time: 1, Entries: make([]fsm.Entry, size)}, uint64(0)
+				for b.Loop() {
+					for i := range batch.Entries {
+						index++
+						command := [...]string{fmt.Sprintf(`{"done":{"id":%d,"attempt":1}}`, index-2), `{"put":{"body":"a job"}}`, `{"take":{}}`}[index%3]
+						batch.Entries[i] = fsm.Entry{Index: index, Time: 1, Data: []byte(command)}
+					}
+					if refusal := apply(b, m, batch)[size-1].Err; refusal != "" {
+						b.Fatal(refusal)
+					}
+				}
+				b.ReportMetric(float64(index)/b.Elapsed().Seconds(), "commands/s")
+			})
+		}
+	}
+}

@@ -1,0 +1,205 @@
+//go:build unix
+
+package python_test
+
+//test:norace its tests start processes, which the race detector does not watch
+
+import (
+	"archive/zip"
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/program"
+	"github.com/diarchy/diarchy/sdks/python"
+)
+
+const queue = "../../examples/python-queue"
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func interpreter(t testing.TB) string {
+	check(t, program.NoteSources())
+	path, err := python.Interpreter(t.Context())
+	if err != nil && os.Getenv("DIARCHY_PYTHON") == "" {
+		t.Skip(err)
+	}
+	check(t, err)
+	return path
+}
+
+// shortDir has room for the paths of sockets.
+func shortDir(t testing.TB) string {
+	dir, err := os.MkdirTemp(dev.ShortTemp(), "py")
+	check(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
+func run(t testing.TB, dir string, words ...string) string {
+	t.Helper()
+	cmd := exec.Command("env", append([]string{"PYTHONDONTWRITEBYTECODE=1"}, words...)...)
+	cmd.Dir = dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", words, err, out)
+	}
+	return string(out)
+}
+
+func diarchy(t *testing.T) string {
+	path := filepath.Join(t.TempDir(), "diarchy")
+	check(t, program.Diarchy(path))
+	return path
+}
+
+func TestPack(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range strings.Fields("machine.py lib/deep/a.py diarchy/__init__.py test_machine.py tests/b.py .git/c.py env/pyvenv.cfg env/d.py secret.env") {
+		check(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
+		check(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+	}
+	check(t, os.Symlink("lib/deep", filepath.Join(dir, "shared")))
+	packed, err := python.Pack(dir, "/bin/python")
+	check(t, err)
+	z, err := zip.NewReader(bytes.NewReader(packed), int64(len(packed)))
+	check(t, err)
+	var names []string
+	for _, f := range z.File {
+		names = append(names, f.Name)
+	}
+	if want := strings.Fields("__main__.py diarchy/ diarchy/__init__.py lib/ lib/deep/ lib/deep/a.py machine.py shared/ shared/a.py"); !slices.Equal(names, want) {
+		t.Errorf("packed %v, want %v", names, want)
+	}
+	if _, err := python.Pack(dir, "python3"); err == nil {
+		t.Error("packed for an interpreter that a node cannot find")
+	}
+	if got := python.Name(queue); got != "queue" {
+		t.Errorf("the name is %q", got)
+	}
+}
+
+// The tests in Python import the package from its wheel, and get a node that runs the queue.
+func TestPackage_python(t *testing.T) {
+	t.Parallel()
+	py, binary, dir := interpreter(t), diarchy(t), shortDir(t)
+	name, wheel, err := python.Wheel("1.2.3-dev+abc", nil)
+	check(t, err)
+	check(t, os.WriteFile(filepath.Join(dir, name), wheel, 0o600))
+	blocks := run(t, ".", binary, "plugin", "build", queue, "--out", filepath.Join(dir, "queue"))
+	for group, machine := range map[string]string{"kv": "builtin:kv", "queue": "plugin:queue"} {
+		blocks += fmt.Sprintf("group %q {\n engine = \"vsr\"\n machine = %q\n replicas = 1\n}\n", group, machine)
+	}
+	c, err := dev.NewCluster(dev.ClusterConfig{Binary: binary, Dir: dir, Nodes: 1, Blocks: blocks, AnyPorts: true})
+	check(t, err)
+	defer c.Kill()
+	check(t, c.Start(eventually.Context(t)))
+	addr, path := c.Nodes[0].ClientAddr(), "PYTHONPATH="+filepath.Join(dir, name)
+	for _, tests := range []string{"tests", queue} {
+		t.Log(run(t, tests, path, "DIARCHY_TEST_NODE="+addr, py, "-m", "unittest"))
+	}
+
+	for _, body := range []string{"0s", "nonsense"} {
+		run(t, ".", binary, "propose", "queue", `{"put":{"tries":1,"body":"`+body+`"}}`, "--addr", addr)
+	}
+	worker := exec.Command("env", path, py, queue+"/worker.py", addr, "queue")
+	worker.Stderr = t.Output()
+	check(t, worker.Start())
+	defer worker.Wait()
+	defer worker.Process.Kill()
+	eventually.True(t, "the worker has done one job, and failed the other", func() bool {
+		return strings.Contains(run(t, ".", binary, "query", "queue", "", "--addr", addr), `"jobs":1,"ready":0,"taken":0,"dead":1`)
+	})
+}
+
+// followGuide makes the project of the guide, with the guide's changes.
+func followGuide(t *testing.T) (binary, project string) {
+	py, binary, project := interpreter(t), diarchy(t), filepath.Join(t.TempDir(), "my orders")
+	run(t, ".", "PATH=", binary, "plugin", "new", "orders", "--lang", "python", "--dir", project)
+	guide, err := os.ReadFile("../../docs/first-plugin-python.md")
+	check(t, err)
+	edit(t, project, func(source string) string {
+		for _, block := range strings.Split(string(guide), "```diff\n")[1:] {
+			block, _, _ = strings.Cut(block, "```")
+			var before, after string
+			for line := range strings.Lines(block) {
+				if after += line[1:]; line[0] != '+' {
+					before += line[1:]
+				}
+			}
+			if !strings.Contains(source, before) {
+				t.Fatalf("the project lacks these lines of the guide:\n%s", before)
+			}
+			source = strings.Replace(source, before, after, 1)
+		}
+		return source
+	})
+	if out := run(t, project, py, "-m", "unittest"); !strings.Contains(out, "Ran 2 tests") {
+		t.Fatal(out)
+	}
+	return binary, project
+}
+
+func edit(t *testing.T, project string, change func(string) string) {
+	file := filepath.Join(project, "machine.py")
+	source, err := os.ReadFile(file)
+	check(t, err)
+	check(t, os.WriteFile(file, []byte(change(string(source))), 0o600))
+}
+
+func TestNewProject_python(t *testing.T) {
+	t.Parallel()
+	binary, project := followGuide(t)
+	run(t, project, binary, "plugin", "verify", ".", "--n", "200", "--check", "deterministic")
+}
+
+// runOnDev runs the first program of a page beside 'diarchy dev'.
+func runOnDev(t *testing.T, binary, project, page string, flags ...string) string {
+	text, err := os.ReadFile("../../docs/" + page)
+	check(t, err)
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	check(t, err)
+	defer log.Close()
+	cmd := exec.Command(binary, append([]string{"dev", "--any-ports"}, flags...)...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = project, log, t.Output()
+	check(t, cmd.Start())
+	defer cmd.Wait()
+	defer cmd.Process.Signal(os.Interrupt)
+	var addr [][]byte
+	eventually.True(t, "dev prints its address", func() bool {
+		printed, _ := os.ReadFile(log.Name())
+		addr = regexp.MustCompile(`DIARCHY_ADDR=([\d.:]+)[\s,]`).FindSubmatch(printed)
+		return addr != nil
+	})
+	code := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(text)[1]
+	return run(t, project, interpreter(t), "-c", strings.ReplaceAll(string(code), "127.0.0.1:7960", string(addr[1])))
+}
+
+func TestNewProjectInFull_long_python(t *testing.T) {
+	binary, project := followGuide(t)
+	run(t, project, binary, "plugin", "verify", ".", "--n", "10000")
+	if out := runOnDev(t, binary, project, "first-plugin-python.md", "--plugin", "."); strings.Count(out, "'count': 3") != 2 || strings.Count(out, "apples") != 2 {
+		t.Errorf("the guide's client printed:\n%s", out)
+	}
+	runOnDev(t, binary, project, "python-client.md")
+
+	edit(t, project, strings.NewReplacer("if count >", "if count - 1 >").Replace)
+	verify := exec.Command(binary, "plugin", "verify", ".", "--check", "invariants")
+	verify.Dir = project
+	if out, err := verify.CombinedOutput(); err == nil || !strings.Contains(string(out), "there are -1 of") {
+		t.Errorf("a broken invariant gave %v:\n%s", err, out)
+	}
+}
