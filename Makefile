@@ -21,12 +21,21 @@ lint: ## format, vet, staticcheck, shellcheck
 	cd $(OUTSIDE) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...
 	@if command -v shellcheck >/dev/null; then shellcheck -x .ci/*; else echo "shellcheck is not here: the scripts in .ci are not checked"; fi
 
+PYTHON_PROJECTS = examples/python-queue plugins/scaffold/python
+RUFF = --no-cache --config sdks/python/pyproject.toml sdks/python $(PYTHON_PROJECTS)
+MYPY = MYPYPATH=sdks/python/src mypy --config-file sdks/python/pyproject.toml --cache-dir bin/mypy
+lint-python: ## ruff on the Python package, its example and template, and mypy on all but their tests
+	ruff format --diff $(RUFF)
+	ruff check $(RUFF)
+	$(MYPY) sdks/python/src sdks/python/launcher.py
+	for p in $(PYTHON_PROJECTS); do $(MYPY) --exclude '/test_' $$p || exit 1; done
+
 lint-tools: ## the same for the modules under tools/, which need many others
 	for m in tools/*/go.mod; do (cd $$(dirname $$m) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...) || exit 1; done
 
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
-TESTS = test test-long test-race test-race-core test-released test-simulated procedures monitoring
+TESTS = test test-python test-long test-race test-race-core test-released test-simulated procedures monitoring
 lint lint-tools vuln simulate $(TESTS): export CGO_ENABLED = 0
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
@@ -60,11 +69,17 @@ named = -run '^Test$(1)' $(call having,^func Test$(1))
 # $(call run-named,RE,FLAGS) runs those tests, and $(call marked,MARK,FLAGS) the ones with a mark.
 run-named = $(call gate,$(call having,^func Test$(1)),-run '^Test$(1)' $(2))
 marked = $(call run-named,[A-Za-z0-9_]*_$(1),$(2))
-NOT_QUICK = -skip '_long|_alone'
+NOT_QUICK = -skip '_long|_alone|_python'
 
 test: ## all that takes not too long
 	$(GO) run -ldflags='-s -w' -exec true ./cmd/diarchy # so that only one of the packages that start it links it
 	@$(call gate,$(PACKAGES) $(INSIDE),-p 5 $(NOT_QUICK))
+	@echo "left out: the tests of the Python package (make test-python)"
+
+# Elsewhere these tests skip themselves if they find no Python. With DIARCHY_PYTHON they fail.
+DIARCHY_PYTHON ?= $(shell python3 -I -c 'import grpc' 2>/dev/null && echo python3 || echo /usr/bin/python3)
+test-python: ## the quick tests of the Python package; needs grpcio and protobuf, and DIARCHY_PYTHON picks the interpreter
+	@DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(call marked,python,-count=1 -skip _long)
 
 nightly: ## all that .ci/run leaves out, with one summary; ONLY='./server ./framework/...' picks packages
 	@ONLY='$(ONLY)' .ci/nightly
@@ -105,10 +120,11 @@ generated: ## the committed generated code is what the .proto files give
 
 proto: ## generate code from the .proto files
 	@mkdir -p bin/tools && cd tools && GOBIN=$(CURDIR)/bin/tools $(GO) install tool
-	PATH="$(CURDIR)/bin/tools:$$PATH" $(GO) generate ./plugins/fsmpb ./client/clientpb ./framework/peerpb
+	PATH="$(CURDIR)/bin/tools:$$PATH" $(GO) generate ./plugins/fsmpb ./client/clientpb ./framework/peerpb ./sdks/python
 
 fix: ## format
 	gofmt -w $(OWN)
+	if command -v ruff >/dev/null; then ruff format $(RUFF); fi
 
 BENCH := $(GO) test -run '^$$' -benchtime 1x -timeout 180m -bench
 # madvdontneed=0: a target keeps its pages while it waits for its turn; see internal/lab/bench.
@@ -174,7 +190,7 @@ vuln: ## known vulnerabilities; VULNDB=file:///dir uses a copy of the database
 
 # A module of its own, because its tools need more modules than everything else together.
 IN_RELEASE = cd tools/release && GOFLAGS= CGO_ENABLED=0 $(GO)
-release: ## archives, packages, images, checksums and bills of materials, into dist/; ONLY=linux/amd64 for one system
+release: ## archives, packages, images, the wheel, checksums and bills of materials, into dist/; ONLY=linux/amd64 for one system
 	$(IN_RELEASE) run . -source $(CURDIR) -out $(CURDIR)/dist $(if $(ONLY),-only $(ONLY))
 
 release-test: ## follow docs/installing.md with what make release built; as root, with debootstrap, docker.io and docker-compose
