@@ -29,7 +29,7 @@ func ReadCorpus(r io.Reader) ([][]byte, error) {
 		case line[0] == '"' && !utf8.Valid(line): // Unquote would replace the bytes
 			return nil, fmt.Errorf(`line %d is not UTF-8: save the file as UTF-8, or write bytes like \xfc`, n)
 		case line[0] == '"':
-			command, err := strconv.Unquote(string(line))
+			command, err := strconv.Unquote(string(bytes.TrimSpace(line)))
 			if err != nil {
 				return nil, fmt.Errorf("line %d begins with \" but is not a Go string: %.60s", n, line)
 			}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestReadCorpus(t *testing.T) {
-	got, err := verify.ReadCorpus(strings.NewReader("# orders\n \t# indented\n  \n{\"add\": 5}\n\nset greeting  hello \r\n\"\\x00\\xff\\n\"\n\"\"\nlast"))
+	got, err := verify.ReadCorpus(strings.NewReader("# orders\n \t# indented\n  \n{\"add\": 5}\n\nset greeting  hello \r\n\"\\x00\\xff\\n\"\n\"\" \nlast"))
 	want := []string{`{"add": 5}`, "set greeting  hello ", "\x00\xff\n", "", "last"}
 	if err != nil || !slices.EqualFunc(got, want, func(b []byte, s string) bool { return string(b) == s }) {
 		t.Errorf("%q, %v", got, err)
