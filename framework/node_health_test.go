@@ -175,7 +175,6 @@ func TestNewGroupIsNoProblem(t *testing.T) {
 				nodes := wellCluster(r, 3)
 				_, err := nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "new", Machine: "builtin:notes", Replicas: 3})
 				r.must(err)
-				synctest.Wait()
 				r.eventually("the group has formed", func() bool {
 					h := r.health(nodes[0])
 					if !h.Well {

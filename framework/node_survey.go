@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -149,6 +150,7 @@ func (sv *survey) askOne(ctx context.Context, node engine.NodeID, groups []engin
 		return health.Answer{Reached: err == nil, Info: sv.others.polled.node(node), Reports: reports}
 	}
 	own := health.Answer{Reached: true, Info: sv.self(), Reports: map[engine.UUID]health.Report{}}
+	own.CatalogueIsNew = time.Since(sv.views.get().seen) < health.NewFor
 	for _, id := range groups {
 		if r := sv.replicas.get(id); r != nil {
 			own.Reports[id] = r.report()

@@ -3,6 +3,7 @@ package framework
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -15,6 +16,7 @@ import (
 // catalogue number second: after a recovery that lost commands, a newer view may have a
 // lower number.
 type catalogueView struct {
+	seen        time.Time // when this node got it
 	incarnation uint32
 	state       *catalogue.State
 	byID        map[engine.UUID]*catalogue.Group
@@ -24,7 +26,7 @@ type catalogueView struct {
 
 func newCatalogueView(incarnation uint32, s *catalogue.State) *catalogueView {
 	v := &catalogueView{
-		incarnation: incarnation, state: s, byID: map[engine.UUID]*catalogue.Group{},
+		seen: time.Now(), incarnation: incarnation, state: s, byID: map[engine.UUID]*catalogue.Group{},
 		byName: map[string]*catalogue.Group{}, nodes: map[engine.NodeID]*catalogue.Node{},
 	}
 	for i := range s.Groups {

@@ -16,6 +16,8 @@ type Answer struct {
 	Reached bool
 	Info    service.NodeInfo
 	Reports map[engine.UUID]Report
+	// CatalogueIsNew is true for NewFor after a change of the catalogue. Only the node that asks sets it.
+	CatalogueIsNew bool
 }
 
 // A Survey has the answers of the nodes that were asked.
@@ -34,11 +36,16 @@ func (sv Survey) On(group engine.UUID) Reports {
 
 // withStarting is like On. A node that has answered without its replica is yet to start it, and gets a
 // report that says so.
-func (sv Survey) withStarting(g *catalogue.Group) Reports {
-	out := sv.On(g.ID)
+func (sv Survey) withStarting(s *catalogue.State, g *catalogue.Group) Reports {
+	out, isNew := sv.On(g.ID), false
+	if g.Created == s.Number { // perhaps no node has heard of the group yet
+		for _, a := range sv {
+			isNew = isNew || a.CatalogueIsNew
+		}
+	}
 	for _, id := range g.Placed {
 		if _, has := out[id]; !has && sv[id].Reached {
-			out[id] = Report{Status: service.ReplicaStatus{Reachable: true, Role: engine.RoleStopped.String()}}
+			out[id] = Report{New: isNew, Status: service.ReplicaStatus{Reachable: true, Role: engine.RoleStopped.String()}}
 		}
 	}
 	return out
@@ -64,7 +71,7 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 	frozen := false // the catalogue cannot change
 	for i := range s.Groups {
 		g := &s.Groups[i]
-		gs := Group(s, g, sv.withStarting(g), away...)
+		gs := Group(s, g, sv.withStarting(s, g), away...)
 		frozen = frozen || g.System && !gs.Health.Serves
 		out.Groups = append(out.Groups, summary(s, &gs))
 		at(gs.Leader).Leads++

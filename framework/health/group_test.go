@@ -218,3 +218,18 @@ func TestClusterIsWellWithNotesOnly(t *testing.T) {
 		}
 	}
 }
+
+func TestGroupThatNoNodeHasStartedIsFormingOnlyAtFirst(t *testing.T) {
+	for _, x := range []struct {
+		created     uint64
+		isNew, well bool
+	}{{7, true, true}, {7, false, false}, {6, true, false}} {
+		s := state(3)
+		s.Number, s.Groups[0].Created = 7, x.created
+		sv := survey(s)
+		sv["e"] = Answer{Reached: true, CatalogueIsNew: x.isNew}
+		if c := Cluster(s, sv); c.Well != x.well {
+			t.Errorf("%+v: %+v", x, c.Problems)
+		}
+	}
+}
