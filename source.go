@@ -7,7 +7,7 @@ import "embed"
 // that do not use Source do not contain it.
 //
 //go:embed go.mod go.sum LICENSE
-//go:embed fsm/*.go fsm/fsmtest/*.go framework/*.go framework/nodetest/*.go framework/peerpb/*.go
+//go:embed fsm/*.go fsm/fsmtest/*.go internal/census/*.go internal/script/*.go framework/*.go framework/nodetest/*.go framework/peerpb/*.go
 //go:embed framework/engine/*.go framework/enginekit/*.go framework/eras/*.go framework/streamnet/*.go framework/service/*.go framework/catalogue/*.go framework/health/*.go framework/plan/*.go framework/peer/*.go framework/replica/*.go
 //go:embed plugins/fsmpb/*.go plugins/internal/wire/*.go plugins/plugintest/*.go plugins/sdk/*.go
 //go:embed storage/*.go storage/internal/optional/*.go storage/journal/*.go storage/memfs/*.go
