@@ -112,7 +112,7 @@ func (cc *catalogueClient) propose(ctx context.Context, c catalogue.Command, int
 	for pause := cc.cfg.Tick / 16; ; pause = min(2*pause, cc.cfg.Tick) {
 		r, err := cc.try(ctx, c)
 		if err == nil {
-			return r, catalogue.ReadAnswer(r, into)
+			return r, keepDoubt(waits, catalogue.ReadAnswer(r, into))
 		}
 		waits = waitedFor(ctx, waits, err)
 		// Catalogue commands are idempotent: a command that may have been executed can be

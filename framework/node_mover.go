@@ -179,8 +179,10 @@ func (mv *mover) remove(ctx context.Context, t target, c engine.Change, r servic
 	default:
 		return err
 	}
-	_, err = mv.catalogue.propose(ctx, catalogue.Command{Op: catalogue.OpUnplace, ID: t.info.ID, Target: c.Node}, nil)
-	return err
+	if _, err := mv.catalogue.propose(ctx, catalogue.Command{Op: catalogue.OpUnplace, ID: t.info.ID, Target: c.Node}, nil); err != nil {
+		return engine.ErrMaybe.Because("the node is no longer a member, but the catalogue may still list its replica: %s; repeat the command", err)
+	}
+	return nil
 }
 
 // changeAtLeader makes one membership step at the leader. If leadership moves before the step is

@@ -3,6 +3,7 @@ package framework
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -56,5 +57,14 @@ func waitedFor(ctx context.Context, before, now error) error {
 	if ctx.Err() != nil && before != nil && engine.HappenedOf(now) == engine.No {
 		return before
 	}
-	return now
+	return keepDoubt(before, now)
+}
+
+// keepDoubt returns an attempt's result. A refusal says nothing about the attempts before it, so it
+// becomes "may have happened" if they may have. errors.Is still finds the refusal.
+func keepDoubt(before, now error) error {
+	if before == nil || now == nil || engine.HappenedOf(before) == engine.No || engine.HappenedOf(now) != engine.No {
+		return now
+	}
+	return fmt.Errorf("%w; the last one failed: %w", engine.ErrMaybe.Because("an earlier attempt may have taken effect"), engine.AsError(now))
 }

@@ -41,10 +41,11 @@ func (n *Node) UpgradeWith(ctx context.Context, group, machine string, o service
 					return p.UpgradeGroupWith(ctx, t.info.ID, machine, o)
 				})
 			})
-		if err != nil {
+		again := err != nil && engine.HappenedOf(err) == engine.Maybe
+		if err != nil && !o.DryRun {
 			err = waitedFor(ctx, unknown, err)
 		}
-		if err == nil || engine.HappenedOf(err) != engine.Maybe || ctx.Err() != nil {
+		if !again || ctx.Err() != nil {
 			return rep, n.router.clientError(err)
 		}
 		unknown = err
