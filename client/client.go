@@ -322,15 +322,15 @@ func (c *Client) rememberLocked(addr string) {
 	}
 	c.learned = append(c.learned, addr)
 	if len(c.learned) > learnedMax {
-		c.forgetOldestLocked(errDropped)
+		c.dropLocked(c.learned[0], errDropped)
+		c.learned = slices.Delete(c.learned, 0, 1)
 	}
 }
 
-func (c *Client) forgetOldestLocked(why *Error) {
-	old := c.nodes[c.learned[0]]
-	delete(c.nodes, c.learned[0])
-	c.learned = slices.Delete(c.learned, 0, 1)
-	if old != nil {
+// dropLocked closes the node at addr, if there is one. The next use of the address makes a new one.
+func (c *Client) dropLocked(addr string, why *Error) {
+	if old := c.nodes[addr]; old != nil {
+		delete(c.nodes, addr)
 		c.wg.Go(func() { old.close(why) })
 	}
 }

@@ -45,13 +45,18 @@ func (n *node) noteCluster(id string) {
 	c.mu.Lock()
 	was := c.cluster
 	known := was != "" && was != pb.NoCluster
-	if id == was || id == pb.NoCluster && known {
+	if id == was || id == pb.NoCluster && known || c.nodes[n.addr] != n { // a dropped node has no say
 		c.mu.Unlock()
 		return
 	}
 	c.cluster, c.discoveredAt = id, time.Time{}
-	for known && len(c.learned) > 0 { // their open streams lead into the former cluster
-		c.forgetOldestLocked(errFormerCluster)
+	if known {
+		c.learned = nil
+		for addr := range c.nodes { // their open streams lead into the former cluster
+			if addr != n.addr {
+				c.dropLocked(addr, errFormerCluster)
+			}
+		}
 	}
 	c.mu.Unlock()
 	if known {

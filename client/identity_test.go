@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -74,16 +75,21 @@ func TestLearnedAddressInAnotherCluster(t *testing.T) {
 }
 
 func TestClientFollowsItsConfiguredAddressIntoANewCluster(t *testing.T) {
+	t.Run("the leader's address is learned", func(t *testing.T) { followIntoANewCluster(t, 1) })
+	t.Run("the leader's address is configured", func(t *testing.T) { followIntoANewCluster(t, 2) })
+}
+
+func followIntoANewCluster(t *testing.T, configured int) {
 	inBubble(t, 2, func(t *testing.T, old *cluster) {
 		fresh, _ := old.another(2, 1, "")
 		old.Lead(1)
 		fresh.Lead(1)
 		var moved atomic.Bool
 		c := old.client(func(cfg *client.Config) {
-			onlyFirst(cfg)
+			cfg.Addresses = cfg.Addresses[:configured]
 			cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-				if moved.Load() && addr == old.addrs()[0] {
-					addr = fresh.addrs()[0]
+				if i := slices.Index(old.addrs()[:configured], addr); moved.Load() && i >= 0 {
+					addr = fresh.addrs()[i]
 				}
 				return old.dial(ctx, network, addr)
 			}
