@@ -182,7 +182,7 @@ func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars,
 	return err
 }
 
-// checkRoute checks that a request is for this cluster, and the sender's rights to a route.
+// checkRoute checks the sender's rights to a route.
 func (s *Server) checkRoute(r *http.Request, rt *route, v vars, who sender) error {
 	if rt.need == public {
 		return nil
