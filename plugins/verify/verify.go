@@ -283,7 +283,7 @@ type verifier struct {
 
 // try runs a check on each of its lists of commands. It stops at the first failure.
 func (v *verifier) try(ctx context.Context, c check, causes map[string]string) (Outcome, error) {
-	out := Outcome{Name: c.name, Promise: c.promise, Result: OK}
+	out := Outcome{Name: c.name, Promise: c.promise, Result: Absent}
 	if cause := causes[c.needs]; cause != "" {
 		causes[c.name] = cause
 		out.Result, out.Detail = Blocked, "cannot show anything because check "+cause+" failed"
@@ -294,8 +294,10 @@ func (v *verifier) try(ctx context.Context, c check, causes map[string]string) (
 		detail, err := c.run(ctx, v, list)
 		switch {
 		case errors.Is(err, fsmtest.ErrNotApplicable):
-			out.Result, out.Detail = Absent, strings.TrimPrefix(err.Error(), fsmtest.ErrNotApplicable.Error()+": ")
-			return out, nil
+			if out.Result == Absent {
+				out.Detail = strings.TrimPrefix(err.Error(), fsmtest.ErrNotApplicable.Error()+": ")
+			}
+			continue // this list may be a corpus that is too short for the check
 		case errors.Is(err, fsmtest.ErrNoVerdict):
 			return out, err
 		case err != nil:
@@ -303,7 +305,7 @@ func (v *verifier) try(ctx context.Context, c check, causes map[string]string) (
 			v.explain(ctx, c, list, err, &out)
 			return out, nil
 		}
-		if out.Detail = detail; detail == "" {
+		if out.Result, out.Detail = OK, detail; detail == "" {
 			fed += len(list)
 			out.Detail = fmt.Sprintf("%d commands", fed)
 		}

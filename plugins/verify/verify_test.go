@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -206,5 +207,15 @@ func TestCheckThatCannotWorkGivesNoVerdict(t *testing.T) {
 	o.Progress = func(*verify.Report, string) { t.Setenv("TMPDIR", o.RunDir+"/missing") }
 	if r, err := verify.Run(t.Context(), o); !errors.Is(err, fsmtest.ErrNoVerdict) {
 		t.Errorf("%+v, %v", r, err)
+	}
+}
+
+func TestShortCorpusLeavesNoCheckOut(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the check of memory needs /proc")
+	}
+	r := run(t, served.Env(planted.Sound), verify.Options{Commands: 10_000, Corpus: [][]byte{[]byte("put a 1")}, Only: []string{"memory"}})
+	if r.Checks[0].Result != verify.OK {
+		t.Errorf("%+v", r.Checks)
 	}
 }
