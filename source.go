@@ -12,5 +12,5 @@ import "embed"
 //go:embed plugins/fsmpb/*.go plugins/internal/wire/*.go plugins/plugintest/*.go plugins/sdk/*.go
 //go:embed storage/*.go storage/internal/optional/*.go storage/journal/*.go storage/memfs/*.go
 //go:embed raftengine/*.go raftengine/internal/*/*.go vsrengine/*.go vsrengine/journal/*.go vsrengine/journal/memfs/*.go vsrengine/vsr/*.go vsrengine/wire/*.go
-//go:embed internal/callers/*.go internal/certs/*.go internal/crowd/*.go internal/files/diskspace/*.go internal/files/durable/*.go internal/files/filelock/*.go internal/finetimer/*.go internal/hlog/*.go internal/lab/inprocess/*.go internal/level/*.go internal/notify/*.go internal/memlimit/*.go internal/pipeline/*.go internal/portion/*.go internal/race/*.go internal/recent/*.go internal/files/textfile/*.go
+//go:embed internal/callers/*.go internal/certs/*.go internal/crowd/*.go internal/files/diskspace/*.go internal/files/durable/*.go internal/files/filelock/*.go internal/finetimer/*.go internal/hlog/*.go internal/lab/inprocess/*.go internal/level/*.go internal/notify/*.go internal/memlimit/*.go internal/pipeline/*.go internal/portion/*.go internal/race/*.go internal/recent/*.go internal/files/textfile/*.go internal/bytesize/*.go
 var Source embed.FS
