@@ -53,6 +53,8 @@ type Server struct {
 	stopping  context.Context // ends when the channel "stop" is closed; for requests that wait for an event
 	beginStop func()
 	loops     sync.WaitGroup // background goroutines, which end with ctx
+
+	watchAnswers sharedAnswers
 }
 
 // New makes a server. Call Serve to start it.

@@ -9,11 +9,14 @@ import (
 	"iter"
 	"net"
 	"net/http"
+	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework"
@@ -35,6 +38,7 @@ type keyRig struct {
 	kv  client.KV
 	// queries counts the machine's queries, and longest is the size of its longest answer.
 	queries, longest atomic.Int64
+	long             sync.Map // its keys are weak pointers to the answers of more than 64 KiB
 	// addrs are the client ports, first that of the node with the replica.
 	addrs []string
 }
@@ -64,6 +68,9 @@ func (m riggedMachine) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
 	}
 	b, err := m.Machine.Query(ctx, q)
 	m.rig.queries.Add(1)
+	if len(b) > 64<<10 {
+		m.rig.long.Store(weak.Make(&b[0]), nil)
+	}
 	m.rig.longest.Store(max(m.rig.longest.Load(), int64(len(b))))
 	return b, err
 }
@@ -297,6 +304,33 @@ func TestWatchOfLongValues(t *testing.T) {
 			t.Errorf("%d bytes: key %q, %d bytes", size, w.Key, len(w.Value))
 		}
 	}
+}
+
+func TestWatchersThatDoNotReadShareAValue(t *testing.T) {
+	withKeyRig(t, false, func(t *testing.T, r *keyRig) {
+		for i := range 4 { // more than a connection takes
+			r.put(fmt.Sprint("k", i), make([]byte, 1_000_000), 0)
+		}
+		for range 8 {
+			c, err := r.Dial(t.Context(), "tcp", r.addrs[0])
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			fmt.Fprintf(c, "GET /v1/groups/kv/kv?watch HTTP/1.1\r\nHost: %s\r\n\r\n", r.addrs[0])
+		}
+		time.Sleep(5 * time.Second) // of the bubble, in which the connections fill
+		runtime.GC()
+		held := 0
+		for answer := range r.long.Range {
+			if answer.(weak.Pointer[byte]).Value() != nil {
+				held++
+			}
+		}
+		if held == 0 || held > 4 {
+			t.Errorf("8 watchers hold %d copies of 4 values", held)
+		}
+	})
 }
 
 // TestWatchesShareACall: one whose caller does not read stops no other, and the node reads no further for

@@ -22,6 +22,7 @@ type watchSource struct {
 	last    service.Token // the newest state that this watch has heard of
 	// confirmed is a position up to which the watch has all changes, or gets them before its next wait.
 	confirmed service.EventPosition
+	shared    *[]byte // the answer in hand, if it is long: see sharedAnswers
 }
 
 // How many bytes of changes a watch reads at once, and so holds while its client does not read. On a node
@@ -77,12 +78,17 @@ func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [1
 	if err == nil {
 		w.last = a.Token
 	}
+	if w.shared = nil; len(a.Value) >= sharedBytesMin {
+		w.shared = w.s.watchAnswers.share(a.Value)
+		a.Value = *w.shared
+	}
 	return a.Value, a.Token.History, asWatchError(err)
 }
 
 // Wait implements kvwatch.Source.
 func (w *watchSource) Wait(ctx context.Context, watch *kv.Watch) (confirm bool, err error) {
 	tabOf(ctx).forgetAnswer()
+	w.shared = nil
 	after := w.after(watch)
 	if w.confirmed.Compare(after) > 0 {
 		after = w.confirmed
