@@ -151,7 +151,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	for _, loop := range []func(context.Context){
 		n.rollCall.run, n.catalogue.follow, n.gossip.follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
 		n.room.watchMemory, func(ctx context.Context) { n.room.watchDisk(ctx, n.replicas) }, func(ctx context.Context) { n.room.giveUp(ctx, n.replicas) },
-		newAside(n.replicas, n.survey).run,
+		(&aside{replicas: n.replicas, survey: n.survey}).run,
 	} {
 		loops.Go(func() { loop(running) })
 	}

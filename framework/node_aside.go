@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -19,7 +20,7 @@ import (
 // A replica without a machine can take no snapshot. It copies its leader's state to its disk instead, so
 // that its log stays short. It also does so before it comes back: its log leads through states that did not fit.
 //
-// Only the goroutine of the method "run" uses the fields.
+// Only the goroutine of the method "run" uses the fields, unless they say otherwise.
 type aside struct {
 	replicas *replicaSet
 	survey   *survey
@@ -30,8 +31,10 @@ type aside struct {
 	calmAt time.Time
 	// lookAt is when to look after the replicas that stand aside.
 	lookAt time.Time
-	// idle has an element unless a goroutine copies states and starts machines.
-	idle    chan struct{}
+	// busy is set while another goroutine copies states and starts machines. That one sets copyAt, the end
+	// of a pause that leaves the leaders time for their own snapshots.
+	busy    atomic.Bool
+	copyAt  time.Time
 	working sync.WaitGroup
 }
 
@@ -46,6 +49,8 @@ type asideNotes struct {
 	number  uint64    // of its newest command when the shortage began
 	short   bool      // "number" is set
 	busy    time.Time // when it was first seen past that command
+	size    int64     // of the group's state, when a machine last told it
+	needed  bool      // it has come back because of health.MustComeBack
 	returns health.Returns
 }
 
@@ -55,12 +60,6 @@ const (
 	// copyTimeout keeps a copy that hangs from holding up the node's other replicas for ever.
 	copyTimeout = 10 * time.Minute
 )
-
-func newAside(replicas *replicaSet, sv *survey) *aside {
-	a := &aside{replicas: replicas, survey: sv, idle: make(chan struct{}, 1)}
-	a.idle <- struct{}{}
-	return a
-}
 
 func (a *aside) run(ctx context.Context) {
 	defer a.working.Wait()
@@ -123,29 +122,26 @@ func (r *asideNotes) busyFor(number uint64) time.Duration {
 func (a *aside) closeMachines(ctx context.Context, replicas []*asideReplica) {
 	ask, before := map[engine.NodeID][]engine.UUID{}, map[*asideReplica]uint64{}
 	for _, r := range replicas {
-		if s := r.g.Status(); s.Leader != "" && s.Leader != r.cfg.ID {
+		switch s := r.g.Status(); {
+		case s.Machine.Aside && !r.needed: // an attempt to come back has failed
+			r.standAside(r.room.memory())
+			a.calmAt = time.Now().Add(calmAfter)
+		case s.Leader != "" && s.Leader != r.cfg.ID:
 			ask[s.Leader], before[r] = append(ask[s.Leader], r.id), s.Number
 		}
 	}
+	if time.Now().Before(a.calmAt) {
+		return
+	}
 	answers := a.survey.askEach(ctx, ask)
 	memory := a.replicas.room.memory()
-	var others []*asideReplica
 	for r, number := range before {
 		own, leader := r.g.Status(), answers.On(r.id).Best()
 		if !leader.Status.Reachable && own.Number > number && health.Executes(&own) { // it does not answer, but evidently takes commands
 			leader.Status = service.ReplicaStatus{Role: engine.RoleLeader.String(), Machine: own.Machine}
 		}
-		switch {
-		case !health.MustStandAside(&own, &leader, memory, r.busyFor(own.Number)):
-		case own.Machine.Aside:
-			r.standAside(memory)
-			a.calmAt = time.Now().Add(calmAfter)
-		default:
-			others = append(others, r)
-		}
-	}
-	for _, r := range others {
-		if time.Now().After(a.calmAt) {
+		if health.MustStandAside(&own, &leader, memory, r.busyFor(own.Number)) {
+			r.size = own.Usage.Size
 			r.standAside(memory)
 		}
 	}
@@ -153,6 +149,7 @@ func (a *aside) closeMachines(ctx context.Context, replicas []*asideReplica) {
 
 func (r *asideReplica) standAside(memory service.Room) {
 	r.log.Warn("replica stands aside", "group", r.info().Name, "because", health.DescribeShortage(r.cfg.Name, memory))
+	r.needed = false
 	r.returns.Left(time.Now())
 	r.g.StandAside()
 }
@@ -160,48 +157,48 @@ func (r *asideReplica) standAside(memory service.Room) {
 // lookAfter brings those replicas back that are needed or fit, and keeps the logs of the others short.
 func (a *aside) lookAfter(ctx context.Context, replicas []*asideReplica) {
 	answers := a.ask(ctx, replicas)
-	memory, idle := a.replicas.room.memory(), len(a.idle) > 0
+	memory, idle := a.replicas.room.memory(), !a.busy.Load()
 	var returns, copies []func()
 	for _, r := range replicas {
 		reports := answers.On(r.id)
 		own, leader := reports[r.cfg.ID], reports.Best()
-		durable, size := own.Durable || leader.Durable, leader.Status.Usage.Size
+		durable, from := own.Durable || leader.Durable, &leader.Status
 		if durable {
-			size = 0
+			r.size = 0
+		} else if health.Executes(from) {
+			r.size = from.Usage.Size
 		}
-		from := &leader.Status
 		canCopy := leader.Leads() && health.Executes(from) && from.Era.ID == own.Status.Era.ID && from.Applied > own.Status.Snapshot
 		switch {
 		case health.MustComeBack(r.cfg.ID, reports):
 			r.log.Warn("replica comes back, because no other voter has a machine", "group", r.info().Name)
+			r.needed = true
 			r.g.ComeBack()
 		case !idle || !r.g.StandsAside():
-		case r.returns.Due(time.Now(), memory, size):
-			r.returns.Attempt(time.Now(), memory, size)
-			memory.Free -= size
+		case r.returns.Due(time.Now(), memory, r.size):
+			r.returns.Attempt(time.Now(), memory, r.size)
+			memory.Free -= r.size
 			returns = append(returns, func() {
 				if canCopy && !durable && from.Number != own.Status.Number {
 					r.copyState(ctx, from.Node)
 				}
 				r.comeBack(ctx)
 			})
-		case canCopy && from.Snapshot > own.Status.Snapshot:
-			copies = append(copies, func() {
-				began := time.Now()
-				r.copyState(ctx, from.Node)
-				sleep(ctx, time.Since(began)) // the leader needs time for its own snapshots
-			})
+		case canCopy && from.Snapshot > own.Status.Snapshot && !time.Now().Before(a.copyAt):
+			copies = append(copies, func() { r.copyState(ctx, from.Node) })
 		}
 	}
 	if jobs := append(returns, copies...); len(jobs) > 0 {
-		<-a.idle
+		a.busy.Store(true)
 		a.working.Go(func() {
+			began := time.Now()
 			for _, job := range jobs {
 				if ctx.Err() == nil {
 					awaitDisk(ctx, job)
 				}
 			}
-			a.idle <- struct{}{}
+			a.copyAt = time.Now().Add(time.Since(began))
+			a.busy.Store(false)
 		})
 	}
 }

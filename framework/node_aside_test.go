@@ -142,6 +142,10 @@ func TestStateOutgrowsOneNode(t *testing.T) {
 		_, err = c.nodes[0].TakeSnapshot(t.Context(), "kv")
 		c.must(err)
 		time.Sleep(time.Minute)
+		join := c.rig.Cut([]string{"n3"}, []string{"n1", "n2"}) // now nobody tells it the state's size
+		time.Sleep(10 * time.Second)
+		join()
+		time.Sleep(20 * time.Second)
 		if s := c.status(2); s.Snapshot < c.status(0).Snapshot || c.heaps[2].machines.Load() != 1 {
 			t.Errorf("the small node has started %d machines, and its snapshot is at %d", c.heaps[2].machines.Load(), s.Snapshot)
 		}
@@ -203,6 +207,46 @@ func TestLogInMemoryDoesNotOutgrowItsNode(t *testing.T) {
 		_, err = c.nodes[0].Propose(t.Context(), "cache", service.Command{Data: kv.Put("k", nil, 0)})
 		if s, _ := c.nodes[2].LocalStatus("cache"); !errors.Is(err, engine.ErrNoRoom) || s.Machine.Aside {
 			t.Errorf("a put: %v; the machine: %+v", err, s.Machine)
+		}
+	})
+}
+
+// endless takes memory for as long as it can read its snapshot.
+type endless struct {
+	*kv.Machine
+	short func(bool)
+}
+
+func (m endless) Restore(ctx context.Context, _ fsm.SnapshotInfo, r io.Reader) error {
+	m.short(true)
+	defer m.short(false)
+	for ; ctx.Err() == nil; time.Sleep(time.Second) {
+		if _, err := r.Read(make([]byte, 1)); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func TestAttemptToComeBackIsGivenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c *tightCluster
+		var ended atomic.Int32
+		c = newTightCluster(t, "vsr", 3, func() fsm.Machine {
+			return endless{kv.New(), func(short bool) {
+				if c.short[2].Store(short); !short {
+					ended.Add(1)
+				}
+			}}
+		})
+		c.short[2].Store(true)
+		c.awaitAside(2)
+		_, err := c.grow(1)
+		c.must(err)
+		c.short[2].Store(false)
+		time.Sleep(2 * time.Minute)
+		if m, n := c.status(2).Machine, ended.Load(); n < 2 || n > 7 || !m.Aside || m.Restarts != 0 {
+			t.Errorf("%d attempts have ended; the machine: %+v", n, m)
 		}
 	})
 }

@@ -19,7 +19,7 @@ const asideAfter = 3 * time.Second
 func MustStandAside(own *service.ReplicaStatus, leader *Report, memory service.Room, busyFor time.Duration) bool {
 	severe := memory.Left() < -memory.Reserve/4
 	switch c, _ := Replica(own, leader); {
-	case memory.Left() >= 0, own.Role == engine.RoleLeader.String(), !leader.Leads(), !Executes(&leader.Status):
+	case memory.Left() >= 0, own.Role == engine.RoleLeader.String(), !leader.Leads(), !Executes(&leader.Status) && !loads(&leader.Status):
 		return false
 	case loads(own), severe && c == service.Behind: // it grows whatever the leader refuses
 		return true
@@ -36,8 +36,8 @@ func loads(s *service.ReplicaStatus) bool {
 	return s.Machine.State == "starting" || s.Machine.State == "replaying"
 }
 
-// MustComeBack reports whether a replica that stands aside starts its machine even without room, because no
-// other voter could execute a delete. That falls to the one that has held the newest state.
+// MustComeBack reports whether a replica that stands aside starts its machine even without room, because all
+// voters that answer stand aside, and none could execute a delete. That falls to the one that has held the newest state.
 func MustComeBack(self engine.NodeID, reports Reports) bool {
 	leader, voters := reports.Best(), 0
 	var best service.ReplicaStatus
@@ -47,10 +47,10 @@ func MustComeBack(self engine.NodeID, reports Reports) bool {
 		if !ok || m.Suffrage != engine.Voter || s.Err != "" {
 			continue
 		}
-		if voters++; Executes(s) || loads(s) {
+		if voters++; !s.Machine.Aside || loads(s) {
 			return false
 		}
-		if s.Machine.Aside && (best.Node == "" || s.Applied > best.Applied) {
+		if best.Node == "" || s.Applied > best.Applied {
 			best = *s
 		}
 	}

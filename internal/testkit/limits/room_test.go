@@ -79,8 +79,9 @@ var roomCases = map[string]limitCase{
 		for range limit {
 			a.connect()
 		}
+		late := a.apart()
 		for range 40 { // the log needs new files
-			r.works("a write beside as many connections as descriptors", a.apart().put("k", zeros[:megabyte]))
+			r.works("a write beside as many connections as descriptors", late.put("k", zeros[:megabyte]))
 		}
 	}},
 }
