@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -22,11 +24,13 @@ import (
 type heap struct {
 	limit, used, machines atomic.Int64
 	exceeded              atomic.Bool
+	newest                atomic.Pointer[weak.Pointer[kv.Machine]]
 }
 
 func (h *heap) holding(m fsm.Machine) fsm.Machine {
 	if plain, ok := m.(*kv.Machine); ok {
 		h.machines.Add(1)
+		h.newest.Store(new(weak.Make(plain)))
 		return &weighed{Machine: plain, heap: h}
 	}
 	return m
@@ -148,6 +152,10 @@ func TestStateOutgrowsOneNode(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		if s := c.status(2); s.Snapshot < c.status(0).Snapshot || c.heaps[2].machines.Load() != 1 {
 			t.Errorf("the small node has started %d machines, and its snapshot is at %d", c.heaps[2].machines.Load(), s.Snapshot)
+		}
+
+		if runtime.GC(); c.heaps[2].newest.Load().Value() != nil {
+			t.Error("the closed machine is still in memory")
 		}
 
 		// It is not short now, but has no room for the state. And it still votes.

@@ -141,8 +141,14 @@ func (s *machineState) detach() *heldMachine {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.held
-	s.held = nil
+	s.held, s.opened = nil, withoutFuncs(s.opened)
 	return h
+}
+
+// withoutFuncs returns what may be kept of a closed machine's description. Its functions would keep the
+// machine's state in memory.
+func withoutFuncs(o fsm.Opened) fsm.Opened {
+	return fsm.Opened{Name: o.Name, Version: o.Version, Capabilities: o.Capabilities, Host: o.Host, Lost: o.Lost, Process: o.Process}
 }
 
 // quiesce waits up to queryGrace until the queries on a detached machine have ended. This

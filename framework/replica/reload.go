@@ -105,7 +105,7 @@ func (s *shared) newMachine(ctx context.Context, name string) (fsm.Machine, erro
 }
 
 func (a *applier) closeMachine() {
-	a.machine = nil
+	a.machine, a.opened = nil, withoutFuncs(a.opened)
 	a.closeHeld(a.state.detach())
 }
 
