@@ -109,11 +109,6 @@ func (n *Node) followRemote(ctx context.Context, t target, history engine.UUID, 
 	left := *t.info
 	for {
 		p, now, err := n.pickReplica(ctx, &left, history)
-		if errors.Is(err, engine.ErrNoQuorum) {
-			limited, cancel := context.WithTimeout(ctx, n.cfg.CallTimeout/2)
-			n.catalogue.fetch(limited) // the group may have been destroyed: see followError
-			cancel()
-		}
 		if err != nil {
 			return err
 		}
@@ -177,6 +172,11 @@ func stateIn(ctx context.Context, group string, history engine.UUID, pause time.
 // group was destroyed must not say ErrStopped: clients would continue on another node, and perhaps
 // in a new group of the same name.
 func (n *Node) followError(ctx context.Context, t target, seen engine.UUID, err error) error {
+	if errors.Is(err, engine.ErrNoQuorum) { // the replicas may have heard of the group's end before this node
+		limited, cancel := context.WithTimeout(ctx, n.cfg.CallTimeout/2)
+		n.catalogue.fetch(limited)
+		cancel()
+	}
 	v, id := n.views.get(), t.info.ID
 	// A tombstone lasts only until all replicas of the group are removed.
 	if err != nil && v.byID[id] == nil && (v.state.Tombstone(id) != nil || n.replicas.get(id) == nil) {
