@@ -30,9 +30,10 @@ type tally struct {
 func (t tally) plus(u tally) tally  { return tally{t.count + u.count, t.sum + u.sum} }
 func (t tally) minus(u tally) tally { return tally{t.count - u.count, t.sum - u.sum} }
 
-// A path has the values at one place, except for zero values: a field that was not read has those.
+// A path has the values at one place. Its tally leaves zero values out: a field that was not read has those.
 type path struct {
 	tally
+	zeros int64
 	below map[string]*path
 	isMap bool // "below" has only the key "each"
 }
@@ -95,7 +96,7 @@ func (c *Census) makeMap(p *path) {
 // add moves the values at and below one path to another.
 func (c *Census) add(to, from *path) {
 	to.tally, c.paths = to.plus(from.tally), c.paths-len(from.below)
-	if from.isMap {
+	if to.zeros += from.zeros; from.isMap {
 		c.makeMap(to)
 	}
 	for name, p := range from.below {

@@ -19,8 +19,9 @@ func Compare(before, after *Census, drop []string) error {
 	if before == nil || after == nil || slices.Contains(drop, each) {
 		return nil
 	}
-	c := comparison{before: before, after: after, drop: drop, gains: map[tally]int{}}
+	c := comparison{before: before, after: after, drop: drop, gains: map[tally]int{}, moved: map[*path]bool{}}
 	c.align(&before.root, &after.root)
+	c.findMovedMaps(&before.root, &after.root)
 	losses, _ := c.losses("", &before.root, &after.root)
 	if len(losses) == 0 {
 		return nil
@@ -41,7 +42,8 @@ func Compare(before, after *Census, drop []string) error {
 type comparison struct {
 	before, after *Census
 	drop          []string
-	gains         map[tally]int // how many paths have gained just these values
+	gains         map[tally]int  // how many paths have gained just these values
+	moved         map[*path]bool // see findMovedMaps
 }
 
 type loss struct {
@@ -69,13 +71,51 @@ func (c *comparison) align(was, is *path) {
 	}
 }
 
+// claim reports whether a path has gained just these values. Each gain explains only one loss.
+func (c *comparison) claim(values tally) bool {
+	c.gains[values]--
+	return c.gains[values] >= 0
+}
+
+// A shortfall is what a path has lost. "suffix" leads to it from a path above.
+type shortfall struct {
+	at     *path
+	suffix string
+	gone   tally
+}
+
+// findMovedMaps marks the paths that differ only in one key, and whose values have moved to one path
+// together: the keys of a small map look like fields. It returns the other shortfalls at and below a path.
+func (c *comparison) findMovedMaps(was, is *path) (rest []shortfall) {
+	below, joined := map[string][]shortfall{}, map[string]tally{}
+	for _, name := range slices.Sorted(maps.Keys(was.below)) {
+		for _, s := range c.findMovedMaps(was.below[name], is.at(name)) {
+			joined[s.suffix] = joined[s.suffix].plus(s.gone)
+			below[s.suffix] = append(below[s.suffix], shortfall{s.at, "." + name + s.suffix, s.gone})
+		}
+	}
+	for _, suffix := range slices.Sorted(maps.Keys(below)) {
+		if len(below[suffix]) == 1 || !c.claim(joined[suffix]) {
+			rest = append(rest, below[suffix]...)
+			continue
+		}
+		for _, s := range below[suffix] {
+			c.moved[s.at] = true
+		}
+	}
+	if was.count > is.count {
+		rest = append(rest, shortfall{was, "", was.minus(is.tally)})
+	}
+	return rest
+}
+
 // losses returns what is lost at and below a path, and how many values were there.
 func (c *comparison) losses(at string, was, is *path) (all []loss, values int64) {
 	switch gone := was.minus(is.tally); {
-	case gone.count <= 0:
+	case gone.count <= 0, c.moved[was]:
 	case was.sum == 0 && len(is.below) > 0: // empty objects have got fields
-	case c.gains[gone] > 0:
-		c.gains[gone]--
+	case gone.sum == 0 && is.zeros-was.zeros >= gone.count: // empty objects are written in another way
+	case c.claim(gone), c.claim(was.tally): // in the second case, other values have taken their place
 	case !slices.ContainsFunc(c.drop, func(field string) bool { return strings.Contains(at+".", "."+field+".") }):
 		all = []loss{{at, gone.count, was.count}}
 	}

@@ -62,7 +62,11 @@ func (s *scanner) value(p *path, depth int) bool {
 	case depth > nestingMax:
 		return false
 	case s.accept('['):
-		return s.accept(']') || s.members(p, depth, ']')
+		if !s.accept(']') {
+			return s.members(p, depth, ']')
+		}
+		p.zeros++
+		return true
 	case s.accept('{'):
 		if !s.accept('}') {
 			return s.members(p, depth, '}')
@@ -76,6 +80,7 @@ func (s *scanner) value(p *path, depth int) bool {
 	}
 	switch string(s.text) {
 	case "null", "false", "0", "0.0", `""`, `"0001-01-01T00:00:00Z"`:
+		p.zeros++
 	default:
 		p.tally = p.plus(tally{1, s.hash.Sum64()})
 	}
