@@ -37,7 +37,7 @@ func (g *Group) TryMachine(ctx context.Context, machine string, at uint64) (open
 // the machine cannot load the state, and reports its other faults.
 func (t Trial) Run(ctx context.Context, g *Group) (opened fsm.Opened, rep service.TrialReport, err error) {
 	err = g.a.captureNow(ctx, func(ctx context.Context, w *payloadWriter, _ engine.Position) error {
-		r := &trialRun{Trial: t, g: g, state: *w, cleanups: []func(){w.machine.Release}}
+		r := &trialRun{Trial: t, g: g, state: *w}
 		defer r.close()
 		err := r.run(ctx)
 		switch opened, rep = r.next.Opened, r.rep; {
@@ -77,7 +77,6 @@ func (r *trialRun) run(ctx context.Context) (err error) {
 		if err != nil {
 			return fmt.Errorf("copy the running version: %w", err)
 		}
-		r.cleanups = append(r.cleanups, r.state.machine.Release)
 	}
 	before := &countedSnapshot{Snapshot: r.state.machine}
 	if r.CompareFields {
@@ -98,8 +97,9 @@ func (r *trialRun) run(ctx context.Context) (err error) {
 	return r.g.tryHalted(ctx, r.next.Machine, &r.state, r.At)
 }
 
-// start starts a machine with the state.
+// start starts a machine with the state, and releases the snapshot: an Apply of its machine may wait for that.
 func (r *trialRun) start(ctx context.Context, machine string) (p script.Player, err error) {
+	defer r.state.machine.Release()
 	dir, err := r.g.a.machineDirs.create(trialDirPrefix)
 	if err != nil {
 		return p, err

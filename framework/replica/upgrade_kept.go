@@ -67,24 +67,32 @@ func (k *keptState) save(s *shared, old fsm.Machine, info payloadInfo) {
 	pruneKept(s.home)
 }
 
+// write gives up as soon as the node is short of disk, because the group needs that room for its commands.
 func (k *keptState) write(s *shared, path string, old fsm.Machine, info payloadInfo) error {
-	if s.cfg.shortOf(service.Disk)() {
-		return errors.New("the node is short of disk")
+	ctx, cancel := context.WithCancelCause(s.ctx)
+	defer cancel(nil)
+	checkRoom := func(int64) {
+		if s.cfg.shortOf(service.Disk)() {
+			cancel(errors.New("the node is short of disk"))
+		}
+	}
+	if checkRoom(0); ctx.Err() != nil {
+		return context.Cause(ctx)
 	}
 	file, err := s.staged.temp()
 	if err != nil {
 		return err
 	}
 	defer s.home.fs.Remove(file.Name())
-	_, err = s.archiveOf(ctxWriter{s.ctx, file}, false, func(write captureFunc) error {
+	_, err = s.archiveOf(&progressWriter{ctx: ctx, w: file, progress: checkRoom}, false, func(write captureFunc) error {
 		state, err := old.Snapshot(s.ctx)
 		if err != nil {
 			return err
 		}
-		return write(s.ctx, &payloadWriter{ctx: s.ctx, info: info, machine: state, bytesPerSec: s.cfg.Snapshots.BytesPerSec}, k.since-1)
+		return write(ctx, &payloadWriter{ctx: ctx, progress: checkRoom, info: info, machine: state, bytesPerSec: s.cfg.Snapshots.BytesPerSec}, k.since-1)
 	})
 	if err := cmp.Or(err, file.Sync(), file.Close()); err != nil {
-		return err
+		return cmp.Or(context.Cause(ctx), err)
 	}
 	return cmp.Or(s.home.fs.Rename(file.Name(), path), s.home.fs.SyncDir(s.home.dir))
 }
