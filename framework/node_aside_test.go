@@ -86,7 +86,10 @@ func (c *tightCluster) lead(i int) {
 
 func (c *tightCluster) awaitAside(i int) {
 	c.t.Helper()
-	eventually.True(c.t, "the replica stands aside", func() bool { return c.status(i).Machine.Aside })
+	eventually.True(c.t, "the replica stands aside", func() bool {
+		s, err := c.nodes[i].LocalStatus("kv") // the node may not have opened its replica yet
+		return err == nil && s.Machine.Aside
+	})
 }
 
 // awaitWell waits until all replicas run with the same state, and checks that no node would have died.

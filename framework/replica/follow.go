@@ -65,7 +65,7 @@ type lookout struct {
 // seen. A zero history fits every state. The error is ErrNotLeader if this replica cannot tell
 // whether that history has ended or is still to come.
 func (l *lookout) enter(ctx context.Context, seen service.Token) (service.Token, error) {
-	if l.replica.aside.Load() {
+	if l.replica.aside.Load() || l.replica.state.notBack() {
 		return service.Token{}, errAskAnother
 	}
 	now, err := l.awaitState(ctx, func(service.Token) bool { return true })
