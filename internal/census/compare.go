@@ -35,8 +35,12 @@ func Compare(before, after *Census, drop []string) error {
 		list = append(list, fmt.Sprintf("%d more", len(losses)-most))
 	}
 	first := losses[0].field()
-	return fmt.Errorf("%w: its snapshot lacks the field %s. Let its Restore read the old form, or, if this is meant, add --drop-field '%s'",
-		ErrLost, strings.Join(list, ", "), first[strings.LastIndex(first, ".")+1:])
+	name, warning := first[strings.LastIndex(first, ".")+1:], ""
+	if name == each {
+		warning = ", which turns this check off for all fields"
+	}
+	return fmt.Errorf("%w: its snapshot lacks the field %s. Let its Restore read the old form, or, if this is meant, add --drop-field '%s'%s",
+		ErrLost, strings.Join(list, ", "), name, warning)
 }
 
 type comparison struct {
