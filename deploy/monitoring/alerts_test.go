@@ -194,13 +194,26 @@ func (f *faults) fillDisk(n *dev.Node) {
 	f.await("the disk has no free space", "diarchy_disk_free_bytes == 0")
 	f.awaitAlert("DiskNearlyFull")
 	f.awaitAlert("RoomLow")
-	f.awaitAlert("NoRoom")
 	f.awaitAlert("ReplicaProblem")
 	c := f.connect() // the failed replica is removed, and the new one finds no room
 	stop := f.repeat(func(ctx context.Context) { _ = c.Group("on-vsr").Replace(ctx, n.Name, n.Name, false) })
 	f.awaitAlert("TooFewVoters")
 	stop()
 	f.do(f.cl.HealDisk(n))
+}
+
+// TestNoRoomAlert_monitoring has a cluster of its own, because it takes the room of all nodes.
+func TestNoRoomAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	cl := start(t, func(int) string { return groups }, "on-raft", "on-vsr")
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	f.await("the groups have room", "diarchy_group_no_room == 0")
+	for _, n := range cl.Nodes {
+		f.do(cl.FullDisk(n))
+	}
+	f.awaitAlert("NoRoom")
 }
 
 // TestCertificateAlert_monitoring: Prometheus uses the example configuration to read the metrics of a node

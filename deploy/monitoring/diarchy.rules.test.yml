@@ -245,9 +245,11 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyRoomLow", alertstate="firing", instance="n1", job="diarchy", resource="memory", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
-      - {series: 'diarchy_room_bytes{job="diarchy",instance="n1",resource="memory"}', values: '-1+0x20'}
+      - {series: 'diarchy_room_bytes{job="diarchy",instance="n1",resource="memory"}', values: '-1+0x20'} # by itself it stops nothing
+      - {series: 'diarchy_group_no_room{job="diarchy",group="well",instance="n2"}', values: '0+0x20'}
+      - {series: 'diarchy_group_no_room{job="diarchy",group="orders",instance="n2"}', values: '1+0x20'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
       - expr: ALERTS{alertstate="firing"}
         eval_time: 2m
-        exp_samples: [{labels: 'ALERTS{alertname="DiarchyNoRoom", alertstate="firing", instance="n1", job="diarchy", resource="memory", severity="critical"}', value: 1}]
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyNoRoom", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]

@@ -128,15 +128,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has little {{ $labels.resource }} left'
-          description: 'Its groups may use {{ $value | humanize1024 }}B more. Then they take only commands that free room.'
+          description: 'Its groups may use {{ $value | humanize1024 }}B more. Below 0, they take writes only while other nodes with room are a majority.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-node-is-short-of-memory-or-disk
       - alert: DiarchyNoRoom
-        expr: 'diarchy_room_bytes < 0'
+        expr: 'max by (job, group) (diarchy_group_no_room) == 1'
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} is short of {{ $labels.resource }}'
-          description: 'It has less than its reserve. ''diarchy status'' names the groups that refuse commands because of that.'
+          summary: 'Group {{ $labels.group }} has no room'
+          description: 'It takes only commands that free room. ''diarchy status'' names the nodes that are short of memory or disk.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-node-is-short-of-memory-or-disk
       - alert: DiarchyDiskHangs
         expr: 'diarchy_disk_hangs > 0'
