@@ -52,6 +52,9 @@ type asideNotes struct {
 	size    int64     // of the group's state, when a machine last told it
 	needed  bool      // it has come back because of health.MustComeBack
 	returns health.Returns
+	// The pause after a copy that failed, and its end. While aside.busy is set, they belong to that goroutine.
+	retryPause time.Duration
+	retryAt    time.Time
 }
 
 const (
@@ -59,6 +62,8 @@ const (
 	calmAfter  = 2 * time.Second
 	// copyTimeout keeps a copy that hangs from holding up the node's other replicas for ever.
 	copyTimeout = 10 * time.Minute
+
+	retryPauseMin, retryPauseMax = 2 * time.Second, 5 * time.Minute
 )
 
 func (a *aside) run(ctx context.Context) {
@@ -123,7 +128,7 @@ func (a *aside) closeMachines(ctx context.Context, replicas []*asideReplica) {
 	ask, before := map[engine.NodeID][]engine.UUID{}, map[*asideReplica]uint64{}
 	for _, r := range replicas {
 		switch s := r.g.Status(); {
-		case s.Machine.Aside && !r.needed: // an attempt to come back has failed
+		case !r.needed && (s.Machine.Aside || health.MustStopLoading(&s, r.room.memory())): // the state does not fit
 			r.standAside(r.room.memory())
 			a.calmAt = time.Now().Add(calmAfter)
 		case s.Leader != "" && s.Leader != r.cfg.ID:
@@ -184,7 +189,7 @@ func (a *aside) lookAfter(ctx context.Context, replicas []*asideReplica) {
 				}
 				r.comeBack(ctx)
 			})
-		case canCopy && from.Snapshot > own.Status.Snapshot && !time.Now().Before(a.copyAt):
+		case canCopy && from.Snapshot > own.Status.Snapshot && !time.Now().Before(a.copyAt) && !time.Now().Before(r.retryAt):
 			copies = append(copies, func() { r.copyState(ctx, from.Node) })
 		}
 	}
@@ -217,19 +222,27 @@ func (a *aside) ask(ctx context.Context, replicas []*asideReplica) health.Survey
 }
 
 // copyState makes the leader's state this replica's snapshot. If that fails, the replica still has its log.
+// It may use a part of the disk's reserve, because nothing else shortens that log.
 func (r *asideReplica) copyState(ctx context.Context, leader engine.NodeID) {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
 	pointless := func() bool {
 		s := r.g.EngineStatus()
-		return s.Leader != leader || s.Warning != "" || !r.g.StandsAside()
+		return s.Leader != leader || s.Warning != "" || !r.g.StandsAside() || health.NearlyOut(r.room.disk())
 	}
 	if pointless() {
 		return
 	}
 	ctx, end := peer.WaitUnless(ctx, pointless)
 	defer end()
-	if err := r.others.takeState(ctx, r.g, r.id, leader); err != nil && ctx.Err() == nil {
+	err := r.others.takeState(ctx, r.g, r.id, leader)
+	if err == nil {
+		r.retryPause = 0
+		return
+	}
+	r.retryPause = min(max(2*r.retryPause, retryPauseMin), retryPauseMax)
+	r.retryAt = time.Now().Add(r.retryPause)
+	if ctx.Err() == nil {
 		r.log.Warn("a replica that stands aside could not copy its leader's state", "group", r.info().Name, "err", err)
 	}
 }

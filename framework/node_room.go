@@ -50,6 +50,13 @@ func (r *room) memory() service.Room {
 	return r.own[service.Memory]
 }
 
+// disk returns this node's disk.
+func (r *room) disk() service.Room {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.own[service.Disk]
+}
+
 // lacking returns the resources that this node is short of.
 func (r *room) lacking() (rooms []service.Room) {
 	for _, s := range r.shortages() {

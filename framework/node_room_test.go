@@ -31,6 +31,7 @@ type tightCluster struct {
 	short []*atomic.Bool // of memory
 	disks []*memfs.FS
 	heaps []*heap
+	confs []framework.NodeConfig
 	rig   *noderig.Cluster
 }
 
@@ -41,7 +42,7 @@ func newTightCluster(t *testing.T, engineName string, nodes int, machine func() 
 		short, disk, h := new(atomic.Bool), memfs.New(), new(heap)
 		h.limit.Store(8 << 30)
 		c.heaps = append(c.heaps, h)
-		m := rig.Serve(framework.NodeConfig{
+		c.confs = append(c.confs, framework.NodeConfig{
 			Name: fmt.Sprint("n", i+1), FS: disk, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
 			Machines: func(string, string) (fsm.Factory, error) {
 				return func(context.Context) (fsm.Machine, error) { return h.holding(machine()), nil }, nil
@@ -50,7 +51,8 @@ func newTightCluster(t *testing.T, engineName string, nodes int, machine func() 
 				size := h.limit.Load()
 				return service.Room{Limit: "GOMEMLIMIT", Size: size, Free: map[bool]int64{false: size - h.used.Load()}[short.Load()], Reserve: size / 4}
 			},
-		}, server.Config{})
+		})
+		m := rig.Serve(c.confs[i], server.Config{})
 		c.nodes, c.short, c.disks = append(c.nodes, m.Node), append(c.short, short), append(c.disks, disk)
 	}
 	rig.Form()

@@ -27,6 +27,16 @@ func MustStandAside(own *service.ReplicaStatus, leader *Report, memory service.R
 	return leader.NoRoom == "" && own.Machine.State != "down" && own.Machine.State != "halted" && (severe || busyFor >= asideAfter)
 }
 
+// MustStopLoading reports whether a replica stands aside whoever leads, and also if nobody does: its snapshot
+// may be the copy of a state that never fitted. A state that has merely filled its node ends near the
+// beginning of the reserve, and goes on loading.
+func MustStopLoading(own *service.ReplicaStatus, memory service.Room) bool {
+	return loads(own) && NearlyOut(memory)
+}
+
+// NearlyOut reports whether more than half of a reserve is gone.
+func NearlyOut(r service.Room) bool { return r.Left() < -r.Reserve/2 }
+
 // Executes reports whether a replica has a machine with the group's state.
 func Executes(s *service.ReplicaStatus) bool {
 	return s.Machine.State == "running" || s.Machine.State == "slow"

@@ -74,7 +74,12 @@ func (g *Group) takeState(ctx context.Context, fetch func(context.Context, io.Wr
 	if err != nil {
 		return err
 	}
-	defer g.staged.discard(hash)
+	defer func() {
+		g.staged.discard(hash)
+		if s := g.consensus.status(); g.StandsAside() { // it takes no snapshot, which would prune
+			g.staged.prune(s.Snapshot, s.First)
+		}
+	}()
 	if err := g.awaitCommitted(ctx, at); err != nil {
 		return err
 	}
