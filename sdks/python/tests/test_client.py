@@ -10,6 +10,8 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+import grpc
+
 import diarchy
 from diarchy import If, Op, _kv, aio
 from diarchy.aio import _link, _retry
@@ -51,6 +53,21 @@ class PureTest(unittest.TestCase):
         self.assertRaisesRegex(ValueError, "ttl", Op.put, "k", "", ttl=0)
         self.assertRaisesRegex(ValueError, "64 bits", Op.add, "k", 1 << 63)
         self.assertRaisesRegex(diarchy.Error, "no position", _kv.Watch, "", False, "1.ab")
+
+
+class LinkTest(unittest.IsolatedAsyncioTestCase):
+    async def test_long_error_keeps_its_meaning(self):
+        async def fail(_, context):
+            await context.abort(grpc.StatusCode.INTERNAL, "x" * 20000)
+
+        methods = {"Version": grpc.unary_unary_rpc_method_handler(fail)}
+        server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("diarchy.v1.Diarchy", methods)])
+        link = _link.Link(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}", None, [])
+        await server.start()
+        self.addAsyncCleanup(server.stop, None)
+        self.addAsyncCleanup(link.close)
+        with self.assertRaisesRegex(diarchy.Error, "x{20000}.*happened: maybe"):
+            await link.greet(60)
 
 
 @unittest.skipUnless(NODE, "needs a node")

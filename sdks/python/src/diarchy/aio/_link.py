@@ -18,6 +18,7 @@ _REQUESTS_MAX = 1000  # a node takes 1,024 on a connection, and a ping must neve
 _PING = b"\x0a\x07clients"  # a HealthCheckRequest for the probe that asks no other node
 _OPTIONS = (
     ("grpc.max_receive_message_length", -1),  # the group has the limit; gRPC's error would look like "did not happen"
+    ("grpc.max_metadata_size", 1 << 20),  # likewise: errors travel there, and may quote a machine at length
     ("grpc.use_local_subchannel_pool", 1),  # a new link inherits neither a dead connection nor its backoff
     ("grpc.enable_http_proxy", 0),
     ("grpc.enable_retries", 0),
