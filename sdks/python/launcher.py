@@ -3,6 +3,7 @@
 import os
 import runpy
 import sys
+import traceback
 
 # Python reads these only at its start. The first decides the order of a set of strings.
 SAME = {"PYTHONHASHSEED": "0", "PYTHONUTF8": "1", "TZ": "UTC0"}
@@ -16,4 +17,12 @@ except (ImportError, SyntaxError) as error:
     sys.exit(f"{sys.executable} cannot run this plugin, which needs Python 3.11 or later with grpcio and protobuf: {error}")
 
 sys.stdout = sys.stderr  # what a module prints would be taken for the handshake
-runpy.run_module("machine", run_name="__main__", alter_sys=True)
+try:
+    runpy.run_module("machine", run_name="__main__", alter_sys=True)
+except Exception as error:  # the node quotes only the last line, so that must name the place
+    traceback.print_exc()
+    packed = os.path.dirname(__file__) + "/"
+    places = [f"{f.filename.removeprefix(packed)}:{f.lineno}: " for f in traceback.extract_tb(error.__traceback__)[1:]]
+    own = [place for place in places if not place.startswith(("/", "<", "diarchy/"))]
+    sys.exit(f"{own[-1] if own else ''}{type(error).__name__}: {error}")
+sys.exit("machine.py has ended without calling diarchy.plugin.serve")

@@ -92,6 +92,26 @@ func TestPack(t *testing.T) {
 	}
 }
 
+// A node quotes the last line of a plugin that does not start.
+func TestLastLineNamesTheMistake_python(t *testing.T) {
+	t.Parallel()
+	py, dir := interpreter(t), t.TempDir()
+	for source, want := range map[string]string{
+		"\ndef f(a b): pass":          "(machine.py, line 2)",
+		"import json\njson.loads('')": "machine.py:2: JSONDecodeError",
+		"":                            "without calling diarchy.plugin.serve",
+	} {
+		check(t, os.WriteFile(filepath.Join(dir, "machine.py"), []byte(source), 0o600))
+		packed, err := python.Pack(dir, py)
+		check(t, err)
+		check(t, os.WriteFile(filepath.Join(dir, "packed"), packed, 0o600))
+		out, err := exec.Command(py, filepath.Join(dir, "packed")).CombinedOutput()
+		if lines := strings.Split(strings.TrimSpace(string(out)), "\n"); err == nil || !strings.Contains(lines[len(lines)-1], want) {
+			t.Errorf("%q: %v, want %q in the last line of\n%s", source, err, want, out)
+		}
+	}
+}
+
 // The tests in Python import the package from its wheel, and get a node that runs the queue.
 func TestPackage_python(t *testing.T) {
 	t.Parallel()
