@@ -1,4 +1,5 @@
 import enum
+import functools
 import io
 import itertools
 import logging
@@ -69,6 +70,7 @@ class SnapshotTest(unittest.TestCase):
             (holding(set[int]), "M.x.*use a dict"),
             (holding(list[Timers[int]]), "field of the machine"),
             (holding(Timers[int], Timers), "on_timer"),
+            (holding(int, items={}), "M.items belongs to the class"),
             (holding(int, name=""), "needs a name"),
             (holding(int, go=command(lambda self, n: 0)), "n must be"),
             (holding(int, answer=command(lambda self: 0)), "hides"),
@@ -76,6 +78,21 @@ class SnapshotTest(unittest.TestCase):
         ]:
             with self.subTest(why), self.assertRaisesRegex(TypeError, why):
                 Replica(machine)
+
+    def test_caches_follow_a_restore(self):
+        kind = holding(
+            int,
+            0,
+            __post_init__=lambda m: setattr(m, "_read", lambda: m.x),
+            _lazy=functools.cached_property(lambda m: m.x),
+            on_open=lambda m, *_: setattr(m, "_opened", True),
+        )
+        machine = Replica(kind).machine
+        for x in (5, 7):
+            machine.restore(io.BytesIO(b'{"x":%d}' % x), "1")
+            self.assertEqual((machine._lazy, machine._opened), (x, True))
+        machine.x = 8
+        self.assertEqual(machine._read(), 8)
 
     def test_renamed_field_needs_a_migration(self):
         with self.assertRaisesRegex(ValueError, 'no field "old"'):
@@ -91,7 +108,12 @@ class CommandTest(unittest.TestCase):
         def go(self, n: Annotated[int, range(3)], more: Any = None, at: datetime | None = None, kind: Literal[1] = 1):
             return n
 
-        replica = Replica(holding(int, 0, go=go))
+        @command
+        def pay(self, amount: Decimal):
+            return amount + 1
+
+        replica = Replica(holding(int, 0, go=go, pay=pay))
+        self.assertEqual(replica.propose({"pay": {"amount": "0.10"}}), "1.10")
         self.assertEqual(replica.propose({"go": {"n": 2}}), 2)
         odd = ["NaN", "1e999", "9" * 30, "9" * 5000, '"\\ud800"', '{"\\ud800":1}', "[" * 99 + "]" * 99, "[" * 99999]
         for data, why in [
@@ -105,6 +127,8 @@ class CommandTest(unittest.TestCase):
             ({"go": {"n": 1, "m": 1}}, 'no field "m"'),
             ({"go": {"n": 1, "at": "soon"}}, "expected a datetime"),
             ({"go": {"n": 1, "at": "2026-01-05T09:30"}}, "with its zone"),
+            ({"go": {"n": 1, "at": "0001-01-01T00:00+01:00"}}, "in the years"),
+            ({"pay": {"amount": "1e9999999"}}, "with an exponent"),
             ({"go": {"n": 1, "kind": True}}, "one of 1"),
         ]:
             with self.subTest(str(data)[:40]), self.assertRaisesRegex(Refused, why):
@@ -118,9 +142,13 @@ class CommandTest(unittest.TestCase):
     def test_random_numbers_are_the_entrys(self):
         replica = Replica(holding(int, 0, on_command=lambda *_: [random.random(), random.random(), random.Random().random()]))
         self.assertEqual(len({*replica.propose(""), *replica.propose("")}), 6)  # Replica compares them with a twin's
-        for source in (uuid.uuid4, secrets.token_hex, time.process_time):
+        for source in (uuid.uuid1, uuid.uuid4, secrets.token_hex, time.process_time):
             with self.subTest(source), self.assertRaisesRegex(NotDeterministic, "use self.entry"):
                 in_command(lambda _, source=source: source())
+
+    def test_a_librarys_first_use_leaves_the_entrys_numbers_alone(self):
+        library = functools.cache(random.Random)  # as in tempfile
+        in_command(lambda _: library() and random.random())  # the twin finds it made
 
     def test_nothing_changes_outside_of_commands(self):
         in_command(lambda _: None)

@@ -7,6 +7,7 @@ The texts of errors become answers, so they never quote Python's own, which chan
 import base64
 import dataclasses
 import enum
+import inspect
 import json
 import math
 import types
@@ -18,6 +19,7 @@ from decimal import Decimal
 from typing import Annotated, Any, Literal
 from uuid import UUID
 
+from ._calls import Calls
 from ._timers import Timers
 
 # A converter reads JSON if its second argument is None. Otherwise it writes JSON, and collects there the ids of
@@ -26,6 +28,8 @@ Seen = set[int] | None
 Converter = Callable[[Any, Seen], Any]
 
 _DEPTH_MAX = 64
+_EXPONENT_MAX = 100
+_MUTABLE = (list, dict, set, deque, bytearray, Calls, Timers)
 _SCALARS = {str: "a string", int: "an integer", float: "a number", bool: "true or false", types.NoneType: "null"}
 
 
@@ -142,14 +146,21 @@ def converter(hint: Any, records: dict[type, Converter]) -> Converter:
 
 
 def argument(hint: Any) -> Converter:
-    """The converter for what a client sends. A time without a zone would crash the first comparison with the entry's."""
+    """The converter for what a client sends. It refuses the values that would crash a comparison, a sum or a conversion."""
 
     def moment(value: Any, seen: Seen) -> Any:
         if (parsed := _text(datetime)(value, seen)).tzinfo is None:
             raise Misfit("expected a time with its zone, such as 2026-01-05T09:30:00Z")
+        if not datetime.min.year < parsed.year < datetime.max.year:
+            raise Misfit("expected a time in the years 2 to 9998")
         return parsed
 
-    return converter(hint, {datetime: moment})
+    def number(value: Any, seen: Seen) -> Any:
+        if abs((parsed := _text(Decimal)(value, seen)).adjusted()) > _EXPONENT_MAX:
+            raise Misfit(f"expected a Decimal with an exponent from -{_EXPONENT_MAX} to {_EXPONENT_MAX}")
+        return parsed
+
+    return converter(hint, {datetime: moment, Decimal: number})
 
 
 def _expect(value: Any, kind: type, name: str, seen: Seen) -> None:
@@ -267,7 +278,7 @@ def members(fields: dict[str, Converter], required: list[str], value: Any, seen:
 
 
 def record(kind: Any, records: dict[type, Converter]) -> Converter:
-    """The converter of a dataclass. Only the outermost one may have Timers."""
+    """The converter of a dataclass. The outermost one is the machine: it may have Timers, and is read as a dict of fields."""
     fields: dict[str, Converter] = {}
     required = [f.name for f in dataclasses.fields(kind) if f.default is f.default_factory is dataclasses.MISSING]
 
@@ -280,6 +291,12 @@ def record(kind: Any, records: dict[type, Converter]) -> Converter:
         names = [*fields, *(name for name in getattr(value, "__dict__", ()) if not name.startswith("_"))]
         return members(fields, required, {name: getattr(value, name) for name in names}, seen)
 
+    for name, value in inspect.getmembers_static(kind):
+        if name[0].islower() and isinstance(value, _MUTABLE):
+            raise TypeError(
+                f"{kind.__name__}.{name} belongs to the class, so snapshots would miss it: "
+                "give it a type and field(default_factory=...), or a name in capitals if it is constant"
+            )
     outermost = not records
     records[kind] = convert
     hints = typing.get_type_hints(kind, include_extras=True)
@@ -295,4 +312,6 @@ def record(kind: Any, records: dict[type, Converter]) -> Converter:
                 fields[field.name] = converter(hint, records)
         except TypeError as error:
             raise TypeError(f"{kind.__name__}.{field.name}: {error}") from None
+    if outermost:
+        return lambda value, seen: members(fields, required, value) if seen is None else convert(value, seen)
     return convert

@@ -41,6 +41,11 @@ class Entry:
         """Numbers that follow from the index and the time. They are no secret."""
         return Random(self.index << 64 | self.time)
 
+    @functools.cached_property
+    def _seeds(self) -> Random:
+        """For Random() without a seed. Libraries make one at their first use in a process, which must not advance `random`."""
+        return Random(1 << 128 | self.index << 64 | self.time)
+
     def check_quota(self, size: int, after: int) -> None:
         """Raises Refused if the state may not grow from one size to the other. Call it before you change anything."""
         if self.quota and after > max(self.quota, size):

@@ -11,6 +11,7 @@ import os
 import random
 import sys
 import time
+import uuid
 from collections.abc import Callable
 from datetime import date, datetime, tzinfo
 from typing import Any
@@ -43,6 +44,7 @@ def install() -> None:
     entropy = _forbid("os.urandom(), and so uuid4() and secrets,", "self.entry.id or self.entry.random; let clients send secrets")
     for owner, name in ((os, "urandom"), (os, "getrandom"), (random, "_urandom")):
         _replace(owner, name, entropy)
+    _replace(uuid, "uuid1", _forbid("uuid1()", "self.entry.id"))
 
     _replace_in_c(datetime, "now", _now)
     _replace_in_c(datetime, "utcnow", _now)
@@ -60,11 +62,11 @@ def _now(entry: Entry, _real: object = None, _cls: object = None, tz: tzinfo | N
 
 
 def _seed(entry: Entry, real: Any, generator: random.Random, a: object = None, version: int = 2) -> None:
-    real(generator, entry.random.getrandbits(128) if a is None else a, version)
+    real(generator, entry._seeds.getrandbits(128) if a is None else a, version)
 
 
 def _forbid(what: str, instead: str) -> Callable[..., None]:
-    def fail(*_: object) -> None:
+    def fail(*_: object, **__: object) -> None:
         raise NotDeterministic(f"{what} would differ between replicas: use {instead}")
 
     return fail

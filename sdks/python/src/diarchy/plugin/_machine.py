@@ -63,6 +63,7 @@ class Machine:
     queries_ignore_time: ClassVar[bool] = False
 
     _outputs: list[Output] | None = None  # of the command or tick that is being executed
+    _names_at_open: frozenset[str] = frozenset()  # of attributes; later ones were made from a state, and end with it
 
     @property
     def entry(self) -> Entry:
@@ -138,9 +139,10 @@ class Machine:
         state = json.load(snapshot)
         if version != self.version:
             self.migrate(state, version)
-        restored = state_converter(type(self))(state, None)
-        for name in [*vars(restored), *(field.name for field in dataclasses.fields(restored))]:
-            setattr(self, name, getattr(restored, name))
+        fields = state_converter(type(self))(state, None)
+        for name in vars(self).keys() - self._names_at_open:
+            delattr(self, name)
+        type(self).__init__(self, **fields)  # on this object, because __post_init__ may keep references to it
 
     def on_open(self, directory: Path | None, command_bytes: int, result_bytes: int) -> bytes | None:
         """Gets the machine's own directory and the group's limits. A machine with on_commit returns its newest mark."""
@@ -151,6 +153,12 @@ class Machine:
 
     def on_close(self) -> None:
         """The last call, unless the process is killed."""
+
+
+def open_machine(machine: Machine, directory: Path | None, command_bytes: int, result_bytes: int) -> bytes | None:
+    mark = machine.on_open(directory, command_bytes, result_bytes)
+    machine._names_at_open = frozenset([*vars(machine), "_names_at_open"])
+    return mark
 
 
 def _cached(function: F) -> F:

@@ -13,7 +13,7 @@ from .._pb import fsm_pb2 as pb
 from .._values import to_bytes, to_text
 from ._calls import Notice
 from ._entry import Entry
-from ._machine import Machine, Output, Step, reason
+from ._machine import Machine, Output, Step, open_machine, reason
 from ._runner import Runner
 
 _CHUNK_BYTES = 1 << 20
@@ -33,7 +33,7 @@ class Service:
     def Open(self, request: Any) -> Any:
         machine, has = self._machine, self._runner.has
         self._directory = request.dir or None
-        host = machine.on_open(Path(request.dir) if request.dir else None, request.command_bytes, request.result_bytes)
+        host = open_machine(machine, Path(request.dir) if request.dir else None, request.command_bytes, request.result_bytes)
         capabilities = pb.Capabilities(
             digest=has("digest"),
             durable=has("on_commit"),

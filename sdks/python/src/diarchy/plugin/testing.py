@@ -12,7 +12,7 @@ from .._errors import LATER, Refused
 from .._values import to_bytes
 from ._calls import CALL_GIVEN_UP, CALLER_ENDED, Notice
 from ._entry import Entry
-from ._machine import Machine, Output, Step
+from ._machine import Machine, Output, Step, open_machine
 from ._runner import Runner
 
 __all__ = ["Replica", "Sent"]
@@ -62,7 +62,7 @@ class Replica(Generic[M]):
 
     def _open(self) -> M:
         machine = self._make()
-        machine.on_open(None, 0, 0)
+        open_machine(machine, None, 0, 0)
         return machine
 
     def send(self, command: object, caller: str = "") -> Sent:
