@@ -37,7 +37,8 @@ func (t *transport) isMember(id raft.ServerID) bool {
 
 // stopAwaiting must be called before raft may transfer leadership to a follower. The transfer can wait for
 // the replication to that follower without a timeout, and raft refuses all proposals meanwhile. raft does not
-// tell when this is over. So if the transfer fails, that follower has raft's long pauses until the term ends.
+// tell when this is over. So if the transfer fails, that follower has raft's long pauses until the term ends,
+// and its replication does not rest.
 func (t *transport) stopAwaiting(id raft.ServerID, term uint64) {
 	t.peers.mu.Lock()
 	t.peers.get(id).transferIn = term
@@ -50,4 +51,12 @@ func (p *peers) isAwaited(id raft.ServerID, term uint64) bool {
 	defer p.mu.Unlock()
 	x := p.known[id]
 	return x != nil && x.silent && x.transferIn != term
+}
+
+// mayGetLead reports whether stopAwaiting was called for a follower in the given term.
+func (p *peers) mayGetLead(id raft.ServerID, term uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	x := p.known[id]
+	return x != nil && x.transferIn == term
 }

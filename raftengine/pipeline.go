@@ -214,7 +214,7 @@ func (p *pipeline) steer(req *raft.AppendEntriesRequest) error {
 		return errFarBehind
 	case len(req.Entries) > 0:
 		p.holdCommit(req, time.Now())
-	case time.Since(p.busy) > pauseAfter && p.t.peers.isUpToDate(p.id, req.Term, req.PrevLogEntry):
+	case time.Since(p.busy) > pauseAfter && p.t.peers.isUpToDate(p.id, req.Term, req.PrevLogEntry) && !p.t.peers.mayGetLead(p.id, req.Term):
 		return errUpToDate
 	}
 	return nil
