@@ -56,10 +56,14 @@ type historyWitness interface {
 	WitnessHistory(engine.GroupIdentity, engine.UUID)
 }
 
-func (a *applier) serve() {
+func (a *applier) witnessHistory() {
 	if m, ok := a.machine.(historyWitness); ok {
 		m.WitnessHistory(a.cfg.Identity, a.history)
 	}
+}
+
+func (a *applier) serve() {
+	a.witnessHistory()
 	a.state.serve(a.opened, a.st.active)
 }
 
