@@ -42,7 +42,7 @@ func (c *Config) expandHomes(ps *Problems) {
 			*path, err = ExpandHome(*path)
 		}
 		if err != nil {
-			ps.add(c.where[s.path], "%s %s", s.path, err)
+			ps.warn(c.where[s.path], "%s %s", s.path, err) // no error, because the path works as it is written
 		}
 	}
 	for i := range c.Plugins {

@@ -23,7 +23,7 @@ func TestTildeIsTheHomeDirectory(t *testing.T) {
 	}
 	for home, dir := range map[string]string{"": "~/new", "/home/ann": "~bob/data"} {
 		t.Setenv("HOME", home)
-		if _, ps := Load(Sources{Flags: map[string]string{"data-dir": dir}}); len(ps) != 1 {
+		if c, ps := Load(Sources{Flags: map[string]string{"data-dir": dir}}); len(ps) != 1 || ps.Err() != nil || c.DataDir != dir {
 			t.Errorf("%s with the home %q: %v", dir, home, ps)
 		}
 	}
