@@ -175,7 +175,7 @@ func (p *process) startError(ctx context.Context, err error) error {
 	case failed != nil:
 		return failed
 	case first == "" && c.endedItself():
-		return fmt.Errorf("it is not a Diarchy plugin (the main function of a plugin calls sdk.Serve): it sent no handshake and %s", c.exit())
+		return fmt.Errorf("it is not a Diarchy plugin (the main function of a plugin in Go calls sdk.Serve): it sent no handshake and %s", c.exit())
 	case first == "":
 		return fmt.Errorf("it closed its standard output before the handshake; it was killed%s", p.quoted())
 	case core != strconv.Itoa(plugin.CoreProtocolVersion) || app == "":

@@ -34,8 +34,8 @@ class Cluster:
     """
 
     def __init__(self, addresses: Sequence[str], token: str | None, tls: TLS | None, timeout: float, dead_after: float) -> None:
-        if not addresses or not all(map(_ADDRESS.fullmatch, addresses)):
-            raise ValueError(f"expected the client ports of some nodes as host:port, not {addresses!r}")
+        if not addresses or not all(isinstance(a, str) and _ADDRESS.fullmatch(a) for a in addresses):
+            raise ValueError(f"expected the client ports of some nodes as host:port, one in each argument, not {addresses!r}")
         if token and not (token.isascii() and token.isprintable()):
             raise ValueError("the token has a line break or another character that no token has")
         if not (timeout > 0 and dead_after > 0):
