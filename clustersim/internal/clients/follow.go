@@ -222,7 +222,7 @@ func (j *judge) changed(c *call, from, to client.Token, change kv.Change) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	path := j.l.From(from.History, from.Number)
-	if to.History != from.History || len(path) == 0 || to.Number < path[0].Number {
+	if to.History != from.History || len(path) == 0 || to.Number < path[0].LastOfMain().Number {
 		j.fail(c, checkWatch, "has gone from %s to %s", text(from), text(to))
 		return
 	}

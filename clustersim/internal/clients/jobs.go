@@ -104,12 +104,13 @@ func (u *user) workOnce(s *client.Session) bool {
 }
 
 // awaitJobs waits until each job of a history has been done, by the workers that have lived through the faults.
-// It does not wait for a group whose time stands still, because a leader's clock was far ahead: no timer fires there.
+// It does not wait for a group whose time stands still, because a leader's clock was far ahead: no timer fires there,
+// and a restore that sets the time back leaves those timers as far away.
 func (c *Clients) awaitJobs(ctx context.Context, group string, history ledger.ID) {
 	for {
 		open, standsStill := map[uint64]bool{}, false
 		for _, e := range c.w.Ledger.From(history, 0) {
-			standsStill = time.Until(time.Unix(0, e.Time)) > patience/3
+			standsStill = standsStill || time.Until(time.Unix(0, e.Time)) > patience/3
 			var command jobs.Command
 			switch {
 			case json.Unmarshal(e.Command, &command) != nil || e.Result().Err != "":

@@ -186,12 +186,15 @@ func (j *judge) written(c *call, w *write, res client.Result, err error) kv.Outc
 // raise notes the place of a linearizable operation that has ended. The caller holds mu.
 func (j *judge) raise(c *call, to floor) {
 	group := j.l.Identity(to.History)
-	if before := c.floors[group].time; to.time < before {
-		j.fail(c, ledger.Time, "has a time %d ns before that of an earlier operation", before-to.time)
+	if before := c.floors[group]; to.time < before.time && to.History == before.History { // a restore may set the time back
+		j.fail(c, ledger.Time, "has a time %d ns before that of an earlier operation", before.time-to.time)
 	}
 	f := j.floors[group]
-	if f.time = max(f.time, to.time); to.Number > f.Number {
-		f.Token = to.Token
+	switch {
+	case to.History == f.History:
+		f.time, f.Number = max(f.time, to.time), max(f.Number, to.Number)
+	case to.Number > f.Number:
+		f = to
 	}
 	j.floors = maps.Clone(j.floors)
 	j.floors[group] = f
@@ -241,7 +244,7 @@ func (j *judge) read(c *call, key string, o client.ReadOptions, item kv.Item, a 
 	case i < 0:
 		j.fail(c, checkRead, "got %s, which the key has not had since %s", itemText(item), text(a.Token))
 	case a.Time.IsZero(): // an event of a watch
-	case a.Time.UnixNano() < path[0].Time:
+	case a.Time.UnixNano() < path[0].Time && !j.l.WasSetBack(path[0]):
 		j.fail(c, ledger.Time, "has a time before that of %s", path[0])
 	case o.Consistency == client.Linearizable:
 		j.raise(c, floor{client.Token{History: a.Token.History, Number: max(a.Token.Number, path[i].Number)}, a.Time.UnixNano()})

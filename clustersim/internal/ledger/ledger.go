@@ -43,6 +43,7 @@ type Entry struct {
 	version       string // of the machine that has executed it
 	result        fsm.Result
 	digest        []byte // nil until a machine has stopped here
+	setBack       bool   // a restore of this state has set the time back
 	children      []*Entry
 }
 
@@ -118,6 +119,13 @@ func (l *Ledger) At(id ID, number uint64) *Entry {
 // Has reports whether a history has an entry, and so all commands before it.
 func (l *Ledger) Has(id ID, e *Entry) bool { return e != nil && l.At(id, e.Number) == e }
 
+// WasSetBack reports whether a restore has continued from an entry with an earlier time.
+func (l *Ledger) WasSetBack(e *Entry) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return e.setBack
+}
+
 // Executions returns the entries of a command, in all histories.
 func (l *Ledger) Executions(command []byte) []*Entry {
 	l.mu.Lock()
@@ -168,7 +176,7 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 	switch {
 	case e.Number <= m.at.Number:
 		l.fail(Agree, "%s was given %s after %s", m, e, m.at)
-	case e.Time < m.at.Time && m.at != m.setBack:
+	case e.Time < m.at.Time && !m.at.setBack:
 		l.fail(Time, "%s was given %s with a time %d ns before that of %s", m, e, m.at.Time-e.Time, m.at)
 	}
 	return e

@@ -38,7 +38,6 @@ type Machine struct {
 	// The ledger's mutex guards the rest.
 	at       *Entry
 	history  *history // nil until the machine serves
-	setBack  *Entry   // a restore has set the time back after this entry
 	traced   *Entry   // the trace has the machine's way up to here
 	tracedAt time.Time
 }
@@ -187,9 +186,9 @@ func (m *Machine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reade
 		}
 		m.l.flush()
 		m.at = m.l.entries[serial]
-		m.traced, m.setBack = m.at, nil
+		m.traced = m.at
 		if info.Time < m.at.Time && m.l.group(m.group).expected[Restore] > 0 {
-			m.setBack = m.at
+			m.at.setBack = true
 		}
 		m.l.trace.Printf(trace.Input, m.node, "%s: loads the snapshot of #%d, as number %d, time %d", m.group, serial, info.Index, info.Time)
 		if info.Index < m.at.Number {

@@ -39,6 +39,15 @@ func sideOf(data []byte) int {
 	return 0
 }
 
+// LastOfMain returns the newest entry up to e that the main machine was given, or the root. A watch's
+// position may go back to it: only a machine that has loaded a snapshot knows the numbers of later ones.
+func (e *Entry) LastOfMain() *Entry {
+	for e.Parent != nil && sideOf(e.Command) != 0 {
+		e = e.Parent
+	}
+	return e
+}
+
 func (s *sides) apply(ctx context.Context, b fsm.Batch, results []fsm.Result) (err error) {
 	if len(b.Entries) == 0 {
 		results[0] = fsm.Result{}
