@@ -198,7 +198,10 @@ func expandDirectories(cmd *cobra.Command) error {
 	for _, name := range []string{"data-dir", "dir", "out"} {
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed {
 			path, err := config.ExpandHome(f.Value.String())
-			if err = errors.Join(err, f.Value.Set(path)); err != nil {
+			if err != nil { // the path works as it is written
+				cmd.PrintErrf("warning: --%s %s\n", name, err)
+			}
+			if err := f.Value.Set(path); err != nil {
 				return usagef("--%s %s", name, err)
 			}
 		}
