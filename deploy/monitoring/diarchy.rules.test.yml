@@ -253,3 +253,12 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 2m
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyNoRoom", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
+  - interval: 1m
+    input_series: # full disks leave no leader that could report them
+      - {series: 'diarchy_room_bytes{job="diarchy",instance="n1",resource="disk"}', values: '-1+0x20'}
+      - {series: 'diarchy_group_has_leader{job="diarchy",group="orders",instance="n1"}', values: '0+0x20'}
+      - {series: 'diarchy_group_has_leader{job="diarchy",group="elsewhere",instance="n2"}', values: '0+0x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing",alertname="DiarchyNoRoom"}
+        eval_time: 2m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyNoRoom", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]

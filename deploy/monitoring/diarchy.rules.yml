@@ -131,12 +131,12 @@ groups:
           description: 'Its groups may use {{ $value | humanize1024 }}B more. Below 0, they take writes only while other nodes with room are a majority.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-node-is-short-of-memory-or-disk
       - alert: DiarchyNoRoom
-        expr: 'max by (job, group) (diarchy_group_no_room) == 1'
+        expr: 'max by (job, group) (diarchy_group_no_room) == 1 or max by (job, group) (diarchy_group_has_leader) == 0 and on (job, group) (diarchy_group_has_leader and on (job, instance) diarchy_room_bytes < 0)'
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: 'Group {{ $labels.group }} has no room'
-          description: 'It takes only commands that free room. ''diarchy status'' names the nodes that are short of memory or disk.'
+          description: 'It takes only commands that free room, or has no leader while one of its nodes is short. ''diarchy status'' names the nodes that are short of memory or disk.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-node-is-short-of-memory-or-disk
       - alert: DiarchyDiskHangs
         expr: 'diarchy_disk_hangs > 0'
