@@ -30,12 +30,24 @@ lint-python: ## ruff on the Python package, its example and template, and mypy o
 	$(MYPY) sdks/python/src sdks/python/launcher.py
 	for p in $(PYTHON_PROJECTS); do $(MYPY) --exclude '/test_' $$p || exit 1; done
 
+TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue plugins/scaffold/typescript)
+NPM_BIN = sdks/typescript/node_modules/.bin
+NPM_TOOLS = sdks/typescript/node_modules/.package-lock.json
+$(NPM_TOOLS): sdks/typescript/package-lock.json
+	cd sdks/typescript && npm ci --ignore-scripts --no-audit --no-fund
+
+PRETTIER = $(NPM_BIN)/prettier --config sdks/typescript/package.json --log-level warn $(TYPESCRIPT:%='%/**/*.{ts,js}') '!**/gen/**'
+lint-typescript: $(NPM_TOOLS) ## prettier, tsc and eslint on the TypeScript package, its tests, example and template
+	$(PRETTIER) --check
+	$(NPM_BIN)/tsc -p sdks/typescript
+	$(NPM_BIN)/eslint --config sdks/typescript/eslint.config.js --max-warnings 0 $(TYPESCRIPT)
+
 lint-tools: ## the same for the modules under tools/, which need many others
 	for m in tools/*/go.mod; do (cd $$(dirname $$m) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...) || exit 1; done
 
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
-TESTS = test test-python test-long test-race test-race-core test-released test-simulated procedures monitoring
+TESTS = test test-python test-typescript test-long test-race test-race-core test-released test-simulated procedures monitoring
 lint lint-tools vuln simulate $(TESTS): export CGO_ENABLED = 0
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
@@ -69,17 +81,22 @@ named = -run '^Test$(1)' $(call having,^func Test$(1))
 # $(call run-named,RE,FLAGS) runs those tests, and $(call marked,MARK,FLAGS) the ones with a mark.
 run-named = $(call gate,$(call having,^func Test$(1)),-run '^Test$(1)' $(2))
 marked = $(call run-named,[A-Za-z0-9_]*_$(1),$(2))
-NOT_QUICK = -skip '_long|_alone|_python'
+NOT_QUICK = -skip '_long|_alone|_python|_typescript'
 
 test: ## all that takes not too long
 	$(GO) run -ldflags='-s -w' -exec true ./cmd/diarchy # so that only one of the packages that start it links it
 	@$(call gate,$(PACKAGES) $(INSIDE),-p 5 $(NOT_QUICK))
-	@echo "left out: the tests of the Python package (make test-python)"
+	@echo "left out: the tests of the Python and TypeScript packages (make test-python test-typescript)"
 
 # Elsewhere these tests skip themselves if they find no Python. With DIARCHY_PYTHON they fail.
 DIARCHY_PYTHON ?= $(shell python3 -I -c 'import grpc' 2>/dev/null && echo python3 || echo /usr/bin/python3)
 test-python: ## the quick tests of the Python package; needs grpcio and protobuf, and DIARCHY_PYTHON picks the interpreter
 	@DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(call marked,python,-count=1 -skip _long)
+
+# Elsewhere these tests skip themselves until the package's node_modules are there.
+test-typescript: $(NPM_TOOLS) ## the quick tests of the TypeScript package; needs Node 20.19 or later, and npm
+	cd sdks/typescript && npm test
+	@$(call marked,typescript,-count=1 -skip _long)
 
 nightly: ## all that .ci/run leaves out, with one summary; ONLY='./server ./framework/...' picks packages
 	@ONLY='$(ONLY)' .ci/nightly
@@ -115,16 +132,22 @@ monitoring: ## causes the fault of each kind of alert, until a real Prometheus r
 	@$(call marked,monitoring,-long)
 
 generated: ## the committed generated code is what the .proto files give
-	@if command -v protoc >/dev/null; then $(MAKE) --no-print-directory proto && git diff --exit-code -- '*.pb.go' '*.connect.go' '*_pb2.py'; \
+	@if command -v protoc >/dev/null; then $(MAKE) --no-print-directory proto && git diff --exit-code -- '*.pb.go' '*.connect.go' '*_pb2.py' '*_pb.ts'; \
 	else echo "protoc is not here (Debian: protobuf-compiler): generated code not compared"; fi
 
 proto: ## generate code from the .proto files
 	@mkdir -p bin/tools && cd tools && GOBIN=$(CURDIR)/bin/tools $(GO) install tool
 	PATH="$(CURDIR)/bin/tools:$$PATH" $(GO) generate ./plugins/fsmpb ./client/clientpb ./framework/peerpb ./sdks/python
+	@if command -v npm >/dev/null; then $(MAKE) --no-print-directory proto-typescript; else echo "npm is not here: TypeScript not generated"; fi
+
+proto-typescript: $(NPM_TOOLS) ## the part of that which needs npm
+	protoc -Iclient/clientpb -Iplugins/fsmpb --plugin=$(NPM_BIN)/protoc-gen-es --es_out=sdks/typescript/src/gen \
+	  --es_opt=target=ts,import_extension=js diarchy.proto fsm.proto
 
 fix: ## format
 	gofmt -w $(OWN)
 	if command -v ruff >/dev/null; then ruff format $(RUFF); fi
+	if [ -f $(NPM_TOOLS) ]; then $(PRETTIER) --write; fi
 
 BENCH := $(GO) test -run '^$$' -benchtime 1x -timeout 180m -bench
 # madvdontneed=0: a target keeps its pages while it waits for its turn; see internal/lab/bench.

@@ -2,6 +2,9 @@ module github.com/diarchy/diarchy
 
 go 1.26.0
 
+// Some of npm's packages contain Go files.
+ignore node_modules
+
 require (
 	connectrpc.com/connect v1.21.1
 	connectrpc.com/grpcreflect v1.3.1

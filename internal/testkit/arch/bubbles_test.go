@@ -8,6 +8,8 @@ import (
 	"path"
 	"strings"
 	"testing"
+
+	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
 // Without package onethread, bubbles crash the race detector now and then.
@@ -17,7 +19,7 @@ func TestPackagesWithBubblesImportOnethread(t *testing.T) {
 	root := os.DirFS("../../..")
 	bubbles, protected := map[string]bool{}, map[string]bool{}
 	err := fs.WalkDir(root, ".", func(file string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && file != "." && (d.Name() == "testdata" || strings.HasPrefix(d.Name(), ".")) {
+		if err == nil && d.IsDir() && (d.Name() == "testdata" || program.Foreign(d)) {
 			return fs.SkipDir
 		}
 		if err != nil || !strings.HasSuffix(file, ".go") {

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
 var (
@@ -31,7 +33,7 @@ func pages(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	err := filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() && strings.HasPrefix(d.Name(), ".") && d.Name() != ".." {
+		if err != nil || program.Foreign(d) {
 			return filepath.SkipDir
 		}
 		if filepath.Ext(path) != ".md" {

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
 func makefile(t *testing.T) string {
@@ -31,7 +33,7 @@ func TestEveryMarkHasATarget(t *testing.T) {
 	targets, root := makefile(t), os.DirFS("../../..")
 	marked := regexp.MustCompile(`(?m)^func Test[A-Za-z0-9]*_(\w+)\(`)
 	err := fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && path != "." && (d.Name() == "testdata" || strings.HasPrefix(d.Name(), ".")) {
+		if err == nil && d.IsDir() && (d.Name() == "testdata" || program.Foreign(d)) {
 			return fs.SkipDir
 		}
 		if err != nil || !strings.HasSuffix(path, "_test.go") {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
 // signalsByID has the files that may turn a number into the target of a signal. Apart from package offspring,
@@ -23,7 +25,7 @@ func TestOnlyOwnProcessesGetSignals(t *testing.T) {
 	root := os.DirFS("../../..")
 	err := fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || slices.Contains(signalsByID, path) || !strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, ".sh") {
-			if err == nil && d.IsDir() && path != "." && strings.HasPrefix(d.Name(), ".") {
+			if err == nil && program.Foreign(d) {
 				return fs.SkipDir
 			}
 			return err

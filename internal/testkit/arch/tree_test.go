@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
 const module = "github.com/diarchy/diarchy"
@@ -49,7 +51,7 @@ var parsed = sync.OnceValues(func() (map[string]*pkg, error) {
 		}
 		rel, _ := filepath.Rel(root, path)
 		if d.IsDir() {
-			if rel == "tools" || d.Name() == "testdata" || d.Name() != "." && strings.HasPrefix(d.Name(), ".") {
+			if rel == "tools" || d.Name() == "testdata" || path != root && program.Foreign(d) {
 				return filepath.SkipDir
 			}
 			return nil

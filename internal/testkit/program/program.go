@@ -41,11 +41,18 @@ func NoteSources() error {
 		return err
 	}
 	return filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && path != root && strings.HasPrefix(d.Name(), ".") {
+		if err == nil && path != root && Foreign(d) {
 			return filepath.SkipDir
 		}
 		return err
 	})
+}
+
+// Foreign reports whether an entry is a directory that other programs fill: a hidden one, or npm's. Tests that
+// walk the module skip those.
+func Foreign(d fs.DirEntry) bool {
+	name := d.Name()
+	return d.IsDir() && (name == "node_modules" || strings.HasPrefix(name, ".") && name != "." && name != "..")
 }
 
 // Root returns the module's directory, for the tests of any package.

@@ -1,0 +1,64 @@
+// The errors of docs/errors.md.
+
+/** The refusal by which a machine says that it answers later. */
+export const LATER = "the answer comes later: wait for this call";
+/** How a refusal begins if the command would grow the state beyond its quota. */
+export const OVER_QUOTA = "over the group's quota:";
+
+/** Whether a request took effect. After "maybe" it may still do so. */
+export type Happened = "no" | "maybe" | "yes";
+
+interface Details {
+  happened?: Happened;
+  index?: bigint;
+  cause?: unknown;
+}
+
+/** A request has failed. */
+export class DiarchyError extends Error {
+  override name = "DiarchyError";
+  /** One of the codes in docs/errors.md. */
+  readonly code: string;
+  /** It covers all attempts. */
+  readonly happened: Happened;
+  /** The number of a command, or 0n. Its meaning depends on `code`. */
+  readonly index: bigint;
+
+  constructor(message: string, code: string, { happened = "no", index = 0n, cause }: Details = {}) {
+    super(message, cause === undefined ? undefined : { cause });
+    this.code = code;
+    this.happened = happened;
+    this.index = index;
+  }
+
+  /** For loggers: JSON.stringify would leave the message out, and throw at a bigint. */
+  toJSON(): Record<string, string> {
+    return { name: this.name, message: this.message, code: this.code, happened: this.happened, index: String(this.index) };
+  }
+}
+
+/** The machine's own answer to a command that it does not carry out. A machine throws it, and its client gets it. */
+export class Refused extends DiarchyError {
+  override name = "Refused";
+  /** What the machine has returned beside its message. */
+  readonly value: Uint8Array;
+
+  constructor(message: string, index = 0n, value: Uint8Array = new Uint8Array()) {
+    super(message, message.startsWith(OVER_QUOTA) ? "over_quota" : "refused", { happened: "yes", index });
+    this.value = value;
+  }
+}
+
+/** A key has another revision than expected, or a lock is another's. `index` is that revision, if it is known. */
+export class Conflict extends DiarchyError {
+  override name = "Conflict";
+
+  constructor(message: string, index = 0n) {
+    super(message, "conflict", { index });
+  }
+}
+
+/** The caller's signal has ended a request. `cause` is the signal's reason, and `happened` says how far the request had come. */
+export class AbortError extends DiarchyError {
+  override name = "AbortError";
+}
