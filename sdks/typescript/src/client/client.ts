@@ -1,0 +1,46 @@
+// The client, which owns all connections and sessions.
+
+import { inspect } from "node:util";
+
+import { Cluster } from "./cluster.js";
+import { Group } from "./group.js";
+import { KV } from "./kv.js";
+import type { Session } from "./session.js";
+import type { ClientOptions } from "./values.js";
+
+/** A client of one cluster. It connects with its first request. While it is idle, it does not keep the process alive. */
+export class Client implements AsyncDisposable {
+  readonly #cluster: Cluster;
+  readonly #groups = new Map<string, Group>();
+  readonly #unclosed = new Set<Session>();
+
+  /** One address ("host:port") is enough: the client learns the others. */
+  constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
+    if (typeof options !== "object") throw new TypeError("expected options: several addresses go into one array");
+    this.#cluster = new Cluster(addresses, options);
+  }
+
+  /** The group with this name. Nothing is sent yet. */
+  group(name: string): Group {
+    if (typeof name !== "string") throw new TypeError(`expected the name of a group, not ${inspect(name)}`);
+    let group = this.#groups.get(name);
+    if (!group) this.#groups.set(name, (group = new Group({ cluster: this.#cluster, group: name, address: "" }, this.#unclosed)));
+    return group;
+  }
+
+  /** The group with this name, as a key-value store. */
+  kv(name: string): KV {
+    return new KV(this.group(name));
+  }
+
+  /** Closes all sessions, and so releases all locks. Requests that are under way fail. */
+  async close(): Promise<void> {
+    await Promise.all([...this.#unclosed].map((session) => session.close()));
+    this.#cluster.close();
+    for (const session of this.#unclosed) session.end("the client has been closed"); // opened meanwhile
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

@@ -1,0 +1,123 @@
+// Commands, queries and events of any machine.
+
+import { inspect } from "node:util";
+
+import { DiarchyError } from "../errors.js";
+import * as pb from "../gen/diarchy_pb.js";
+import { Attempts, type Route } from "./retry.js";
+import { Session } from "./session.js";
+import { Payload, Result, toBytes, toDate, toText, toToken } from "./values.js";
+import type { ProposeOptions, ReadOptions, RequestOptions, Token } from "./values.js";
+
+const CONSISTENCIES = new Map([
+  ["linearizable", pb.Consistency.LINEARIZABLE],
+  ["leader", pb.Consistency.LEADER],
+  ["stale", pb.Consistency.STALE],
+]);
+
+export interface SessionOptions extends RequestOptions {
+  /** With it the client keeps the session alive, and the group ends it that long after the client's death: 1 s to 24 h. */
+  ttlMs?: number;
+}
+
+export interface EventOptions extends RequestOptions {
+  /** Follow all topics that begin with the given one. */
+  prefix?: boolean;
+  /** An event's position, or a result's token. Without it, the events begin with the iteration. */
+  after?: string | Token;
+  /** Also yield marks of progress. If you store positions, ask for them, or that of a quiet topic becomes too old. */
+  progress?: boolean;
+}
+
+/** What a machine has announced. */
+export class TopicEvent extends Payload {
+  readonly kind = "event";
+  readonly topic: string;
+  readonly time: Date;
+  readonly position: string;
+  /** Why there is no value: it was too large. */
+  readonly missing: string | undefined;
+
+  /** @internal */
+  constructor(event: pb.Event) {
+    super(event.data);
+    this.topic = toText(event.topic);
+    this.time = toDate(event.time);
+    this.position = event.position;
+    this.missing = event.error || undefined;
+  }
+}
+
+/** A stream has yielded everything before this position. */
+export interface Progress {
+  readonly kind: "progress";
+  readonly position: string;
+}
+
+/** One replicated machine. A command or query is bytes, text, or anything else as JSON. */
+export class Group {
+  /** @internal */
+  readonly route: Route;
+  readonly #unclosed: Set<Session>;
+  #session: Session | undefined;
+
+  /** @internal */
+  constructor(route: Route, unclosed: Set<Session>) {
+    this.route = route;
+    this.#unclosed = unclosed;
+  }
+
+  /** Executes a command exactly once, or throws a DiarchyError that says whether it has happened. */
+  async propose(command: unknown, options: ProposeOptions = {}): Promise<Result> {
+    const [data, limit] = [toBytes(command), this.route.cluster.limit(options)];
+    for (;;) {
+      if (!this.#session?.alive) this.#session = new Session(this.route, this.#unclosed);
+      try {
+        return await this.#session.execute(data, limit, options.waitMs);
+      } catch (error) {
+        if (!(error instanceof DiarchyError && error.code === "session_expired" && error.happened === "no")) throw error;
+      }
+    }
+  }
+
+  /** Reads the state. */
+  async query(query: unknown = "", options: ReadOptions = {}): Promise<Result> {
+    const consistency = CONSISTENCIES.get(options.consistency ?? "linearizable");
+    if (consistency === undefined) {
+      throw new TypeError(`consistency is ${inspect(options.consistency)}: expected "linearizable", "leader" or "stale"`);
+    }
+    const request = { group: this.route.group, data: toBytes(query), consistency, after: checkToken(options.after) };
+    const attempts = new Attempts(this.route, this.route.cluster.limit(options), { direct: true });
+    const answer = await attempts.ask((rpc, call) => rpc.query({ ...request, noForward: attempts.noForward }, call));
+    return new Result(answer.value, toToken(answer.token));
+  }
+
+  /** Yields a topic's events in order, without gaps or repeats when nodes fail. */
+  events(topic: string | Uint8Array, options?: EventOptions & { progress?: false }): AsyncGenerator<TopicEvent, void>;
+  events(topic: string | Uint8Array, options: EventOptions): AsyncGenerator<TopicEvent | Progress, void>;
+  async *events(topic: string | Uint8Array, options: EventOptions = {}): AsyncGenerator<TopicEvent | Progress, void> {
+    const { prefix, after, progress, signal } = options;
+    const request = { group: this.route.group, topic: toBytes(topic), prefix: !!prefix };
+    let start = typeof after === "string" ? { after } : { afterCommand: checkToken(after) };
+    yield* new Attempts(this.route, this.route.cluster.limit(options)).follow<TopicEvent | Progress>(async function* (link) {
+      for await (const { events, position } of link.stream((rpc, call) => rpc.events({ ...request, ...start }, call), signal)) {
+        start = { after: position };
+        yield progress && events.length === 0 ? [{ kind: "progress", position }] : events.map((event) => new TopicEvent(event));
+      }
+    });
+  }
+
+  /** Opens a caller of its own. Use one with `ttlMs` for commands that wait. */
+  async openSession(options: SessionOptions = {}): Promise<Session> {
+    const session = new Session(this.route, this.#unclosed, options.ttlMs);
+    await session.open(this.route.cluster.limit(options));
+    return session;
+  }
+}
+
+/** A token that cannot be encoded would look like a lost answer, and be retried. */
+function checkToken(token: Token | undefined): Token | undefined {
+  if (token === undefined) return undefined;
+  if (token?.history instanceof Uint8Array && typeof token.number === "bigint") return token;
+  throw new TypeError(`after is ${inspect(token, { depth: 0 })}: expected the token of a result`);
+}

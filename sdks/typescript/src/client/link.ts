@@ -1,0 +1,205 @@
+// One connection to one node.
+
+import http2 from "node:http2";
+import { setTimeout as delay } from "node:timers/promises";
+import type { SecureContext } from "node:tls";
+
+import { type CallOptions, type Client, Code, ConnectError, createClient } from "@connectrpc/connect";
+import { createGrpcTransport } from "@connectrpc/connect-node";
+
+import { DiarchyError } from "../errors.js";
+import * as pb from "../gen/diarchy_pb.js";
+import { onAbort } from "./waiting.js";
+
+export const CLUSTER_HEADER = "diarchy-cluster";
+
+const CALLS_MAX = 1000; // a node takes 1,024 on a connection, and a ping must never wait for a place
+const WINDOW_BYTES = 1 << 20;
+const TICKS = 4; // of the clock that counts silence, in deadAfterMs
+// The one call that no rate limit counts, for the probe that asks no other node.
+const PING_PATH = "/grpc.health.v1.Health/Check";
+const PING = Buffer.from("\0\0\0\0\x09\x0a\x07clients", "latin1");
+// The statuses that prove, even without a node's own error, that no group got the request.
+const NOT_RECEIVED = new Map([
+  [Code.Unauthenticated, "unauthenticated"],
+  [Code.PermissionDenied, "denied"],
+  [Code.Unimplemented, "unsupported"],
+  [Code.InvalidArgument, "invalid"],
+  [Code.ResourceExhausted, "too_large"],
+]);
+
+/** Starts a call. */
+export type Start<T> = (rpc: Client<typeof pb.Diarchy>, options: CallOptions) => T;
+
+/** An error that a node has sent. */
+export class NodeError extends DiarchyError {
+  /** The leader's address; "" if the node knows a leader but not that, and undefined if it knows none. */
+  readonly leader: string | undefined;
+
+  constructor({ message, code, happened, index, leader, leaderAddr }: pb.Error) {
+    super(message, code, {
+      happened: happened === pb.Happened.NO ? "no" : happened === pb.Happened.YES ? "yes" : "maybe",
+      index,
+    });
+    this.leader = leader ? leaderAddr : undefined;
+  }
+}
+
+/**
+ * A link is never mended: after a failure the cluster makes a new one, and asks again who is at its end.
+ * Connect would reconnect by itself, so the link owns the HTTP/2 session. It keeps the process alive only while it has calls.
+ */
+export class Link {
+  readonly address: string;
+  /** Resolves when the node has answered the greeting, or there is a failure. */
+  readonly settled: Promise<void>;
+  #settle: (() => void) | undefined;
+  #failure: DiarchyError | undefined;
+  readonly #session: http2.ClientHttp2Session;
+  readonly #rpc: Client<typeof pb.Diarchy>;
+  readonly #headers: Record<string, string>;
+  readonly #calls = new Set<AbortController>();
+  #full = false;
+  #heard = false; // since the last tick
+  #broken: string | undefined; // why the connection has ended
+
+  constructor(address: string, secureContext: SecureContext | undefined, headers: Record<string, string>) {
+    this.address = address;
+    this.settled = new Promise((resolve) => (this.#settle = resolve));
+    this.#headers = headers;
+    const baseUrl = `${secureContext ? "https" : "http"}://${address}`;
+    const session = http2.connect(baseUrl, {
+      secureContext,
+      settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
+      maxSessionMemory: 1 << 20, // in MB. Node's own limit would break calls once a few large commands are under way
+    });
+    session.on("connect", () => session.destroyed || session.setLocalWindowSize(4 * WINDOW_BYTES));
+    session.on("error", (error: NodeJS.ErrnoException) => (this.#broken ??= error.message.trim() || error.code));
+    session.on("close", () => this.#abortCalls("the connection has ended"));
+    this.#session = session;
+    const sessionManager = {
+      authority: baseUrl,
+      request: (method: string, path: string, more: http2.OutgoingHttpHeaders) =>
+        new Promise<http2.ClientHttp2Stream>((resolve) => resolve(this.#request(method, path, more))),
+      notifyResponseByteRead: () => (this.#heard = true),
+    };
+    this.#rpc = createClient(pb.Diarchy, createGrpcTransport({ baseUrl, sessionManager }));
+  }
+
+  get isSettled(): boolean {
+    return !this.#settle;
+  }
+
+  /** Whether the link has had as many calls at once as it can take. */
+  get isFull(): boolean {
+    return this.#full;
+  }
+
+  /** Whether new requests need a new link. On a broken connection they would end as "may have happened". */
+  get isSpent(): boolean {
+    return this.isSettled && !this.#failure && (this.#full || this.#session.closed || this.#session.destroyed);
+  }
+
+  settle(): void {
+    this.#settle?.();
+    this.#settle = undefined;
+  }
+
+  /** Ends the connection and its calls. Later calls fail with `why`, which must not have happened. */
+  fail(why: DiarchyError): void {
+    this.#failure ??= why;
+    this.settle();
+    this.#abortCalls("the connection was given up");
+    this.#session.destroy();
+  }
+
+  /** Returns the id of the node's cluster; earlier releases name none. */
+  async greet(timeoutMs: number): Promise<string> {
+    let id = "";
+    const onHeader = (headers: Headers): void => void (id = headers.get(CLUSTER_HEADER) ?? "");
+    await this.ask((rpc, options) => rpc.version({}, { ...options, onHeader }), timeoutMs);
+    return id;
+  }
+
+  async ask<T>(start: Start<Promise<T>>, timeoutMs: number, signal?: AbortSignal): Promise<T> {
+    using call = this.#begin(signal);
+    try {
+      return await start(this.#rpc, { signal: call.signal, timeoutMs: Math.max(Math.ceil(timeoutMs), 1) });
+    } catch (error) {
+      throw this.#explain(error);
+    }
+  }
+
+  /** Yields the messages of a call that ends only by an error. */
+  async *stream<T>(start: Start<AsyncIterable<T>>, signal?: AbortSignal): AsyncGenerator<T, never> {
+    using call = this.#begin(signal);
+    try {
+      yield* start(this.#rpc, { signal: call.signal });
+    } catch (error) {
+      throw this.#explain(error);
+    } finally {
+      call.abort();
+    }
+    throw this.#lost("the node ended the call");
+  }
+
+  /**
+   * Returns when the link is of no more use, or throws if the node is silent. A slow node still answers pings.
+   * Silence is counted in ticks, so the time for which this process blocks its event loop does not count.
+   */
+  async attend(deadAfterMs: number): Promise<void> {
+    for (let silent = 0; !this.#failure && (this.#calls.size > 0 || !this.isSpent);) {
+      this.#heard = false;
+      await delay(deadAfterMs / TICKS, undefined, { ref: false });
+      silent = this.#heard || this.#calls.size === 0 ? 0 : silent + 1;
+      if (silent === TICKS / 2) this.#ping();
+      if (silent === TICKS / 2 + TICKS) throw this.#lost(`it has not answered a ping for ${deadAfterMs} ms`);
+    }
+  }
+
+  #ping(): void {
+    if (this.#session.closed || this.#session.destroyed) return;
+    const stream = this.#request("POST", PING_PATH, { "content-type": "application/grpc", te: "trailers" });
+    stream.on("error", () => {}); // any answer will do, and anything else is silence
+    stream.resume().end(PING);
+  }
+
+  #request(method: string, path: string, headers: http2.OutgoingHttpHeaders): http2.ClientHttp2Stream {
+    const stream = this.#session.request({ ...headers, ...this.#headers, ":method": method, ":path": path });
+    return stream.once("response", () => (this.#heard = true));
+  }
+
+  #begin(signal: AbortSignal | undefined): AbortController & Disposable {
+    if (this.#failure) throw new DiarchyError(this.#failure.message, this.#failure.code);
+    if (this.isSpent) throw new DiarchyError(`the connection to ${this.address} takes no more requests`, "unavailable");
+    const call = new AbortController();
+    const undo = onAbort(signal, () => call.abort());
+    if (this.#calls.add(call).size === 1) this.#session.ref();
+    this.#full ||= this.#calls.size >= CALLS_MAX;
+    return Object.assign(call, {
+      [Symbol.dispose]: () => {
+        undo();
+        this.#calls.delete(call);
+        if (this.#calls.size === 0) this.#session.unref();
+      },
+    });
+  }
+
+  #abortCalls(why: string): void {
+    this.#broken ??= why;
+    for (const call of this.#calls) call.abort();
+  }
+
+  #explain(thrown: unknown): DiarchyError {
+    const error = ConnectError.from(thrown);
+    const [detail] = error.findDetails(pb.ErrorSchema);
+    if (detail) return new NodeError(detail);
+    // Connect gives the same statuses to some failures of a stream, which prove nothing. Those come without headers.
+    const code = [...error.metadata].length > 0 && NOT_RECEIVED.get(error.code);
+    return code ? new DiarchyError(error.rawMessage, code) : this.#lost(this.#broken ?? error.rawMessage);
+  }
+
+  #lost(why: string): DiarchyError {
+    return new DiarchyError(`no answer from ${this.address}: ${why}`, "outcome_unknown", { happened: "maybe" });
+  }
+}

@@ -1,0 +1,159 @@
+// Repeats a request until a node answers it. All requests are safe to repeat, since every command has a session.
+
+import { DiarchyError } from "../errors.js";
+import type { Cluster } from "./cluster.js";
+import { type Link, NodeError, type Start } from "./link.js";
+import { Limit, sleep } from "./waiting.js";
+
+// The rules of docs/errors.md. A test compares them with the node's table.
+export const ELSEWHERE = new Set([
+  "machine_down",
+  "no_quorum",
+  "not_leader",
+  "not_ready",
+  "other_cluster",
+  "stopped",
+  "unavailable",
+]);
+export const AFTER_PAUSE = new Set(["busy", "rate_limited", "session_order", "session_window"]);
+export const BRIEFLY = new Set(["no_room"]);
+
+const OUTLASTED = new Set(["group_down", "machine_halted", "no_room"]); // these end a program's request, but not a session
+const BRIEFLY_FOR_MS = 2000;
+const REDIRECTS_MAX = 3; // without a pause
+const ATTEMPT_MAX_MS = 600_000;
+
+/** The way to a group: its requests begin at the node that has answered last. */
+export interface Route {
+  readonly cluster: Cluster;
+  readonly group: string;
+  address: string;
+}
+
+interface Traits {
+  /** A lost answer leaves doubt whether the request has happened. */
+  writes?: boolean;
+  /** It is a session's own request. */
+  upkeep?: boolean;
+  /** It passes `noForward` on, and so goes to the leader itself where it can. */
+  direct?: boolean;
+  /** The node may wait so long before it answers. */
+  waitsMs?: number;
+}
+
+/** One request with its retries. */
+export class Attempts {
+  /** An attempt may have taken effect. */
+  maybe = false;
+  /** The start of the last attempt. */
+  sentAt = performance.now();
+  readonly #route: Route;
+  readonly #cluster: Cluster;
+  readonly #traits: Traits;
+  #limit: Limit;
+  #address: string;
+  #forward = false; // the client does not reach the leader, but another node may
+  #failures = 0;
+  #briefUntil = Infinity;
+  #cause: DiarchyError | undefined;
+
+  constructor(route: Route, limit: Limit, traits: Traits = {}) {
+    this.#route = route;
+    this.#cluster = route.cluster;
+    this.#limit = limit;
+    this.#traits = traits;
+    this.#address = route.address;
+  }
+
+  get noForward(): boolean {
+    return !this.#forward;
+  }
+
+  /** Returns the answer. `before` may end the request before each attempt. */
+  async ask<T>(start: Start<Promise<T>>, before?: () => void): Promise<T> {
+    // A node may forward to a leader that hangs, and still answer pings. So such attempts have a limit of their own.
+    let patienceMs = this.#cluster.deadAfterMs;
+    for (;;) {
+      let attemptMs = Infinity;
+      try {
+        let link;
+        do link = await this.#connect();
+        while (link.isFull && link.isSpent); // other requests have taken its last places meanwhile
+        this.#limit.throwIfAborted();
+        before?.();
+        attemptMs = this.#traits.direct && !this.#forward ? ATTEMPT_MAX_MS : (this.#traits.waitsMs ?? 0) + patienceMs;
+        this.sentAt = performance.now();
+        const answer = await link.ask(start, Math.min(attemptMs, this.#limit.leftMs), this.#limit.signal);
+        this.#route.address = this.#address;
+        return answer;
+      } catch (error) {
+        if (performance.now() - this.sentAt > attemptMs / 2) patienceMs = Math.min(patienceMs * 1.5, ATTEMPT_MAX_MS);
+        await this.#after(error);
+      }
+    }
+  }
+
+  /** Yields from one node after another. `read` goes on where it has stopped. The time limit is for its first page. */
+  async *follow<T>(read: (link: Link) => AsyncIterable<T[]>): AsyncGenerator<T, never> {
+    for (;;) {
+      this.sentAt = performance.now();
+      try {
+        for await (const page of read(await this.#connect())) {
+          this.#limit = new Limit(Infinity, this.#limit.signal);
+          for (const value of page) {
+            this.#limit.throwIfAborted();
+            yield value;
+          }
+        }
+      } catch (error) {
+        if (performance.now() - this.sentAt > this.#cluster.deadAfterMs) this.#failures = 0;
+        await this.#after(error);
+      }
+    }
+  }
+
+  #connect(): Promise<Link> {
+    this.#limit.throwIfAborted();
+    if (this.#limit.leftMs <= 0) throw new DiarchyError("nothing was sent", "deadline");
+    if (!this.#cluster.isUsable(this.#address)) this.#address = this.#cluster.after(this.#address);
+    return this.#cluster.connect(this.#address, this.#limit);
+  }
+
+  /** Prepares the next attempt, or throws the error for the caller. */
+  async #after(error: unknown): Promise<void> {
+    if (!(error instanceof DiarchyError)) throw error;
+    const { code } = error;
+    this.#failures++;
+    // An expired session has refused this attempt, and says nothing about earlier ones.
+    const lost = error.happened === "maybe" && code !== "session_expired";
+    if (lost && this.#traits.writes) this.maybe = true;
+    if (error.happened !== "yes") this.#limit.throwIfAborted(this.maybe ? "maybe" : "no");
+    // What a node has said tells more than that another is away.
+    if (!this.#cause || (error instanceof NodeError && code !== "deadline")) this.#cause = error;
+
+    if (code === "not_leader" && error instanceof NodeError && error.leader !== undefined && !this.#forward) {
+      this.#cluster.learn(error.leader);
+      if (error.leader !== this.#address && this.#cluster.isUsable(error.leader)) this.#address = error.leader;
+      else this.#forward = true;
+      if (this.#failures <= REDIRECTS_MAX) return;
+    } else if (lost || ELSEWHERE.has(code) || code === "deadline" || (this.#traits.upkeep && OUTLASTED.has(code))) {
+      this.#address = this.#cluster.after(this.#address);
+      this.#forward = false;
+    } else if (BRIEFLY.has(code)) {
+      this.#briefUntil = Math.min(this.#briefUntil, performance.now() + BRIEFLY_FOR_MS);
+      if (performance.now() > this.#briefUntil && !this.maybe) throw this.#final(error);
+    } else if (!AFTER_PAUSE.has(code)) {
+      throw this.#final(error);
+    }
+    const pauseMs = Math.min(5 * 2 ** this.#failures, 500) * (0.5 + Math.random() / 2);
+    await sleep(Math.min(pauseMs, this.#limit.leftMs), this.#limit.signal, this.#cluster.closed);
+    if (this.#limit.leftMs <= 0) throw this.#final(this.#cause, "the time ran out: ");
+  }
+
+  #final({ message, code, happened, index }: DiarchyError, prefix = ""): DiarchyError {
+    return new DiarchyError(prefix + message, code, {
+      happened: happened === "yes" ? "yes" : this.maybe ? "maybe" : "no",
+      index,
+    });
+  }
+}

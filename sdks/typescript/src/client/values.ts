@@ -1,0 +1,92 @@
+// What a client is given, and what it returns.
+
+import type { SecureContextOptions } from "node:tls";
+
+import { parse, stringify } from "./json.js";
+
+export interface ClientOptions {
+  /** An access token. */
+  token?: string;
+  /** `true` trusts Node's default authorities. `ca`, `cert` and `key` are the content of PEM files, as in node:tls. */
+  tls?: boolean | SecureContextOptions;
+  /** The limit for a request with all its retries, unless it has its own. The default is 10,000. */
+  timeoutMs?: number;
+  /** How long a node may leave a ping unanswered before its requests go to another. The default is 1,000. */
+  deadAfterMs?: number;
+}
+
+export interface RequestOptions {
+  /** The limit for the request with all its retries. For a stream it limits only the beginning. */
+  timeoutMs?: number;
+  /** Ends the request with an AbortError. */
+  signal?: AbortSignal;
+}
+
+export interface ProposeOptions extends RequestOptions {
+  /** If the machine answers later, the call is given up after this time. `timeoutMs` does not limit that wait. */
+  waitMs?: number;
+}
+
+export type Consistency = "linearizable" | "leader" | "stale";
+
+export interface ReadOptions extends RequestOptions {
+  /** The default is "linearizable". */
+  consistency?: Consistency;
+  /** Read this state or a later one. */
+  after?: Token;
+}
+
+/** A state of a group. */
+export interface Token {
+  readonly history: Uint8Array;
+  readonly number: bigint;
+}
+
+/** Bytes from a group, with two ways to read them. */
+export class Payload {
+  readonly value: Uint8Array;
+
+  constructor(value: Uint8Array) {
+    this.value = value;
+  }
+
+  /** The value as UTF-8. */
+  text(): string {
+    return toText(this.value);
+  }
+
+  /** The value as JSON. An integer that a number cannot hold exactly becomes a bigint. Nothing checks that it is a T. */
+  json<T = unknown>(): T {
+    return parse(this.text()) as T;
+  }
+}
+
+/** The machine's answer to a command or query. */
+export class Result extends Payload {
+  readonly token: Token;
+
+  constructor(value: Uint8Array, token: Token) {
+    super(value);
+    this.token = token;
+  }
+}
+
+/** Bytes are copied, since a retry sends them later. Text becomes UTF-8, and everything else JSON. */
+export function toBytes(value: unknown): Uint8Array {
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
+  if (value instanceof ArrayBuffer) return new Uint8Array(value).slice();
+  return Buffer.from(typeof value === "string" ? value : stringify(value));
+}
+
+export function toText(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString();
+}
+
+export function toDate(nanoseconds: bigint): Date {
+  return new Date(Number(nanoseconds / 1_000_000n));
+}
+
+/** Takes a token out of a message. */
+export function toToken(token: Token | undefined): Token {
+  return { history: new Uint8Array(token?.history ?? []), number: token?.number ?? 0n };
+}

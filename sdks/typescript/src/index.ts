@@ -1,0 +1,16 @@
+// The client of Diarchy. `diarchy/plugin` is for state machines.
+//
+// Read client/client.ts first. From the bottom: link is one connection, cluster knows the nodes, retry repeats a request,
+// session executes commands once, and group, kv and lock are what a program calls.
+
+/// <reference lib="esnext.disposable" preserve="true" />
+
+export { Client } from "./client/client.js";
+export { type Bytes, If, type Item, Op, type Outcome } from "./client/encoding.js";
+export type { EventOptions, Group, Progress, SessionOptions, TopicEvent } from "./client/group.js";
+export type { DeleteOptions, KV, ListOptions, PutOptions, WatchOptions } from "./client/kv.js";
+export type { Lock, LockOptions } from "./client/lock.js";
+export type { Session } from "./client/session.js";
+export type { ClientOptions, Consistency, ProposeOptions, ReadOptions, RequestOptions, Result, Token } from "./client/values.js";
+export type { Change } from "./client/watch.js";
+export { AbortError, Conflict, DiarchyError, type Happened, Refused } from "./errors.js";

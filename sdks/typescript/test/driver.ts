@@ -1,0 +1,89 @@
+// The TypeScript client in the suite for all clients. sdks/suite/driver_test.go has the protocol.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { inspect } from "node:util";
+
+import { type Change, Client, DiarchyError, If, type Lock, Op, type Progress, type TopicEvent } from "diarchy";
+
+type Settings = { addresses: string[] } & Record<"token" | "ca" | "cert" | "key", string>;
+type Request = Record<"op" | "group" | "name" | "key" | "value" | "expect" | "after", string> &
+  Record<"id" | "number" | "timeout" | "wait" | "ttl", number>;
+
+const locks = new Map<string, Lock>();
+const streams = new Map<string, AsyncIterator<TopicEvent | Change | Progress, void>>();
+
+async function serve(client: Client, r: Request): Promise<object | void> {
+  const [group, kv] = [client.group(r.group), client.kv(r.group)];
+  const limit = { timeoutMs: r.timeout * 1000 };
+  const [waitMs, after] = [r.wait * 1000 || undefined, r.after || undefined];
+  switch (r.op) {
+    case "put":
+    case "cas":
+      return { number: (await kv.put(r.key, r.value, { ...limit, revision: r.op === "cas" ? r.number : undefined })).revision };
+    case "get": {
+      const item = await kv.get(r.key, limit);
+      return { value: item?.text(), number: item?.revision };
+    }
+    case "delete":
+      return void (await kv.delete(r.key, limit));
+    case "add":
+      return { number: (await kv.add(r.key, r.number, limit)).number };
+    case "swap":
+      return { ok: (await kv.transact([If.value(r.key, r.expect)], [Op.put(r.key, r.value)], [], limit)).ok };
+    case "list": {
+      const keys = [];
+      for await (const item of kv.items(r.key, limit)) keys.push(item.key);
+      return { value: keys.join(" ") };
+    }
+    case "propose":
+      return { value: (await group.propose(r.value, { ...limit, waitMs })).text() };
+    case "query":
+      return { value: (await group.query(r.value, limit)).text() };
+    case "lock":
+    case "trylock": {
+      const lock = await kv.lock(r.key, { ...limit, ttlMs: r.ttl * 1000, waitMs: r.op === "trylock" ? 0 : waitMs });
+      locks.set(r.name, lock);
+      assert(lock.held);
+      return { number: lock.token };
+    }
+    case "lost": {
+      const lock = locks.get(r.name)!;
+      if (!lock.signal.aborted) await once(lock.signal, "abort");
+      return assert(!lock.held);
+    }
+    case "unlock":
+      return locks.get(r.name)!.release();
+    case "events":
+      return void streams.set(r.name, group.events(r.key, { after, progress: true }));
+    case "watch":
+      return void streams.set(r.name, kv.watch(r.key, { after }));
+    case "next": {
+      const next = (await streams.get(r.name)!.next()).value!;
+      if (next.kind === "progress") return next;
+      const [key, value] = next.kind === "event" ? [next.topic, next.text()] : [next.item.key, next.item.text()];
+      return { kind: next.kind, key, value, position: next.position };
+    }
+  }
+}
+
+async function answer(client: Client, request: Request): Promise<void> {
+  const reply = await serve(client, request).catch((error: unknown) =>
+    error instanceof DiarchyError ? { ...error.toJSON(), index: error.index } : { code: "exception", message: inspect(error) },
+  );
+  console.log(JSON.stringify({ id: request.id, ...reply }, (_, v: unknown) => (typeof v === "bigint" ? Number(v) : v)));
+}
+
+function connect({ addresses, token, ca, cert, key }: Settings): Client {
+  const read = (path: string) => (path ? readFileSync(path) : undefined);
+  return new Client(addresses, { token, timeoutMs: 60_000, tls: !!ca && { ca: read(ca), cert: read(cert), key: read(key) } });
+}
+
+let client: Client | undefined;
+for await (const line of createInterface(process.stdin)) {
+  if (client) void answer(client, JSON.parse(line) as Request);
+  else client = connect(JSON.parse(line) as Settings);
+}
+await client?.close(); // the process must now end by itself
