@@ -36,6 +36,8 @@ NPM_TOOLS = sdks/typescript/node_modules/.package-lock.json
 $(NPM_TOOLS): sdks/typescript/package-lock.json
 	cd sdks/typescript && npm ci --ignore-scripts --no-audit --no-fund
 
+tools-typescript: $(NPM_TOOLS) ## install the tools of the TypeScript package; needs Node 20.19 or later, and npm
+
 PRETTIER = $(NPM_BIN)/prettier --config sdks/typescript/package.json --log-level warn $(TYPESCRIPT:%='%/**/*.{ts,js}') '!**/gen/**'
 lint-typescript: $(NPM_TOOLS) ## prettier, tsc and eslint on the TypeScript package, its tests, example and template
 	$(PRETTIER) --check
@@ -94,7 +96,7 @@ test-python: ## the quick tests of the Python package; needs grpcio and protobuf
 	@DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(call marked,python,-count=1 -skip _long)
 
 # Elsewhere these tests skip themselves until the package's node_modules are there.
-test-typescript: $(NPM_TOOLS) ## the quick tests of the TypeScript package; needs Node 20.19 or later, and npm
+test-typescript: $(NPM_TOOLS) ## the quick tests of the TypeScript package
 	cd sdks/typescript && npm test
 	@$(call marked,typescript,-count=1 -skip _long)
 
@@ -213,7 +215,7 @@ vuln: ## known vulnerabilities; VULNDB=file:///dir uses a copy of the database
 
 # A module of its own, because its tools need more modules than everything else together.
 IN_RELEASE = cd tools/release && GOFLAGS= CGO_ENABLED=0 $(GO)
-release: ## archives, packages, images, the wheel, checksums and bills of materials, into dist/; ONLY=linux/amd64 for one system
+release: ## archives, packages, images, the wheel, the npm archive, checksums and bills of materials, into dist/; ONLY=linux/amd64 for one system
 	$(IN_RELEASE) run . -source $(CURDIR) -out $(CURDIR)/dist $(if $(ONLY),-only $(ONLY))
 
 release-test: ## follow docs/installing.md with what make release built; as root, with debootstrap, docker.io and docker-compose

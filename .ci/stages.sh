@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What .ci/run and .ci/nightly share: stages, and a summary of them at the end.
+# What .ci/run and .ci/nightly share: stages, a summary of them at the end, and Node.
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -32,4 +32,14 @@ finish() {
   fi
   echo "all stages have passed"
   exit 0
+}
+
+# eslint needs Node 20.19, which is newer than Debian 12's. The tests then run on 20, the oldest that the package allows.
+install_node() {
+  local recent='const [major, minor] = process.versions.node.split("."); process.exit(major * 1000 + +minor < 20019 ? 1 : 0)'
+  if ! command -v npm >/dev/null || ! node -e "$recent"; then
+    micromamba create -q -y -p "$scratch/node" --override-channels -c conda-forge 'nodejs>=20.19,<21' || return
+    PATH=$scratch/node/bin:$PATH
+  fi
+  make tools-typescript
 }

@@ -23,6 +23,7 @@ func script(t *testing.T, name, fails, vulnCode string) (output string, code int
 	}
 	pretend := `
 		apt-get() { :; }
+		micromamba() { :; }
 		go() { return "$VULN_CODE"; }
 		make() {
 			echo "made $1."
@@ -46,6 +47,7 @@ func TestEachStageHasItsExitCode(t *testing.T) {
 	}{
 		{"", "0", 0, "all stages have passed\n"},
 		{"", "1", 0, "all stages have passed\n"}, // no database can be reached
+		{"tools-typescript", "0", 10, "repeat it with: make tools-typescript\n"},
 		{"lint", "0", 11, "repeat it with: make lint\n"},
 		{"generated", "0", 12, "repeat it with: make generated\n"},
 		{"", "3", 13, "repeat it with: make vuln\n"},
@@ -53,6 +55,7 @@ func TestEachStageHasItsExitCode(t *testing.T) {
 		{"test-race-core", "0", 15, "repeat it with: make test-race-core\n"},
 		{"test-released", "0", 16, "repeat it with: make test-released\n"},
 		{"test-simulated", "0", 17, "repeat it with: make test-simulated\n"},
+		{"lint-typescript", "0", 19, "repeat it with: make lint-typescript test-typescript\n"},
 	} {
 		if out, code := script(t, "run", c.fails, c.vulnCode); code != c.code || !strings.HasSuffix(out, c.end) {
 			t.Errorf("exit code %d, and the output\n%s\nexpected %+v", code, out, c)
