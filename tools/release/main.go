@@ -1,5 +1,5 @@
 // Command release builds the files of a release: archives for each system, Debian packages,
-// container images and the Python wheel, with their checksums and bills of materials.
+// container images, the Python wheel and the npm archive, with their checksums and bills of materials.
 //
 // The result depends only on the commit and the version of Go, so anybody can repeat it
 // and compare SHA256SUMS.
@@ -48,6 +48,9 @@ func run(source, out string, only []string) error {
 	}
 	if err := r.buildBOMTool(); err != nil {
 		return fmt.Errorf("tool for bills of materials: %w", err)
+	}
+	if err := r.writeNPM(); err != nil {
+		return fmt.Errorf("npm archive, which needs Node 20 or later and npm: %w", err)
 	}
 	for _, p := range only {
 		if !slices.Contains(platforms, p) {
