@@ -11,6 +11,7 @@ import (
 type Ledger struct {
 	has      fsm.Capabilities
 	answered map[uint64]bool // has a key for each command that has returned fsm.Later
+	unseen   uint64          // the commands up to this number are in a first state, so any may be waiting
 }
 
 // NewLedger returns the ledger of a machine without calls.
@@ -55,7 +56,7 @@ func (l *Ledger) addOutputs(out []fsm.Output) error {
 		case o.Call == 0:
 		case !l.has.Callers:
 			return fmt.Errorf("it answers command %d, but no client can wait for that: the machine's Open must return Capabilities.Callers", o.Call)
-		case !called:
+		case !called && o.Call > l.unseen:
 			return fmt.Errorf("it answers command %d, which has not returned fsm.Later: an answer names the Entry.Index of a waiting command", o.Call)
 		case answered:
 			return fmt.Errorf("it answers command %d a second time: forget a call when you answer it", o.Call)

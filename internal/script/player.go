@@ -84,8 +84,8 @@ func (p Player) Check(ctx context.Context, last fsm.Step) error {
 	})
 }
 
-// Save returns the machine's snapshot, which must fit into memory.
-func (p Player) Save(ctx context.Context) ([]byte, error) {
+// Save returns the machine's snapshot, which must fit into memory, as the state at a number and a time.
+func (p Player) Save(ctx context.Context, number uint64, time int64) (Step, error) {
 	var b bytes.Buffer
 	err := p.call(ctx, "Snapshot", func(ctx context.Context) error {
 		s, err := p.Machine.Snapshot(ctx)
@@ -96,7 +96,19 @@ func (p Player) Save(ctx context.Context) ([]byte, error) {
 		_, err = s.WriteTo(&b)
 		return err
 	})
-	return b.Bytes(), err
+	return Step{Kind: State, Entry: fsm.Entry{Index: number, Time: time, Data: b.Bytes()}, Name: p.Opened.Name, Version: p.Opened.Version}, err
+}
+
+// Load restores a state.
+func (p Player) Load(ctx context.Context, state Step) error {
+	if p.Opened.Name != state.Name {
+		return fmt.Errorf("the machine is called %q, so it gets no snapshot of %q", p.Opened.Name, state.Name)
+	}
+	info := fsm.SnapshotInfo{Index: state.Index, Time: state.Time, Name: state.Name, Version: state.Version, Size: -1, Host: []byte(Host)}
+	if err := p.call(ctx, "Restore", func(ctx context.Context) error { return p.Machine.Restore(ctx, info, bytes.NewReader(state.Data)) }); err != nil {
+		return fmt.Errorf("the restore fails: %w", err)
+	}
+	return nil
 }
 
 func (p Player) call(ctx context.Context, name string, f func(context.Context) error) error {

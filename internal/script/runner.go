@@ -50,7 +50,7 @@ func (f *Failure) Unwrap() error { return f.Err }
 
 // Error tells the story.
 func (f *Failure) Error() string {
-	const stepsMax, outputsMax = 30, 5
+	const stepsMax = 30
 	var b strings.Builder
 	for i := max(0, len(f.Script)-stepsMax); i < len(f.Script); i++ {
 		s, r := f.Script[i], f.results[i]
@@ -58,18 +58,10 @@ func (f *Failure) Error() string {
 			fmt.Fprintf(&b, "at %s, ", time.Duration(s.Time-FirstTime))
 		}
 		fmt.Fprintln(&b, s)
-		switch {
-		case r == nil:
-			continue
-		case r.Err == fsm.Later:
-			fmt.Fprintln(&b, "      waits")
-		case r.Err != "":
-			fmt.Fprintf(&b, "      is refused: %.200q\n", r.Err)
-		case s.isCommand():
-			fmt.Fprintln(&b, "      answers", Shown(r.Value))
-		}
-		for k := range min(len(r.Out), outputsMax) {
-			fmt.Fprintln(&b, "      sends", shownOutput(r.Out, k))
+		if r != nil {
+			for _, part := range ShownResult(s, *r) {
+				fmt.Fprintln(&b, "     ", part)
+			}
 		}
 	}
 	return fmt.Sprintf("%safter step %d, %v", &b, len(f.Script), f.Err)
@@ -154,8 +146,15 @@ func (x *run) doAll(ctx context.Context, all Script, redraw bool) (err error) {
 
 func (x *run) do(ctx context.Context, s Step) error {
 	x.done, x.results = append(x.done, s), append(x.results, nil)
-	if s.Kind == Restore || s.Kind == Upgrade {
+	switch s.Kind {
+	case Restore, Upgrade:
 		return x.move(ctx, s.Kind == Upgrade)
+	case State:
+		x.index, x.time, x.ledger.unseen = s.Index, s.Time, s.Index
+		if err := x.player.Load(ctx, s); err != nil {
+			return x.fail(err)
+		}
+		return x.fail(x.player.Check(ctx, fsm.Step{}))
 	}
 	result, err := x.player.Step(ctx, s)
 	if err == nil || errors.Is(err, ErrBroken) {
@@ -168,7 +167,7 @@ func (x *run) do(ctx context.Context, s Step) error {
 // move goes on with a new machine, which gets a snapshot of the present one.
 func (x *run) move(ctx context.Context, upgrade bool) error {
 	from := x.player
-	before, err := from.Save(ctx)
+	before, err := from.Save(ctx, x.index, x.time)
 	if errors.Is(err, fsm.ErrUnsupported) && !upgrade {
 		return nil
 	} else if err != nil {
@@ -180,19 +179,16 @@ func (x *run) move(ctx context.Context, upgrade bool) error {
 		return err
 	}
 	_ = from.Machine.Close()
-	if x.player, x.ledger.has = to, to.Opened.Capabilities; to.Opened.Name != from.Opened.Name {
-		return x.fail(fmt.Errorf("the machine is called %q, so it gets no snapshot of %q", to.Opened.Name, from.Opened.Name))
-	}
-	info := fsm.SnapshotInfo{Index: x.index, Time: x.time, Name: from.Opened.Name, Version: from.Opened.Version, Size: -1, Host: []byte(Host)}
-	if err := to.call(ctx, "Restore", func(ctx context.Context) error { return to.Machine.Restore(ctx, info, bytes.NewReader(before)) }); err != nil {
-		return x.fail(fmt.Errorf("the restore fails: %w", err))
+	x.player, x.ledger.has = to, to.Opened.Capabilities
+	if err := to.Load(ctx, before); err != nil {
+		return x.fail(err)
 	}
 	if upgrade {
-		after, err := to.Save(ctx)
+		after, err := to.Save(ctx, x.index, x.time)
 		if err != nil {
 			return x.fail(fmt.Errorf("the snapshot fails: %w", err))
 		}
-		if err := census.Compare(census.Read(bytes.NewReader(before)), census.Read(bytes.NewReader(after)), x.DropFields); err != nil {
+		if err := census.Compare(census.Read(bytes.NewReader(before.Data)), census.Read(bytes.NewReader(after.Data)), x.DropFields); err != nil {
 			return x.fail(err)
 		}
 	}
@@ -211,6 +207,11 @@ func (x *run) compare(ctx context.Context) error {
 		one, other = "the new version", "the old one"
 	}
 	for from, to := 0, 1; from < len(x.done); from, to = to, to+1 {
+		if x.done[from].Kind == State {
+			if err := twin.Load(ctx, x.done[from]); err != nil {
+				return x.fail(fmt.Errorf("for %s, %w", other, err))
+			}
+		}
 		if x.results[from] == nil {
 			continue
 		}

@@ -1,5 +1,5 @@
 // Package script runs a machine through a list of steps, without a cluster, and checks its invariant
-// after each. fsmtest, 'plugin verify' and the trial of an upgrade all use it.
+// after each. fsmtest, 'plugin verify', 'plugin replay' and the trial of an upgrade all use it.
 //
 // Read script.go first (steps and their file), then player.go (one machine, step by step) and
 // runner.go (a whole script). search.go makes scripts from a seed, and shrink.go shortens one that
@@ -33,15 +33,19 @@ const (
 	// Restore moves the state into a new machine, and Upgrade into one of the new version.
 	Restore Kind = "restore"
 	Upgrade Kind = "upgrade"
+	// State gives the machine a snapshot from elsewhere. It can only be the first step.
+	State Kind = "state"
 )
 
 // A Step is one thing that happens to a machine. It has its own number and time, so the identifiers that
 // a machine derives from them stay the same when other steps are removed.
 type Step struct {
 	Kind Kind
-	// Entry is a command. A tick has only the Time, and perhaps Notices.
+	// Entry is a command. A tick has only the Time, and perhaps Notices. A state has the snapshot as its Data.
 	fsm.Entry
 	Notices []fsm.Notice
+	// Name and Version are those of the machine that has written a state.
+	Name, Version string
 	// drawn is the seed from which Opened.Next has made the command; 0 for other steps.
 	drawn uint64
 }
@@ -78,7 +82,13 @@ var noticeNames = map[fsm.NoticeKind]string{fsm.CallerEnded: "ended", fsm.CallGi
 func (s Step) line() string {
 	switch at := time.Duration(s.Time - FirstTime); {
 	case s.isCommand():
-		return fmt.Sprintf("%s %d at %s by %d %q %#q", s.Kind, s.Index, at, s.Caller.ID, s.Caller.Name, s.Data)
+		line := fmt.Sprintf("%s %d at %s by %d %q %#q", s.Kind, s.Index, at, s.Caller.ID, s.Caller.Name, s.Data)
+		if s.Quota != 0 {
+			line += fmt.Sprint(" quota ", s.Quota)
+		}
+		return line
+	case s.Kind == State:
+		return fmt.Sprintf("state %d at %s of %q %q %#q", s.Index, at, s.Name, s.Version, s.Data)
 	case s.Kind == Tick:
 		parts := []string{"tick at " + at.String()}
 		for _, n := range s.Notices {
@@ -116,6 +126,10 @@ func Parse(file []byte) (Script, error) {
 		s, err := parseStep(line)
 		switch {
 		case err != nil, s.Kind == Restore, s.Kind == Upgrade:
+		case s.Kind == State && all == nil:
+			last = s.Entry
+		case s.Kind == State:
+			err = errors.New("only the first step can be a state")
 		case s.isCommand() && s.Index <= last.Index:
 			err = errors.New("the numbers of commands must rise, from 1")
 		case s.Time < last.Time, s.Time == last.Time && len(s.Notices) > 0:
@@ -134,8 +148,15 @@ func parseStep(line string) (s Step, err error) {
 	var at string
 	switch s.Kind = Kind(kind); {
 	case s.isCommand():
-		if _, err := fmt.Sscanf(rest, "%d at %s by %d %q %q\n", &s.Index, &at, &s.Caller.ID, &s.Caller.Name, &s.Data); err != nil {
-			return s, errors.New(`expected: command NUMBER at TIME by CALLER "NAME" "DATA"`)
+		if strings.HasSuffix(rest, `"`) || strings.HasSuffix(rest, "`") {
+			rest += " quota 0"
+		}
+		if _, err := fmt.Sscanf(rest, "%d at %s by %d %q %q quota %d\n", &s.Index, &at, &s.Caller.ID, &s.Caller.Name, &s.Data, &s.Quota); err != nil {
+			return s, errors.New(`expected: command NUMBER at TIME by CALLER "NAME" "DATA", and perhaps: quota BYTES`)
+		}
+	case s.Kind == State:
+		if _, err := fmt.Sscanf(rest, "%d at %s of %q %q %q\n", &s.Index, &at, &s.Name, &s.Version, &s.Data); err != nil {
+			return s, errors.New(`expected: state NUMBER at TIME of "MACHINE" "VERSION" "SNAPSHOT"`)
 		}
 	case s.Kind == Tick:
 		parts := strings.Split(rest, ", ")
@@ -150,7 +171,7 @@ func parseStep(line string) (s Step, err error) {
 	case line == string(Restore), line == string(Upgrade):
 		return s, nil
 	default:
-		return s, errors.New("expected one of: command, and, tick, restore, upgrade")
+		return s, errors.New("expected one of: command, and, tick, restore, upgrade, state")
 	}
 	since, err := time.ParseDuration(at)
 	s.Time = FirstTime + int64(since)

@@ -176,3 +176,18 @@ func FuzzFile(f *testing.F) {
 		}
 	})
 }
+
+func TestAScriptMayBeginWithAState(t *testing.T) {
+	s := Script{
+		{Kind: State, Entry: fsm.Entry{Index: 7, Time: 5, Data: []byte("\xff\n`")}, Name: "a b", Version: "1"},
+		{Kind: Command, Entry: fsm.Entry{Index: 8, Time: 5, Data: []byte(`x" quota 1`), Quota: 9}},
+	}
+	if got, err := Parse(s.File("")); err != nil || !reflect.DeepEqual(got, s) {
+		t.Errorf("%v, %+v from\n%s", err, got, s.File(""))
+	}
+	for _, wrong := range []Script{{s[0], s[0]}, {s[0], {Kind: Command, Entry: fsm.Entry{Index: 7, Time: 5}}}} {
+		if _, err := Parse(wrong.File("")); err == nil {
+			t.Errorf("accepted:\n%s", wrong.File(""))
+		}
+	}
+}

@@ -25,8 +25,27 @@ func (s Step) String() string {
 		return "a new machine restores a snapshot"
 	case Upgrade:
 		return "the new version restores a snapshot"
+	case State:
+		return fmt.Sprintf("the machine restores a state after command %d, %s", s.Index, Shown(s.Data))
 	}
 	return ShownCommand(s.Entry)
+}
+
+// ShownResult says what a command or tick does: its answer, and then its first outputs.
+func ShownResult(s Step, r fsm.Result) (parts []string) {
+	const outputsMax = 5
+	switch {
+	case r.Err == fsm.Later:
+		parts = append(parts, "waits")
+	case r.Err != "":
+		parts = append(parts, fmt.Sprintf("is refused: %.200q", r.Err))
+	case s.isCommand():
+		parts = append(parts, "answers "+Shown(r.Value))
+	}
+	for i := range min(len(r.Out), outputsMax) {
+		parts = append(parts, "sends "+shownOutput(r.Out, i))
+	}
+	return parts
 }
 
 // ShownCommand names a command in an error text.
