@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"connectrpc.com/connect"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
@@ -15,6 +16,27 @@ const chunkBytes = 256 << 10
 // SaveSnapshot writes a backup of the group to w. After an error the data in w is
 // incomplete.
 func (g *Group) SaveSnapshot(ctx context.Context, w io.Writer) (*pb.SnapshotReport, error) {
+	return g.download(ctx, w, g.askBackup(false))
+}
+
+// Export writes the oldest state that the group still has, and all that it has committed since, to w.
+// 'diarchy plugin replay' reads that. After an error the data in w is incomplete.
+func (g *Group) Export(ctx context.Context, w io.Writer) (*pb.SnapshotReport, error) {
+	return g.download(ctx, w, func(ctx context.Context, n *node) (*connect.ServerStreamForClient[pb.SaveSnapshotResponse], error) {
+		return n.rpc.Export(ctx, &pb.ExportRequest{Group: g.name})
+	})
+}
+
+// askFile asks a node for a backup or an export.
+type askFile func(context.Context, *node) (*connect.ServerStreamForClient[pb.SaveSnapshotResponse], error)
+
+func (g *Group) askBackup(stale bool) askFile {
+	return func(ctx context.Context, n *node) (*connect.ServerStreamForClient[pb.SaveSnapshotResponse], error) {
+		return n.rpc.SaveSnapshot(ctx, &pb.SaveSnapshotRequest{Group: g.name, Stale: stale})
+	}
+}
+
+func (g *Group) download(ctx context.Context, w io.Writer, ask askFile) (*pb.SnapshotReport, error) {
 	t := g.c.newTry(g, false, true)
 	t.readOnly = true
 	for {
@@ -22,7 +44,7 @@ func (g *Group) SaveSnapshot(ctx context.Context, w io.Writer) (*pb.SnapshotRepo
 		if e != nil {
 			return nil, e
 		}
-		written, rep, err := g.saveFrom(ctx, n, w, false)
+		written, rep, err := g.saveFrom(ctx, n, w, ask, false)
 		if err == nil {
 			return rep, nil
 		}
@@ -44,7 +66,7 @@ func (g *Group) SaveStaleSnapshot(ctx context.Context, w io.Writer) (*pb.Snapsho
 	if err != nil {
 		return nil, err
 	}
-	_, rep, err := g.saveFrom(ctx, n, w, true)
+	_, rep, err := g.saveFrom(ctx, n, w, g.askBackup(true), true)
 	if err != nil {
 		e := fromConnect(err)
 		e.Happened = No
@@ -53,13 +75,13 @@ func (g *Group) SaveStaleSnapshot(ctx context.Context, w io.Writer) (*pb.Snapsho
 	return rep, nil
 }
 
-func (g *Group) saveFrom(ctx context.Context, n *node, w io.Writer, stale bool) (written bool, rep *pb.SnapshotReport, err error) {
+func (g *Group) saveFrom(ctx context.Context, n *node, w io.Writer, ask askFile, onlyNode bool) (written bool, rep *pb.SnapshotReport, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if _, e := n.reach(ctx, stale || !g.c.hasOthers()); e != nil {
+	if _, e := n.reach(ctx, onlyNode || !g.c.hasOthers()); e != nil {
 		return false, nil, e
 	}
-	s, err := n.rpc.SaveSnapshot(ctx, &pb.SaveSnapshotRequest{Group: g.name, Stale: stale})
+	s, err := ask(ctx, n)
 	if err != nil {
 		return false, nil, err
 	}

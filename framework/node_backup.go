@@ -11,6 +11,8 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
+var _ service.Exporter = (*Node)(nil)
+
 // TakeSnapshot implements Service.
 func (n *Node) TakeSnapshot(ctx context.Context, group string) (service.SnapshotReport, error) {
 	g, err := n.localGroup(ctx, group)
@@ -46,6 +48,24 @@ func (n *Node) localGroup(ctx context.Context, group string) (*replica.Group, er
 // Backup implements Service. It saves the leader's state, which includes every command that
 // was answered before the call.
 func (n *Node) Backup(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error) {
+	return n.fromLeader(ctx, group, w, (*replica.Group).Backup, (*peer.Peer).FetchBackup)
+}
+
+// Export implements service.Exporter.
+func (n *Node) Export(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error) {
+	if group == service.SystemGroup {
+		return service.SnapshotReport{}, engine.ErrInvalid.Because("no program can replay group %q, which the nodes run themselves: see 'diarchy group snapshot save'", group)
+	}
+	return n.fromLeader(ctx, group, w, (*replica.Group).Export, (*peer.Peer).FetchExport)
+}
+
+// A writeFile makes a backup or an export of a replica. A fetchFile gets it from another node.
+type (
+	writeFile func(*replica.Group, context.Context, io.Writer) (service.SnapshotReport, error)
+	fetchFile func(*peer.Peer, context.Context, *peerpb.BackupRequest, *peer.ArchiveWriter) (service.SnapshotReport, error)
+)
+
+func (n *Node) fromLeader(ctx context.Context, group string, w io.Writer, write writeFile, fetch fetchFile) (service.SnapshotReport, error) {
 	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return service.SnapshotReport{}, err
@@ -56,11 +76,11 @@ func (n *Node) Backup(ctx context.Context, group string, w io.Writer) (service.S
 			if err := g.MustLead(); err != nil {
 				return service.SnapshotReport{}, err
 			}
-			rep, err := g.Backup(ctx, count)
+			rep, err := write(g, ctx, count)
 			return rep, count.BrokeOff(err)
 		},
 		func(p *peer.Peer) (service.SnapshotReport, error) {
-			return p.FetchBackup(ctx, &peerpb.BackupRequest{Group: t.info.ID[:]}, count)
+			return fetch(p, ctx, &peerpb.BackupRequest{Group: t.info.ID[:]}, count)
 		})
 	return rep, n.router.clientError(err)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"google.golang.org/grpc"
 )
@@ -120,6 +121,18 @@ func (s *peerService) Payload(q *peerpb.PayloadRequest, stream grpc.ServerStream
 
 // Backup implements peerpb.PeerServer.
 func (s *peerService) Backup(q *peerpb.BackupRequest, stream grpc.ServerStreamingServer[peerpb.Chunk]) error {
+	if q.State {
+		return s.sendFile(q, stream, (*replica.Group).GiveState)
+	}
+	return s.sendFile(q, stream, (*replica.Group).Backup)
+}
+
+// Export implements peerpb.PeerServer.
+func (s *peerService) Export(q *peerpb.BackupRequest, stream grpc.ServerStreamingServer[peerpb.Chunk]) error {
+	return s.sendFile(q, stream, (*replica.Group).Export)
+}
+
+func (s *peerService) sendFile(q *peerpb.BackupRequest, stream grpc.ServerStreamingServer[peerpb.Chunk], write writeFile) error {
 	g, err := s.group(q.Group)
 	if err != nil {
 		return peer.WireStatus(err)
@@ -127,11 +140,7 @@ func (s *peerService) Backup(q *peerpb.BackupRequest, stream grpc.ServerStreamin
 	if err := g.MustLead(); err != nil {
 		return peer.WireStatus(err)
 	}
-	give := g.Backup
-	if q.State {
-		give = g.GiveState
-	}
-	rep, err := give(stream.Context(), peer.ChunkWriter(stream.Send))
+	rep, err := write(g, stream.Context(), peer.ChunkWriter(stream.Send))
 	if err != nil {
 		return peer.WireStatus(err)
 	}

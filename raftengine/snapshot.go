@@ -153,6 +153,19 @@ func (e *replica) OpenSnapshot() (engine.Position, io.ReadCloser, error) {
 	}
 }
 
+// OpenOldestSnapshot implements engine.SnapshotKeeper.
+func (e *replica) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
+	all := e.snaps.Intact()
+	if len(all) < 2 || e.CheckRunning() != nil {
+		return e.OpenSnapshot()
+	}
+	meta, r, err := e.snaps.Open(all[len(all)-1].ID)
+	if err != nil {
+		return 0, nil, err
+	}
+	return e.set.numbering.through(meta.Index), r, nil
+}
+
 // Entries implements engine.Engine. It returns only entries that were already announced
 // to the host (see committedFSM.announce).
 func (e *replica) Entries(from engine.Position, maxBytes int) ([]engine.Entry, engine.Position, error) {

@@ -188,5 +188,8 @@ func reportPB(r service.SnapshotReport) *pb.SnapshotReport {
 	if c := r.Catalogue; c != nil {
 		out.Catalogue = &pb.CatalogueReport{Created: c.Created, Existed: c.Existed, Access: c.Access}
 	}
+	if e := r.Export; e != nil {
+		out.Export = &pb.ExportReport{AfterNumber: e.AfterNumber, AfterTime: e.AfterTime, Time: e.Time, Unexecuted: e.Unexecuted}
+	}
 	return out
 }

@@ -40,6 +40,7 @@ var procedures = map[string]need{
 	pb.DiarchyTakeSnapshotProcedure:     {admin, groupData},
 	pb.DiarchyChecksumProcedure:         {reader, groupData},
 	pb.DiarchySaveSnapshotProcedure:     {reader, groupData},
+	pb.DiarchyExportProcedure:           {reader, groupData},
 	pb.DiarchyRestoreSnapshotProcedure:  {admin, groupData},
 	// ListNodes hides most of its answer from senders without the right to read the cluster's
 	// data.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"io"
 	"runtime"
 	"slices"
 
@@ -133,12 +134,24 @@ func (p *rpc) Checksum(ctx context.Context, m *pb.ChecksumRequest) (*pb.Checksum
 }
 
 func (p *rpc) SaveSnapshot(ctx context.Context, m *pb.SaveSnapshotRequest, out *connect.ServerStream[pb.SaveSnapshotResponse]) error {
-	w := &chunkWriter{out: out, held: make([]byte, 0, chunkBytes)}
-	take := p.svc.Backup
 	if m.Stale {
-		take = p.svc.BackupHere
+		return sendFile(ctx, p.svc.BackupHere, m.Group, out)
 	}
-	rep, err := take(ctx, m.Group, w)
+	return sendFile(ctx, p.svc.Backup, m.Group, out)
+}
+
+func (p *rpc) Export(ctx context.Context, m *pb.ExportRequest, out *connect.ServerStream[pb.SaveSnapshotResponse]) error {
+	e, ok := p.svc.(service.Exporter)
+	if !ok {
+		return toConnect(engine.ErrUnsupported.Because("this node cannot export groups"))
+	}
+	return sendFile(ctx, e.Export, m.Group, out)
+}
+
+// sendFile sends a backup or an export, and then its report.
+func sendFile(ctx context.Context, take func(context.Context, string, io.Writer) (service.SnapshotReport, error), group string, out *connect.ServerStream[pb.SaveSnapshotResponse]) error {
+	w := &chunkWriter{out: out, held: make([]byte, 0, chunkBytes)}
+	rep, err := take(ctx, group, w)
 	if err == nil {
 		err = w.flush()
 	}

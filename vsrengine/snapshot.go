@@ -175,6 +175,22 @@ func (e *replica) OpenSnapshot() (engine.Position, io.ReadCloser, error) {
 	}
 }
 
+// OpenOldestSnapshot implements engine.SnapshotKeeper. It leaves damage to those who need the snapshot.
+func (e *replica) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
+	var oldest vsr.Snapshot
+	if err := e.runInLoop(func() error {
+		if len(e.keptSnapshots) == 0 || e.keptSnapshots[0].Next == 1 {
+			return engine.ErrNoSnapshot
+		}
+		oldest = e.keptSnapshots[0]
+		return nil
+	}); err != nil {
+		return 0, nil, err
+	}
+	_, r, err := e.journal.OpenSnapshot(oldest.Header.Op)
+	return engine.Position(oldest.Next - 1), r, err
+}
+
 // snapshotReader tells the core if the snapshot turns out to be damaged while it is
 // read.
 type snapshotReader struct {

@@ -88,6 +88,8 @@ const (
 	DiarchyChecksumProcedure = "/diarchy.v1.Diarchy/Checksum"
 	// DiarchySaveSnapshotProcedure is the fully-qualified name of the Diarchy's SaveSnapshot RPC.
 	DiarchySaveSnapshotProcedure = "/diarchy.v1.Diarchy/SaveSnapshot"
+	// DiarchyExportProcedure is the fully-qualified name of the Diarchy's Export RPC.
+	DiarchyExportProcedure = "/diarchy.v1.Diarchy/Export"
 	// DiarchyRestoreSnapshotProcedure is the fully-qualified name of the Diarchy's RestoreSnapshot RPC.
 	DiarchyRestoreSnapshotProcedure = "/diarchy.v1.Diarchy/RestoreSnapshot"
 	// DiarchyListNodesProcedure is the fully-qualified name of the Diarchy's ListNodes RPC.
@@ -186,6 +188,9 @@ type DiarchyClient interface {
 	Checksum(context.Context, *ChecksumRequest) (*ChecksumResponse, error)
 	// SaveSnapshot streams a backup. The last message carries the report.
 	SaveSnapshot(context.Context, *SaveSnapshotRequest) (*connect.ServerStreamForClient[SaveSnapshotResponse], error)
+	// Export streams the oldest state that the group still has, and its log since, for
+	// 'diarchy plugin replay'. The last message carries the report.
+	Export(context.Context, *ExportRequest) (*connect.ServerStreamForClient[SaveSnapshotResponse], error)
 	// RestoreSnapshot replaces the group's state by a backup. The first message names the
 	// group.
 	RestoreSnapshot(context.Context) (*connect.ClientStreamForClientSimple[RestoreSnapshotRequest, SnapshotReport], error)
@@ -394,6 +399,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("SaveSnapshot")),
 			connect.WithClientOptions(opts...),
 		),
+		export: connect.NewClient[ExportRequest, SaveSnapshotResponse](
+			httpClient,
+			baseURL+DiarchyExportProcedure,
+			connect.WithSchema(diarchyMethods.ByName("Export")),
+			connect.WithClientOptions(opts...),
+		),
 		restoreSnapshot: connect.NewClient[RestoreSnapshotRequest, SnapshotReport](
 			httpClient,
 			baseURL+DiarchyRestoreSnapshotProcedure,
@@ -539,6 +550,7 @@ type diarchyClient struct {
 	takeSnapshot     *connect.Client[TakeSnapshotRequest, SnapshotReport]
 	checksum         *connect.Client[ChecksumRequest, ChecksumResponse]
 	saveSnapshot     *connect.Client[SaveSnapshotRequest, SaveSnapshotResponse]
+	export           *connect.Client[ExportRequest, SaveSnapshotResponse]
 	restoreSnapshot  *connect.Client[RestoreSnapshotRequest, SnapshotReport]
 	listNodes        *connect.Client[ListNodesRequest, ListNodesResponse]
 	members          *connect.Client[MembersRequest, MembersResponse]
@@ -774,6 +786,11 @@ func (c *diarchyClient) SaveSnapshot(ctx context.Context, req *SaveSnapshotReque
 	return c.saveSnapshot.CallServerStream(ctx, connect.NewRequest(req))
 }
 
+// Export calls diarchy.v1.Diarchy.Export.
+func (c *diarchyClient) Export(ctx context.Context, req *ExportRequest) (*connect.ServerStreamForClient[SaveSnapshotResponse], error) {
+	return c.export.CallServerStream(ctx, connect.NewRequest(req))
+}
+
 // RestoreSnapshot calls diarchy.v1.Diarchy.RestoreSnapshot.
 func (c *diarchyClient) RestoreSnapshot(ctx context.Context) (*connect.ClientStreamForClientSimple[RestoreSnapshotRequest, SnapshotReport], error) {
 	return c.restoreSnapshot.CallClientStreamSimple(ctx)
@@ -999,6 +1016,9 @@ type DiarchyHandler interface {
 	Checksum(context.Context, *ChecksumRequest) (*ChecksumResponse, error)
 	// SaveSnapshot streams a backup. The last message carries the report.
 	SaveSnapshot(context.Context, *SaveSnapshotRequest, *connect.ServerStream[SaveSnapshotResponse]) error
+	// Export streams the oldest state that the group still has, and its log since, for
+	// 'diarchy plugin replay'. The last message carries the report.
+	Export(context.Context, *ExportRequest, *connect.ServerStream[SaveSnapshotResponse]) error
 	// RestoreSnapshot replaces the group's state by a backup. The first message names the
 	// group.
 	RestoreSnapshot(context.Context, *connect.ClientStream[RestoreSnapshotRequest]) (*SnapshotReport, error)
@@ -1203,6 +1223,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("SaveSnapshot")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchyExportHandler := connect.NewServerStreamHandlerSimple(
+		DiarchyExportProcedure,
+		svc.Export,
+		connect.WithSchema(diarchyMethods.ByName("Export")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchyRestoreSnapshotHandler := connect.NewClientStreamHandlerSimple(
 		DiarchyRestoreSnapshotProcedure,
 		svc.RestoreSnapshot,
@@ -1371,6 +1397,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyChecksumHandler.ServeHTTP(w, r)
 		case DiarchySaveSnapshotProcedure:
 			diarchySaveSnapshotHandler.ServeHTTP(w, r)
+		case DiarchyExportProcedure:
+			diarchyExportHandler.ServeHTTP(w, r)
 		case DiarchyRestoreSnapshotProcedure:
 			diarchyRestoreSnapshotHandler.ServeHTTP(w, r)
 		case DiarchyListNodesProcedure:
@@ -1520,6 +1548,10 @@ func (UnimplementedDiarchyHandler) Checksum(context.Context, *ChecksumRequest) (
 
 func (UnimplementedDiarchyHandler) SaveSnapshot(context.Context, *SaveSnapshotRequest, *connect.ServerStream[SaveSnapshotResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SaveSnapshot is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) Export(context.Context, *ExportRequest, *connect.ServerStream[SaveSnapshotResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Export is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) RestoreSnapshot(context.Context, *connect.ClientStream[RestoreSnapshotRequest]) (*SnapshotReport, error) {

@@ -149,6 +149,13 @@ type FollowerReader interface {
 	ReadIndexAtFollower(done func(Position, error))
 }
 
+// SnapshotKeeper is an optional interface of an Engine that keeps more than its newest snapshot. With it,
+// the export of a group reaches further back.
+type SnapshotKeeper interface {
+	// OpenOldestSnapshot is like OpenSnapshot, for the oldest snapshot. The log need not reach back to it.
+	OpenOldestSnapshot() (at Position, payload io.ReadCloser, err error)
+}
+
 // Host receives the reports of an engine. The framework's applier implements it, and so
 // do the hosts of package enginetest. No method blocks, and none calls the engine.
 type Host interface {

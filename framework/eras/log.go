@@ -227,12 +227,26 @@ func (l *Log) Snapshot(ctx context.Context, at engine.Position, payload io.Write
 
 // OpenSnapshot implements engine.Engine. See also ErrNoState.
 func (l *Log) OpenSnapshot() (engine.Position, io.ReadCloser, error) {
+	return l.openSnapshot(engine.Engine.OpenSnapshot)
+}
+
+// OpenOldestSnapshot implements engine.SnapshotKeeper, for any engine. It stays in the era of the newest.
+func (l *Log) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
+	return l.openSnapshot(func(e engine.Engine) (engine.Position, io.ReadCloser, error) {
+		if k, ok := e.(engine.SnapshotKeeper); ok {
+			return k.OpenOldestSnapshot()
+		}
+		return e.OpenSnapshot()
+	})
+}
+
+func (l *Log) openSnapshot(open func(engine.Engine) (engine.Position, io.ReadCloser, error)) (engine.Position, io.ReadCloser, error) {
 	r := l.row.Load()
 	e := r.now
-	at, payload, err := e.engine.OpenSnapshot()
+	at, payload, err := open(e.engine)
 	if errors.Is(err, engine.ErrNoSnapshot) && r.before != nil {
 		e = r.before
-		at, payload, err = e.engine.OpenSnapshot()
+		at, payload, err = open(e.engine)
 	}
 	switch {
 	case errors.Is(err, engine.ErrNoSnapshot) && e.Number > 0:

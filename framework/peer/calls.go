@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"google.golang.org/grpc"
 )
 
 // ArchiveWriter counts the bytes written, and so knows whether an archive has begun.
@@ -36,9 +37,20 @@ func (c *ArchiveWriter) BrokeOff(err error) error {
 // FetchBackup asks the peer, which leads the group, for the group's archive, and writes the
 // archive to w.
 func (p *Peer) FetchBackup(ctx context.Context, q *peerpb.BackupRequest, w *ArchiveWriter) (rep service.SnapshotReport, err error) {
+	return p.fetch(ctx, p.Bulk.Backup, q, w)
+}
+
+// FetchExport is like FetchBackup, for the group's export.
+func (p *Peer) FetchExport(ctx context.Context, q *peerpb.BackupRequest, w *ArchiveWriter) (service.SnapshotReport, error) {
+	return p.fetch(ctx, p.Bulk.Export, q, w)
+}
+
+type fetchCall func(context.Context, *peerpb.BackupRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[peerpb.Chunk], error)
+
+func (p *Peer) fetch(ctx context.Context, call fetchCall, q *peerpb.BackupRequest, w *ArchiveWriter) (rep service.SnapshotReport, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := p.Bulk.Backup(ctx, q)
+	stream, err := call(ctx, q)
 	if err != nil {
 		return rep, CallError(p.Node, err, false, false)
 	}

@@ -2752,7 +2752,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xa7\x0e\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xeb\x0e\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -2778,7 +2778,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\aResolve\x12\x1f.diarchy.peer.v1.ResolveRequest\x1a\x16.diarchy.peer.v1.Empty\x12D\n" +
 	"\aPayload\x12\x1f.diarchy.peer.v1.PayloadRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
 	"\x05Stage\x12\x1d.diarchy.peer.v1.StageRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
-	"\x06Backup\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12A\n" +
+	"\x06Backup\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12B\n" +
+	"\x06Export\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12A\n" +
 	"\aRestore\x12\x16.diarchy.peer.v1.Chunk\x1a\x1c.diarchy.peer.v1.ReportReply(\x01\x12L\n" +
 	"\fPrepareLevel\x12$.diarchy.peer.v1.PrepareLevelRequest\x1a\x16.diarchy.peer.v1.Empty\x128\n" +
 	"\x06Depart\x12\x16.diarchy.peer.v1.Empty\x1a\x16.diarchy.peer.v1.Empty\x12=\n" +
@@ -2874,38 +2875,40 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	36, // 30: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
 	37, // 31: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
 	38, // 32: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	39, // 33: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 34: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	3,  // 35: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	0,  // 36: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	7,  // 37: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	12, // 38: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	11, // 39: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	3,  // 40: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	21, // 41: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	24, // 42: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	15, // 43: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	18, // 44: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	18, // 45: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	3,  // 46: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	26, // 47: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	29, // 48: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	3,  // 49: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	40, // 50: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	40, // 51: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	32, // 52: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	3,  // 53: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	3,  // 54: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	3,  // 55: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	39, // 56: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	3,  // 57: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	39, // 58: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	40, // 59: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 60: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	3,  // 61: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	0,  // 62: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	37, // [37:63] is the sub-list for method output_type
-	11, // [11:37] is the sub-list for method input_type
+	38, // 33: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	39, // 34: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 35: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	3,  // 36: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	0,  // 37: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	7,  // 38: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	12, // 39: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	11, // 40: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	3,  // 41: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	21, // 42: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	24, // 43: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	15, // 44: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	18, // 45: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	18, // 46: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	3,  // 47: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	26, // 48: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	29, // 49: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	3,  // 50: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	40, // 51: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	40, // 52: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	32, // 53: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	3,  // 54: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	3,  // 55: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	3,  // 56: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	39, // 57: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	3,  // 58: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	39, // 59: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	39, // 60: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	40, // 61: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 62: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	3,  // 63: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	0,  // 64: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	38, // [38:65] is the sub-list for method output_type
+	11, // [11:38] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
 	11, // [11:11] is the sub-list for extension extendee
 	0,  // [0:11] is the sub-list for field type_name

@@ -47,6 +47,7 @@ const (
 	Peer_Payload_FullMethodName      = "/diarchy.peer.v1.Peer/Payload"
 	Peer_Stage_FullMethodName        = "/diarchy.peer.v1.Peer/Stage"
 	Peer_Backup_FullMethodName       = "/diarchy.peer.v1.Peer/Backup"
+	Peer_Export_FullMethodName       = "/diarchy.peer.v1.Peer/Export"
 	Peer_Restore_FullMethodName      = "/diarchy.peer.v1.Peer/Restore"
 	Peer_PrepareLevel_FullMethodName = "/diarchy.peer.v1.Peer/PrepareLevel"
 	Peer_Depart_FullMethodName       = "/diarchy.peer.v1.Peer/Depart"
@@ -106,6 +107,8 @@ type PeerClient interface {
 	// Backup streams an archive of the state this node's replica has applied;
 	// the last chunk carries the report.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
+	// Export is like Backup, for the leader's oldest state and its log since.
+	Export(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// Restore takes an archive; the first chunk names the group.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[Chunk, ReportReply], error)
 	// PrepareLevel makes this node ready for data of a feature level. Older
@@ -380,9 +383,28 @@ func (c *peerClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_BackupClient = grpc.ServerStreamingClient[Chunk]
 
+func (c *peerClient) Export(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[5], Peer_Export_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[BackupRequest, Chunk]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_ExportClient = grpc.ServerStreamingClient[Chunk]
+
 func (c *peerClient) Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[Chunk, ReportReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[5], Peer_Restore_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[6], Peer_Restore_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -476,6 +498,8 @@ type PeerServer interface {
 	// Backup streams an archive of the state this node's replica has applied;
 	// the last chunk carries the report.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error
+	// Export is like Backup, for the leader's oldest state and its log since.
+	Export(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error
 	// Restore takes an archive; the first chunk names the group.
 	Restore(grpc.ClientStreamingServer[Chunk, ReportReply]) error
 	// PrepareLevel makes this node ready for data of a feature level. Older
@@ -562,6 +586,9 @@ func (UnimplementedPeerServer) Stage(context.Context, *StageRequest) (*Empty, er
 }
 func (UnimplementedPeerServer) Backup(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error {
 	return status.Error(codes.Unimplemented, "method Backup not implemented")
+}
+func (UnimplementedPeerServer) Export(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error {
+	return status.Error(codes.Unimplemented, "method Export not implemented")
 }
 func (UnimplementedPeerServer) Restore(grpc.ClientStreamingServer[Chunk, ReportReply]) error {
 	return status.Error(codes.Unimplemented, "method Restore not implemented")
@@ -949,6 +976,17 @@ func _Peer_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_BackupServer = grpc.ServerStreamingServer[Chunk]
 
+func _Peer_Export_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(BackupRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(PeerServer).Export(m, &grpc.GenericServerStream[BackupRequest, Chunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_ExportServer = grpc.ServerStreamingServer[Chunk]
+
 func _Peer_Restore_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(PeerServer).Restore(&grpc.GenericServerStream[Chunk, ReportReply]{ServerStream: stream})
 }
@@ -1124,6 +1162,11 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Backup",
 			Handler:       _Peer_Backup_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Export",
+			Handler:       _Peer_Export_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,7 @@ import (
 //     caller, who would otherwise wait forever.
 type applier struct {
 	*shared
+	stored            storedLog
 	st                replicatedState
 	at                engine.Position
 	machine           fsm.Machine
@@ -58,6 +60,12 @@ type applier struct {
 	reloadAt          time.Time
 	backoff           time.Duration
 	runningSince      time.Time // zero while the machine does not run
+}
+
+// storedLog is where an applier finds its first state, and looks ahead. It is the consensus, or a Playback's file.
+type storedLog interface {
+	openSnapshot() (engine.Position, io.ReadCloser, error)
+	scan(from engine.Position, visit func(*engine.Entry) bool) (next engine.Position, err error)
 }
 
 // shared is the part of the applier that is safe for concurrent use.
@@ -86,6 +94,7 @@ type shared struct {
 	timekeeper    *timekeeper
 	snapshotBytes atomic.Int64  // bytes written so far of the current snapshot; -1 for none
 	snapshotSlot  chan struct{} // holds one token while a snapshot is written
+	exportSlot    chan struct{} // holds one token while an export is copied to the disk
 	changed       func()
 	factoryMu     sync.Mutex     // held while the factory is called
 	closing       sync.WaitGroup // counts the goroutines that close replaced machines
@@ -141,7 +150,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func(
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), tail: newTail(c.Queues.TailBytes),
 		events: eventFeed{eventRing: eventRing{max: c.Queues.TailBytes}}, calls: newCallTable(),
 		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}), snapshotSlot: make(chan struct{}, 1),
-		changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{home: h},
+		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{home: h},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.timekeeper = newTimekeeper(s)
@@ -158,7 +167,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func(
 // newApplier must be called after the engine has started. Only the goroutine of method run may
 // use the result.
 func newApplier(s *shared) *applier {
-	a := &applier{shared: s, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine()}
+	a := &applier{shared: s, stored: s.consensus, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine()}
 	a.loadHalt()
 	return a
 }

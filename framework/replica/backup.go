@@ -102,9 +102,13 @@ func (s *shared) archiveOf(w io.Writer, digests bool, capture func(captureFunc) 
 }
 
 func (s *shared) writeArchive(w io.Writer, rep service.SnapshotReport, payload io.Reader, payloadSum []byte) error {
+	var members []engine.Member
+	if s.consensus != nil { // a Playback has none
+		members = s.consensus.status().Membership.Members
+	}
 	meta, err := json.MarshalIndent(backupMeta{
 		Format: backupFormat, Group: s.cfg.Identity.Name, GroupID: s.cfg.Identity.ID, Taken: s.cfg.Now().UTC(),
-		Members: s.consensus.status().Membership.Members, SnapshotReport: rep,
+		Members: members, SnapshotReport: rep,
 	}, "", "  ")
 	if err != nil {
 		return err

@@ -21,6 +21,8 @@ func DescribeFile(head []byte) (what string, isGroupBackup bool) {
 		return "a backup of a cluster: 'diarchy backup inspect' and 'diarchy backup restore' take it, and --group restores one of its groups", false
 	case strings.HasPrefix(first, "group.json"), strings.HasPrefix(first, "replica/"):
 		return "a replica's directory that 'diarchy group recover' has set aside, and no command restores it: unpack it with tar, and 'diarchy journal inspect' reads its journal", false
+	case bytes.HasPrefix(head, []byte(exportMagic)):
+		return "an export of a group: 'diarchy plugin replay' takes it, and its --save-backup makes a backup", false
 	case bytes.HasPrefix(head, []byte("age-encryption.org/")):
 		return "encrypted with age: 'diarchy backup inspect' and 'diarchy backup restore' take a cluster's backup with --identity, and 'age --decrypt' opens any other", false
 	case bytes.HasPrefix(head, []byte("\x1f\x8b\x08")):

@@ -160,6 +160,10 @@ func (c *consensus) openSnapshot() (engine.Position, io.ReadCloser, error) {
 	return c.log.OpenSnapshot()
 }
 
+func (c *consensus) openOldestSnapshot() (engine.Position, io.ReadCloser, error) {
+	return c.log.OpenOldestSnapshot()
+}
+
 func (c *consensus) change(ctx context.Context, change engine.Change, basedOn uint64) error {
 	if frozen := c.shared.cfg.MembersFrozen; frozen != nil && frozen() {
 		return eras.ErrFrozen

@@ -323,9 +323,7 @@ func openPayload(r io.Reader) (*payloadReader, error) {
 	}
 	p := &payloadReader{chunks: &chunkReader{r: br}}
 	var err error
-	p.dec, err = zstd.NewReader(p.chunks, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(64<<20),
-		zstd.WithDecoderLowmem(true))
-	if err != nil {
+	if p.dec, err = newDecoder(p.chunks); err != nil {
 		return nil, err
 	}
 	if err := p.readInfo(version); err != nil {
@@ -333,6 +331,10 @@ func openPayload(r io.Reader) (*payloadReader, error) {
 		return nil, err
 	}
 	return p, nil
+}
+
+func newDecoder(r io.Reader) (*zstd.Decoder, error) {
+	return zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(64<<20), zstd.WithDecoderLowmem(true))
 }
 
 func (p *payloadReader) readInfo(version uint16) error {

@@ -130,7 +130,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	a.st = replicatedState{sessions: newSessionTable(a.limits), quota: quota{bytes: a.cfg.FirstQuota}}
 	a.setLevel(max(1, a.cfg.CreatedLevel))
 	a.setHistory(FirstHistory(a.cfg.Identity.ID))
-	at, r, err := a.consensus.openSnapshot()
+	at, r, err := a.stored.openSnapshot()
 	if errors.Is(err, engine.ErrNoSnapshot) {
 		if err = a.open(); err == nil {
 			a.machineStoredTo, err = a.machinePosition()

@@ -80,7 +80,7 @@ func (a *applier) upgrade(h *header, d *decoder, at engine.Position) (refusal, e
 	if up.Machine == a.st.active.name {
 		return nil, nil // this upgrade is already done
 	}
-	ahead := outcomeScanner{consensus: a.consensus, upgrade: at, next: at + 1}
+	ahead := outcomeScanner{log: a.stored, upgrade: at, next: at + 1}
 	outcome, err := ahead.scan()
 	if err != nil || outcome == outcomeAbort {
 		return engine.ErrNotUpgraded, err
@@ -150,14 +150,14 @@ func (a *applier) awaitUpgradeOutcome(ahead *outcomeScanner, up pendingUpgrade, 
 
 // outcomeScanner searches the log after an upgrade for the upgrade's outcome.
 type outcomeScanner struct {
-	consensus *consensus
-	upgrade   engine.Position
-	next      engine.Position // the first position not scanned
+	log     storedLog
+	upgrade engine.Position
+	next    engine.Position // the first position not scanned
 }
 
 func (s *outcomeScanner) scan() (outcome upgradeOutcome, err error) {
 	outcome = outcomePending
-	s.next, err = s.consensus.scan(s.next, func(e *engine.Entry) bool {
+	s.next, err = s.log.scan(s.next, func(e *engine.Entry) bool {
 		outcome = s.read(e)
 		return outcome == outcomePending
 	})

@@ -264,6 +264,8 @@ type SnapshotReport struct {
 	// Catalogue says what was restored from a backup of the system group. It is nil for other
 	// groups.
 	Catalogue *CatalogueReport `json:"catalogue,omitempty"`
+	// Export is set only for an export. The other fields then describe the state at its end.
+	Export *ExportReport `json:"export,omitempty"`
 }
 
 // CatalogueReport says what was restored from a backup of the system group. Created are the

@@ -1,0 +1,198 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/storage"
+)
+
+// An export is a stored snapshot and the entries after it, as the engine has them. It is made without the
+// applier and the machine, so it delays no command, and works while they hang. Which entries are retries,
+// and which ticks and notices the machine got, a Playback finds out as every replica does.
+
+// exportPatience is how long an export waits for the machine, which only has to tell the last number.
+const exportPatience = time.Second
+
+// Export, called on the leader, writes the oldest state from which this replica has the whole log, and that log.
+func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
+	committed, err := g.consensus.awaitReadIndex(ctx)
+	if err != nil {
+		return rep, err
+	}
+	if g.a.halted.Load() == nil {
+		wait, cancel := context.WithTimeout(ctx, exportPatience)
+		_ = g.a.progress.waitAt(wait, committed) // the report says if it has not got there
+		cancel()
+	}
+	x := exporter{shared: g.a, committed: committed}
+	file, rep, err := x.copyOldest(ctx)
+	if err != nil {
+		return rep, err
+	}
+	defer x.remove(file)
+	rep.Bytes, err = io.CopyBuffer(ctxWriter{ctx, w}, struct{ io.Reader }{file}, make([]byte, chunkBytes))
+	return rep, err
+}
+
+// An exporter copies an export to the disk before it is sent, because the engine does not keep its log for a slow reader.
+type exporter struct {
+	*shared
+	committed engine.Position // the export reaches at least this far
+}
+
+// openState opens a snapshot. The reader is nil for the state of a new group.
+type openState func() (engine.Position, io.ReadCloser, error)
+
+// copyOldest tries the states that this replica may have, the oldest first.
+func (x *exporter) copyOldest(ctx context.Context) (_ *storage.Stream, rep service.SnapshotReport, failure error) {
+	select {
+	case x.exportSlot <- struct{}{}:
+		defer func() { <-x.exportSlot }()
+	case <-ctx.Done():
+		return nil, rep, engine.ErrDeadline.Because("another export is being written: %v", ctx.Err())
+	}
+	emptyState := func() (engine.Position, io.ReadCloser, error) { return 0, nil, nil }
+	for _, open := range []openState{emptyState, x.consensus.openOldestSnapshot, x.consensus.openSnapshot} {
+		switch file, rep, err := x.copyFrom(ctx, open); {
+		case err == nil, errors.Is(err, engine.ErrNoRoom), errors.Is(err, engine.ErrStopped):
+			return file, rep, err
+		case ctx.Err() != nil:
+			return nil, rep, engine.ErrDeadline.Because("the export was not ready in time: %v", ctx.Err())
+		case !errors.Is(err, engine.ErrNoSnapshot):
+			failure = err
+		}
+	}
+	if _, gone := errors.AsType[*engine.CompactedError](failure); gone || errors.Is(failure, errNoState) {
+		return nil, rep, engine.ErrBusy.Because("the leader's log does not reach back to its snapshot now; retry")
+	}
+	return nil, rep, engine.ErrConflict.Because("the leader cannot read or copy its log (%s): 'diarchy group transfer' makes another replica the leader", failure)
+}
+
+func (x *exporter) copyFrom(ctx context.Context, open openState) (file *storage.Stream, rep service.SnapshotReport, err error) {
+	at, snapshot, err := open()
+	if err != nil {
+		return nil, rep, err
+	}
+	if snapshot != nil {
+		defer snapshot.Close()
+	}
+	if _, _, err := x.consensus.entries(at+1, 1); err != nil { // before the snapshot is copied in vain
+		return nil, rep, err
+	}
+	if file, err = x.staged.temp(); err != nil {
+		return nil, rep, err
+	}
+	if rep, err = x.write(ctx, at, snapshot, file); err == nil {
+		_, err = file.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		x.remove(file)
+		return nil, rep, err
+	}
+	return file, rep, nil
+}
+
+// remove leaves what it cannot remove to the replica's next start.
+func (x *exporter) remove(file *storage.Stream) {
+	_ = file.Close()
+	_ = x.staged.fs.Remove(file.Name())
+}
+
+func (x *exporter) write(ctx context.Context, at engine.Position, snapshot io.Reader, w io.Writer) (rep service.SnapshotReport, err error) {
+	var first payloadInfo
+	if snapshot != nil {
+		var begun bytes.Buffer
+		p, err := openPayload(io.TeeReader(snapshot, &begun))
+		if err != nil {
+			return rep, err
+		}
+		p.Close()
+		first, snapshot = p.info, io.MultiReader(&begun, snapshot)
+	}
+	head := x.describe(at, &first)
+	out := newExportWriter(&pacedWriter{ctx: ctx, w: whileRoom{x.cfg, ctxWriter{ctx, w}}, perSec: x.cfg.Snapshots.BytesPerSec, start: time.Now()})
+	defer out.close()
+	if err := out.begin(head, snapshot); err != nil {
+		return rep, err
+	}
+	for next := at + 1; next <= head.Last; {
+		entries, through, err := x.consensus.entries(next, catchUpBytes)
+		if err == nil && through < next { // committed, but not announced yet
+			err = sleep(ctx, 10*time.Millisecond)
+		}
+		for i := 0; err == nil && i < len(entries) && entries[i].Position <= head.Last; i++ {
+			err = x.writeEntry(out, &entries[i])
+		}
+		if err != nil {
+			return rep, err
+		}
+		next = max(next, through+1)
+	}
+	return head.SnapshotReport, out.end()
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// describe returns the head of an export that begins with the given state, and ends now. It has the entries
+// that are committed but not applied too, because the applier may have looked ahead at them.
+func (x *exporter) describe(at engine.Position, first *payloadInfo) *exportHead {
+	c := x.cfg
+	opened, _ := x.state.openedAs()
+	applied, number, groupTime, history := x.progress.get()
+	rep := service.SnapshotReport{
+		Number: number, Position: applied, History: history, MachineName: opened.Name, MachineVersion: opened.Version, Skipped: *x.skipped.Load(),
+	}
+	if applied < at { // the machine has not loaded the snapshot yet
+		rep, groupTime = x.snapshotReport(first, at), first.time
+	}
+	rep.Export = &service.ExportReport{AfterNumber: first.number, AfterTime: first.time, Time: groupTime, Unexecuted: x.committed > rep.Position}
+	return &exportHead{
+		Group: c.Identity.Name, GroupID: c.Identity.ID, Incarnation: c.Identity.Incarnation, SnapshotReport: rep,
+		First: at, Last: max(rep.Position, x.committed, x.ring.committed()), Active: first.active.name,
+		FirstMachine: c.MachineName, FirstQuota: c.FirstQuota, CreatedLevel: c.CreatedLevel, Limits: c.Limits,
+	}
+}
+
+// writeEntry writes an entry, and with a restore its backup.
+func (x *exporter) writeEntry(out *exportWriter, e *engine.Entry) error {
+	hash, restores := restoredBy(e)
+	if !restores {
+		return out.entry(e, nil)
+	}
+	backup, err := x.staged.open(hash)
+	if errors.Is(err, fs.ErrNotExist) && e.Position > x.consensus.status().Snapshot {
+		return out.entry(e, nil) // the restore was refused or is still to come, and no later state could begin the export
+	} else if err != nil {
+		return fmt.Errorf("the backup that was restored at position %d: %w", e.Position, err)
+	}
+	defer backup.Close()
+	return out.entry(e, backup)
+}
+
+// whileRoom fails once the node is short of disk, because the groups need that room for their commands.
+type whileRoom struct {
+	cfg *GroupConfig
+	w   io.Writer
+}
+
+func (r whileRoom) Write(b []byte) (int, error) {
+	if r.cfg.shortOf(service.Disk)() {
+		return 0, engine.ErrNoRoom.Because("the leader of group %q is short of disk, and an export needs room there: free some, or see 'diarchy group transfer'", r.cfg.Identity.Name)
+	}
+	return r.w.Write(b)
+}

@@ -1,0 +1,287 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+)
+
+// An Export is a file of Group.Export that was read to its end, and is whole.
+type Export struct {
+	Group string
+	// SnapshotReport has the field Export set.
+	service.SnapshotReport
+	// Machines are the machines that the group has run during the export, in their order, as in GroupSpec.
+	Machines []string
+
+	file io.ReaderAt
+	// ahead has the entries for which an applier looks ahead: decisions, and the outcomes of upgrades.
+	ahead []engine.Entry
+	// end is the last position to play. Later entries are only for looking ahead.
+	end engine.Position
+}
+
+// OpenExport checks a file. It returns a *DamagedError if the file is damaged or cut short.
+func OpenExport(ctx context.Context, file io.ReaderAt) (*Export, error) {
+	x := &Export{file: file}
+	r, err := x.read()
+	if err != nil {
+		return nil, err
+	}
+	defer r.close()
+	x.Group, x.SnapshotReport = r.head.Group, r.head.SnapshotReport
+	if x.end = x.Position; x.Export.Unexecuted {
+		x.end = r.head.Last
+	}
+	var upgrades []engine.Entry
+	for ctx.Err() == nil {
+		e, err := r.next()
+		if err == io.EOF {
+			x.findMachines(&r.head, upgrades)
+			return x, nil
+		} else if err != nil {
+			return nil, err
+		}
+		switch kind, _ := controlOf(&e); kind {
+		case controlUpgrade:
+			upgrades = append(upgrades, e)
+		case controlUpgradeOutcome, controlDecision:
+			x.ahead = append(x.ahead, e)
+		}
+	}
+	return nil, ctx.Err()
+}
+
+func (x *Export) read() (*exportReader, error) {
+	return openExportReader(io.NewSectionReader(x.file, 0, math.MaxInt64))
+}
+
+// findMachines sets the field Machines.
+func (x *Export) findMachines(head *exportHead, upgrades []engine.Entry) {
+	var guard poisonGuard
+	for i := range x.ahead {
+		if kind, d := controlOf(&x.ahead[i]); kind == controlDecision {
+			_ = guard.record(readDecision(&d), x.ahead[i].Position) // a refused one is not recorded
+		}
+	}
+	changes := map[engine.Position]string{}
+	for at, d := range guard.decisions {
+		changes[at] = d.machine
+	}
+	for i := range upgrades {
+		_, d := controlOf(&upgrades[i])
+		d.uvarint()
+		changes[upgrades[i].Position] = string(d.b)
+	}
+	active := head.Active
+	x.Machines = []string{cmp.Or(active, head.FirstMachine)}
+	for _, at := range slices.Sorted(maps.Keys(changes)) {
+		if changes[at] == "" || changes[at] == active || at <= head.First || at > x.end {
+			continue
+		}
+		outcome := outcomeCommit
+		if guard.decisions[at].machine != changes[at] {
+			outcome, _ = (&outcomeScanner{log: recordedLog{ahead: x.ahead}, upgrade: at, next: at + 1}).scan() // fails only if it is pending
+		}
+		switch outcome {
+		case outcomeCommit:
+			active, x.Machines = changes[at], append(x.Machines, changes[at])
+		case outcomePending:
+			return
+		}
+	}
+}
+
+// recordedLog is the storedLog of a Playback.
+type recordedLog struct {
+	file  *exportReader
+	ahead []engine.Entry
+}
+
+func (l recordedLog) openSnapshot() (engine.Position, io.ReadCloser, error) {
+	if l.file.head.First == 0 {
+		return 0, nil, engine.ErrNoSnapshot
+	}
+	return l.file.head.First, io.NopCloser(&l.file.payload), nil
+}
+
+func (l recordedLog) scan(from engine.Position, visit func(*engine.Entry) bool) (engine.Position, error) {
+	for i := range l.ahead {
+		if e := &l.ahead[i]; e.Position >= from && !visit(e) {
+			return e.Position, nil
+		}
+	}
+	return from, errNoOutcome // an applier would wait for ever
+}
+
+// errNoOutcome ends a Playback at an upgrade that the group had not decided yet.
+var errNoOutcome = errors.New("the export ends before it")
+
+// PlaybackConfig configures a Playback.
+type PlaybackConfig struct {
+	// Dir is an empty directory for the data of machines, and for backups. "" keeps them in memory.
+	Dir string
+	// Machines returns what stands for one of Export.Machines.
+	Machines func(name string) (fsm.Factory, error)
+	// Unskipped is the number of a command that is executed even if the group has skipped it.
+	Unskipped uint64
+}
+
+// A Playback is a replica without an engine, whose log is an Export. It has the applier of any other, so
+// its machine gets what the group's machines got. But the caller moves it on, an entry at a time, and
+// each call of Apply has one command or tick. It is not safe for concurrent use.
+type Playback struct {
+	a       *applier
+	file    *exportReader
+	end     engine.Position
+	unwatch func() bool
+
+	next    engine.Entry
+	nextErr error
+	// agreed and differs are the results of the method Agreement.
+	agreed, differs uint64
+}
+
+// Play starts a machine with the export's first state. The playback fails once ctx has ended.
+func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) {
+	file, err := x.read()
+	if err != nil {
+		return nil, err
+	}
+	head := &file.head
+	cfg := &GroupConfig{
+		Identity: engine.GroupIdentity{ID: head.GroupID, Incarnation: head.Incarnation, Name: head.Group},
+		Limits:   head.Limits, FirstQuota: head.FirstQuota, CreatedLevel: head.CreatedLevel, MachineName: head.FirstMachine, Machines: c.Machines,
+		Queues: QueueLimits{TailBytes: 1}, Snapshots: SnapshotPolicy{BytesPerSec: math.MaxInt64},
+	}
+	cfg.WithDefaults()
+	h := newHome(&GroupConfig{Dir: c.Dir}) // without cfg.Dir, an upgrade keeps no backup
+	staged, err := newStaging(h)
+	if err == nil {
+		cfg.Machine, err = c.Machines(head.FirstMachine)
+	}
+	if err != nil {
+		file.close()
+		return nil, err
+	}
+	a := &applier{shared: newShared(cfg, drawOrigin(), h, staged, func() {}), stored: recordedLog{file, x.ahead}}
+	p := &Playback{a: a, file: file, end: x.end, unwatch: context.AfterFunc(ctx, a.cancel)}
+	if a.at, err = a.restoreNewest(); err == nil && a.st.sessions.timedCount >= a.limits.Sessions {
+		err = errBadSessions
+	}
+	if err != nil {
+		p.Close()
+		return nil, err
+	}
+	a.st.digests.Points = nil // they are the group's own
+	for i := range x.ahead {
+		if kind, d := controlOf(&x.ahead[i]); kind == controlDecision {
+			if s := readDecision(&d); s.tick || s.machine != "" || s.number != c.Unskipped {
+				a.readDecisionEntry(&x.ahead[i])
+			}
+		}
+	}
+	p.readNext()
+	return p, nil
+}
+
+func (p *Playback) readNext() {
+	if p.next, p.nextErr = p.file.next(); p.nextErr == nil && p.next.Position > p.end {
+		p.nextErr = io.EOF
+	}
+}
+
+// Now returns the number of the last command, and the group's time.
+func (p *Playback) Now() (number uint64, time int64) { return p.a.st.number, p.a.st.time }
+
+// NextTime returns the time of the next entry, and 0 if there is none.
+func (p *Playback) NextTime() int64 {
+	var h header
+	if _, err := decodeEntry(p.next.Data, &h); err != nil || p.nextErr != nil {
+		return 0
+	}
+	return h.time
+}
+
+// Next applies the next entry, which calls Apply at most once. It returns io.EOF if there is none. The note
+// says what else has happened, and is mostly "". After any other error, only Close may be called.
+func (p *Playback) Next() (note string, err error) {
+	if err := cmp.Or(p.a.ctx.Err(), p.nextErr); err != nil {
+		return "", err
+	}
+	a, at := p.a, p.next.Position
+	var unstaged error // it does not matter if the group has refused the restore
+	if hash, restores := restoredBy(&p.next); restores {
+		_, unstaged = a.staged.put(checked(a.ctx, &p.file.payload, hash), func(io.Reader) error { return nil })
+		defer a.staged.fs.Remove(a.staged.path(hash))
+	}
+	number, history, active, judged := a.st.number, a.st.history, a.st.active, a.st.digests.Judged
+	switch err := a.applyBatch([]engine.Entry{p.next}, at); {
+	case errors.Is(err, errNoOutcome):
+		p.nextErr = io.EOF
+		return "", io.EOF
+	case err != nil && unstaged != nil:
+		return "", fmt.Errorf("the backup that is restored after command %d is not in the export, or cannot be unpacked here: %w", number, unstaged)
+	case err != nil:
+		return "", err
+	}
+	switch st := &a.st; {
+	case st.history != history:
+		note = fmt.Sprintf("a backup is restored, and the numbers go on after %d", st.number)
+	case st.active != active:
+		note = "the group changes to machine " + st.active.name
+	case slices.Contains(st.skippedAt, uint64(at)):
+		note = "the group has skipped " + service.CommandOrTick(number+1, st.number == number)
+	case st.number > number+1:
+		note = fmt.Sprintf("the group is recovered, and the numbers go on after %d", st.number)
+	case st.digests.Judged != judged:
+		p.compareDigests()
+	}
+	p.readNext()
+	return note, nil
+}
+
+// compareDigests is called after an entry with the digests of the group's replicas.
+func (p *Playback) compareDigests() {
+	ds := &p.a.st.digests
+	switch own, ok := ds.DigestAt(ds.Judged); {
+	case !ok || ds.Right == 0 || p.differs != 0:
+	case own == ds.Right:
+		p.agreed = ds.Judged
+	default:
+		p.differs = ds.Judged
+	}
+}
+
+// Agreement compares the machine's results and state with the digests that a majority of the group had. It
+// returns the last command after which they were the same, and the first after which they were not, or 0.
+func (p *Playback) Agreement() (agreed, differs uint64) { return p.agreed, p.differs }
+
+// Backup writes the present state as Group.Backup does.
+func (p *Playback) Backup(w io.Writer) (service.SnapshotReport, error) {
+	return p.a.archiveOf(w, false, func(write captureFunc) error {
+		state, at, err := p.a.capture(p.a.ctx)
+		if err != nil {
+			return err
+		}
+		return write(p.a.ctx, state, at)
+	})
+}
+
+// Close closes the machine. The caller removes PlaybackConfig.Dir.
+func (p *Playback) Close() {
+	p.unwatch()
+	p.a.cancel()
+	p.a.closeMachine()
+	p.a.closing.Wait()
+	p.file.close()
+}
