@@ -77,7 +77,7 @@ func (c clusterClient) DestroyGroup(ctx context.Context, group, confirm string) 
 }
 
 func (c clusterClient) Backup(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error) {
-	r, err := c.saveTo(ctx, w, group, false, func(int64) {})
+	r, err := download{what: "backup", take: (*client.Group).SaveSnapshot, explain: explainNoBackup}.copyTo(ctx, c.target, group, w, func(int64) {})
 	return service.SnapshotReport{Number: r.GetNumber(), Bytes: r.GetBytes()}, nodeError(err)
 }
 

@@ -100,7 +100,8 @@ func (r *reader) change(diff string) {
 		}
 	}
 	files, _ := filepath.Glob(filepath.Join(r.dir, "*.go"))
-	for _, f := range files {
+	inPython, _ := filepath.Glob(filepath.Join(r.dir, "*.py"))
+	for _, f := range append(files, inPython...) {
 		if text := readAll(r.t, f); strings.Count(text, before) == 1 {
 			write(r.t, f, strings.Replace(text, before, after, 1))
 			return

@@ -57,22 +57,17 @@ type verifyFlags struct {
 	drop         []string
 	n            int
 	seed         uint64
-	checks, env  []string
-	files        []string
-	shrink       time.Duration
-	strict       bool // --fail-on-warnings: exit with 1 if there are warnings
+	checks       []string
+	pluginFlags
+	shrink time.Duration
+	strict bool // --fail-on-warnings: exit with 1 if there are warnings
 }
 
 func pluginVerifyCommand() *cobra.Command {
 	f := &verifyFlags{}
 	cmd := &cobra.Command{
 		Use: "verify PATH [-- ARG…]", Short: "Check whether a plugin's state machine is fit to be replicated", Long: pluginVerifyLong, Example: pluginVerifyExamples,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if cmd.ArgsLenAtDash() >= 0 {
-				args = args[:cmd.ArgsLenAtDash()]
-			}
-			return exactly("PATH")(cmd, args)
-		},
+		Args: beforeDash("PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
@@ -87,8 +82,7 @@ func pluginVerifyCommand() *cobra.Command {
 	fs.IntVar(&f.n, "n", 100_000, "number of commands")
 	fs.Uint64Var(&f.seed, "seed", 1, "seed of all random choices; another seed tries other commands")
 	fs.StringArrayVar(&f.checks, "check", nil, "run only this check; may be repeated")
-	fs.StringArrayVar(&f.env, "env", nil, "set KEY=VALUE in the plugin's otherwise empty environment; may be repeated")
-	fs.StringSliceVar(&f.files, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
+	f.add(cmd)
 	fs.StringVar(&f.save, "save", ".", "directory for the files with the commands that cause a failure")
 	fs.DurationVar(&f.shrink, "shrink", 20*time.Second, "time limit for reducing those commands, for each failed check")
 	fs.BoolVar(&f.strict, "fail-on-warnings", false, "also exit with 1 if there are warnings")
@@ -143,8 +137,27 @@ func runVerify(ctx context.Context, cmd *cobra.Command, f *verifyFlags, path str
 	return f.exitError(r)
 }
 
+// beforeDash is "exactly" for the arguments before "--". The others are the plugin's.
+func beforeDash(names ...string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if cmd.ArgsLenAtDash() >= 0 {
+			args = args[:cmd.ArgsLenAtDash()]
+		}
+		return exactly(names...)(cmd, args)
+	}
+}
+
+// pluginFlags say how 'verify' and 'replay' run a plugin.
+type pluginFlags struct{ env, files []string }
+
+func (f *pluginFlags) add(cmd *cobra.Command) {
+	fs := cmd.Flags()
+	fs.StringArrayVar(&f.env, "env", nil, "set KEY=VALUE in the plugin's otherwise empty environment; may be repeated")
+	fs.StringSliceVar(&f.files, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
+}
+
 // spec describes the plugin at path. If it must be built, its program goes into dir.
-func (f *verifyFlags) spec(ctx context.Context, path string, args []string, dir string) (plugins.Spec, error) {
+func (f *pluginFlags) spec(ctx context.Context, path string, args []string, dir string) (plugins.Spec, error) {
 	program, err := programAt(ctx, path, dir)
 	files := map[string]string{}
 	for _, name := range f.files {

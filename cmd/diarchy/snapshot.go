@@ -40,20 +40,11 @@ func snapshotSaveCommand() *cobra.Command {
 			if err := oneAddress(cmd, "--stale"); stale && err != nil {
 				return err
 			}
-			if args[1] == "-" {
-				return follow(cmd, func(ctx context.Context, t *target) error {
-					_, err := t.saveTo(ctx, rawOutput(cmd), args[0], stale, progress(cmd, "saved"))
-					return err
-				})
+			take := (*client.Group).SaveSnapshot
+			if stale {
+				take = (*client.Group).SaveStaleSnapshot
 			}
-			if _, err := os.Lstat(args[1]); err == nil {
-				return fmt.Errorf("%s exists: choose another file, or remove it first", args[1])
-			}
-			return follow(cmd, func(ctx context.Context, t *target) error {
-				r, err := t.save(ctx, args[0], args[1], stale, progress(cmd, "saved"))
-				if err != nil {
-					return err
-				}
+			return download{what: "backup", take: take, explain: explainNoBackup}.run(cmd, args[0], args[1], func(r *pb.SnapshotReport) error {
 				return done(cmd, r, "group %s up to command %d (%s of machine %s) is in %s", args[0], r.GetNumber(), bytesText(r.GetBytes()), orDash(r.GetMachineName()), args[1])
 			})
 		},
@@ -62,48 +53,79 @@ func snapshotSaveCommand() *cobra.Command {
 	return cmd
 }
 
-var errNotBegun = errors.New("no backup started")
+var errNotBegun = errors.New("not begun in time")
 
-// save writes a backup to a temporary file, and gives the file its final name when the backup is
-// complete.
-func (t *target) save(ctx context.Context, group, path string, stale bool, tell func(int64)) (*pb.SnapshotReport, error) {
+// A download gets a backup or an export of a group.
+type download struct {
+	what string
+	take func(*client.Group, context.Context, io.Writer) (*pb.SnapshotReport, error)
+	// explain adds the next step to the error of one that has not begun in time.
+	explain func(err error, group string) error
+}
+
+// run writes to a new file and then calls "saved", or to standard output if the path is "-".
+func (d download) run(cmd *cobra.Command, group, path string, saved func(*pb.SnapshotReport) error) error {
+	if path == "-" {
+		return follow(cmd, func(ctx context.Context, t *target) error {
+			_, err := d.copyTo(ctx, t, group, rawOutput(cmd), progress(cmd, "saved"))
+			return err
+		})
+	}
+	if err := checkAbsent(path); err != nil {
+		return err
+	}
+	return follow(cmd, func(ctx context.Context, t *target) error {
+		var report *pb.SnapshotReport
+		if err := writeWhole(path, d.what, func(w io.Writer) (err error) {
+			report, err = d.copyTo(ctx, t, group, w, progress(cmd, "saved"))
+			return err
+		}); err != nil {
+			return err
+		}
+		return saved(report)
+	})
+}
+
+func checkAbsent(path string) error {
+	if _, err := os.Lstat(path); err == nil {
+		return fmt.Errorf("%s exists: choose another file, or remove it first", path)
+	}
+	return nil
+}
+
+// writeWhole writes a temporary file that only its owner can read, and gives it its final name when it is complete.
+func writeWhole(path, what string, write func(io.Writer) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".partial-*")
 	if err != nil {
-		return nil, fmt.Errorf("write the backup: %w", err)
+		return fmt.Errorf("write the %s: %w", what, err)
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
-	report, err := t.saveTo(ctx, f, group, stale, tell)
-	if err != nil {
-		return nil, err
+	if err := write(f); err != nil {
+		return err
 	}
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return nil, fmt.Errorf("write the backup: %w", err)
+		return fmt.Errorf("write the %s: %w", what, err)
 	}
 	if err := os.Rename(f.Name(), path); err != nil {
-		return nil, err
+		return err
 	}
-	return report, durable.SyncDir(filepath.Dir(path))
+	return durable.SyncDir(filepath.Dir(path))
 }
 
-// saveTo writes a backup to w as it arrives. After an error, w may contain an incomplete
-// backup.
-func (t *target) saveTo(ctx context.Context, w io.Writer, group string, stale bool, tell func(int64)) (*pb.SnapshotReport, error) {
-	take := t.Group(group).SaveSnapshot
-	if stale {
-		take = t.Group(group).SaveStaleSnapshot
-	}
+// copyTo writes the bytes as they arrive. After an error, w may have only a part of them.
+func (d download) copyTo(ctx context.Context, t *target, group string, w io.Writer, tell func(int64)) (*pb.SnapshotReport, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// The timeout applies only to the start of the transfer.
 	late := time.AfterFunc(t.timeout, func() { cancel(errNotBegun) })
-	report, err := take(ctx, &counted{w: w, report: func(n int64) {
+	report, err := d.take(t.Group(group), ctx, &counted{w: w, report: func(n int64) {
 		late.Stop()
 		tell(n)
 	}})
 	late.Stop()
 	if err != nil && context.Cause(ctx) == errNotBegun {
-		return nil, fmt.Errorf("%w within --timeout %s: %w", errNotBegun, t.timeout, explainNoBackup(err, group))
+		return nil, fmt.Errorf("no %s started within --timeout %s: %w", d.what, t.timeout, d.explain(err, group))
 	}
 	return report, err
 }

@@ -1,0 +1,101 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/diarchy/diarchy/internal/files/filehash"
+)
+
+func TestExportReplayAndUndo(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, engine string) {
+		dir := tempHere(t)
+		at := " --addr " + agents(t, engine).Nodes[0].ClientAddr()
+		expect := func(code int, want, line string) {
+			t.Helper()
+			if out, got := diarchy(t, strings.Fields(strings.ReplaceAll(line, "DIR", dir))...); got != code || !regexp.MustCompile(want).MatchString(out) {
+				t.Fatalf("%s: exit %d, expected %d and %s:\n%s", line, got, code, want, out)
+			}
+		}
+		expect(0, "", "kv put a good --group orders"+at)
+		expect(0, "", "kv put a bad --group orders"+at)
+		expect(0, "from its beginning to command 2", "group export orders DIR/x"+at)
+		before, _ := filehash.SHA256(filepath.Join(dir, "x"))
+		expect(1, "exists", "group export orders DIR/x"+at)
+		expect(1, "exists", "plugin replay DIR/x builtin:kv --save-backup DIR/x")
+		if after, err := filehash.SHA256(filepath.Join(dir, "x")); err != nil || after != before {
+			t.Errorf("the file was changed: %v", err)
+		}
+
+		// The same machine, in the process and as a plugin.
+		expect(0, `(?s)"number":2.*\{"summary":\{"number":2,.*"commands":2`, "plugin replay DIR/x builtin:kv -o json --against "+binary+" -- plugin-serve kv")
+		expect(0, "Replayed up to command 1.", "plugin replay DIR/x "+binary+" --until 1 --save-backup DIR/b -- plugin-serve kv")
+		expect(0, "is restored", "group snapshot restore orders DIR/b --confirm orders"+at)
+		expect(0, "good", "kv get a --group orders"+at)
+
+		expect(1, "it ends with 2", "plugin replay DIR/x builtin:kv --until 3")
+		expect(2, "expected the number of a command", "plugin replay DIR/x builtin:kv --until yesterday")
+		expect(2, "NAME is one of builtin:kv", "plugin replay DIR/x builtin:kv --machine other=builtin:kv")
+		expect(2, "is not a file", "plugin replay DIR builtin:kv")
+		expect(1, "no export, but a backup", "plugin replay DIR/b builtin:kv")
+		expect(1, "an export of a group", "group snapshot restore orders DIR/x --confirm orders"+at)
+		whole := readAll(t, filepath.Join(dir, "x"))
+		write(t, filepath.Join(dir, "cut"), whole[:len(whole)-1])
+		expect(1, "^Error: .*cut short", "plugin replay DIR/cut builtin:kv --trace")
+	})
+}
+
+// followReplayPage follows one half of docs/replay.md. Each line of output that it has must be seen.
+func followReplayPage(t *testing.T, python bool) *reader {
+	t.Parallel()
+	page, inPython, _ := strings.Cut(readAll(t, "../../docs/replay.md"), "\n## The same in Python")
+	tmp := tempHere(t)
+	r := &reader{t: t, dir: tmp, tmp: tmp}
+	r.env = append(os.Environ(), "PATH="+filepath.Dir(binary)+string(os.PathListSeparator)+os.Getenv("PATH"), "GOPROXY=off")
+	if python {
+		page = strings.ReplaceAll(inPython, "$ python3", `$ "${DIARCHY_PYTHON:-/usr/bin/python3}"`)
+	}
+	for _, b := range regexp.MustCompile("(?s)```(console|diff)\n(.*?)```").FindAllStringSubmatch(page, -1) {
+		if b[1] == "diff" {
+			r.change(b[2])
+			continue
+		}
+		for _, c := range strings.Split("\n"+b[2], "\n$ ")[1:] {
+			command, output, _ := strings.Cut(c, "\n")
+			if output == "" {
+				r.run(command, "")
+				continue
+			}
+			cmd := exec.Command("sh", "-c", command)
+			cmd.Dir, cmd.Env = r.dir, r.env
+			out, err := cmd.CombinedOutput()
+			pattern := "(?m)^" + strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(output)), "…", ".*") + "$"
+			if fails := strings.Contains(output, "FAIL") || strings.HasPrefix(output, "Error"); err != nil != fails || !regexp.MustCompile(pattern).Match(out) {
+				t.Fatalf("%s: %v\n%s\nthe page says\n%s", command, err, out, output)
+			}
+		}
+	}
+	if r.done < 8 || r.dev == nil {
+		t.Fatalf("only %d steps were found: the format of the page may have changed", r.done)
+	}
+	_ = r.dev.cmd.Process.Signal(syscall.SIGINT)
+	r.dev.wait(t)
+	return r
+}
+
+func TestReplayPage_long(t *testing.T) { followReplayPage(t, false) }
+
+func TestReplayPage_python_long(t *testing.T) {
+	if err := exec.Command("/usr/bin/python3", "-c", "import grpc, google.protobuf").Run(); err != nil && os.Getenv("DIARCHY_PYTHON") == "" {
+		t.Skipf("needs Debian's python3-grpcio and python3-protobuf, or DIARCHY_PYTHON: %v", err)
+	}
+	r := followReplayPage(t, true)
+	r.run(`sed -i.old 's/ % 1000//' machine.py && "${DIARCHY_PYTHON:-/usr/bin/python3}" -m unittest`, "")
+}
