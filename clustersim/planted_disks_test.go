@@ -35,6 +35,11 @@ func TestChecksOfDisksAndDisasters(t *testing.T) {
 	}
 }
 
+func TestCheckOfReplays(t *testing.T) {
+	export := plan.Step{Kind: "export and replay", At: 2 * time.Second, For: 3 * time.Second}
+	expect(t, operator.ReplayIsExact, smallPlan("vsr", plan.Step{Kind: "old entries get lost", At: plan.BeforeStart}, export), planted.Disks()...)
+}
+
 func TestChecksOfShortages(t *testing.T) {
 	for _, c := range []struct{ check, fault, task string }{
 		{operator.ShortageRefuses, "everything frees room", "outgrown nodes"},

@@ -36,6 +36,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("make a mistake", 6, 3, 5*s, 10*s, o.makeMistake),
 		task("backup of a group", 5, 3, 1*s, 20*s, o.saveAndRestoreGroup),
 		task("backup of the cluster", 10, 2, 1*s, 20*s, o.saveAndRestoreCluster),
+		task("export and replay", 4, 3, 1*s, 20*s, o.exportAndReplay),
 		task("create a group in memory", 6, 1, 5*s, 10*s, o.createInMemory),
 		task("lost quorum", 4, 1, 0, 0, o.afterwards(o.loseQuorum)),
 		task("lost quorum that returns", 8, 1, 0, 0, o.afterwards(o.loseQuorumForNow)),
@@ -59,7 +60,7 @@ func Counters() []string {
 		"a node is added", "a node is drained", "a drain is refused", "a drained node is started again", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused", shortageTried, asideTried,
-		groupSaved, groupRestored, restoreUncertain, clusterRestored,
+		groupSaved, groupRestored, restoreUncertain, clusterRestored, groupReplayed,
 		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, FormerReturn, memoryCreated, memoryLost,
 		switchBegun, switchFinished, switchRefused, switchCalledOff, switchTooLate, switchSeen,
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +24,7 @@ func Disks() []world.Kind {
 	}
 	return []world.Kind{
 		kind("unannounced rot", rotUnannounced),
+		wrappingVSR("old entries get lost", func(e engine.Engine, _ engine.Host) engine.Engine { return forgetfulLog{e} }),
 		kind("odd digests", func(w *world.World) {
 			wrapKV(w, func(m *ledger.Machine, node string) fsm.Machine { return oddDigest{m, node} })
 		}),
@@ -157,4 +159,15 @@ func overstate(w *world.World) {
 		return report, err
 	}
 	w.Drivers["raft"] = d
+}
+
+// forgetfulLog leaves out an entry if it is asked for many, which only an export does in a healthy group.
+type forgetfulLog struct{ engine.Engine }
+
+func (e forgetfulLog) Entries(from engine.Position, maxBytes int) ([]engine.Entry, engine.Position, error) {
+	entries, through, err := e.Engine.Entries(from, maxBytes)
+	if i := slices.IndexFunc(entries, func(e engine.Entry) bool { return e.Kind == engine.KindCommand }); i >= 0 && len(entries) > 10 {
+		entries = slices.Delete(entries, i, i+1)
+	}
+	return entries, through, err
 }
