@@ -199,13 +199,14 @@ func (h *helm) anchor(ctx context.Context, base engine.Position) error {
 // fetchState takes the leader's state. An engine sends no snapshot to a replica that can have its whole log,
 // so it would not help. A leader that has no state hands leadership over.
 func (h *helm) fetchState(ctx context.Context) error {
-	s := h.g.EngineStatus()
+	s, era := h.g.EngineStatus(), h.g.Eras().Now
 	from := s.Leader
-	if s.Commit <= h.g.Eras().Now.Base || from == "" || from == h.cfg.ID { // the engine may be about to get a snapshot
+	if s.Commit <= era.Base || from == "" || from == h.cfg.ID { // the engine may be about to get a snapshot
 		sleep(ctx, h.cfg.Tick/2)
 		return nil
 	}
-	ctx, end := peer.WaitUnless(ctx, func() bool { return h.gossip.gone(from) })
+	// If the leader is in a later era, this one's log never reaches the position of its state.
+	ctx, end := peer.WaitUnless(ctx, func() bool { return h.gossip.gone(from) || h.currentRecord().Group.Era.Number > era.Number })
 	defer end()
 	h.log.Info("taking another member's state, because this replica lacks the earlier era", "group", h.info().Name, "member", from)
 	return h.others.takeState(ctx, h.g, h.id, from)

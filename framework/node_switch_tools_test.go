@@ -126,6 +126,29 @@ func TestReplicaSaysThatItWaitsForAState(t *testing.T) {
 	})
 }
 
+// A replica in memory starts again in the old era, and the leader's state is already of the new one.
+func TestReplicaWithoutAStateFollowsIntoTheNextEra(t *testing.T) {
+	switchingWithout(t, func(t *testing.T, r *switchRig, noSnapshots *atomic.Bool) {
+		r.switchTo(service.SwitchRequest{Engine: "vsr", Durability: "memory"})
+		away := "n3"
+		if r.settle().Leader == r.nodes[away].Info.ID {
+			away = "n2"
+		}
+		noSnapshots.Store(true)
+		_, err := r.ask(service.SwitchRequest{Engine: "guarded"})
+		r.must(err)
+		r.await(away, "the replica has seen the seal", func(s service.ReplicaStatus) bool { return s.Era.Number == 2 })
+		r.add()
+		r.Stop(r.nodes[away])
+		r.start(away)
+		r.await(away, "it lacks a state", func(s service.ReplicaStatus) bool {
+			return strings.Contains(s.Machine.Err, "waits for another replica's")
+		})
+		noSnapshots.Store(false)
+		r.settle()
+	})
+}
+
 func TestOfflineToolsFindBothEras(t *testing.T) {
 	switchingWithout(t, func(t *testing.T, r *switchRig, noSnapshots *atomic.Bool) {
 		r.stall(noSnapshots)
