@@ -22,6 +22,8 @@ var (
 	quotation = regexp.MustCompile(` (member|peer|replica)=|fetch from |the new replica \S+ has stopped`)
 	// contradiction matches a replica that has a committed entry that its leader lacks.
 	contradiction = regexp.MustCompile(`contradicts this replica|lacks a committed entry|A disk that was rolled back`)
+	// engineOfLog matches where a recovery's report names the engine of the group, or of one of its eras.
+	engineOfLog = regexp.MustCompile(`(?:, engine |in era \d+ \()([^,)]+)`)
 	// misbehaviour matches a verdict on a machine. The simulated machines are deterministic and never die.
 	misbehaviour = regexp.MustCompile(`replica quarantined|machines differ|is halted before`)
 )
@@ -42,10 +44,14 @@ func (c *Computer) Judge(text string) {
 
 // JudgeRecovery checks a report of 'group recover', and returns whether it names damage.
 func (c *Computer) JudgeRecovery(group, report string) (found bool) {
+	onRaft := false
 	for line := range strings.Lines(report) {
+		if m := engineOfLog.FindStringSubmatch(line); m != nil {
+			onRaft = m[1] == "raft"
+		}
 		said, ok := strings.CutPrefix(line, "damage ")
 		found = found || ok
-		gap := strings.Contains(said, "or missing") && !strings.Contains(report, "engine raft,") // on vsr, a replica that catches up has one
+		gap := strings.Contains(said, "or missing") && !onRaft // on vsr, a replica that catches up has one
 		if ok && !harmed(c) && !gap {
 			c.w.Fail(CalledDamaged, "'group recover %s' says of the disk of %s: %s", group, c.Name, strings.TrimSpace(said))
 		}
