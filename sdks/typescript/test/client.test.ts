@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import http2 from "node:http2";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, createServer } from "node:net";
 import { test, type TestContext } from "node:test";
+import { createSecureContext } from "node:tls";
 
 import { Client, DiarchyError, If, Op } from "diarchy";
 
@@ -49,7 +50,7 @@ test("JSON keeps integers of 64 bits", () => {
 });
 
 test("wrong arguments are refused before anything is sent", async () => {
-  for (const address of ["no port", "http://a:1", "a:99999", []]) assert.throws(() => new Client(address), /host:port/);
+  for (const address of ["no port", "http://a:1", "a:99999", "a:1,b", []]) assert.throws(() => new Client(address), /host:port/);
   assert.throws(() => new Client("a:1", "b:1" as never), /one array/);
   assert.throws(() => new Client("a:1", { token: "secret\n" }), /line break/);
   assert.throws(() => new Client("a:1", { tls: { ca: "ca.pem" } }), /not its path/);
@@ -59,7 +60,7 @@ test("wrong arguments are refused before anything is sent", async () => {
   assert.throws(() => Op.add("k", 2 ** 53), /bigint/);
   assert.throws(() => If.revision("k", -1), /64 bits/);
 
-  const client = new Client("a:1");
+  const client = new Client("a:1, [::1]:2");
   await client.close(); // so whatever passes the checks fails with another error
   const [group, kv] = [client.group("g"), client.kv("g")];
   await assert.rejects(group.propose(undefined), /not undefined/);
@@ -120,6 +121,19 @@ test("a node is left only when it answers no more pings", async (t) => {
   let pings = 0;
   const link = await linkTo(t, (stream, path) => path?.includes("Health") && ++pings <= 3 && respond(stream, 0));
   link.greet(60_000).catch(() => {});
-  await assert.rejects(link.attend(400), /has not answered a ping/);
+  const left = assert.rejects(link.attend(400), /has not answered a ping/);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000); // a blocked event loop is not the node's silence
+  await left;
   assert.equal(pings, 4);
+});
+
+test("the error for another kind of port names the likely mistake", async (t) => {
+  const server = createServer((socket) =>
+    socket.on("error", () => {}).once("data", () => socket.end("HTTP/1.1 400 Bad\r\n\r\n")),
+  );
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  await assert.rejects(new Link(address, undefined, {}).greet(60_000), /Does it need TLS/);
+  await assert.rejects(new Link(address, createSecureContext(), {}).greet(60_000), /does not speak TLS/);
 });

@@ -14,7 +14,7 @@ export class Client implements AsyncDisposable {
   readonly #groups = new Map<string, Group>();
   readonly #unclosed = new Set<Session>();
 
-  /** One address ("host:port") is enough: the client learns the others. */
+  /** One address ("host:port") is enough: the client learns the others. Several are an array, or joined by commas. */
   constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
     if (typeof options !== "object") throw new TypeError("expected options: several addresses go into one array");
     this.#cluster = new Cluster(addresses, options);

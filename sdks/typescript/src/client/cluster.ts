@@ -33,7 +33,7 @@ export class Cluster {
   readonly #secureContext: SecureContext | undefined;
 
   constructor(addresses: string | readonly string[], { token, tls, timeoutMs = 10_000, deadAfterMs = 1000 }: ClientOptions) {
-    const given = [addresses].flat();
+    const given = typeof addresses === "string" ? addresses.trim().split(/\s*,\s*/) : [addresses].flat();
     if (given.length === 0 || !given.every(isAddress)) {
       throw new TypeError(`expected a node's client port as "host:port", or an array of them, not ${inspect(addresses)}`);
     }

@@ -62,6 +62,7 @@ export class Link {
   #full = false;
   #heard = false; // since the last tick
   #broken: string | undefined; // why the connection has ended
+  #hint = ""; // while something has accepted the connection, but has not spoken HTTP/2
 
   constructor(address: string, secureContext: SecureContext | undefined, headers: Record<string, string>) {
     this.address = address;
@@ -74,7 +75,9 @@ export class Link {
       maxSessionMemory: 1 << 20, // in MB. Node's own limit would break calls once a few large commands are under way
     });
     session.on("connect", () => session.destroyed || session.setLocalWindowSize(4 * WINDOW_BYTES));
-    session.on("error", (error: NodeJS.ErrnoException) => (this.#broken ??= error.message.trim() || error.code));
+    session.on("error", (error: NodeJS.ErrnoException) => (this.#broken ??= describe(error)));
+    if (!secureContext) session.once("connect", () => (this.#hint = " (is this a node's client port? Does it need TLS?)"));
+    session.once("remoteSettings", () => (this.#hint = ""));
     session.on("close", () => this.#abortCalls("the connection has ended"));
     this.#session = session;
     const sessionManager = {
@@ -200,6 +203,11 @@ export class Link {
   }
 
   #lost(why: string): DiarchyError {
-    return new DiarchyError(`no answer from ${this.address}: ${why}`, "outcome_unknown", { happened: "maybe" });
+    return new DiarchyError(`no answer from ${this.address}: ${why}${this.#hint}`, "outcome_unknown", { happened: "maybe" });
   }
+}
+
+function describe({ code, message }: NodeJS.ErrnoException): string | undefined {
+  if (code === "ERR_SSL_WRONG_VERSION_NUMBER") return "it does not speak TLS: leave out the option tls, or check the port";
+  return message.trim() || code; // the error for a name with several addresses has no message
 }
