@@ -1,0 +1,90 @@
+// What a machine gets in place of a clock, unique ids and random numbers.
+
+import { OVER_QUOTA, Refused } from "../errors.js";
+import type { Notice } from "./calls.js";
+import { Random } from "./random.js";
+
+export const MILLISECOND = 1_000_000n;
+export const NO_BYTES: Buffer = Buffer.alloc(0);
+
+/** The command, tick or query that is being executed. A tick has only a time. */
+export class Entry {
+  #random: Random | undefined;
+
+  constructor(
+    /** The group's time, in Unix nanoseconds. */
+    readonly time: bigint,
+    /** The number of the command. A group keeps it below 2^53. */
+    readonly index = 0,
+    readonly data = NO_BYTES,
+    /** The limit on the size of the state, in bytes; 0 for none. */
+    readonly quota = 0,
+    /** Identifies the client's session; 0 without one. */
+    readonly caller = 0,
+    /** The client's name in the access rules. */
+    readonly callerName = "",
+  ) {}
+
+  /** The time, to the millisecond. */
+  get when(): Date {
+    return new Date(Number(this.time / MILLISECOND));
+  }
+
+  /** A UUID of version 7 for what the command creates, as in Go. These sort in the order of the commands. */
+  get id(): string {
+    const fraction = ((this.time % MILLISECOND) << 12n) / MILLISECOND;
+    const bits = ((this.time / MILLISECOND) << 80n) | (7n << 76n) | (fraction << 64n) | (2n << 62n) | BigInt(this.index);
+    const digits = bits.toString(16).padStart(32, "0");
+    return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+  }
+
+  /** Numbers that follow from the index and the time. Math.random draws from them too. */
+  get random(): Random {
+    return (this.#random ??= new Random((BigInt(this.index) << 64n) | BigInt.asUintN(64, this.time)));
+  }
+
+  /** Throws Refused if the state may not grow from one size to the other. Call it before you change anything. */
+  checkQuota(size: number, after: number): void {
+    if (this.quota > 0 && after > Math.max(this.quota, size)) {
+      throw new Refused(
+        `${OVER_QUOTA} the state would grow from ${size} to ${after} bytes, and the quota is ${this.quota}; ` +
+          "nothing was changed: delete data, or raise the quota with 'diarchy group quota'",
+      );
+    }
+  }
+}
+
+/** An event if `call` is 0, or else the answer to the command with that index. */
+export interface Output {
+  readonly topic: string;
+  readonly call: number;
+  readonly data: Buffer;
+  readonly error: string;
+}
+
+/** A command or tick with all that came of it. */
+export interface Step {
+  readonly entry: Entry;
+  readonly notices: readonly Notice[];
+  value: Buffer;
+  error: string;
+  readonly outputs: Output[];
+}
+
+/** What runs now. One variable is enough, because a machine never awaits. A query has no outputs. */
+export let executing: { readonly entry: Entry; readonly outputs?: Output[] } | undefined;
+
+export function during<T>(what: typeof executing, run: () => T): T {
+  const outside = executing;
+  executing = what;
+  try {
+    return run();
+  } finally {
+    executing = outside;
+  }
+}
+
+export function currentEntry(): Entry {
+  if (!executing) throw new Error("there is an entry only in a command, query, timer or notice; in a test, use Replica.propose");
+  return executing.entry;
+}

@@ -1,0 +1,26 @@
+/**
+ * Replicated state machines in TypeScript. Read machine.ts first; docs/typescript-plugins.md is the manual.
+ *
+ *     export default class Counter extends Machine {
+ *       readonly name = "counter";
+ *       total = 0;
+ *       add = command(z.int(), (by) => (this.total += by));
+ *     }
+ *
+ * @module
+ */
+
+import { installGuard } from "./guard.js";
+
+export { Refused } from "../errors.js";
+export { Calls, Notice, type Call } from "./calls.js";
+export { Entry, type Output, type Step } from "./entry.js";
+export { NotDeterministic } from "./guard.js";
+export { command, query, type Handler, type Schema } from "./handlers.js";
+export type { Json } from "./json.js";
+export { Machine, type Opening } from "./machine.js";
+export { Random } from "./random.js";
+export { serve } from "./server.js";
+export { Timers, type Timer } from "./timers.js";
+
+installGuard();

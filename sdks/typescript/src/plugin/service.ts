@@ -1,0 +1,250 @@
+// The service Machine of docs/plugin-protocol.md: messages in, messages out.
+
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+
+import { Refused } from "../errors.js";
+import * as pb from "../gen/fsm_pb.js";
+import { Notice } from "./calls.js";
+import { Entry, NO_BYTES, type Step } from "./entry.js";
+import { described, failure } from "./failure.js";
+import { asBuffer, request as toRequest } from "./json.js";
+import type { Machine } from "./machine.js";
+import { Random } from "./random.js";
+import { Runner } from "./runner.js";
+import { Spool } from "./spool.js";
+
+const CHUNK_BYTES = 1 << 20;
+const RESULT_BYTES_MAX = 4 << 20;
+const TOPIC_BYTES_MAX = 4096;
+const FIELD_BYTES = 64; // more than what surrounds a result or output in its message
+
+export class Service {
+  readonly #runner: Runner;
+  readonly #machine: Machine;
+  #directory: string | undefined;
+  #entries: Entry[] = []; // of a batch that has not yet arrived whole
+  #lost = false; // the state may be half changed, so nobody may see it
+
+  constructor(kind: new () => Machine) {
+    this.#runner = new Runner(kind);
+    this.#machine = this.#runner.machine;
+  }
+
+  open(request: pb.OpenRequest): MessageInitShape<typeof pb.OpenReplySchema> {
+    const machine = this.#machine;
+    const has = (method: keyof Machine): boolean => machine[method] !== undefined;
+    this.#directory = request.dir || undefined;
+    const limits = { commandBytes: Number(request.commandBytes), resultBytes: Number(request.resultBytes) };
+    const host = machine.onOpen?.({ directory: this.#directory, ...limits }) ?? NO_BYTES;
+    const capabilities = {
+      digest: has("digest"),
+      durable: has("onCommit"),
+      ticks: this.#runner.hasTimers,
+      commands: has("exampleCommand"),
+      queries: has("exampleQuery"),
+      next: has("nextCommand"),
+      invariant: has("invariant"),
+      quota: has("stateBytes"),
+      queriesIgnoreTime: machine.queriesIgnoreTime,
+      events: true,
+      callers: true,
+    };
+    return {
+      name: machine.name,
+      version: machine.version,
+      capabilities,
+      host,
+      lane: true,
+      laneQueries: true,
+      stateBytes: this.#size(),
+    };
+  }
+
+  *apply(request: pb.ApplyRequest): Iterable<pb.ApplyReply> {
+    if (this.#lost) return; // nothing follows a failure
+    for (const entry of request.entries) this.#entries.push(toEntry(entry));
+    if (!request.last) return;
+    const entries = this.#entries.splice(0);
+    try {
+      const replies = this.#batch(request, entries.length > 0 ? entries : [new Entry(request.time)]);
+      yield* this.#machine.onCommit ? [...replies] : replies; // no answer before it is stored
+    } catch (error) {
+      this.#lost = true;
+      yield create(pb.ApplyReplySchema, { batch: request.batch, last: true, failure: failure(error) });
+    }
+  }
+
+  /** Sends results as they are made, because thousands of them can be large. */
+  *#batch({ batch, host, notices }: pb.ApplyRequest, entries: Entry[]): Iterable<pb.ApplyReply> {
+    let reply = create(pb.ApplyReplySchema, { batch });
+    let size = 0;
+    for (const [place, entry] of entries.entries()) {
+      for (const part of partsOf(this.#runner.execute(entry, notices.map(toNotice)), place)) {
+        const isResult = part.$typeName === "diarchy.plugin.v1.Result";
+        const bytes = FIELD_BYTES + part.err.length + (isResult ? part.value.length : part.topic.length + part.data.length);
+        if (size > 0 && size + bytes > CHUNK_BYTES) {
+          yield reply;
+          [reply, size] = [create(pb.ApplyReplySchema, { batch }), 0];
+        }
+        size += bytes;
+        if (isResult) reply.results.push(part);
+        else reply.outputs.push(part);
+      }
+    }
+    this.#machine.onCommit?.(Buffer.from(host));
+    for (const result of reply.results.slice(-1)) result.due = this.#runner.due;
+    yield { ...reply, last: true, stateBytes: this.#size() };
+  }
+
+  query({ id, time, index, data }: pb.QueryRequest): pb.QueryReply {
+    try {
+      this.#checkAlive();
+      const value = this.#runner.query(new Entry(time, Number(index), asBuffer(data)));
+      if (value.length > RESULT_BYTES_MAX) throw new Refused(`answer too large (${value.length} > ${RESULT_BYTES_MAX})`);
+      return create(pb.QueryReplySchema, { id, value });
+    } catch (error) {
+      return create(pb.QueryReplySchema, { id, failure: failure(error) });
+    }
+  }
+
+  async *snapshot(): AsyncIterable<MessageInitShape<typeof pb.SnapshotReplySchema>> {
+    this.#checkAlive();
+    const parts = this.#runner.snapshot();
+    yield { captured: true };
+    let size = 0;
+    for await (const part of parts) {
+      size += part.length;
+      for (let at = 0; at < part.length; at += CHUNK_BYTES) yield { chunk: part.subarray(at, at + CHUNK_BYTES) };
+    }
+    yield { end: true, size: BigInt(size) };
+  }
+
+  /** The machine sees a snapshot only when it is whole. */
+  async restore(requests: AsyncIterable<pb.RestoreRequest>): Promise<MessageInitShape<typeof pb.RestoreReplySchema>> {
+    const spool = new Spool(this.#machine.onCommit && this.#directory); // a state on disk may not fit into memory
+    try {
+      let info: pb.SnapshotInfo | undefined;
+      let isWhole = false;
+      for await (const request of requests) {
+        if (request.abort) throw new Refused(request.abort);
+        info ??= request.info;
+        spool.add(request.chunk);
+        isWhole = request.end && request.size === BigInt(spool.size);
+      }
+      if (!info || !isWhole) throw new Refused("the snapshot was cut short");
+      this.#lost = true;
+      this.#machine.restore(spool, info.version);
+      this.#machine.onCommit?.(Buffer.from(info.host));
+      this.#lost = false;
+      return { stateBytes: this.#size() };
+    } finally {
+      spool.close();
+    }
+  }
+
+  digest(): MessageInitShape<typeof pb.DigestReplySchema> {
+    return this.#machine.digest ? { digest: this.#machine.digest() } : { failure: { unsupported: true } };
+  }
+
+  freesRoom({ command }: pb.FreesRoomRequest): MessageInitShape<typeof pb.FreesRoomReplySchema> {
+    return { frees: this.#machine.freesRoom?.(asBuffer(command)) ?? false };
+  }
+
+  *examples({ seed, count, next, queries }: pb.ExamplesRequest): Iterable<MessageInitShape<typeof pb.ExamplesReplySchema>> {
+    const random = new Random(seed);
+    let [examples, size] = [[] as Buffer[], 0];
+    for (let i = 0; i < count; i++) {
+      const example = toRequest(this.#machine[next ? "nextCommand" : queries ? "exampleQuery" : "exampleCommand"]?.(random));
+      if (size > 0 && size + example.length > CHUNK_BYTES) {
+        yield { examples };
+        [examples, size] = [[], 0];
+      }
+      examples.push(example);
+      size += example.length + FIELD_BYTES;
+    }
+    yield { examples };
+  }
+
+  invariant({ entry, notices, result, outputs }: pb.InvariantRequest): MessageInitShape<typeof pb.InvariantReplySchema> {
+    const last: Step | undefined = entry && {
+      entry: toEntry(entry),
+      notices: notices.map(toNotice),
+      value: asBuffer(result?.value ?? NO_BYTES),
+      error: toText(result?.err ?? NO_BYTES),
+      outputs: outputs.map(({ topic, call, data, err }) => ({
+        topic: toText(topic),
+        call: Number(call),
+        data: asBuffer(data),
+        error: toText(err),
+      })),
+    };
+    try {
+      this.#machine.invariant?.(entry?.index || entry?.time ? last : undefined);
+      return {};
+    } catch (error) {
+      return { broken: { message: described(error) } };
+    }
+  }
+
+  close(): MessageInitShape<typeof pb.CloseReplySchema> {
+    this.#machine.onClose?.();
+    return {};
+  }
+
+  #size(): bigint {
+    return BigInt(this.#machine.stateBytes?.() ?? 0);
+  }
+
+  #checkAlive(): void {
+    if (this.#lost) throw new Refused("the machine has failed, and is about to be replaced");
+  }
+}
+
+function toEntry({ time, index, data, quota, caller, callerName }: pb.Entry): Entry {
+  // The copy lets a machine keep the data without the whole message around it.
+  return new Entry(time, Number(index), Buffer.from(data), Number(quota), Number(caller), toText(callerName));
+}
+
+const NOTICE_KINDS: Partial<Record<pb.Notice_Kind, Notice["kind"]>> = {
+  [pb.Notice_Kind.CALLER_ENDED]: "callerEnded",
+  [pb.Notice_Kind.CALL_GIVEN_UP]: "callGivenUp",
+  [pb.Notice_Kind.ALL_CALLERS_ENDED]: "allCallersEnded",
+};
+
+function toNotice({ kind, caller, call }: pb.Notice): Notice {
+  return new Notice(NOTICE_KINDS[kind] ?? "unknown", Number(caller), Number(call));
+}
+
+function toText(bytes: Uint8Array): string {
+  return bytes.length > 0 ? asBuffer(bytes).toString() : "";
+}
+
+function toBytes(text: string): Buffer {
+  return text ? Buffer.from(text) : NO_BYTES;
+}
+
+/** A step's outputs, each in parts that fit into a message, and then its result. */
+function* partsOf(step: Step, result: number): Iterable<pb.Output | pb.Result> {
+  for (const { topic, call, data, error } of step.outputs) {
+    const err = toBytes(error);
+    for (let at = 0; at === 0 || at < data.length || at < err.length; at += CHUNK_BYTES) {
+      yield {
+        $typeName: "diarchy.plugin.v1.Output",
+        result,
+        continues: at > 0,
+        call: at > 0 ? 0n : BigInt(call),
+        topic: at > 0 ? NO_BYTES : cut(toBytes(topic), 0, TOPIC_BYTES_MAX),
+        data: cut(data, at, CHUNK_BYTES),
+        err: cut(err, at, CHUNK_BYTES),
+      };
+    }
+  }
+  let [value, err] = [step.value, toBytes(step.error)];
+  const bytes = value.length + err.length;
+  if (bytes > RESULT_BYTES_MAX) [value, err] = [NO_BYTES, toBytes(`result too large (${bytes} > ${RESULT_BYTES_MAX})`)];
+  yield { $typeName: "diarchy.plugin.v1.Result", value, err, due: 0n };
+}
+
+function cut(bytes: Buffer, from: number, length: number): Buffer {
+  return from === 0 && bytes.length <= length ? bytes : bytes.subarray(from, from + length);
+}

@@ -1,0 +1,101 @@
+import { currentEntry, MILLISECOND } from "./entry.js";
+
+export interface Timer<T> {
+  readonly key: string;
+  /** In Unix nanoseconds. */
+  readonly at: bigint;
+  readonly value: T;
+}
+
+interface Queued<T> extends Timer<T> {
+  place: number; // in the heap
+}
+
+const NEVER = 2n ** 63n - 1n;
+
+/** Named timers in the group's time. They must be a field of the machine itself. They fire by time, and then by key. */
+export class Timers<T = void> implements Iterable<Timer<T>> {
+  readonly #fire: (value: T, key: string) => void;
+  readonly #byKey = new Map<string, Queued<T>>();
+  #heap: Queued<T>[] = [];
+
+  /** `fire` gets each timer that is due, before any command of that time. */
+  constructor(fire: (value: T, key: string) => void) {
+    this.#fire = fire;
+  }
+
+  get size(): number {
+    return this.#byKey.size;
+  }
+
+  /** The time of the next timer, or 0 if none is set. */
+  get due(): bigint {
+    return this.#heap[0]?.at ?? 0n;
+  }
+
+  has(key: string): boolean {
+    return this.#byKey.has(key);
+  }
+
+  /** Sets or replaces a timer, for a date or for a number of milliseconds after the entry's time. */
+  set(key: string, when: Date | number, value: T): void {
+    const milliseconds = Math.min(Math.max(Number(when), -Number.MAX_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
+    if (Number.isNaN(milliseconds)) throw new RangeError(`the timer ${JSON.stringify(key)} has no valid time`);
+    const at = (typeof when === "number" ? currentEntry().time : 0n) + BigInt(Math.ceil(milliseconds)) * MILLISECOND;
+    this.#add({ key, at: at < 1n ? 1n : at > NEVER ? NEVER : at, value });
+  }
+
+  /** Removes a timer, and says whether it was set. */
+  cancel(key: string): boolean {
+    const timer = this.#byKey.get(key);
+    if (!timer) return false;
+    this.#byKey.delete(key);
+    const last = this.#heap.pop();
+    if (last && last !== timer) this.#settle(last, timer.place);
+    return true;
+  }
+
+  /** Replaces all timers by those that an iteration gave. Only a machine with its own `restore` calls it. */
+  load(timers: Iterable<Timer<T>>): void {
+    this.#byKey.clear();
+    this.#heap = [];
+    for (const timer of timers) this.#add(timer);
+  }
+
+  /** Removes the next timer and fires it. A machine does not call it. */
+  fireNext(): void {
+    const timer = this.#heap[0];
+    if (timer && this.cancel(timer.key)) this.#fire(timer.value, timer.key);
+  }
+
+  /** The timers, in the order in which they fire. */
+  [Symbol.iterator](): Iterator<Timer<T>> {
+    const copies = this.#heap.map(({ key, at, value }) => ({ key, at, value }));
+    return copies.sort((a, b) => (isBefore(a, b) ? -1 : 1)).values();
+  }
+
+  #add({ key, at, value }: Timer<T>): void {
+    this.cancel(key);
+    const timer = { key, at, value, place: 0 };
+    this.#byKey.set(key, timer);
+    this.#settle(timer, this.#heap.length);
+  }
+
+  /** Puts a timer into a free place of the heap, from where it rises or sinks. */
+  #settle(timer: Queued<T>, free: number): void {
+    for (;;) {
+      const [parent, left, right] = [this.#heap[(free - 1) >> 1], this.#heap[2 * free + 1], this.#heap[2 * free + 2]];
+      const child = left && right && isBefore(right, left) ? right : left;
+      const other = parent && isBefore(timer, parent) ? parent : child && isBefore(child, timer) ? child : timer;
+      const vacated = other.place;
+      this.#heap[free] = other;
+      other.place = free;
+      if (other === timer) return;
+      free = vacated;
+    }
+  }
+}
+
+function isBefore(a: Timer<unknown>, b: Timer<unknown>): boolean {
+  return a.at < b.at || (a.at === b.at && a.key < b.key);
+}
