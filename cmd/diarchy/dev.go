@@ -63,7 +63,7 @@ func devCommand(io stdio) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&r.Nodes, "nodes", 3, "number of nodes")
 	cmd.Flags().StringVar(&dir, "data-dir", "", "keep the data in this directory and continue from it")
-	cmd.Flags().StringVar(&plugin, "plugin", "", "run this state machine instead of the bundled one: a program, or the directory of a project in Go or Python")
+	cmd.Flags().StringVar(&plugin, "plugin", "", "run this state machine instead of the bundled one: a program, or the directory of a project in Go, Python or TypeScript")
 	cmd.Flags().StringSliceVar(&r.PluginFiles, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
 	cmd.Flags().StringVar(&engine, "engine", "", "create a group on this engine only: "+strings.Join(engineNames(), ", "))
 	cmd.Flags().BoolVar(&check, "check", false, "test the cluster and exit with 0 or 1")

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -14,33 +13,35 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/diarchy/diarchy/internal/lab/dev"
-	"github.com/diarchy/diarchy/sdks/python"
 )
 
-const pluginBuildLong = `Pack a project in Python into one file, and print its block for the nodes' configuration.
-The file has the project's modules and the package diarchy. Every node needs the same
-version of Python at the path of --python, with grpcio, protobuf and whatever else the
-project imports.`
+const pluginBuildLong = `Pack a project in Python or TypeScript into one file, and print its block for the nodes'
+configuration. Every node needs the same version of Python or Node at the path of --interpreter.
+
+In Python, the file has the project's modules and the package diarchy. The nodes also need
+grpcio, protobuf and whatever else the project imports. In TypeScript, the file has all that
+machine.ts imports.`
 
 func pluginBuildCommand() *cobra.Command {
 	var out, interpreter string
 	cmd := &cobra.Command{
-		Use: "build DIR", Short: "Pack a plugin in Python into one file", Long: pluginBuildLong,
-		Example: "  diarchy plugin build . --python /usr/bin/python3", Args: exactly("DIR"),
+		Use: "build DIR", Short: "Pack a plugin in Python or TypeScript into one file", Long: pluginBuildLong,
+		Example: "  diarchy plugin build . --interpreter /usr/bin/python3", Args: exactly("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir, err := filepath.Abs(args[0])
 			if err != nil {
 				return err
 			}
-			if !python.IsProject(dir) {
-				return usagef("%s has no machine.py: expected a project of 'diarchy plugin new --lang python'; one in Go is built by 'go build'", dir)
+			language, ok := languageOf(dir)
+			if !ok {
+				return usagef("%s has neither machine.py nor machine.ts: expected a project in Python or TypeScript; one in Go is built by 'go build'", dir)
 			}
-			name := pluginName(python.Name(dir))
+			name := pluginName(language.projectName(dir))
 			file, err := filepath.Abs(cmp.Or(out, filepath.Join(dir, "bin", name)))
 			if err != nil {
 				return err
 			}
-			sum, err := packPython(cmd.Context(), dir, interpreter, file)
+			sum, err := language.build(cmd.Context(), dir, interpreter, file)
 			if err != nil {
 				return err
 			}
@@ -53,29 +54,12 @@ func pluginBuildCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", "", "the file to write (default DIR/bin/NAME)")
-	cmd.Flags().StringVar(&interpreter, "python", "", "the path of Python on the nodes (default: DIARCHY_PYTHON, or one on this computer that has grpcio)")
+	cmd.Flags().StringVar(&interpreter, "interpreter", "", "the path of Python or Node on the nodes (default: that of the one on this computer)")
 	return cmd
 }
 
-// packPython writes a project's program, and returns its checksum. Without an interpreter it finds one.
-func packPython(ctx context.Context, dir, interpreter, file string) (sum string, err error) {
-	if interpreter == "" {
-		if interpreter, err = python.Interpreter(ctx); err != nil {
-			return "", err
-		}
-	}
-	program, err := python.Pack(dir, interpreter)
-	if err != nil {
-		return "", err
-	}
-	if err := cmp.Or(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, program, 0o755)); err != nil {
-		return "", fmt.Errorf("write the plugin: %w", err)
-	}
-	return fmt.Sprintf("%x", sha256.Sum256(program)), nil
-}
-
 // programAt returns the path of a plugin's program. If path is a directory, it builds the
-// project in Go or Python that is there, and writes the program to a new directory.
+// project that is there, and writes the program to a new directory.
 func programAt(ctx context.Context, path, into string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -90,9 +74,9 @@ func programAt(ctx context.Context, path, into string) (string, error) {
 	if err := os.Mkdir(into, 0o700); err != nil {
 		return "", err
 	}
-	if python.IsProject(path) {
-		file := filepath.Join(into, python.Name(path))
-		_, err := packPython(ctx, path, "", file)
+	if language, ok := languageOf(path); ok {
+		file := filepath.Join(into, language.projectName(path))
+		_, err := language.build(ctx, path, "", file)
 		return file, err
 	}
 	build := exec.CommandContext(ctx, "go", "build", "-o", into+string(filepath.Separator), ".")

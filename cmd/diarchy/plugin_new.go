@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,14 +11,13 @@ import (
 	module "github.com/diarchy/diarchy"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/diarchy/diarchy/plugins/scaffold"
-	"github.com/diarchy/diarchy/sdks/python"
 )
 
 const pluginNewLong = `Write the project of a new plugin: a state machine with two commands, a Makefile, a README
 and tests. The tests check the answers, the rules for replicated state machines, and a
 cluster of three nodes on both engines. The project builds and passes its tests; change it
-from there. A project in Python has a copy of the package diarchy, and tests that need
-no cluster.`
+from there. A project in Python or TypeScript has a copy of the package diarchy, and tests
+that need no cluster.`
 
 func pluginNewCommand() *cobra.Command {
 	var o scaffold.Options
@@ -27,13 +27,13 @@ func pluginNewCommand() *cobra.Command {
 		Example: "  diarchy plugin new orders\n  diarchy plugin new orders --lang python --dir src/orders", Args: exactly("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Name, o.Module = args[0], module.Source
-			switch {
-			case lang == "python" && o.Source != "":
-				return usagef("--source is for Go: a project in Python gets its package from this program")
-			case lang == "python":
-				return newPythonProject(cmd, o)
+			switch i := slices.IndexFunc(interpretedLanguages, func(l interpreted) bool { return l.name == lang }); {
+			case i >= 0 && o.Source != "":
+				return usagef("--source is for Go: with --lang %s, a project gets its package from this program", lang)
+			case i >= 0:
+				return newInterpretedProject(cmd, o, interpretedLanguages[i])
 			case lang != "go":
-				return usagef("--lang %q: expected go or python", lang)
+				return usagef("--lang %q: expected go, python or typescript", lang)
 			}
 			if v := release.This().Version; !strings.HasSuffix(v, "-dev") {
 				o.Version = "v" + v
@@ -45,23 +45,22 @@ func pluginNewCommand() *cobra.Command {
 			return introduceProject(cmd, dir, "machine.go", "go test ./...")
 		},
 	}
-	cmd.Flags().StringVar(&lang, "lang", "go", "the project's language: go or python")
+	cmd.Flags().StringVar(&lang, "lang", "go", "the project's language: go, python or typescript")
 	cmd.Flags().StringVar(&o.Dir, "dir", "", "where to write the project: an empty or new directory (default ./NAME)")
 	cmd.Flags().StringVar(&o.Source, "source", "", "a checkout of Diarchy to build with (default: this program's version, or the checkout it was built from)")
 	return cmd
 }
 
-func newPythonProject(cmd *cobra.Command, o scaffold.Options) error {
-	dir, err := scaffold.NewPython(o, python.Package())
+func newInterpretedProject(cmd *cobra.Command, o scaffold.Options, l interpreted) error {
+	dir, err := scaffold.NewInterpreted(o, l.name, l.library())
 	if err != nil {
 		return err
 	}
-	interpreter, err := python.Interpreter(cmd.Context())
+	interpreter, err := l.interpreter(cmd.Context())
 	if err != nil {
-		interpreter = "python3"
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
 	}
-	return introduceProject(cmd, dir, "machine.py", shellQuoted(interpreter)+" -m unittest")
+	return introduceProject(cmd, dir, l.source, l.test(interpreter))
 }
 
 // introduceProject tells the user how to test and run the new project.

@@ -76,7 +76,7 @@ func pluginVerifyCommand() *cobra.Command {
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&f.corpus, "corpus", "", "file of commands, one a line; each is used once, then random ones again until there are --n")
-	fs.StringVar(&f.from, "from", "", "also check upgrades from this older version: a program, or the directory of a project in Go or Python")
+	fs.StringVar(&f.from, "from", "", "also check upgrades from this older version: a program, or the directory of a project in Go, Python or TypeScript")
 	fs.StringVar(&f.script, "script", "", "only replay this script, which an earlier run has saved")
 	dropFieldFlag(cmd, &f.drop)
 	fs.IntVar(&f.n, "n", 100_000, "number of commands")

@@ -19,9 +19,6 @@ import (
 //go:embed launcher.py
 var launcher []byte
 
-// IsProject reports whether a directory is that of a plugin in Python.
-func IsProject(dir string) bool { return exists(dir, "machine.py") }
-
 func exists(parts ...string) bool {
 	_, err := os.Stat(filepath.Join(parts...))
 	return err == nil

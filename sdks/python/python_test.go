@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -143,83 +142,4 @@ func TestPackage_python(t *testing.T) {
 	eventually.True(t, "the worker has done one job, and failed the other", func() bool {
 		return strings.Contains(run(t, ".", binary, "query", "queue", "", "--addr", addr), `"jobs":1,"ready":0,"taken":0,"dead":1`)
 	})
-}
-
-// followGuide makes the project of the guide, with the guide's changes.
-func followGuide(t *testing.T) (binary, project string) {
-	py, binary, project := interpreter(t), diarchy(t), filepath.Join(t.TempDir(), "my orders")
-	run(t, ".", "PATH=", binary, "plugin", "new", "orders", "--lang", "python", "--dir", project)
-	guide, err := os.ReadFile("../../docs/first-plugin-python.md")
-	check(t, err)
-	edit(t, project, func(source string) string {
-		for _, block := range strings.Split(string(guide), "```diff\n")[1:] {
-			block, _, _ = strings.Cut(block, "```")
-			var before, after string
-			for line := range strings.Lines(block) {
-				if after += line[1:]; line[0] != '+' {
-					before += line[1:]
-				}
-			}
-			if !strings.Contains(source, before) {
-				t.Fatalf("the project lacks these lines of the guide:\n%s", before)
-			}
-			source = strings.Replace(source, before, after, 1)
-		}
-		return source
-	})
-	if out := run(t, project, py, "-m", "unittest"); !strings.Contains(out, "Ran 2 tests") {
-		t.Fatal(out)
-	}
-	return binary, project
-}
-
-func edit(t *testing.T, project string, change func(string) string) {
-	file := filepath.Join(project, "machine.py")
-	source, err := os.ReadFile(file)
-	check(t, err)
-	check(t, os.WriteFile(file, []byte(change(string(source))), 0o600))
-}
-
-func TestNewProject_python(t *testing.T) {
-	t.Parallel()
-	binary, project := followGuide(t)
-	run(t, project, binary, "plugin", "verify", ".", "--n", "200", "--check", "deterministic")
-}
-
-// runOnDev runs the first program of a page beside 'diarchy dev'.
-func runOnDev(t *testing.T, binary, project, page string, flags ...string) string {
-	text, err := os.ReadFile("../../docs/" + page)
-	check(t, err)
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	check(t, err)
-	defer log.Close()
-	cmd := exec.Command(binary, append([]string{"dev", "--any-ports"}, flags...)...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = project, log, t.Output()
-	check(t, cmd.Start())
-	defer cmd.Wait()
-	defer cmd.Process.Signal(os.Interrupt)
-	var addr [][]byte
-	eventually.True(t, "dev prints its address", func() bool {
-		printed, _ := os.ReadFile(log.Name())
-		addr = regexp.MustCompile(`DIARCHY_ADDR=([\d.:]+)[\s,]`).FindSubmatch(printed)
-		return addr != nil
-	})
-	code := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(text)[1]
-	return run(t, project, interpreter(t), "-c", strings.ReplaceAll(string(code), "127.0.0.1:7960", string(addr[1])))
-}
-
-func TestNewProjectInFull_long_python(t *testing.T) {
-	binary, project := followGuide(t)
-	run(t, project, binary, "plugin", "verify", ".", "--n", "10000")
-	if out := runOnDev(t, binary, project, "first-plugin-python.md", "--plugin", "."); strings.Count(out, "'count': 3") != 2 || strings.Count(out, "apples") != 2 {
-		t.Errorf("the guide's client printed:\n%s", out)
-	}
-	runOnDev(t, binary, project, "python-client.md")
-
-	edit(t, project, strings.NewReplacer("if count >", "if count - 1 >").Replace)
-	verify := exec.Command(binary, "plugin", "verify", ".", "--check", "invariants")
-	verify.Dir = project
-	if out, err := verify.CombinedOutput(); err == nil || !strings.Contains(string(out), "there are -1 of") {
-		t.Errorf("a broken invariant gave %v:\n%s", err, out)
-	}
 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package python_test
+package pluginsuite
 
 import (
 	"bytes"
@@ -17,11 +17,17 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
 	"github.com/diarchy/diarchy/plugins"
-	"github.com/diarchy/diarchy/sdks/python"
 )
 
-func packed(t testing.TB, project string) string {
-	program, err := python.Pack(project, interpreter(t))
+func TestContract_long_python(t *testing.T)          { inPython.contract(t) }
+func TestContract_long_typescript(t *testing.T)      { inTypeScript.contract(t) }
+func TestQueuesAgree_python(t *testing.T)            { inPython.queuesAgree(t) }
+func TestQueuesAgree_typescript(t *testing.T)        { inTypeScript.queuesAgree(t) }
+func TestEdgesOfTheProtocol_python(t *testing.T)     { inPython.edges(t, "use self.entry") }
+func TestEdgesOfTheProtocol_typescript(t *testing.T) { inTypeScript.edges(t, "use this.entry") }
+
+func (l language) packed(t testing.TB, project string) string {
+	program, err := l.pack(t, project)
 	check(t, err)
 	path := filepath.Join(t.TempDir(), "plugin")
 	check(t, os.WriteFile(path, program, 0o700))
@@ -51,16 +57,17 @@ func apply(t testing.TB, m fsm.Machine, b fsm.Batch) []fsm.Result {
 	return results
 }
 
-func TestContract_long_python(t *testing.T) {
-	for _, project := range []string{queue, "tests/ledger"} {
-		t.Run(filepath.Base(project), func(t *testing.T) { fsmtest.Run(t, factory(t, packed(t, project)), fsmtest.Options{}) })
+func (l language) contract(t *testing.T) {
+	for _, project := range []string{l.queue, l.ledger} {
+		t.Run(filepath.Base(project), func(t *testing.T) { fsmtest.Run(t, factory(t, l.packed(t, project)), fsmtest.Options{}) })
 	}
 }
 
-func TestQueuesAgree_python(t *testing.T) {
+// queuesAgree gives every language the same commands, and compares all that comes of them with the queue in Go.
+func (l language) queuesAgree(t *testing.T) {
 	t.Parallel()
 	inGo, model := open(t, fsmtest.InProcess(func() fsm.Machine { return jobs.New() }))
-	inPython, opened := open(t, factory(t, packed(t, queue)))
+	other, opened := open(t, factory(t, l.packed(t, l.queue)))
 	r, now := rand.New(rand.NewPCG(1, 1)), int64(1e18)
 	for index := uint64(1); index < 2000; index++ {
 		now += r.Int64N(int64(2 * time.Second))
@@ -77,16 +84,16 @@ func TestQueuesAgree_python(t *testing.T) {
 			check(t, err)
 			return fmt.Sprintf("%s %q, due %d, %s, %d bytes, %v", result.Value, result.Err, result.Due, status, o.Size(), result.Out)
 		}
-		if want, got := step(inGo, model), step(inPython, opened); got != want {
-			t.Fatalf("step %d, %s %v:\nGo:     %s\nPython: %s", index, commands[0], b.Notices, want, got)
+		if want, got := step(inGo, model), step(other, opened); got != want {
+			t.Fatalf("step %d, %s %v:\ngo: %s\n%s: %s", index, commands[0], b.Notices, want, l.name, got)
 		}
 	}
 	check(t, opened.Invariant(t.Context(), fsm.Step{}))
 }
 
-func TestEdgesOfTheProtocol_python(t *testing.T) {
+func (l language) edges(t *testing.T, advice string) {
 	t.Parallel()
-	m, _ := open(t, factory(t, packed(t, "tests/ledger")))
+	m, _ := open(t, factory(t, l.packed(t, l.ledger)))
 	const now = 1_700_000_000_123_456_789
 	entries := []fsm.Entry{{Index: 1, Time: now, Data: []byte("long")}, {Index: 2, Time: now, Data: []byte("id")}, {Index: 3, Time: now, Data: []byte("entropy")}}
 	results := apply(t, m, fsm.Batch{Time: now, Entries: entries[:2]})
@@ -101,19 +108,19 @@ func TestEdgesOfTheProtocol_python(t *testing.T) {
 		t.Errorf("the id is %s, and in Go %s", got, entries[1].ID())
 	}
 	if f := m.(fsm.RoomFreer); !f.FreesRoom(t.Context(), []byte("id")) || f.FreesRoom(t.Context(), nil) {
-		t.Error("frees_room is not asked")
+		t.Error("the machine is not asked whether a command frees room")
 	}
 	err := m.Apply(t.Context(), fsm.Batch{Time: now, Entries: entries[2:]}, make([]fsm.Result, 1))
-	if text := fmt.Sprint(err); !strings.Contains(text, "use self.entry") || !strings.Contains(text, "machine.py:") {
+	if text := fmt.Sprint(err); !strings.Contains(text, advice) || !strings.Contains(text, l.source+":") {
 		t.Errorf("real randomness gave %v", err)
 	}
 }
 
-// BenchmarkQueue puts, takes and finishes jobs, in batches of two sizes. Both queues run as plugins.
+// BenchmarkQueue puts, takes and finishes jobs, in batches of two sizes. All queues run as plugins.
 func BenchmarkQueue(b *testing.B) {
 	inGo := filepath.Join(b.TempDir(), "queue")
 	run(b, ".", "go", "build", "-o", inGo, "../../examples/queue")
-	for _, plugin := range [][2]string{{"go", inGo}, {"python", packed(b, queue)}} {
+	for _, plugin := range [][2]string{{"go", inGo}, {"python", inPython.packed(b, inPython.queue)}, {"typescript", inTypeScript.packed(b, inTypeScript.queue)}} {
 		for _, size := range []int{1, 96} {
 			b.Run(fmt.Sprint(plugin[0], "/", size), func(b *testing.B) {
 				m, _ := open(b, factory(b, plugin[1]))

@@ -9,22 +9,23 @@ import (
 )
 
 //go:embed python/*.py python/pyproject.toml python/README.md python/.gitignore
-var pythonProject embed.FS
+//go:embed typescript/*.ts typescript/package.json typescript/tsconfig.json typescript/README.md typescript/.gitignore
+var interpreted embed.FS
 
-// NewPython is like New, for a project in Python. Of the options it uses Name and Dir. The project gets a
-// copy of the given files, which are the package "diarchy".
-func NewPython(o Options, library map[string][]byte) (dir string, err error) {
+// NewInterpreted is like New, for a project in the language "python" or "typescript". Of the options it uses
+// Name and Dir. The project gets a copy of the given files, which are that language's package "diarchy".
+func NewInterpreted(o Options, language string, library map[string][]byte) (dir string, err error) {
 	if err := checkName(o.Name); err != nil {
 		return "", err
 	}
-	template, err := pythonProject.ReadDir("python")
+	template, err := interpreted.ReadDir(language)
 	if err != nil {
 		return "", err
 	}
 	files := map[string][]byte{}
 	maps.Copy(files, library)
 	for _, f := range template {
-		b, err := pythonProject.ReadFile("python/" + f.Name())
+		b, err := interpreted.ReadFile(language + "/" + f.Name())
 		if err != nil {
 			return "", err
 		}

@@ -1,0 +1,5 @@
+// Package pluginsuite has the tests that the libraries for plugins in other languages pass alike: the contract of
+// package fsm, the same answers as the queue in Go, and their guides, step by step.
+//
+// A language takes part with its queue, a machine "ledger", and an entry in languages_test.go.
+package pluginsuite

@@ -1,0 +1,85 @@
+//go:build unix
+
+package pluginsuite
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/program"
+	"github.com/diarchy/diarchy/plugins/fsmpb"
+	"github.com/diarchy/diarchy/sdks/typescript"
+)
+
+func TestChecksumIsTheSameInAnyDirectory_typescript(t *testing.T) {
+	t.Parallel()
+	one, err := inTypeScript.pack(t, inTypeScript.queue)
+	check(t, err)
+	other, err := inTypeScript.pack(t, inTypeScript.queue)
+	check(t, err)
+	if !bytes.Equal(one, other) {
+		t.Error("the same sources give another program")
+	}
+}
+
+// A node quotes the last line of a plugin that does not start. The program lies in its project, where
+// Node takes it for a module; in the other tests it is CommonJS.
+func TestLastLineNamesTheMistake_typescript(t *testing.T) {
+	t.Parallel()
+	project := typeScriptProject(t, inTypeScript.ledger)
+	const class = "import { Machine } from 'diarchy/plugin'\nexport default class extends Machine { name = 'm'; "
+	for source, want := range map[string]string{
+		"\nfunction f(a b) {}":      "machine.ts:2:13",
+		"import 'absent'":           `Could not resolve "absent"`,
+		"\nJSON.parse('')":          "(machine.ts:2)",
+		"export const machine = 0":  "export default class",
+		class + "seen = /a/ }":      "seen is a RegExp",
+		class + "n = BigInt('x') }": "(machine.ts:2)",
+	} {
+		check(t, os.WriteFile(filepath.Join(project, "machine.ts"), []byte(source), 0o600))
+		packed, err := typescript.Pack(t.Context(), project, findNode(t))
+		said := fmt.Sprint(err)
+		if err == nil {
+			check(t, os.WriteFile(filepath.Join(project, "packed"), packed, 0o600))
+			cmd := exec.CommandContext(eventually.Context(t), findNode(t), "--enable-source-maps", filepath.Join(project, "packed"))
+			cmd.Env = []string{fsmpb.CookieKey + "=" + fsmpb.CookieValue}
+			_, _ = cmd.StdinPipe() // a plugin exits at the end of its input
+			out, _ := cmd.CombinedOutput()
+			said = string(out[bytes.LastIndexByte(bytes.TrimSpace(out), '\n')+1:])
+		}
+		if !strings.Contains(said, want) {
+			t.Errorf("%q gave %q, want %q", source, said, want)
+		}
+	}
+}
+
+func TestExample_typescript(t *testing.T) {
+	t.Parallel()
+	project, binary := typeScriptProject(t, inTypeScript.queue), filepath.Join(t.TempDir(), "diarchy")
+	check(t, program.Diarchy(binary))
+	run(t, project, "../node_modules/.bin/tsx", "--test", "machine.test.ts")
+	blocks := run(t, project, binary, "plugin", "build", ".") + "group \"queue\" {\n engine = \"raft\"\n machine = \"plugin:m\"\n replicas = 1\n}\n"
+	c, err := dev.NewCluster(dev.ClusterConfig{Binary: binary, Dir: shortDir(t), Nodes: 1, Blocks: blocks, AnyPorts: true})
+	check(t, err)
+	defer c.Kill()
+	check(t, c.Start(eventually.Context(t)))
+	addr := c.Nodes[0].ClientAddr()
+	for _, body := range []string{"0s", "nonsense"} {
+		run(t, ".", binary, "propose", "queue", `{"put":{"tries":1,"body":"`+body+`"}}`, "--addr", addr)
+	}
+	worker := exec.Command(findNode(t), "--import", "tsx", "worker.ts", addr, "queue")
+	worker.Dir, worker.Stderr = project, t.Output()
+	check(t, worker.Start())
+	defer worker.Wait()
+	defer worker.Process.Kill()
+	eventually.True(t, "the worker has done one job, and failed the other", func() bool {
+		return strings.Contains(run(t, ".", binary, "query", "queue", "", "--addr", addr), `"jobs":1,"ready":0,"taken":0,"dead":1`)
+	})
+}

@@ -1,0 +1,66 @@
+package typescript
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+var plainName = regexp.MustCompile(`^\w[\w.-]*$`)
+
+// Name returns the name in a project's package.json without its scope, or else that of its directory.
+func Name(dir string) string {
+	var project struct{ Name string }
+	text, _ := os.ReadFile(filepath.Join(dir, "package.json"))
+	if json.Unmarshal(text, &project) == nil && plainName.MatchString(path.Base(project.Name)) {
+		return path.Base(project.Name)
+	}
+	return filepath.Base(dir)
+}
+
+const (
+	entryPoint = `import { serve } from "diarchy/plugin"; serve(() => import("./machine.ts"));`
+	// Node takes a file without an extension for CommonJS or for a module, as the nearest package.json
+	// says. Between these two lines the bundle runs as either.
+	banner = `import("node:module").then((builtin) => { "use strict"; const require = builtin.createRequire(process.argv[1]);`
+	footer = `});`
+)
+
+// Pack returns a project as one program for the Node at the given path: machine.ts with all that it imports,
+// and a source map. It runs the project's own esbuild, so equal files and packages give equal bytes.
+func Pack(ctx context.Context, dir, interpreter string) ([]byte, error) {
+	if !path.IsAbs(interpreter) || strings.ContainsAny(interpreter, " \t\r\n") {
+		return nil, fmt.Errorf("the interpreter %q cannot follow \"#!\": expected an absolute path without spaces, such as /usr/bin/node", interpreter)
+	}
+	esbuild, err := findEsbuild(dir)
+	if err != nil {
+		return nil, err
+	}
+	var said strings.Builder
+	cmd := exec.CommandContext(ctx, esbuild, "--bundle", "--platform=node", "--target=node20", "--format=cjs", "--main-fields=module,main",
+		"--sourcemap=inline", "--log-level=error", "--color=false",
+		"--banner:js=#!"+interpreter+" --enable-source-maps\n"+banner, "--footer:js="+footer)
+	cmd.Dir, cmd.Stdin, cmd.Stderr = dir, strings.NewReader(entryPoint), &said
+	program, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("bundle the project in %s: %w\n%s", dir, err, strings.TrimSpace(said.String()))
+	}
+	return program, nil
+}
+
+// findEsbuild looks where npm does: in the project, and then in a workspace around it.
+func findEsbuild(dir string) (string, error) {
+	at, err := filepath.Abs(dir)
+	for below := ""; err == nil && at != below; at, below = filepath.Dir(at), at {
+		if path, err := exec.LookPath(filepath.Join(at, "node_modules", ".bin", "esbuild")); err == nil {
+			return path, nil
+		}
+	}
+	return "", fmt.Errorf("the project in %s has no esbuild: run 'npm install' there, or 'npm install --save-dev esbuild' if its package.json lacks it", dir)
+}

@@ -1,0 +1,58 @@
+package typescript_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/sdks/typescript"
+)
+
+func TestName(t *testing.T) {
+	dir := t.TempDir()
+	for manifest, want := range map[string]string{
+		`{"name":"orders"}`: "orders", `{"name":"@shop/orders"}`: "orders",
+		`{"name":".."}`: filepath.Base(dir), `{}`: filepath.Base(dir), `nonsense`: filepath.Base(dir),
+	} {
+		if err := os.WriteFile(filepath.Join(dir, "package.json"), []byte(manifest), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := typescript.Name(dir); got != want {
+			t.Errorf("%s has the name %q, want %q", manifest, got, want)
+		}
+	}
+}
+
+func TestPackSaysWhatIsMissing(t *testing.T) {
+	for interpreter, want := range map[string]string{"node": "absolute path", "/my tools/node": "without spaces", "/bin/node": "npm install"} {
+		if _, err := typescript.Pack(t.Context(), t.TempDir(), interpreter); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s gave %v, want %q", interpreter, err, want)
+		}
+	}
+}
+
+// The tests of projects use the package's tools in place of an installation.
+func TestProjectsAskForTheTestedVersions(t *testing.T) {
+	read := func(dir string) map[string]string {
+		var manifest struct{ Dependencies, DevDependencies map[string]string }
+		text, _ := os.ReadFile(filepath.Join(dir, "package.json"))
+		if err := json.Unmarshal(text, &manifest); err != nil {
+			t.Fatal(dir, err)
+		}
+		for name, version := range manifest.Dependencies {
+			manifest.DevDependencies[name] = version
+		}
+		return manifest.DevDependencies
+	}
+	tested := read(".")
+	for _, project := range []string{"../../plugins/scaffold/typescript", "../../examples/typescript-queue"} {
+		for name, version := range read(project) {
+			if name != "diarchy" && version != tested[name] {
+				t.Errorf("%s asks for %s %s, and the package for %q", project, name, version, tested[name])
+			}
+		}
+	}
+}

@@ -1,0 +1,61 @@
+// Package typescript carries the source of the npm package "diarchy" (src) inside the program, and packs
+// projects that use it. It is no client: see docs/typescript-plugins.md.
+package typescript
+
+import (
+	"context"
+	"embed"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"os/exec"
+	"strings"
+)
+
+//go:embed src package.json
+var source embed.FS
+
+// Package returns the package's files by their paths, which begin with "diarchy/". They are sources, so
+// only esbuild and its like can import them.
+func Package() map[string][]byte {
+	files := map[string][]byte{"diarchy/package.json": manifest()}
+	_ = fs.WalkDir(source, "src", func(path string, d fs.DirEntry, _ error) error { // embedded files cannot fail
+		if !d.IsDir() {
+			files["diarchy/"+path], _ = source.ReadFile(path)
+		}
+		return nil
+	})
+	return files
+}
+
+// manifest is the package.json of those sources. It lacks the scripts and the tools of the real one,
+// which npm would run and install.
+func manifest() []byte {
+	var m struct {
+		Name         string            `json:"name"`
+		Version      string            `json:"version"`
+		License      string            `json:"license,omitempty"`
+		Type         string            `json:"type"`
+		Exports      any               `json:"exports"`
+		Dependencies map[string]string `json:"dependencies"`
+	}
+	text, _ := source.ReadFile("package.json")
+	_ = json.Unmarshal(text, &m) // npm has read it
+	m.Exports = map[string]string{".": "./src/index.ts", "./plugin": "./src/plugin/index.ts", "./plugin/testing": "./src/plugin/testing.ts"}
+	text, _ = json.MarshalIndent(m, "", "  ")
+	return append(text, '\n')
+}
+
+// Interpreter returns the path of the Node on the PATH, if it can run the package.
+func Interpreter(ctx context.Context) (string, error) {
+	var major int
+	out, err := exec.CommandContext(ctx, "node", "-p", `process.version + " " + process.execPath`).Output()
+	version, path, _ := strings.Cut(strings.TrimSpace(string(out)), " ")
+	if _, _ = fmt.Sscanf(version, "v%d", &major); err == nil && major < 20 {
+		err = fmt.Errorf("%s is %s", path, version)
+	}
+	if err != nil {
+		return "", fmt.Errorf("found no Node 20 or later on the PATH (%w): install it from https://nodejs.org", err)
+	}
+	return path, nil
+}
