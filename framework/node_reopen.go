@@ -85,9 +85,9 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 			told = true
 			r.log.Error("replica has stopped, and is not opened again", "group", r.info().Name, "err", failureText(r.info().Name, s.Err))
 		}
-		erasChanged := r.erasChanged
+		erasChanged, machineChanged := r.erasChanged, g.Changed()
 		if steering != nil {
-			erasChanged = nil
+			erasChanged, machineChanged = nil, nil
 		}
 		select {
 		case <-changed:
@@ -96,6 +96,10 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 			steering = nil
 		case <-erasChanged:
 			steering = r.steer(ctx, g)
+		case <-machineChanged: // also at each of its attempts to start
+			if g.LacksState() { // the snapshots have turned out to be damaged
+				steering = r.steer(ctx, g)
+			}
 		case <-r.stop:
 			return nil
 		}

@@ -339,6 +339,45 @@ func TestReplicaThatLostItsEraDoesNotVote(t *testing.T) {
 	})
 }
 
+// unopenable is a machine that does not start while the flag is set.
+type unopenable struct {
+	fsm.Machine
+	flag *atomic.Bool
+}
+
+func (m unopenable) Open(ctx context.Context) (fsm.Opened, error) {
+	if m.flag.Load() {
+		return fsm.Opened{}, errors.New("not now")
+	}
+	return m.Machine.Open(ctx)
+}
+
+// An engine counts on a snapshot until a machine has read it, and its log does not reach before its era.
+func TestReplicaThatLostItsSnapshotsTakesTheLeadersState(t *testing.T) {
+	var noMachine atomic.Bool
+	switching(t, func() fsm.Machine { return unopenable{kv.New(), &noMachine} }, func(t *testing.T, r *switchRig) {
+		for _, to := range []string{"vsr", "raft"} {
+			r.switchTo(service.SwitchRequest{Engine: to})
+			s := r.settle()
+			r.Stop(r.nodes["n3"])
+			noMachine.Store(true)
+			r.start("n3")
+			r.await("n3", "the replica is open", func(s service.ReplicaStatus) bool { return s.Snapshot != 0 })
+			time.Sleep(time.Second) // of the bubble, in which the replica finds its eras in order
+			dirs, _ := filepath.Glob(filepath.Join(r.Dir, "n3", "groups", s.ID.String(), "*", "engine*", "snap*"))
+			r.must(filepath.WalkDir(dirs[0], func(path string, d os.DirEntry, err error) error {
+				if err != nil || d.IsDir() {
+					return err
+				}
+				return os.Truncate(path, 10)
+			}))
+			noMachine.Store(false)
+			r.add()
+			r.settle()
+		}
+	})
+}
+
 // A change of members makes the terms of vsr leap by far more than service.TermsPerEra.
 func TestTermsRiseAcrossASwitch(t *testing.T) {
 	switching(t, plainKV, func(t *testing.T, r *switchRig) {
