@@ -12,8 +12,6 @@ import (
 	"github.com/diarchy/diarchy/server/servertest"
 )
 
-var rightWords = map[permission]string{anyone: "none", reader: "read", writer: "write", admin: "admin"}
-
 // docs/http-api.md must list every route with its permission and parameters, and the
 // calls that the read-only token allows.
 func TestDocsHaveEveryRoute(t *testing.T) {

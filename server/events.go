@@ -164,7 +164,7 @@ func (r *request) eventQuery() (q service.EventQuery, err error) {
 	}
 	q = service.EventQuery{Topic: r.query.Get("topic") + r.query.Get("prefix"), Prefix: r.query.Has("prefix")}
 	// A browser that reconnects sends its first request again, with this header.
-	position := cmp.Or(r.Header.Get("Last-Event-ID"), r.query.Get("after"))
+	position := cmp.Or(r.Header.Get(headerLastEvent), r.query.Get("after"))
 	var command service.Token
 	if position == "" {
 		if command, err = tokenFrom(r.Header); err != nil {

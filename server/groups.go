@@ -7,6 +7,10 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
+type groupList struct {
+	Groups []service.GroupInfo `json:"groups"`
+}
+
 func (s *Server) getGroups(w http.ResponseWriter, r *request) error {
 	ctx, cancel, err := s.context(r)
 	if err != nil {
@@ -17,7 +21,7 @@ func (s *Server) getGroups(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, map[string]any{"groups": orEmpty(groups)})
+	writeJSON(w, http.StatusOK, groupList{orEmpty(groups)})
 	return nil
 }
 
@@ -47,6 +51,10 @@ func (s *Server) getGroup(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
+type nodeList struct {
+	Nodes []service.NodeInfo `json:"nodes"`
+}
+
 func (s *Server) getNodes(w http.ResponseWriter, r *request) error {
 	ctx, cancel, err := s.context(r)
 	if err != nil {
@@ -57,7 +65,7 @@ func (s *Server) getNodes(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, map[string]any{"nodes": orEmpty(nodes)})
+	writeJSON(w, http.StatusOK, nodeList{orEmpty(nodes)})
 	return nil
 }
 

@@ -22,15 +22,17 @@ func (s *Server) healthz(w http.ResponseWriter, _ *request) error {
 	return err
 }
 
+type notReady struct {
+	errorBody
+	Missing []string `json:"missing"`
+}
+
 // readyz returns the route that answers one question of a probe.
 func (s *Server) readyz(q service.Question) func(http.ResponseWriter, *request) error {
 	return func(w http.ResponseWriter, r *request) error {
 		if missing := s.unready(r.Context(), q); len(missing) > 0 {
 			missing = s.reasonsFor(r.Request, missing)
-			writeJSON(w, http.StatusServiceUnavailable, struct {
-				errorBody
-				Missing []string `json:"missing"`
-			}{bodyOf(&engine.Error{Code: pb.CodeNotReady, Message: strings.Join(missing, "; ")}), missing})
+			writeJSON(w, http.StatusServiceUnavailable, notReady{bodyOf(&engine.Error{Code: pb.CodeNotReady, Message: strings.Join(missing, "; ")}), missing})
 			return nil
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")

@@ -153,6 +153,11 @@ type listItem struct {
 	Expires   string  `json:"expires,omitempty"`
 }
 
+type keyList struct {
+	Items []listItem `json:"items"`
+	More  bool       `json:"more"`
+}
+
 func (s *Server) listKeys(w http.ResponseWriter, r *request) error {
 	switch watch, err := r.flag("watch"); {
 	case err != nil:
@@ -179,10 +184,7 @@ func (s *Server) listKeys(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return notKV(err)
 	}
-	out := struct {
-		Items []listItem `json:"items"`
-		More  bool       `json:"more"`
-	}{Items: make([]listItem, len(items)), More: more}
+	out := keyList{Items: make([]listItem, len(items)), More: more}
 	for i, it := range items {
 		out.Items[i] = listItemOf(it, keysOnly)
 	}

@@ -9,6 +9,12 @@ import (
 	"github.com/diarchy/diarchy/internal/kvdelete"
 )
 
+type deletedKeys struct {
+	Index   uint64 `json:"index"`
+	Deleted int    `json:"deleted"`
+	More    bool   `json:"more"`
+}
+
 // deleteKeys makes one step of deleting the keys with a prefix. The step is one command, also if no
 // key is left, so that it takes one number of a session.
 func (s *Server) deleteKeys(w http.ResponseWriter, r *request) error {
@@ -38,10 +44,6 @@ func (s *Server) deleteKeys(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	setReceipt(w.Header(), rec)
-	writeJSON(w, http.StatusOK, struct {
-		Index   uint64 `json:"index"`
-		Deleted int    `json:"deleted"`
-		More    bool   `json:"more"`
-	}{rec.Token.Number, kvdelete.Deleted(o), more || len(step.Then) < len(items) || rec.Duplicate}) // a retry has not deleted what it has listed
+	writeJSON(w, http.StatusOK, deletedKeys{rec.Token.Number, kvdelete.Deleted(o), more || len(step.Then) < len(items) || rec.Duplicate}) // a retry has not deleted what it has listed
 	return nil
 }

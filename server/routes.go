@@ -27,6 +27,8 @@ const (
 	headerSession  = "Diarchy-Session"
 	headerSeq      = "Diarchy-Seq"
 	headerAcked    = "Diarchy-Acked"
+
+	headerLastEvent = "Last-Event-ID"
 )
 
 // A route is one plain HTTP endpoint. In path, {name} matches one segment and a final
@@ -40,7 +42,7 @@ type route struct {
 	serve  func(w http.ResponseWriter, r *request) error
 }
 
-// routeTable lists all plain HTTP endpoints; docs/http-api.md describes them.
+// routeTable lists all plain HTTP endpoints; docs/http-api.md and openapi_routes.go describe them.
 func (s *Server) routeTable() []route {
 	table := []route{
 		{"GET", "/", need{reader, clusterData}, "group filter page", s.getPage},
@@ -52,6 +54,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/readyz", public, "", s.readyz(service.ForAll)},
 		{"GET", "/readyz/clients", public, "", s.readyz(service.ForClients)},
 		{"GET", "/readyz/restart", public, "", s.readyz(service.ForRestart)},
+		{"GET", openAPIPath, need{reader, noData}, "", s.getOpenAPI},
 		{"GET", "/v1/health", need{reader, clusterData}, "timeout", s.getHealth},
 		{"GET", "/v1/status", need{reader, clusterData}, "", s.getStatus},
 		{"GET", "/v1/debug", need{admin, clusterData}, "seconds", s.getDebug},

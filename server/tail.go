@@ -180,8 +180,8 @@ func (s *Server) getTail(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	if _, given := r.query["from"]; !given && r.Header.Get("Last-Event-ID") != "" {
-		last, err := headerNumber(r.Header, "Last-Event-ID")
+	if _, given := r.query["from"]; !given && r.Header.Get(headerLastEvent) != "" {
+		last, err := headerNumber(r.Header, headerLastEvent)
 		if err != nil {
 			return err
 		}
@@ -213,6 +213,10 @@ type lines struct {
 	events bool
 	begun  bool
 	out    []byte
+}
+
+type errorLine struct {
+	Error errorBody `json:"error"`
 }
 
 // linesKeptBytes is how much memory a response keeps while it has nothing to send.
@@ -291,7 +295,7 @@ func (l *lines) end(ctx context.Context, err error) error {
 	if l.events {
 		l.out = append(l.out, "event: error\n"...)
 	}
-	l.write("", map[string]errorBody{"error": bodyOf(engine.AsError(err))})
+	l.write("", errorLine{bodyOf(engine.AsError(err))})
 	_, werr := l.w.Write(l.out)
 	return werr
 }

@@ -35,7 +35,7 @@ func (s *Server) watchKeys(w http.ResponseWriter, r *request) error {
 	}
 	prefix, from := r.query.Get("prefix"), r.query.Get("from")
 	if from == "" {
-		from = r.Header.Get("Last-Event-ID")
+		from = r.Header.Get(headerLastEvent)
 	}
 	watch, after := kv.NewWatch(prefix, keysOnly), kv.Position{}
 	if from != "" {

@@ -1,0 +1,381 @@
+package server_test
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"mime"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/testkit/desk"
+	"github.com/diarchy/diarchy/internal/testkit/noderig"
+	"github.com/diarchy/diarchy/raftengine"
+	"github.com/diarchy/diarchy/server"
+	"github.com/diarchy/diarchy/vsrengine"
+)
+
+// describedAPI is a client that knows a node only by its OpenAPI description, as a generated one does. It
+// checks every request and every answer against that.
+type describedAPI struct {
+	t         *testing.T
+	http      *http.Client
+	base      string
+	token     string
+	schemas   *jsonschema.Compiler
+	ops       map[string]describedOp
+	succeeded map[string]bool
+}
+
+type describedOp struct {
+	method, path string
+	OperationID  string
+	Tags         []string
+	Parameters   []struct{ In, Name string }
+	RequestBody  struct{ Content map[string]any }
+	Responses    map[string]struct{ Content, Headers map[string]any }
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newDescribedAPI(t *testing.T, c *http.Client, addr, token string) *describedAPI {
+	a := &describedAPI{t: t, http: c, base: "http://" + addr, token: token, ops: map[string]describedOp{}, succeeded: map[string]bool{}}
+	text, err := io.ReadAll(a.send("GET", "/v1/openapi.json", http.Header{}, "").Body)
+	noError(t, err)
+	var typed struct {
+		Paths map[string]map[string]describedOp
+	}
+	noError(t, json.Unmarshal(text, &typed))
+	for path, methods := range typed.Paths {
+		for method, op := range methods {
+			op.method, op.path = method, path
+			a.ops[op.OperationID] = op
+		}
+	}
+	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
+	noError(t, err)
+	tighten(document)
+	a.schemas = jsonschema.NewCompiler()
+	a.schemas.AssertFormat()
+	a.schemas.AssertContent()
+	noError(t, a.schemas.AddResource("urn:api", document))
+	return a
+}
+
+// tighten forbids what a client must tolerate, but this release must not send: fields that are not described.
+// It also gives the format int64 its meaning.
+func tighten(v any) {
+	switch v := v.(type) {
+	case []any:
+		for _, inner := range v {
+			tighten(inner)
+		}
+	case map[string]any:
+		for _, inner := range v {
+			tighten(inner)
+		}
+		if v["properties"] != nil {
+			v["additionalProperties"] = false
+		}
+		if v["format"] == "int64" {
+			v["maximum"] = json.Number(strconv.Itoa(math.MaxInt64))
+		}
+	}
+}
+
+func (a *describedAPI) send(method, target string, header http.Header, body string) *http.Response {
+	a.t.Helper()
+	r, err := http.NewRequestWithContext(a.t.Context(), strings.ToUpper(method), a.base+target, strings.NewReader(body))
+	noError(a.t, err)
+	r.Header = header
+	r.Header.Set("Authorization", "Bearer "+a.token)
+	answer, err := a.http.Do(r)
+	noError(a.t, err)
+	a.t.Cleanup(func() { answer.Body.Close() })
+	return answer
+}
+
+// fits checks a value against the schema at a place in an operation. A text that is no JSON counts as a string.
+func (a *describedAPI) fits(op describedOp, text string, at ...string) {
+	a.t.Helper()
+	pointer := ""
+	for _, part := range slices.Concat([]string{"paths", op.path, op.method}, at, []string{"schema"}) {
+		pointer += "/" + url.PathEscape(strings.ReplaceAll(part, "/", "~1"))
+	}
+	schema, err := a.schemas.Compile("urn:api#" + pointer)
+	noError(a.t, err)
+	value, err := jsonschema.UnmarshalJSON(strings.NewReader(text))
+	if err != nil || schema.Types != nil && slices.Contains(schema.Types.ToStrings(), "string") {
+		value = text
+	}
+	if err := schema.Validate(value); err != nil {
+		a.t.Errorf("%s: %s: %v\n%s", op.OperationID, at, err, text)
+	}
+}
+
+// request makes a request from arguments of the form NAME=VALUE, where the name "body" is the body.
+func (a *describedAPI) request(op describedOp, args []string) *http.Response {
+	a.t.Helper()
+	path, query, header, body := op.path, url.Values{}, http.Header{}, ""
+	for _, arg := range args {
+		name, value, _ := strings.Cut(arg, "=")
+		if name == "body" {
+			body = value
+			continue
+		}
+		i := slices.IndexFunc(op.Parameters, func(p struct{ In, Name string }) bool { return p.Name == name })
+		if i < 0 {
+			a.t.Fatalf("%s: the parameter %s is not described", op.OperationID, name)
+		}
+		switch a.fits(op, value, "parameters", strconv.Itoa(i)); op.Parameters[i].In {
+		case "path":
+			path = strings.Replace(path, "{"+name+"}", url.PathEscape(value), 1)
+		case "query":
+			query.Set(name, value)
+		default:
+			header.Set(name, value)
+		}
+	}
+	for media := range op.RequestBody.Content {
+		header.Set("Content-Type", media)
+		a.fits(op, body, "requestBody", "content", media)
+	}
+	return a.send(op.method, path+"?"+query.Encode(), header, body)
+}
+
+// call expects a status, and returns the answer's header and its body. A stream is left open: see lines.
+func (a *describedAPI) call(status int, id string, args ...string) describedAnswer {
+	a.t.Helper()
+	op, ok := a.ops[id]
+	if !ok {
+		a.t.Fatalf("there is no operation %s", id)
+	}
+	r := a.request(op, args)
+	media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	got := describedAnswer{Response: r}
+	if media != "application/x-ndjson" && media != "text/event-stream" {
+		b, err := io.ReadAll(r.Body)
+		noError(a.t, err)
+		got.text = string(b)
+	}
+	if r.StatusCode != status {
+		a.t.Fatalf("%s %.200q: status %d, expected %d: %s", id, args, r.StatusCode, status, got.text)
+	}
+	key := strconv.Itoa(status)
+	if _, listed := op.Responses[key]; status < 400 {
+		a.succeeded[id] = true
+	} else if !listed {
+		key = "default"
+	}
+	described, ok := op.Responses[key]
+	if _, fits := described.Content[media]; !ok || !fits && (media != "" || described.Content != nil) {
+		a.t.Fatalf("%s: status %d with %q is not described", id, status, media)
+	}
+	for name := range r.Header {
+		if described.Headers[name] != nil {
+			a.fits(op, r.Header.Get(name), "responses", key, "headers", name)
+		} else if strings.HasPrefix(name, "Diarchy-") || name == "Location" || name == "Retry-After" {
+			a.t.Errorf("%s: the header %s of status %d is not described", id, name, status)
+		}
+	}
+	got.fits = func(text string) { a.t.Helper(); a.fits(op, text, "responses", key, "content", media) }
+	if media == "application/json" {
+		got.fits(got.text)
+	}
+	got.lines = bufio.NewScanner(r.Body)
+	return got
+}
+
+type describedAnswer struct {
+	*http.Response
+	text  string
+	lines *bufio.Scanner
+	fits  func(text string)
+}
+
+// readUntil checks the lines of a stream, up to one that contains a text.
+func (d describedAnswer) readUntil(t *testing.T, text string) {
+	t.Helper()
+	for d.lines.Scan() {
+		if line := d.lines.Text(); line != "" {
+			if d.fits(line); strings.Contains(line, text) {
+				return
+			}
+		}
+	}
+	t.Fatalf("the stream has ended without %s: %v", text, d.lines.Err())
+}
+
+func TestAnswersFitTheOpenAPI(t *testing.T) {
+	for _, engines := range [][2]string{{"raft", "vsr"}, {"vsr", "raft"}} {
+		t.Run(engines[0], func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := noderig.New(t)
+				var addr string
+				for _, name := range []string{"n1", "n2", "n3"} {
+					addr = cmp.Or(addr, c.Serve(framework.NodeConfig{
+						Name: name, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
+						Machines: func(group, _ string) (fsm.Factory, error) {
+							if group == "desk" {
+								return desk.New, nil
+							}
+							return func(context.Context) (fsm.Machine, error) { return kv.New(), nil }, nil
+						},
+					}, server.Config{AdminToken: "secret", Gatherer: prometheus.NewRegistry()}).Info.ClientAddr)
+				}
+				a := newDescribedAPI(t, c.HTTP, addr, "secret")
+				a.call(503, "probeReady")
+				c.Form()
+				for _, name := range []string{"kv", "desk"} {
+					_, err := c.Running()[0].Node.Ensure(t.Context(), service.GroupSpec{Name: name, Engine: engines[0], Machine: "builtin:" + name, Replicas: 3})
+					noError(t, err)
+				}
+				useKeys(a)
+				useMachine(a)
+				useGroups(a, engines[1])
+				useCluster(a)
+				c.Stop(c.Running()[2])
+				useStatus(a)
+				c.Stop(c.Running()[1])
+				time.Sleep(time.Minute) // until the node knows that it is alone
+				a.call(421, "getKey", "group=kv", "key=a")
+				a.call(200, "getHealth")
+				for id, op := range a.ops {
+					// The debug bundle has a profile of the processor, which cannot be taken in a bubble.
+					if !a.succeeded[id] && op.Tags[0] != "internal" && id != "getDebugBundle" {
+						t.Errorf("no answer of %s was checked", id)
+					}
+				}
+			})
+		})
+	}
+}
+
+var sessionA, sessionB = strings.Repeat("a", 32), strings.Repeat("b", 32)
+
+func useKeys(a *describedAPI) {
+	const g = "group=kv"
+	a.call(404, "getKey", g, "key=a/b")
+	a.call(200, "listKeys", g)
+	put := a.call(200, "putKey", g, "key=a/b", "body=1", "ttl=1h", "cas=0")
+	a.call(200, "putKey", g, "key=\xff", "body=")
+	a.call(409, "putKey", g, "key=a/b", "body=2", "cas=0")
+	a.call(200, "getKey", g, "key=a/b", "consistency=stale", "Diarchy-Index="+put.Header.Get("Diarchy-Index"), "Diarchy-History="+put.Header.Get("Diarchy-History"))
+	a.call(200, "getKey", g, "key=a/b", "index=2", "changed=true", "wait=1s")
+	a.call(412, "getKey", g, "key=a/b", "Diarchy-Index=1", "Diarchy-History=11111111-1111-1111-1111-111111111111")
+	a.call(200, "listKeys", g, "keys_only=true", "limit=1", "after=a")
+	a.call(200, "listKeys", g, "watch=false")
+	watch := a.call(200, "listKeys", g, "watch=true")
+	watch.readUntil(a.t, `{"position"`)
+	a.call(200, "transact", g, `body={"if": [{"key": "a/b", "text": "1"}, {"key": "a/b", "value": "MQ=="}, {"key_base64": "/w==", "exists": true}, {"key": "n", "revision": 0}],
+		"then": [{"op": "add", "key": "n", "by": -9007199254740993}, {"op": "get", "key": "n"}, {"op": "get", "key": "none"}, {"op": "append", "key": "c", "value": "MQ=="},
+		{"op": "put", "key": "d", "text": "1", "ttl": "1s"}, {"op": "delete", "key_base64": "/w=="}]}`)
+	a.call(200, "transact", g, `body={"if": [{"key": "none", "exists": true}, {"key": "n", "exists": false}], "then": [{"op": "get", "key": "n"}]}`)
+	a.call(422, "transact", g, `body={"else": [{"op": "get", "key": "n"}], "then": [{"op": "put", "key": "x", "text": "x"}, {"op": "add", "key": "x", "by": 1}]}`)
+	a.call(400, "transact", g, `body={}`)
+	watch.readUntil(a.t, `"expired"`)
+	a.call(409, "deleteKey", g, "key=n", "cas=1")
+	a.call(200, "deleteKey", g, "key=n")
+	a.call(200, "deleteKeys", g, "prefix=c", "limit=5")
+	for _, id := range []string{sessionA, sessionB} {
+		a.call(204, "openSession", g, "session="+id, "ttl=1m")
+	}
+	for range 2 {
+		a.call(200, "putKey", g, "key=lock", "hold=lock", "body=", "Diarchy-Session="+sessionA, "Diarchy-Seq=1", "Diarchy-Acked=1")
+	}
+	a.call(408, "putKey", g, "key=lock", "hold=lock", "wait=1s", "body=", "Diarchy-Session="+sessionB, "Diarchy-Seq=1")
+	watch.Body.Close()
+}
+
+func useMachine(a *describedAPI) {
+	const g = "group=desk"
+	command := func(text string) string { return "body=" + string(desk.Command(text)) }
+	session := "session=" + sessionA
+	wait := func(seq int) string {
+		r := a.call(408, "propose", g, command("wait"), "wait=1s", "Diarchy-Session="+sessionA, fmt.Sprint("Diarchy-Seq=", seq))
+		return "call=" + regexp.MustCompile(`\d+$`).FindString(r.Header.Get("Location"))
+	}
+	a.call(204, "openSession", g, session, "ordered=true", "ttl=1m")
+	a.call(204, "keepAlive", g, session)
+	events := a.call(200, "followEvents", g, "prefix=")
+	events.readUntil(a.t, "position")
+	a.call(200, "propose", g, command("emit paid 7"))
+	events.readUntil(a.t, "paid")
+	a.call(422, "propose", g, "body=")
+	a.call(200, "query", g, "body=")
+	call := wait(1)
+	a.call(408, "awaitCall", g, session, call, "wait=1s")
+	a.call(200, "propose", g, command("answer yes"))
+	a.call(200, "awaitCall", g, session, call)
+	a.call(200, "giveUpCall", g, session, call)
+	call = wait(2)
+	a.call(204, "giveUpCall", g, session, call)
+	a.call(410, "awaitCall", g, session, call)
+	a.call(204, "closeSession", g, session)
+	a.call(410, "keepAlive", g, session)
+	tail := a.call(200, "tail", g, "from=1")
+	tail.readUntil(a.t, `"number":5`)
+	a.call(200, "restoreBackup", g, "body="+a.call(200, "saveBackup", g).text)
+	tail.readUntil(a.t, "other_history")
+	events.readUntil(a.t, "other_history")
+}
+
+func useGroups(a *describedAPI, otherEngine string) {
+	const g = "group=kv"
+	to := `body={"engine": "` + otherEngine + `"}`
+	a.call(200, "getChecksum", g)
+	a.call(200, "switchEngine", g, `body={"engine": "vsr", "durability": "memory", "options": {"pipeline": "4"}}`, "dry_run=true")
+	a.call(202, "switchEngine", g, to)
+	useStatus(a)
+	a.call(200, "switchEngine", g, to, "wait=5m")
+	a.call(200, "cancelSwitch", g)
+	time.Sleep(5 * time.Minute) // so that the replicas have compared their digests
+	useStatus(a)
+}
+
+func useStatus(a *describedAPI) {
+	for _, id := range []string{"listGroups", "listNodes", "getHealth", "getStatus"} {
+		a.call(200, id)
+	}
+	a.call(200, "getGroup", "group=kv")
+	a.call(200, "getGroup", "group=kv", "local=true")
+}
+
+func useCluster(a *describedAPI) {
+	for _, id := range []string{"getOpenAPI", "getMetrics", "probeAlive", "probeReady", "probeClients", "probeRestart", "getPage", "getPageStyle", "getPageScript"} {
+		a.call(200, id)
+	}
+	a.call(200, "getKeysPage", "group=kv")
+	a.call(404, "getGroup", "group=none")
+	a.call(400, "getDebugBundle", "seconds=61")
+	a.call(421, "listGroups", "Diarchy-Cluster=11111111-1111-1111-1111-111111111111")
+	stranger := *a
+	stranger.token = "wrong"
+	stranger.call(401, "listGroups")
+}
