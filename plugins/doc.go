@@ -19,5 +19,5 @@
 //
 // Read spec.go and host.go first. process.go controls one process, child.go starts and
 // ends it through the operating system, and stage.go checks and copies programs.
-// plugins/fsmpb describes the protocol.
+// attach.go connects to a process that runs under a debugger. plugins/fsmpb describes the protocol.
 package plugins

@@ -39,6 +39,8 @@ type agentFlags struct {
 	parentPipe bool
 	// parentFaults lets the parent process inject network and disk faults.
 	parentFaults bool
+	// parentAttach is the socket of the plugin that 'dev' debugs.
+	parentAttach string
 	forceNew     bool
 }
 
@@ -55,6 +57,8 @@ func agentCommand(io stdio) *cobra.Command {
 	cmd.Flags().BoolVar(&f.forceNew, "force-new", false, "forget an unfinished attempt to form a new cluster")
 	cmd.Flags().BoolVar(&f.parentPipe, "parent-pipe", false, "stop when standard input closes")
 	cmd.Flags().BoolVar(&f.parentFaults, "parent-faults", false, "read faults to inject from standard input, for tests and comparisons")
+	cmd.Flags().StringVar(&f.parentAttach, "parent-attach", "", "attach to a plugin at this socket, for 'diarchy dev'")
+	_ = cmd.Flags().MarkHidden("parent-attach")
 	_ = cmd.Flags().MarkHidden("parent-pipe")
 	_ = cmd.Flags().MarkHidden("parent-faults")
 	settingFlags(cmd)
@@ -141,6 +145,9 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
+	if f.parentAttach != "" && !f.parentPipe {
+		return usagef("--parent-attach is only for the node of 'diarchy dev': use 'diarchy dev --attach'")
+	}
 	faults, err := attachParent(f)
 	if err != nil {
 		return err
@@ -164,6 +171,7 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	memlimit.OwnProcess()
 	a, err := agent.Start(cmd.Context(), agent.Options{
 		Config: c, Warnings: problems, Program: thisProgram(), Log: io.err, ForceNew: f.forceNew, Faults: faults,
+		DebugSocket: f.parentAttach,
 	})
 	if err != nil {
 		return err

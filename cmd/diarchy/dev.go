@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,10 @@ group on that engine.
 All data is in a temporary directory, which Ctrl-C removes. With --data-dir the data
 stays, and the next 'diarchy dev' continues from it. A second Ctrl-C stops at once.
 
+--debug runs your plugin under a debugger in this terminal, and --attach waits for one that
+you start in any debugger. There is then one node with one group, so each command reaches a
+breakpoint once, and the plugin may stay there as long as you like.
+
 --check tests every group instead: it writes, reads, kills the leader and a plugin,
 restarts the nodes, switches to the other engine and back, and compares all replicas.
 Events, a timer and a lock must survive the leader's death. It prints the measurements of
@@ -38,9 +43,10 @@ func devCommand(io stdio) *cobra.Command {
 	r := dev.Run{Machine: "kv", Engines: engineNames()}
 	var dir, plugin, engine string
 	var check bool
+	var debug debugFlags
 	cmd := &cobra.Command{
 		Use: "dev", Short: "Run a cluster on this machine, to try things out", Long: devLong,
-		Example: "  diarchy dev\n  diarchy dev --check\n  diarchy dev --check --engine raft\n  diarchy dev --plugin ./orders --data-dir /tmp/orders",
+		Example: "  diarchy dev\n  diarchy dev --check\n  diarchy dev --check --engine raft\n  diarchy dev --plugin ./orders --data-dir /tmp/orders\n  diarchy dev --plugin . --debug",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if r.Nodes < 1 {
@@ -58,7 +64,19 @@ func devCommand(io stdio) *cobra.Command {
 			if _, ok := engines[engine]; engine != "" && !ok {
 				return usagef("--engine %q: expected one of %s", engine, strings.Join(engineNames(), ", "))
 			}
-			return runDev(cmd.Context(), io, &r, devChoice{dir, plugin, engine, check})
+			if debug.given() {
+				switch {
+				case plugin == "":
+					return usagef("--debug and --attach need --plugin, with your program or the directory of its project")
+				case cmd.Flags().Changed("nodes") && r.Nodes != 1:
+					return usagef("--nodes %d: a plugin is debugged on one node; leave --nodes out", r.Nodes)
+				}
+				r.Nodes, engine = 1, cmp.Or(engine, engineNames()[0])
+			}
+			if err := debug.check(); err != nil {
+				return err
+			}
+			return runDev(cmd.Context(), io, &r, devChoice{dir, plugin, engine, check, debug})
 		},
 	}
 	cmd.Flags().IntVar(&r.Nodes, "nodes", 3, "number of nodes")
@@ -66,6 +84,7 @@ func devCommand(io stdio) *cobra.Command {
 	cmd.Flags().StringVar(&plugin, "plugin", "", "run this state machine instead of the bundled one: a program, or the directory of a project in Go, Python or TypeScript")
 	cmd.Flags().StringSliceVar(&r.PluginFiles, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
 	cmd.Flags().StringVar(&engine, "engine", "", "create a group on this engine only: "+strings.Join(engineNames(), ", "))
+	debug.addTo(cmd)
 	cmd.Flags().BoolVar(&check, "check", false, "test the cluster and exit with 0 or 1")
 	cmd.Flags().BoolVar(&r.AnyPorts, "any-ports", false, "use any free ports, not the default ones")
 	cmd.Flags().StringVar(&r.LogLevel, "log-level", "info", "log level of the nodes: debug, info, warn or error")
@@ -80,6 +99,7 @@ func devCommand(io stdio) *cobra.Command {
 type devChoice struct {
 	dir, plugin, engine string
 	check               bool
+	debug               debugFlags
 }
 
 func runDev(ctx context.Context, io stdio, r *dev.Run, c devChoice) error {
@@ -104,7 +124,7 @@ func runDev(ctx context.Context, io stdio, r *dev.Run, c devChoice) error {
 		return err
 	}
 	r.Dir, r.Keep = home.Dir, home.Kept
-	err = devPlugins(ctx, r, exe, c.plugin)
+	err = devPlugins(ctx, io, r, exe, c)
 	for _, e := range engineNames() {
 		if c.engine == "" || c.engine == e {
 			r.Groups = append(r.Groups, dev.Group{Name: r.Machine + "-" + e, Engine: e})
@@ -129,14 +149,21 @@ func runDev(ctx context.Context, io stdio, r *dev.Run, c devChoice) error {
 const writtenCommands = 10_000
 
 // devPlugins sets the state machine that the groups run.
-func devPlugins(ctx context.Context, r *dev.Run, exe, plugin string) error {
-	path, args := exe, []string{"plugin-serve", "kv"}
+func devPlugins(ctx context.Context, io stdio, r *dev.Run, exe string, c devChoice) error {
+	path, args, plugin := exe, []string{"plugin-serve", "kv"}, c.plugin
 	if plugin != "" {
-		program, err := programAt(ctx, plugin, filepath.Join(r.Dir, "plugin"))
+		program, err := programAt(ctx, plugin, filepath.Join(r.Dir, "plugin"), c.debug.goFlags()...)
 		if err != nil {
 			return fmt.Errorf("--plugin: %w", err)
 		}
 		path, args, r.Machine = program, nil, filepath.Base(program)
+	}
+	if c.debug.given() {
+		d, err := c.debug.prepare(path, r.Dir, io)
+		if err != nil {
+			return err
+		}
+		r.Debug = &dev.Debug{Socket: d.Socket(), Advice: d.advice, Run: d.run}
 	}
 	sum, err := filehash.SHA256(path)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -60,7 +61,7 @@ func pluginBuildCommand() *cobra.Command {
 
 // programAt returns the path of a plugin's program. If path is a directory, it builds the
 // project that is there, and writes the program to a new directory.
-func programAt(ctx context.Context, path, into string) (string, error) {
+func programAt(ctx context.Context, path, into string, goFlags ...string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return "", err
@@ -79,7 +80,7 @@ func programAt(ctx context.Context, path, into string) (string, error) {
 		_, err := language.build(ctx, path, "", file)
 		return file, err
 	}
-	build := exec.CommandContext(ctx, "go", "build", "-o", into+string(filepath.Separator), ".")
+	build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", into + string(filepath.Separator)}, goFlags, []string{"."})...)
 	build.Dir = path
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build the Go program in %s: %w\n%s", path, err, strings.TrimSpace(string(out)))

@@ -25,7 +25,7 @@ import (
 // credentials for it.
 var clientVariables = []string{
 	"DIARCHY_ADDR", "DIARCHY_TOKEN", "DIARCHY_TOKEN_FILE", "DIARCHY_CA_FILE", "DIARCHY_CERT_FILE", "DIARCHY_KEY_FILE",
-	"DIARCHY_PYTHON", // for projects of plugins
+	"DIARCHY_PYTHON", "DIARCHY_DEBUG_SOCKET", // for projects of plugins
 }
 
 // targetFlags adds the flags for the node's address, the credentials and the timeout.

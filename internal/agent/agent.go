@@ -44,6 +44,9 @@ type Options struct {
 	ForceNew bool
 	// Faults is nil except in tests and comparisons.
 	Faults *Faults
+	// DebugSocket is empty except in 'diarchy dev'. It makes the configured groups attach to a
+	// plugin under a debugger (plugins.Attacher). No setting leads here.
+	DebugSocket string
 	// Simulated is nil on a real computer.
 	Simulated *Simulated
 }
@@ -80,6 +83,7 @@ type Agent struct {
 	forceNew  bool
 	faults    *Faults
 	simulated *Simulated
+	attacher  *plugins.Attacher // nil unless a plugin is debugged
 
 	log     *slog.Logger
 	level   slog.LevelVar
@@ -117,6 +121,12 @@ const closeGrace = 5 * time.Second
 func Start(ctx context.Context, o Options) (*Agent, error) {
 	a := &Agent{c: o.Config, program: o.Program, forceNew: o.ForceNew, faults: o.Faults, simulated: o.Simulated, done: make(chan struct{})}
 	a.log = a.recent.with(newLogger(a.c.Secrets.Writer(o.Log), a.c.Log, &a.level), &a.level)
+	if o.DebugSocket != "" {
+		var err error
+		if a.attacher, err = plugins.NewAttacher(o.DebugSocket); err != nil {
+			return nil, err
+		}
+	}
 	a.logStart(o.Warnings)
 	a.hideFromPlugins(a.c)
 	for _, g := range a.c.Groups {
@@ -144,6 +154,9 @@ func (a *Agent) logStart(warnings config.Problems) {
 	}
 	if a.faults != nil {
 		a.log.Warn("fault injection is on: the parent process can break this node's network and disk")
+	}
+	if a.attacher != nil {
+		a.log.Warn("debugging is on: the node waits for a plugin, which has no checksum and no deadlines", "socket", a.attacher.Socket())
 	}
 }
 

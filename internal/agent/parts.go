@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/config"
 	"github.com/diarchy/diarchy/internal/member"
 	"github.com/diarchy/diarchy/internal/release"
@@ -63,6 +65,16 @@ func (a *Agent) openPlugins(context.Context) (err error) {
 	return nil
 }
 
+// machine returns the factory for a group's machine. A data directory may have more groups than the
+// configuration, and those must not take the debugged plugin.
+func (a *Agent) machine(group, name string) (fsm.Factory, error) {
+	factory, err := a.program.machines(a.host)(group, name)
+	if err == nil && a.attacher != nil && slices.ContainsFunc(a.c.Groups, func(g config.Group) bool { return g.Name == group }) {
+		return a.attacher.Factory(factory), nil
+	}
+	return factory, err
+}
+
 // listen opens a TCP port. Its error says which setting to change.
 func (a *Agent) listen(ctx context.Context, setting, addr string) (net.Listener, error) {
 	if a.simulated != nil {
@@ -82,7 +94,7 @@ func (a *Agent) openMember(ctx context.Context) error {
 	}
 	conf := member.Config{
 		Node: framework.NodeConfig{
-			Name: c.Name, DataDir: c.DataDir, Engines: a.program.Engines, Machines: a.program.machines(a.host),
+			Name: c.Name, DataDir: c.DataDir, Engines: a.program.Engines, Machines: a.machine,
 			ManualUpgrade: c.ManualUpgrade, Leave: a.askToLeave, Zone: c.Zone, ReplaceAfter: c.ReplaceAfter, BalanceLeaders: c.BalanceLeaders,
 			PeerAddr: c.Peer.Advertise, ClientAddr: c.Client.Advertise, GossipAddr: c.Gossip.Advertise,
 			Heartbeat: c.Timing.Heartbeat, Election: c.Timing.Election,

@@ -32,6 +32,10 @@ const (
 	PluginName = "machine"
 )
 
+// DebugSocketKey is the variable for a plugin that a person or a debugger starts. It has the path of a
+// socket on which the plugin waits for a host, without a handshake. It has no effect beside CookieKey.
+const DebugSocketKey = "DIARCHY_DEBUG_SOCKET"
+
 const (
 	// ChunkBytes is the largest size of a message that is part of a batch, a snapshot
 	// or a restore. A message with a single larger entry, result or output may exceed it.

@@ -2,7 +2,8 @@
 // node that started the process. You need it neither to write a machine (see package
 // fsm) nor to test one (see fsm/fsmtest and plugins/plugintest).
 //
-// Read sdk.go first. attend.go ends the process when its host ends.
+// Read sdk.go first. attend.go ends the process when its host ends. debug.go serves
+// under a debugger.
 package sdk
 
 import (
@@ -28,7 +29,8 @@ import (
 // Serve serves m to the node that started this process. A plugin's main function needs
 // to do nothing else. Serve does not return: the process ends when the node closes the
 // machine, and also when the node ends. If a person started the process, Serve explains
-// how to use a plugin and exits with status 2.
+// how to use a plugin and exits with status 2. But with DIARCHY_DEBUG_SOCKET it waits for
+// 'diarchy dev --attach': see docs/debugging.md.
 //
 // Print nothing to standard output before you call Serve. Afterwards the node logs each
 // line that the process prints to standard output or standard error. Lines in the JSON
@@ -39,6 +41,10 @@ import (
 // an orderly way.
 func Serve(m fsm.Machine) {
 	if os.Getenv(fsmpb.CookieKey) != fsmpb.CookieValue {
+		if socket := os.Getenv(fsmpb.DebugSocketKey); socket != "" {
+			fmt.Fprintf(os.Stderr, "%s: %v\n", fsmpb.DebugSocketKey, serveDebugged(m, socket))
+			os.Exit(1)
+		}
 		printUsage(os.Stderr)
 		os.Exit(2)
 	}

@@ -1,5 +1,7 @@
 """The __main__.py of a packed plugin: it gives every replica the same surroundings, and runs machine.py."""
 
+import importlib.util
+import linecache
 import os
 import runpy
 import sys
@@ -15,6 +17,10 @@ try:
     import diarchy.plugin  # noqa: F401 - before any module can take the real clock
 except (ImportError, SyntaxError) as error:
     sys.exit(f"{sys.executable} cannot run this plugin, which needs Python 3.11 or later with grpcio and protobuf: {error}")
+
+# machine.py runs as __main__, so tracebacks and pdb would show this file's lines in place of its own.
+if (found := importlib.util.find_spec("machine")) and found.origin:
+    linecache.lazycache(found.origin, {"__name__": "machine", "__loader__": found.loader})
 
 sys.stdout = sys.stderr  # what a module prints would be taken for the handshake
 try:

@@ -49,6 +49,9 @@ type ClusterConfig struct {
 	OwnTimeouts bool
 	// Faults allows Cut, SlowDisk and other methods to inject faults into the nodes.
 	Faults bool
+	// DebugSocket makes a single node attach to a plugin under a debugger. The node then counts as
+	// ready without its machine.
+	DebugSocket string
 	// TLS is for connections to the nodes' client ports. Set it if the blocks turn on TLS.
 	TLS *tls.Config
 }
@@ -90,6 +93,9 @@ func NewCluster(c ClusterConfig) (*Cluster, error) {
 		c.LogLevel = "info"
 	}
 	if err := sameNodes(c.Dir, c.Nodes); err != nil {
+		if c.DebugSocket != "" {
+			err = fmt.Errorf("%s holds several nodes, and debugging needs one: save its group with 'diarchy group export', and debug 'diarchy plugin replay'", c.Dir)
+		}
 		return nil, err
 	}
 	cl := &Cluster{c: c, tree: NewTree(), faultState: faultState{cut: map[link]bool{}, disks: map[*Node]DiskFault{}, clocks: map[*Node]time.Duration{}}}
@@ -153,6 +159,9 @@ func newNode(c ClusterConfig, i int, taken map[int]bool) (*Node, error) {
 	}
 	if c.Faults {
 		n.spec.Args = append(n.spec.Args, "--parent-faults")
+	}
+	if c.DebugSocket != "" {
+		n.spec.Args = append(n.spec.Args, "--parent-attach", c.DebugSocket)
 	}
 	return n, nil
 }
@@ -317,7 +326,11 @@ func (n *Node) WaitReady(ctx context.Context) error {
 func (n *Node) ready(ctx context.Context, last error) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	answer, err := n.Get(ctx, "/readyz")
+	probe := "/readyz"
+	if n.cluster.c.DebugSocket != "" {
+		probe = "/readyz/clients"
+	}
+	answer, err := n.Get(ctx, probe)
 	if err != nil {
 		return last
 	}

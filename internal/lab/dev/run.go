@@ -46,6 +46,8 @@ type Run struct {
 	// PluginFiles are other files that the user's plugin reads, relative to its program's
 	// directory.
 	PluginFiles []string
+	// Debug is nil unless the user debugs the plugin. The run must then have one node and one group.
+	Debug *Debug
 	// Break makes Check fail in one of the ways in Breaks.
 	Break string
 	Out   io.Writer
@@ -60,6 +62,15 @@ type Run struct {
 	Site func(*Lab, net.Listener) (stop func())
 
 	cluster *Cluster
+}
+
+// Debug describes a plugin that the user or a debugger starts.
+type Debug struct {
+	// Socket is where the node finds the plugin. Advice tells the user what to do first.
+	Socket, Advice string
+	// Run is called when the node waits for the plugin. It must return when its context ends. If it
+	// returns earlier, the run ends.
+	Run func(context.Context) error
 }
 
 const (
@@ -82,6 +93,8 @@ func (r *Run) Serve(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		ctx, end := context.WithCancel(ctx)
+		defer end()
 		w := &watch{ctx: ctx, ended: make(chan ending)}
 		lab := newLab(ctx, r, w.follow)
 		defer lab.close()
@@ -93,7 +106,17 @@ func (r *Run) Serve(ctx context.Context) error {
 			defer stop()
 		}
 		r.introduce(ctx, statuses, lab)
-		return r.watch(w, lab)
+		if r.Debug == nil {
+			return r.watch(w, lab)
+		}
+		debugged := make(chan error, 1)
+		go func() {
+			defer end()
+			debugged <- r.Debug.Run(ctx)
+		}()
+		err = r.watch(w, lab)
+		end()
+		return errors.Join(err, <-debugged)
 	})
 }
 
@@ -241,12 +264,15 @@ func engineOf(s *pb.GroupStatusResponse) string { return s.GetInfo().GetSpec().G
 func (r *Run) start(ctx context.Context) ([]*pb.GroupStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
-	var err error
-	r.cluster, err = NewCluster(ClusterConfig{
+	config, started := ClusterConfig{
 		Binary: r.Binary, Dir: r.Dir, Nodes: r.Nodes, AnyPorts: r.AnyPorts, LogLevel: r.LogLevel,
 		BlocksOf: r.blocks, Faults: r.Site != nil && runtime.GOOS != "windows",
-	})
-	if err != nil {
+	}, AllRunning(r.Nodes)
+	if r.Debug != nil { // the machine comes when the user likes
+		config.DebugSocket, started = r.Debug.Socket, func(*pb.GroupStatusResponse) error { return nil }
+	}
+	var err error
+	if r.cluster, err = NewCluster(config); err != nil {
 		return nil, err
 	}
 	for _, n := range r.cluster.Nodes {
@@ -259,7 +285,7 @@ func (r *Run) start(ctx context.Context) ([]*pb.GroupStatusResponse, error) {
 	}
 	var out []*pb.GroupStatusResponse
 	for _, g := range r.Groups {
-		s, err := r.cluster.AwaitGroup(ctx, g.Name, AllRunning(r.Nodes))
+		s, err := r.cluster.AwaitGroup(ctx, g.Name, started)
 		if err != nil {
 			return nil, err
 		}
@@ -300,6 +326,10 @@ func (r *Run) introduce(ctx context.Context, statuses []*pb.GroupStatusResponse,
 	fmt.Fprintf(r.Out, "\nIn another shell:\n\n  export DIARCHY_ADDR=%s\n", strings.Join(addrs, ","))
 	for _, c := range r.commands(lab) {
 		fmt.Fprintf(r.Out, "  %s %s\n", r.Command, c)
+	}
+	if r.Debug != nil {
+		fmt.Fprintf(r.Out, "\nAdd --timeout 10m to a command that will stop at a breakpoint.\n%s\n\n", r.Debug.Advice)
+		return
 	}
 	fmt.Fprintln(r.Out, "\nCtrl-C ends it.")
 }

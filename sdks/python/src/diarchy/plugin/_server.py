@@ -1,11 +1,13 @@
 """The process of a plugin: the handshake, gRPC and the lane."""
 
+import contextlib
 import faulthandler
 import os
 import signal
 import socket
 import sys
 import threading
+import time
 import traceback
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -24,6 +26,8 @@ _REQUEST_BYTES_MAX = (64 << 20) + (64 << 10)
 def serve(machine: Callable[[], Machine]) -> NoReturn:
     """Serves a machine of this class to the node that has started the process."""
     if os.environ.get("DIARCHY_PLUGIN") != _COOKIE:
+        if path := os.environ.get("DIARCHY_DEBUG_SOCKET"):
+            _serve_debugged(machine, path)
         sys.exit("This is a Diarchy plugin, which a node starts. To try it, run this in its project:\n\n  diarchy dev --plugin .")
     if "1" not in os.environ.get("PLUGIN_PROTOCOL_VERSIONS", "1").split(","):
         sys.exit("the node does not support version 1 of the plugin protocol")
@@ -31,18 +35,40 @@ def serve(machine: Callable[[], Machine]) -> NoReturn:
         sys.exit("sets would have another order on each replica: pack the project with 'diarchy plugin build'")
     faulthandler.register(signal.SIGQUIT, chain=True)  # the node sends it to a process that hangs
     sys.stdout = sys.stderr  # the node logs both, but the first line of this one must be the handshake
+    sys.breakpointhook = lambda *_, **__: None  # nobody could answer pdb here
     service, directory = Service(machine()), os.environ["PLUGIN_UNIX_SOCKET_DIR"]
 
     lane = socket.create_server(f"{directory}/lane", family=socket.AF_UNIX)
     threading.Thread(target=_accept, args=(lane, service), daemon=True).start()
+    with _listening(service, f"{directory}/plugin"):
+        os.write(1, os.fsencode(f"1|1|unix|{directory}/plugin|grpc\n"))
+        sys.stdin.buffer.read()  # until the node ends, or has closed the machine
+        os._exit(0)
+
+
+def _serve_debugged(machine: Callable[[], Machine], path: str) -> NoReturn:
+    """Serves the host that attaches to a socket, and leaves the terminal to the debugger."""
+    if sys.flags.hash_randomization:
+        sys.exit("sets would have another order than on a node: start the plugin with PYTHONHASHSEED=0")
+    os.environ["TZ"] = "UTC0"  # as on a node
+    time.tzset()
+    sys.stdout = sys.__stdout__  # pdb edits lines only there
+    with _listening(Service(machine()), path):
+        print(f"the plugin waits for diarchy at {path}", file=sys.stderr)
+        with contextlib.suppress(KeyboardInterrupt):
+            threading.Event().wait()
+        os._exit(0)  # without waiting for a thread at a breakpoint
+
+
+@contextlib.contextmanager
+def _listening(service: Service, path: str) -> Iterator[None]:
+    """gRPC removes a socket that is at the path already."""
     server = grpc.server(
         ThreadPoolExecutor(16), _handlers(service), options=[("grpc.max_receive_message_length", _REQUEST_BYTES_MAX)]
     )
-    server.add_insecure_port(f"unix:{directory}/plugin")
+    server.add_insecure_port(f"unix:{path}")
     server.start()
-    os.write(1, os.fsencode(f"1|1|unix|{directory}/plugin|grpc\n"))
-    sys.stdin.buffer.read()  # until the node ends, or has closed the machine
-    os._exit(0)
+    yield  # the server would stop if nothing referred to it
 
 
 def _handlers(service: Service) -> list[Any]:

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"context"
+	"debug/buildinfo"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/tether"
+	"github.com/diarchy/diarchy/plugins"
+	"github.com/diarchy/diarchy/plugins/fsmpb"
+)
+
+// debugFlags are the flags with which 'dev' and 'plugin replay' debug a plugin.
+type debugFlags struct {
+	debug  bool
+	attach string
+}
+
+func (f *debugFlags) addTo(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.debug, "debug", false, "debug the plugin in this terminal, without deadlines: Go under delve, Python with breakpoint()")
+	cmd.Flags().StringVar(&f.attach, "attach", "", "wait for a plugin that you start with "+fsmpb.DebugSocketKey+"=`SOCKET`, and set it no deadlines")
+}
+
+func (f debugFlags) given() bool { return f.debug || f.attach != "" }
+
+func (f debugFlags) check() error {
+	if f.debug && f.attach != "" {
+		return usagef("--debug starts the plugin, and --attach waits until you do: choose one")
+	}
+	return nil
+}
+
+// goFlags are for the build of a project in Go. Optimisations would hide variables from the debugger.
+func (f debugFlags) goFlags() []string {
+	if f.debug {
+		return []string{"-gcflags=all=-N -l"}
+	}
+	return nil
+}
+
+// A debugging is one session with a plugin under a debugger.
+type debugging struct {
+	*plugins.Attacher
+	// debugger is nil if the user starts the plugin.
+	debugger *exec.Cmd
+	// advice tells the user what to do first.
+	advice string
+}
+
+// prepare starts nothing. The socket for --debug goes into dir.
+func (f debugFlags) prepare(program, dir string, io stdio) (*debugging, error) {
+	if !f.debug {
+		a, err := plugins.NewAttacher(f.attach)
+		if err != nil {
+			return nil, usagef("--attach: %v", err)
+		}
+		return &debugging{Attacher: a, advice: fmt.Sprintf("Start the plugin in your debugger, with %s=%s", fsmpb.DebugSocketKey, a.Socket())}, nil
+	}
+	a, err := plugins.NewAttacher(filepath.Join(dir, "debug.sock"))
+	if err != nil {
+		return nil, fmt.Errorf("--debug: %w", err)
+	}
+	d := &debugging{Attacher: a, debugger: exec.Command(program), advice: "The plugin runs in this terminal. In Python, it stops at breakpoint()."}
+	if _, notGo := buildinfo.ReadFile(program); notGo == nil {
+		d.debugger, d.advice = exec.Command("dlv", "exec", program), "The plugin runs under delve: set a breakpoint with 'break FILE:LINE', then 'continue'."
+		if d.debugger.Err != nil {
+			return nil, errors.New("--debug: found no dlv on the PATH: run 'go install github.com/go-delve/delve/cmd/dlv@latest', or use --attach with another debugger")
+		}
+	}
+	d.debugger.Stdin, d.debugger.Stdout, d.debugger.Stderr = io.in, display.Raw(io.out), display.Raw(io.err)
+	d.debugger.Env = append(os.Environ(), fsmpb.DebugSocketKey+"="+a.Socket())
+	return d, nil
+}
+
+// debuggerGrace is how long a debugger may take to end after SIGTERM.
+const debuggerGrace = 2 * time.Second
+
+// run hands the terminal to the debugger until that ends, or until ctx does. Without a debugger, it
+// only waits for ctx.
+func (d *debugging) run(ctx context.Context) error {
+	if d.debugger == nil {
+		<-ctx.Done()
+		return nil
+	}
+	switch code, err := tether.Run(ctx, d.debugger, debuggerGrace, lockGuard); {
+	case ctx.Err() != nil:
+	case err != nil:
+		return fmt.Errorf("--debug: %w", err)
+	case code != 0:
+		return fmt.Errorf("--debug: %s has ended with exit code %d", filepath.Base(d.debugger.Path), code)
+	}
+	return nil
+}
