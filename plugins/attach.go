@@ -25,6 +25,9 @@ import (
 // checks that program, isolates its process or limits the time of its calls, so an Attacher is not for
 // production. Its methods are safe for concurrent use.
 type Attacher struct {
+	// Waiting, if set, is called whenever a factory begins to wait for a process. Set it before that.
+	Waiting func()
+
 	socket string
 	busy   atomic.Bool // a machine is attached, or a factory waits for one
 }
@@ -74,6 +77,9 @@ func (a *Attacher) Factory(others fsm.Factory) fsm.Factory {
 	return func(ctx context.Context) (fsm.Machine, error) {
 		if a.busy.Swap(true) {
 			return others(ctx)
+		}
+		if a.Waiting != nil {
+			a.Waiting()
 		}
 		m, err := a.attach(ctx)
 		if err != nil {

@@ -159,11 +159,11 @@ func devPlugins(ctx context.Context, io stdio, r *dev.Run, exe string, c devChoi
 		path, args, r.Machine = program, nil, filepath.Base(program)
 	}
 	if c.debug.given() {
-		d, err := c.debug.prepare(path, r.Dir, io)
+		d, err := c.debug.prepare(plugins.Spec{Path: path}, r.Dir)
 		if err != nil {
 			return err
 		}
-		r.Debug = &dev.Debug{Socket: d.Socket(), Advice: d.advice, Run: d.run}
+		r.Debug = &dev.Debug{Socket: d.Socket(), Advice: d.advice, Run: func(ctx context.Context) error { return d.run(ctx, io) }}
 	}
 	sum, err := filehash.SHA256(path)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,14 +50,15 @@ func (f debugFlags) goFlags() []string {
 // A debugging is one session with a plugin under a debugger.
 type debugging struct {
 	*plugins.Attacher
-	// debugger is nil if the user starts the plugin.
-	debugger *exec.Cmd
+	// command starts the plugin, with the additional variables in env. It is nil if the user does that.
+	command, env []string
+	underDelve   bool
 	// advice tells the user what to do first.
 	advice string
 }
 
 // prepare starts nothing. The socket for --debug goes into dir.
-func (f debugFlags) prepare(program, dir string, io stdio) (*debugging, error) {
+func (f debugFlags) prepare(plugin plugins.Spec, dir string) (*debugging, error) {
 	if !f.debug {
 		a, err := plugins.NewAttacher(f.attach)
 		if err != nil {
@@ -68,34 +70,39 @@ func (f debugFlags) prepare(program, dir string, io stdio) (*debugging, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--debug: %w", err)
 	}
-	d := &debugging{Attacher: a, debugger: exec.Command(program), advice: "The plugin runs in this terminal. In Python, it stops at breakpoint()."}
-	if _, notGo := buildinfo.ReadFile(program); notGo == nil {
-		d.debugger, d.advice = exec.Command("dlv", "exec", program), "The plugin runs under delve: set a breakpoint with 'break FILE:LINE', then 'continue'."
-		if d.debugger.Err != nil {
+	d := &debugging{
+		Attacher: a, command: []string{plugin.Path}, env: append(slices.Clone(plugin.Env), fsmpb.DebugSocketKey+"="+a.Socket()),
+		advice: "The plugin runs in this terminal. In Python, it stops at breakpoint().",
+	}
+	if _, notGo := buildinfo.ReadFile(plugin.Path); notGo == nil {
+		if _, err := exec.LookPath("dlv"); err != nil {
 			return nil, errors.New("--debug: found no dlv on the PATH: run 'go install github.com/go-delve/delve/cmd/dlv@latest', or use --attach with another debugger")
 		}
+		d.command, d.underDelve = []string{"dlv", "exec", plugin.Path, "--"}, true
+		d.advice = "The plugin runs under delve: set a breakpoint with 'break FILE:LINE', then 'continue'."
 	}
-	d.debugger.Stdin, d.debugger.Stdout, d.debugger.Stderr = io.in, display.Raw(io.out), display.Raw(io.err)
-	d.debugger.Env = append(os.Environ(), fsmpb.DebugSocketKey+"="+a.Socket())
+	d.command = append(d.command, plugin.Args...)
 	return d, nil
 }
 
 // debuggerGrace is how long a debugger may take to end after SIGTERM.
 const debuggerGrace = 2 * time.Second
 
-// run hands the terminal to the debugger until that ends, or until ctx does. Without a debugger, it
-// only waits for ctx.
-func (d *debugging) run(ctx context.Context) error {
-	if d.debugger == nil {
+// run hands the terminal to the command until that ends, or until ctx does. Without a command, it only
+// waits for ctx.
+func (d *debugging) run(ctx context.Context, io stdio) error {
+	if d.command == nil {
 		<-ctx.Done()
 		return nil
 	}
-	switch code, err := tether.Run(ctx, d.debugger, debuggerGrace, lockGuard); {
+	cmd := exec.Command(d.command[0], d.command[1:]...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env = io.in, display.Raw(io.out), display.Raw(io.err), append(os.Environ(), d.env...)
+	switch code, err := tether.Run(ctx, cmd, debuggerGrace, lockGuard); {
 	case ctx.Err() != nil:
 	case err != nil:
 		return fmt.Errorf("--debug: %w", err)
 	case code != 0:
-		return fmt.Errorf("--debug: %s has ended with exit code %d", filepath.Base(d.debugger.Path), code)
+		return fmt.Errorf("--debug: %s has ended with exit code %d", filepath.Base(cmd.Path), code)
 	}
 	return nil
 }

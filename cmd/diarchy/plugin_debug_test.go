@@ -102,7 +102,7 @@ func TestDevAttachesToOnePluginAfterTheOther(t *testing.T) {
 	plugin := kvByHand(t, socket)
 	awaitMachine(t, addr)
 	must(t, "kv", "put", "a", "1", "-g", "kv-vsr", addr)
-	must(t, "snapshot", "save", "kv-vsr", backup, addr)
+	must(t, "group", "snapshot", "save", "kv-vsr", backup, addr)
 	must(t, "kv", "put", "a", "2", "-g", "kv-vsr", addr)
 	_ = plugin.cmd.Process.Kill()
 	plugin.wait(t)
@@ -110,7 +110,7 @@ func TestDevAttachesToOnePluginAfterTheOther(t *testing.T) {
 	holds("2")
 
 	// The backup is tried on a process of the node's own, and then needs a new machine.
-	restore := start(t, nil, "snapshot", "restore", "kv-vsr", backup, addr, "--confirm=kv-vsr", "--timeout=1m")
+	restore := start(t, nil, "group", "snapshot", "restore", "kv-vsr", backup, addr, "--confirm=kv-vsr", "--timeout=1m")
 	if code := plugin.wait(t); code != 0 {
 		t.Errorf("the plugin has ended with %d", code)
 	}
@@ -119,9 +119,39 @@ func TestDevAttachesToOnePluginAfterTheOther(t *testing.T) {
 		t.Fatalf("the restore has ended with %d", code)
 	}
 	holds("1")
+	export := filepath.Join(dir, "export")
+	must(t, "kv", "put", "a", "3", "-g", "kv-vsr", addr)
+	must(t, "group", "export", "kv-vsr", export, addr)
+	t.Run("replay", func(t *testing.T) { debugReplay(t, export, program) })
 	_ = d.cmd.Process.Signal(syscall.SIGINT)
 	if code := max(d.wait(t), plugin.wait(t)); code != 0 {
 		t.Errorf("exit code %d", code)
+	}
+}
+
+// debugReplay gets an export of three commands, with a restore before the last.
+func debugReplay(t *testing.T, export, program string) {
+	dir := tempHere(t)
+	socket := filepath.Join(dir, "s")
+	r := start(t, nil, "plugin", "replay", export, program, "--attach", socket)
+	r.await(t, "DIARCHY_DEBUG_SOCKET=")
+	first := kvByHand(t, socket)
+	r.await(t, "needs a new process")
+	if code := max(first.wait(t), kvByHand(t, socket).wait(t), r.wait(t)); code != 0 {
+		t.Errorf("--attach: exit code %d", code)
+	}
+	r.await(t, "Commands: 3,")
+
+	r = start(t, nil, "plugin", "replay", export, program, "--debug")
+	if code := r.wait(t); code != 0 || strings.Count(r.output(), "the plugin waits") != 2 || !strings.Contains(r.output(), "Commands: 3,") {
+		t.Errorf("--debug must start two processes; its exit code is %d", code)
+	}
+
+	executable(t, filepath.Join(dir, "dlv"), `echo "dlv $1 $3 $4 $GREETING"`)
+	r = start(t, []string{"PATH=" + dir}, "plugin", "replay", export, binary, "--debug", "--env", "GREETING=hello", "--", "plugin-serve", "kv")
+	r.await(t, "(?s)dlv exec -- plugin-serve hello.*the debugger has ended before the replay")
+	if code := r.wait(t); code != 1 {
+		t.Errorf("after the end of the debugger: exit code %d", code)
 	}
 }
 

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -32,6 +34,7 @@ const pluginReplayExamples = `  diarchy plugin replay orders.export ./orders --t
   diarchy plugin replay orders.export ./orders --until 4711 --query apples
   diarchy plugin replay orders.export ./orders --save-script testdata/TestContract/apples.script
   diarchy plugin replay orders.export ./orders --against ./orders-1.2
+  diarchy plugin replay orders.export . --debug
   diarchy plugin replay orders.export ./orders --until 4710 --save-backup before.backup`
 
 type replayFlags struct {
@@ -40,6 +43,7 @@ type replayFlags struct {
 	backup, script       string
 	trace, skipInvariant bool
 	plugin               pluginFlags
+	debug                debugFlags
 }
 
 func pluginReplayCommand() *cobra.Command {
@@ -67,10 +71,11 @@ func pluginReplayCommand() *cobra.Command {
 	fs.StringVar(&f.backup, "save-backup", "", "write the state where the replay ends to this file, for 'diarchy group snapshot restore'")
 	fs.StringVar(&f.script, "save-script", "", "write the last step and the state before it to this file, as a test for fsmtest and 'plugin verify --script'")
 	f.plugin.add(cmd)
+	f.debug.addTo(cmd)
 	return cmd
 }
 
-func runReplay(ctx context.Context, cmd *cobra.Command, f *replayFlags, file, program string, args []string) error {
+func runReplay(ctx context.Context, cmd *cobra.Command, f *replayFlags, file, program string, args []string) (err error) {
 	o, err := f.options()
 	if err != nil {
 		return err
@@ -88,6 +93,16 @@ func runReplay(ctx context.Context, cmd *cobra.Command, f *replayFlags, file, pr
 	defer programs.close()
 	if err := f.findPrograms(ctx, programs, export, program, &o); err != nil {
 		return err
+	}
+	if d := programs.debugging; d != nil {
+		var finish func()
+		ctx, finish = d.accompany(ctx, stdio{cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()})
+		defer func() {
+			if err != nil {
+				err = cmp.Or(context.Cause(ctx), err)
+			}
+			finish()
+		}()
 	}
 	p := &replayPrinter{cmd: cmd, trace: f.trace}
 	o.Each = p.step
@@ -128,7 +143,7 @@ func (f *replayFlags) options() (o replay.Options, err error) {
 			return o, err
 		}
 	}
-	return o, nil
+	return o, f.debug.check()
 }
 
 func openExport(ctx context.Context, path string) (*replica.Export, io.Closer, error) {
@@ -159,7 +174,12 @@ func (f *replayFlags) findPrograms(ctx context.Context, programs *replayPrograms
 		}
 		others[name] = path
 	}
-	if o.Program, err = programs.choice(ctx, program, others); err != nil || f.against == "" {
+	if f.debug.given() {
+		o.Program, err = programs.debugged(ctx, f.debug, program, export.Machines, others)
+	} else {
+		o.Program, err = programs.choice(ctx, program, others)
+	}
+	if err != nil || f.against == "" {
 		return err
 	}
 	if o.Against, err = programs.choice(ctx, f.against, others); err != nil {
@@ -172,8 +192,12 @@ func (f *replayFlags) findPrograms(ctx context.Context, programs *replayPrograms
 const queryPatience = time.Minute
 
 func (f *replayFlags) ask(ctx context.Context, run *replay.Run, p *replayPrinter) (failed error) {
+	patience := queryPatience
+	if f.debug.given() {
+		patience = math.MaxInt64
+	}
 	for _, q := range f.queries {
-		ctx, cancel := context.WithTimeout(ctx, queryPatience)
+		ctx, cancel := context.WithTimeout(ctx, patience)
 		answer, err := run.Query(ctx, []byte(q))
 		if cancel(); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("--query %s: %w", shellQuoted(q), err))

@@ -22,6 +22,8 @@ type replayPrograms struct {
 	dir    string
 	output io.Writer // gets what the plugins print
 	hosts  []*plugins.Host
+	// debugging is nil without --debug and --attach.
+	debugging *debugging
 }
 
 // choice returns the program at a path for all of the group's machines, except for those that have another.

@@ -157,8 +157,8 @@ func (f *pluginFlags) add(cmd *cobra.Command) {
 }
 
 // spec describes the plugin at path. If it must be built, its program goes into dir.
-func (f *pluginFlags) spec(ctx context.Context, path string, args []string, dir string) (plugins.Spec, error) {
-	program, err := programAt(ctx, path, dir)
+func (f *pluginFlags) spec(ctx context.Context, path string, args []string, dir string, goFlags ...string) (plugins.Spec, error) {
+	program, err := programAt(ctx, path, dir, goFlags...)
 	files := map[string]string{}
 	for _, name := range f.files {
 		files[name] = ""
