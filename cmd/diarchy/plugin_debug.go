@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"github.com/diarchy/diarchy/internal/display"
 	"github.com/diarchy/diarchy/internal/tether"
@@ -94,6 +95,12 @@ func (d *debugging) run(ctx context.Context, io stdio) error {
 	if d.command == nil {
 		<-ctx.Done()
 		return nil
+	}
+	// A debugger that is ended at its prompt leaves the terminal without echo and without Ctrl-C.
+	if keyboard, ok := io.in.(*os.File); ok {
+		if state, err := term.GetState(int(keyboard.Fd())); err == nil {
+			defer func() { _ = term.Restore(int(keyboard.Fd()), state) }()
+		}
 	}
 	cmd := exec.Command(d.command[0], d.command[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env = io.in, display.Raw(io.out), display.Raw(io.err), append(os.Environ(), d.env...)
