@@ -19,12 +19,15 @@ const (
 	growthFloor = 4 << 20
 	// statePrice is how many bytes of memory one byte of a snapshot may need.
 	statePrice = 16
+	// memoryFileKey is the variable that names the file in which a plugin may report its memory.
+	memoryFileKey = "DIARCHY_MEMORY_FILE"
 )
 
 // A size is a machine's memory use at one moment.
 type size struct {
-	memory   int64 // resident
-	snapshot int64 // -1 if the machine has no snapshots
+	memory   int64
+	kind     string // "resident", or "in use" if the plugin has reported it
+	snapshot int64  // -1 if the machine has no snapshots
 }
 
 // checkMemory measures a process after half of the commands, after three quarters and at
@@ -46,7 +49,7 @@ func checkMemory(ctx context.Context, v *verifier, list [][]byte) (string, error
 		if done += len(results); done < looks[len(sizes)] {
 			return nil
 		}
-		s, err := sizeOf(ctx, m, m.opened.Process.PID)
+		s, err := sizeOf(ctx, m, m.opened.Process.PID, v.processes.memoryFile())
 		sizes = append(sizes, s)
 		return err
 	})
@@ -60,7 +63,7 @@ func checkMemory(ctx context.Context, v *verifier, list [][]byte) (string, error
 func checkGrowth(sizes []size, commands int) (string, error) {
 	first, middle, last := sizes[0], sizes[1], sizes[2]
 	grown, state := last.memory-first.memory, last.snapshot-first.snapshot
-	told := fmt.Sprintf("%s resident, %+d bytes a command", mebibytes(last.memory), grown/int64(commands))
+	told := fmt.Sprintf("%s %s, %+d bytes a command", mebibytes(last.memory), last.kind, grown/int64(commands))
 	steady := middle.memory-first.memory > grown/4 && last.memory-middle.memory > grown/4
 	switch {
 	case grown < growthFloor || !steady:
@@ -76,13 +79,20 @@ func checkGrowth(sizes []size, commands int) (string, error) {
 
 func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
-func sizeOf(ctx context.Context, m fsm.Machine, pid int) (size, error) {
-	s := size{snapshot: -1}
+func sizeOf(ctx context.Context, m fsm.Machine, pid int, memoryFile string) (size, error) {
+	s := size{kind: "resident", snapshot: -1}
 	b, err := snapshotOf(ctx, m)
 	if err == nil {
 		s.snapshot = int64(len(b))
 	} else if !errors.Is(err, fsm.ErrUnsupported) {
 		return s, err
+	}
+	if text, err := os.ReadFile(memoryFile); err == nil {
+		s.kind = "in use"
+		if s.memory, err = strconv.ParseInt(string(bytes.TrimSpace(text)), 10, 64); err != nil {
+			return s, fmt.Errorf("the plugin has written %.40q to %s: expected a number of bytes", text, memoryFileKey)
+		}
+		return s, nil
 	}
 	s.memory, err = resident(pid)
 	return s, err

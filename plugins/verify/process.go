@@ -122,11 +122,14 @@ func (p *processes) start(ctx context.Context, where place) (fsm.Machine, error)
 // noVerdict marks an error that the machine has not caused, or not for certain.
 func noVerdict(err error) error { return fmt.Errorf("%w: %w", fsmtest.ErrNoVerdict, err) }
 
+// memoryFile is where the process at the place "frugal" may report its memory.
+func (p *processes) memoryFile() string { return filepath.Join(p.dirs, "memory") }
+
 // surroundingsOf returns the surroundings for a place.
 func (p *processes) surroundingsOf(where place) (s surroundings, err error) {
 	switch where {
 	case frugal:
-		s.env = []string{"GOGC=10"}
+		s.env = []string{"GOGC=10", memoryFileKey + "=" + p.memoryFile()}
 		return s, nil
 	case plain:
 		return s, nil

@@ -83,3 +83,18 @@ func TestExample_typescript(t *testing.T) {
 		return strings.Contains(run(t, ".", binary, "query", "queue", "", "--addr", addr), `"jobs":1,"ready":0,"taken":0,"dead":1`)
 	})
 }
+
+// At this number of commands, the size of the process grows as fast without a leak as with one.
+func TestVerifyTellsLeaksFromGarbage_long_typescript(t *testing.T) {
+	binary, project := inTypeScript.followGuide(t)
+	verify := []string{binary, "plugin", "verify", project, "--check", "memory", "--n", "50000"}
+	if out := run(t, project, verify...); !strings.Contains(out, "MiB in use") {
+		t.Errorf("the plugin has not reported its memory:\n%s", out)
+	}
+	inTypeScript.edit(t, project, func(source string) string {
+		return strings.Replace(source, "return stock;", "leak.push(Array(50).fill(0)); return stock;", 1) + "const leak = [];"
+	})
+	if out, err := exec.Command(verify[0], verify[1:]...).CombinedOutput(); err == nil || !strings.Contains(string(out), "not part of its state") {
+		t.Errorf("a leak gave %v:\n%s", err, out)
+	}
+}

@@ -14,8 +14,9 @@ const METHODS = (
 /** Executes entries on a machine, for a node and for tests alike. */
 export class Runner<M extends Machine = Machine> {
   readonly machine: M;
-  readonly #timers: Timers<unknown>[];
-  readonly #calls: string[]; // by their fields, since a restore replaces them
+  // The names of the fields, since their values may be replaced.
+  readonly #timers: string[];
+  readonly #calls: string[];
 
   /** Finds what is wrong with a class at the start, and not at the first snapshot. */
   constructor(kind: new () => M) {
@@ -34,7 +35,7 @@ export class Runner<M extends Machine = Machine> {
     if (!name || typeof name !== "string" || typeof version !== "string") {
       throw new TypeError(`the fields "name" and "version" of ${kind.name} must be strings: they label its snapshots`);
     }
-    this.#timers = fields.flatMap(([, value]) => (value instanceof Timers ? [value as Timers<unknown>] : []));
+    this.#timers = fields.flatMap(([field, value]) => (value instanceof Timers ? [field] : []));
     this.#calls = fields.flatMap(([field, value]) => (value instanceof Calls ? [field] : []));
     if (this.machine.snapshot === Machine.prototype.snapshot) this.machine.snapshot();
   }
@@ -84,7 +85,10 @@ export class Runner<M extends Machine = Machine> {
 
   #firstDue(): Timers<unknown> | undefined {
     let first;
-    for (const timers of this.#timers) if (timers.size > 0 && (!first || timers.due < first.due)) first = timers;
+    for (const field of this.#timers) {
+      const timers = Reflect.get(this.machine, field) as Timers<unknown>;
+      if (timers.size > 0 && (!first || timers.due < first.due)) first = timers;
+    }
     return first;
   }
 }

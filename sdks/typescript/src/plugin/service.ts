@@ -9,6 +9,7 @@ import { Entry, NO_BYTES, type Step } from "./entry.js";
 import { described, failure } from "./failure.js";
 import { asBuffer, request as toRequest } from "./json.js";
 import type { Machine } from "./machine.js";
+import { reportMemory } from "./memory.js";
 import { Random } from "./random.js";
 import { Runner } from "./runner.js";
 import { Spool } from "./spool.js";
@@ -109,6 +110,7 @@ export class Service {
 
   async *snapshot(): AsyncIterable<MessageInitShape<typeof pb.SnapshotReplySchema>> {
     this.#checkAlive();
+    reportMemory();
     const parts = this.#runner.snapshot();
     yield { captured: true };
     let size = 0;

@@ -1,0 +1,16 @@
+import { writeFileSync } from "node:fs";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+
+/**
+ * Tells `diarchy plugin verify` how much memory is in use, if it has asked. The size of the process would not do:
+ * V8 lets that grow by tens of megabytes before it collects garbage.
+ */
+export function reportMemory(): void {
+  const file = process.env.DIARCHY_MEMORY_FILE;
+  if (!file) return;
+  setFlagsFromString("--expose-gc");
+  runInNewContext("gc(); gc()"); // the second collection waits until the first has freed its buffers
+  const { heapUsed, external } = process.memoryUsage();
+  writeFileSync(file, String(heapUsed + external));
+}
