@@ -52,6 +52,24 @@ func TestExportReplayAndUndo(t *testing.T) {
 	})
 }
 
+// A machine that keeps its state on disk gets a directory, and another one for the second pass of --save-script.
+func TestReplayOnADurableMachine_long(t *testing.T) {
+	t.Parallel()
+	tmp := tempHere(t)
+	d := start(t, []string{"TMPDIR=" + tmp}, "dev", "--any-ports", "--nodes", "1", "--engine", "vsr", "--plugin", "../../examples/ondisk")
+	addr, file := d.await(t, `DIARCHY_ADDR=(\S+)`)[1], filepath.Join(tmp, "x")
+	for range 2 {
+		must(t, "propose", "ondisk-vsr", `{"account":"a","amount":5}`, "--addr", addr)
+	}
+	want := must(t, "query", "ondisk-vsr", "a", "--addr", addr)
+	must(t, "group", "export", "ondisk-vsr", file, "--addr", addr)
+	_ = d.cmd.Process.Signal(syscall.SIGINT)
+	d.wait(t)
+	if got := must(t, "plugin", "replay", file, "../../examples/ondisk", "--query", "a", "--save-script", file+".script"); !strings.Contains(got, ": "+strings.TrimSpace(want)) {
+		t.Errorf("the group has answered %s:\n%s", want, got)
+	}
+}
+
 // followReplayPage follows one half of docs/replay.md. Each line of output that it has must be seen.
 func followReplayPage(t *testing.T, python bool) *reader {
 	t.Parallel()

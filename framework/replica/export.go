@@ -60,7 +60,9 @@ func (x *exporter) copyOldest(ctx context.Context) (_ *storage.Stream, rep servi
 		return nil, rep, engine.ErrDeadline.Because("another export is being written: %v", ctx.Err())
 	}
 	emptyState := func() (engine.Position, io.ReadCloser, error) { return 0, nil, nil }
-	for _, open := range []openState{emptyState, x.consensus.openOldestSnapshot, x.consensus.openSnapshot} {
+	oldest, newest := x.consensus.openOldestSnapshot, x.consensus.openSnapshot
+	// A new snapshot may take the log away during a copy. The state that is then the oldest still has a long one.
+	for _, open := range []openState{emptyState, oldest, oldest, newest} {
 		switch file, rep, err := x.copyFrom(ctx, open); {
 		case err == nil, errors.Is(err, engine.ErrNoRoom), errors.Is(err, engine.ErrStopped):
 			return file, rep, err

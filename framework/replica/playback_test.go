@@ -21,6 +21,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
 )
 
 // Package internal/replay has the tests on real engines.
@@ -206,6 +207,62 @@ func TestExportBeginsAfterARestoreWhoseBackupIsGone(t *testing.T) {
 			_ = os.Remove(r.g.staged.path(hash))
 		}
 	})
+}
+
+func TestPlaybackAcrossARecovery(t *testing.T) {
+	r := newRig(t, func(r *rig) { r.cfg.CreatedLevel = level.Max })
+	r.mustAdd(1, service.Session{})
+	r.close()
+	r.cfg.Identity.Incarnation = 1
+	r.open()
+	r.until("the numbers jump", func() bool { return !r.g.a.renumbering.Load() })
+	want := r.mustAdd(2, service.Session{}).Token
+	file, _ := r.export()
+	var got service.Token
+	if _, err := playAll(bytes.NewReader(file), lonelySum, func(p *Playback) { got = service.Token{History: p.a.history, Number: p.a.st.number} }); err != nil || got != want || got.Number < 1e6 {
+		t.Errorf("%v: the playback ends at %+v, the group at %+v", err, got, want)
+	}
+}
+
+// compacting drops the log before its second snapshot just when an export reads it.
+type compacting struct {
+	*fakeengine.Engine
+	at       []engine.Position
+	payloads [][]byte
+}
+
+func (c *compacting) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
+	return c.at[0], io.NopCloser(bytes.NewReader(c.payloads[0])), nil
+}
+
+func (c *compacting) Entries(from engine.Position, maxBytes int) ([]engine.Entry, engine.Position, error) {
+	if len(c.at) == 3 && from > c.at[0] && maxBytes == catchUpBytes {
+		c.at, c.payloads = c.at[1:], c.payloads[1:]
+	}
+	if len(c.at) > 0 && from <= c.at[0] {
+		return nil, 0, &engine.CompactedError{Oldest: c.at[0] + 1}
+	}
+	return c.Engine.Entries(from, maxBytes)
+}
+
+func TestASnapshotDuringAnExportCostsItOnlyTheOldest(t *testing.T) {
+	c := &compacting{}
+	r := newRig(t, func(r *rig) {
+		r.engine.KeepLog, c.Engine = true, r.engine
+		r.cfg.Engine.New = func(ctx context.Context, config engine.Config) (engine.Engine, error) {
+			_, err := r.engine.Driver().New(ctx, config)
+			return c, err
+		}
+	})
+	for range 3 {
+		r.mustAdd(1, service.Session{})
+		r.takeSnapshot()
+		c.at, c.payloads = append(c.at, r.engine.Status().Snapshot), append(c.payloads, r.engine.Snap)
+	}
+	file, rep := r.export()
+	if _, sum := r.playedSum(file); sum != 3 || rep.Export.AfterNumber != 2 {
+		t.Errorf("the sum is %d: %+v", sum, rep.Export)
+	}
 }
 
 func TestExportSparesAShortDisk(t *testing.T) {

@@ -315,14 +315,19 @@ func TestUndoAndAcrossARestore(t *testing.T) {
 	})
 }
 
+func (r *rig) poison() {
+	ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
+	defer cancel()
+	if _, err := r.node.Propose(ctx, "g", service.Command{Data: []byte("poison")}); err == nil {
+		r.t.Fatal("the poison has no effect")
+	}
+	r.rest()
+}
+
 func TestACommandThatHaltsTheGroup(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, r *rig) {
 		r.propose("a")
-		ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
-		defer cancel()
-		if _, err := r.node.Propose(ctx, "g", service.Command{Data: []byte("poison")}); err == nil {
-			t.Fatal("the poison has no effect")
-		}
+		r.poison()
 		x := r.export()
 		if p := r.play(x, replay.Options{}); p.faultAt() != 2 || !x.Export.Unexecuted || !strings.Contains(p.err.Error(), "poisoned") {
 			t.Errorf("%v, %+v", p.err, x.Export)
@@ -337,6 +342,20 @@ func TestACommandThatHaltsTheGroup(t *testing.T) {
 		r.expectProduction(x, "a; the group has skipped command 2; b; ")
 		if p := r.play(x, replay.Options{UntilNumber: new(uint64(2))}); p.faultAt() != 2 {
 			t.Errorf("up to the skipped command: %v", p.err)
+		}
+	})
+}
+
+func TestACommandThatAnotherVersionHasExecuted(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, r *rig) {
+		r.propose("odd")
+		r.poison()
+		r.must(r.group.UpgradeAt(r.ctx, 2, "plugin:diary@2"))
+		r.propose("odd")
+		x := r.export()
+		r.expectProduction(x, "odd; the group changes to machine plugin:diary@2; poison; odd; ")
+		if len(x.Machines) != 2 {
+			t.Errorf("the machines are %v", x.Machines)
 		}
 	})
 }
