@@ -1,12 +1,12 @@
 // What needs no node. live.test.ts has the rest of what the suite for all clients cannot see.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { getEventListeners, once } from "node:events";
 import { readFileSync } from "node:fs";
 import http2 from "node:http2";
-import { type AddressInfo, createServer } from "node:net";
+import net, { type AddressInfo, createServer } from "node:net";
 import { test, type TestContext } from "node:test";
-import { createSecureContext } from "node:tls";
+import tls, { createSecureContext } from "node:tls";
 
 import { Client, DiarchyError, If, Op } from "diarchy";
 
@@ -14,7 +14,7 @@ import { Code, Reader } from "../src/client/encoding.js";
 import { parse, stringify } from "../src/client/json.js";
 import { Link } from "../src/client/link.js";
 import { AFTER_PAUSE, BRIEFLY, ELSEWHERE } from "../src/client/retry.js";
-import { Limit, Places, within } from "../src/client/waiting.js";
+import { Limit, onAbort, Places, within } from "../src/client/waiting.js";
 import { Watch } from "../src/client/watch.js";
 
 test("retries follow the table of errors", () => {
@@ -91,7 +91,23 @@ test("a wait may be longer than a timer of Node", async () => {
   assert.equal(await within(new Promise((resolve) => setTimeout(resolve, 20, "done")), 2 ** 32), "done");
 });
 
-async function linkTo(t: TestContext, serve: (stream: http2.ServerHttp2Stream, path?: string) => void): Promise<Link> {
+test("a signal has a listener only while something waits for it", () => {
+  const stop = new AbortController();
+  const undo = [1, 2].map(() => onAbort(stop.signal, () => assert.fail()));
+  const listeners = () => getEventListeners(stop.signal, "abort").length;
+  assert.deepEqual([listeners(), ...undo.map((each) => (each(), listeners()))], [1, 1, 0]);
+  let heard = 0;
+  onAbort(stop.signal, () => heard++);
+  undo[0]!();
+  stop.abort();
+  assert.equal(heard, 1);
+});
+
+async function linkTo(
+  t: TestContext,
+  serve: (stream: http2.ServerHttp2Stream, path?: string) => void,
+  host = "127.0.0.1",
+): Promise<Link> {
   const server = http2.createServer().on("stream", (stream, headers) =>
     serve(
       stream.on("error", () => {}),
@@ -99,7 +115,7 @@ async function linkTo(t: TestContext, serve: (stream: http2.ServerHttp2Stream, p
     ),
   );
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const link = new Link(`127.0.0.1:${(server.address() as AddressInfo).port}`, undefined, {});
+  const link = new Link(`${host}:${(server.address() as AddressInfo).port}`, undefined, {});
   t.after(() => {
     link.fail(new DiarchyError("the test is over", "closed"));
     server.close();
@@ -115,6 +131,30 @@ test("only an answer proves that nothing has happened", async (t) => {
   await assert.rejects((await linkTo(t, (stream) => respond(stream, 8))).greet(60_000), { code: "too_large", happened: "no" });
   const broken = await linkTo(t, (stream) => stream.close(http2.constants.NGHTTP2_ENHANCE_YOUR_CALM));
   await assert.rejects(broken.greet(60_000), { code: "outcome_unknown", happened: "maybe" });
+});
+
+test("an address need not be spelled as a URL would", async (t) => {
+  const link = await linkTo(t, (stream) => respond(stream, 16), "LocalHost");
+  await assert.rejects(link.greet(60_000), { code: "unauthenticated" });
+});
+
+test("a link is spent before its connection runs out of stream ids", async (t) => {
+  const connect = t.mock.method(http2, "connect");
+  const link = await linkTo(t, (stream) => respond(stream, 16));
+  const isSpentAfterCall = () => link.greet(60_000).catch(() => link.isSpent);
+  link.settle();
+  assert.equal(await isSpentAfterCall(), false);
+  (connect.mock.calls[0]!.result as http2.ClientHttp2Session & { setNextStreamID(id: number): void }).setNextStreamID(
+    2 ** 31 - 9,
+  );
+  assert.equal(await isSpentAfterCall(), true);
+});
+
+test("a link that is given up stops connecting", async (t) => {
+  const { address } = await linkTo(t, () => {});
+  const connects = [t.mock.method(net, "connect"), t.mock.method(tls, "connect")];
+  for (const context of [undefined, createSecureContext()]) new Link(address, context, {}).fail(new DiarchyError("", "closed"));
+  for (const connect of connects) assert(connect.mock.calls[0]!.result!.destroyed);
 });
 
 test("a node is left only when it answers no more pings", async (t) => {

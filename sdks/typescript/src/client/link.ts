@@ -14,6 +14,7 @@ import { onAbort } from "./waiting.js";
 export const CLUSTER_HEADER = "diarchy-cluster";
 
 const CALLS_MAX = 1000; // a node takes 1,024 on a connection, and a ping must never wait for a place
+const STREAM_ID_MAX = 2 ** 30; // at 2 ** 31 Node fails every call, and leaves the connection open
 const WINDOW_BYTES = 1 << 20;
 const TICKS = 4; // of the clock that counts silence, in deadAfterMs
 // The one call that no rate limit counts, for the probe that asks no other node.
@@ -56,6 +57,7 @@ export class Link {
   #settle: (() => void) | undefined;
   #failure: DiarchyError | undefined;
   readonly #session: http2.ClientHttp2Session;
+  readonly #dropping = new AbortController(); // the socket
   readonly #rpc: Client<typeof pb.Diarchy>;
   readonly #headers: Record<string, string>;
   readonly #calls = new Set<AbortController>();
@@ -68,9 +70,11 @@ export class Link {
     this.address = address;
     this.settled = new Promise((resolve) => (this.#settle = resolve));
     this.#headers = headers;
-    const baseUrl = `${secureContext ? "https" : "http"}://${address}`;
+    // Connect compares this with the origin of each request, which has no capitals and no default port.
+    const baseUrl = new URL(`${secureContext ? "https" : "http"}://${address}`).origin;
     const session = http2.connect(baseUrl, {
       secureContext,
+      ...{ signal: this.#dropping.signal }, // for net.connect or tls.connect
       settings: { enablePush: false, initialWindowSize: WINDOW_BYTES },
       maxSessionMemory: 1 << 20, // in MB. Node's own limit would break calls once a few large commands are under way
     });
@@ -93,7 +97,7 @@ export class Link {
     return !this.#settle;
   }
 
-  /** Whether the link has had as many calls at once as it can take. */
+  /** Whether the link has had as many calls as it can take, at once or in all. */
   get isFull(): boolean {
     return this.#full;
   }
@@ -114,6 +118,7 @@ export class Link {
     this.settle();
     this.#abortCalls("the connection was given up");
     this.#session.destroy();
+    this.#dropping.abort(); // the session would wait until the socket has connected, and has sent all
   }
 
   /** Returns the id of the node's cluster; earlier releases name none. */
@@ -169,6 +174,7 @@ export class Link {
 
   #request(method: string, path: string, headers: http2.OutgoingHttpHeaders): http2.ClientHttp2Stream {
     const stream = this.#session.request({ ...headers, ...this.#headers, ":method": method, ":path": path });
+    this.#full ||= (stream.id ?? 0) > STREAM_ID_MAX;
     return stream.once("response", () => (this.#heard = true));
   }
 

@@ -9,17 +9,23 @@ const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 /**
  * Calls `listener` when the signal aborts, or at once if it has. Returns a function that undoes this.
  * Thousands of requests may share a signal, and Node warns of a leak from its eleventh listener on. So they share one.
+ * That leaves with the last of them, because Node never frees a signal of AbortSignal.any that has a listener.
  */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
   if (signal?.aborted) listener();
   if (!signal || signal.aborted) return () => {};
   const all = listeners.get(signal) ?? new Set();
-  if (!listeners.has(signal)) {
-    listeners.set(signal, all);
-    signal.addEventListener("abort", () => all.forEach((each) => each()), { once: true });
-  }
+  listeners.set(signal, all);
+  if (all.size === 0) signal.addEventListener("abort", tellAll, { once: true });
   all.add(listener);
-  return () => all.delete(listener);
+  return () => {
+    all.delete(listener);
+    if (all.size === 0) signal.removeEventListener("abort", tellAll);
+  };
+}
+
+function tellAll(this: AbortSignal): void {
+  listeners.get(this)?.forEach((each) => each());
 }
 
 /** Returns the result of `work`, or undefined once the time has run out or a signal has aborted. */
