@@ -72,6 +72,19 @@ suite("snapshots", () => {
     assert.equal(copy.ring.get("self"), copy.ring);
   });
 
+  test("follow a chain of any length", () => {
+    const links: ((next: unknown) => object)[] = [
+      (next) => ({ next }),
+      (next) => [next],
+      (next) => new Set([next]),
+      (next) => new Map([[next, {}]]),
+      (next) => Object.freeze({ next }),
+    ];
+    const holder = new Holder();
+    for (let i = 0; i < 50_000; i++) holder.x = links[i % links.length]!(holder.x);
+    assert((holder.snapshot() as Buffer).equals(restored(holder, new Holder()).snapshot() as Buffer));
+  });
+
   test("do not depend on whether a frozen constant has been restored", () => {
     const twice = (constant: object) => {
       const replica = running((m) => (m.x = [m.x, constant]));
@@ -87,6 +100,9 @@ suite("snapshots", () => {
     assert.throws(() => roundTrip(new Map([["k", /a/]])), /x\.k is a RegExp/);
     assert.throws(() => roundTrip(new (class Points extends Array {})()), /is a Points/);
     assert.throws(() => roundTrip([new Timers(() => {})]), /field of the machine itself/);
+    const ring: unknown[] = [];
+    ring.push({}, ring);
+    assert.throws(() => roundTrip(Object.freeze(ring)), /frozen object that contains itself/);
     const without = Object.assign(new Holder(), { classes: {} });
     assert.throws(() => restored(Object.assign(new Holder(), { x: new Point(1) }), without), /class Point/);
   });
@@ -139,6 +155,7 @@ suite("commands", () => {
       [() => ({ go: command(async () => await sleep(0)) }), /cannot be async/],
       [() => ({ invariant: async () => await sleep(0) }), /cannot be async/],
       [() => ({ go: command(((n: number) => n) as () => number) }), /expected command\(schema/],
+      [() => ({ classes: { Cache: class extends Map {} } }), /Cache extends Map/],
       [() => ({ seen: new WeakSet() }), /seen is a WeakSet/],
     ];
     for (const [fields, why] of cases) assert.throws(having(fields), why);

@@ -2,6 +2,10 @@
 //
 // What JSON lacks is an object with one key that begins with "$", such as {"$Map":[["a",1]]}. A key of the state that
 // begins with "$" gets a second one. Objects are numbered as they are first met, and {"$ref":7} names one again.
+//
+// Neither direction recurses: a linked list, or objects that refer to each other, soon go deeper than Node's stack.
+
+import { constants } from "node:buffer";
 
 import { Calls } from "./calls.js";
 import { asBuffer } from "./json.js";
@@ -12,8 +16,15 @@ export type Classes = Readonly<Record<string, abstract new (...args: never[]) =>
 
 type Fields = Record<string, unknown>;
 
+/** Works on the content of one object. It yields after it has begun an object in there, which is then finished first. */
+type Task = Generator<void, void, void>;
+
+const CHUNK_LENGTH = 1 << 16;
+// Most of what these hold is in no field.
+const BUILT_IN = [Array, Map, Set, WeakMap, WeakSet, Date, RegExp, Error, Uint8Array];
+
 export function writeState(state: Fields, classes: Classes): Buffer {
-  return Buffer.from(new Writer(classes).write(state));
+  return new Writer(classes).write(state);
 }
 
 export function readState(snapshot: Buffer, classes: Classes): Fields {
@@ -22,23 +33,63 @@ export function readState(snapshot: Buffer, classes: Classes): Fields {
 
 /** The tags of objects that are nothing but a prototype and fields. */
 function prototypes(classes: Classes): [string, object | null][] {
-  const own = Object.entries(classes).map(([name, { prototype }]): [string, object] => [`$class ${name}`, prototype as object]);
+  const own = Object.entries(classes).map(([name, { prototype }]): [string, object] => {
+    const base = BUILT_IN.find((each) => prototype === each.prototype || prototype instanceof each);
+    if (base)
+      throw new TypeError(`the class ${name} extends ${base.name}, whose content would not be saved: keep that in a field`);
+    return [`$class ${name}`, prototype as object];
+  });
   return [["$bare", null], ["$Calls", Calls.prototype], ...own];
+}
+
+function finish(tasks: Task[]): void {
+  for (let task; (task = tasks.at(-1));) if (task.next().done) tasks.pop();
 }
 
 class Writer {
   readonly #tags: Map<unknown, string>;
   readonly #numbers = new Map<object, number>();
-  readonly #path: (string | number)[] = [];
+  readonly #unfinishedFrozen = new Map<object, number>(); // with the count of numbers at their beginning
+  readonly #tasks: Task[] = [];
+  readonly #path: (string | number)[] = []; // where each task is
+  readonly #chunks: Buffer[] = [];
+  #bytes = 0;
+  #text = "";
 
   constructor(classes: Classes) {
     this.#tags = new Map(prototypes(classes).map(([tag, prototype]) => [prototype, tag]));
   }
 
-  write(value: unknown): string {
+  write(state: Fields): Buffer {
+    this.#begin(state);
+    finish(this.#tasks);
+    this.#flush();
+    return Buffer.concat(this.#chunks);
+  }
+
+  /** Writes a value, or adds a task for it and returns true. */
+  #begin(value: unknown): boolean {
+    if (typeof value !== "object" || value === null) {
+      this.#add(this.#primitive(value));
+      return false;
+    }
+    const number = this.#numbers.get(value);
+    if (number !== undefined) {
+      this.#add(`{"$ref":${number}}`);
+      return false;
+    }
+    // A constant of the module is one object before a restore and two after it. Its snapshot must not show that.
+    const isFrozen = Object.isFrozen(value);
+    if (!isFrozen) this.#numbers.set(value, this.#numbers.size);
+    this.#tasks.push(isFrozen ? this.#frozen(value) : this.#object(value));
+    return true;
+  }
+
+  #primitive(value: unknown): string {
     switch (typeof value) {
       case "string":
       case "boolean":
+      case "object":
         return JSON.stringify(value);
       case "number":
         return Object.is(value, -0) ? "-0" : Number.isFinite(value) ? String(value) : `{"$number":"${value}"}`;
@@ -46,91 +97,139 @@ class Writer {
         return `{"$bigint":"${value}"}`;
       case "undefined":
         return '{"$undefined":0}';
-      case "object":
-        break;
       default:
         throw this.#misfit(`a ${typeof value}, which cannot be saved`);
     }
-    if (value === null) return "null";
-    // A constant of the module is one object before a restore and two after it. Its snapshot must not show that.
-    if (Object.isFrozen(value)) return `{"$frozen":${this.#object(value)}}`;
-    const number = this.#numbers.get(value);
-    if (number !== undefined) return `{"$ref":${number}}`;
-    this.#numbers.set(value, this.#numbers.size);
-    return this.#object(value);
   }
 
-  #object(value: object): string {
+  /** It has no number, so only a cycle through an object with one comes to an end. */
+  #frozen(value: object): Task {
+    if (this.#unfinishedFrozen.get(value) === this.#numbers.size) throw this.#misfit("a frozen object that contains itself");
+    this.#unfinishedFrozen.set(value, this.#numbers.size);
+    return this.#tagged("$frozen", this.#object(value), () => this.#unfinishedFrozen.delete(value));
+  }
+
+  #object(value: object): Task {
     const prototype: unknown = Object.getPrototypeOf(value);
     switch (prototype) {
       case Object.prototype:
         return this.#fields(value);
       case Array.prototype:
         return this.#array(value as unknown[]);
-      case Map.prototype: {
-        const pairs = Array.from(value as Map<unknown, unknown>, (pair, i) => {
-          const place = typeof pair[0] === "string" || typeof pair[0] === "number" ? pair[0] : i;
-          return `[${this.#at(place, pair[0])},${this.#at(place, pair[1])}]`;
-        });
-        return `{"$Map":[${pairs.join()}]}`;
-      }
+      case Map.prototype:
+        return this.#tagged("$Map", this.#pairs(value as Map<unknown, unknown>));
       case Set.prototype:
-        return `{"$Set":${this.#array([...(value as Set<unknown>)])}}`;
+        return this.#tagged("$Set", this.#array([...(value as Set<unknown>)]));
       case Date.prototype:
-        return `{"$Date":${JSON.stringify(value)}}`;
+        return this.#tagged("$Date", JSON.stringify(value));
       case Buffer.prototype:
       case Uint8Array.prototype:
-        return `{"$${value.constructor.name}":"${asBuffer(value as Uint8Array).toString("base64")}"}`;
+        return this.#tagged(`$${value.constructor.name}`, `"${asBuffer(value as Uint8Array).toString("base64")}"`);
       case Timers.prototype:
         throw this.#misfit("Timers, which fire only as a field of the machine itself");
     }
     const tag = this.#tags.get(prototype);
-    if (tag) return `{${JSON.stringify(tag)}:${this.#fields(value)}}`;
+    if (tag) return this.#tagged(tag, this.#fields(value));
     const { name } = value.constructor;
     throw this.#misfit(`a ${name}, which cannot be saved: use a plain object, or add a class of your own to the field "classes"`);
   }
 
-  #array(array: unknown[]): string {
-    return `[${Array.from(array, (each, i) => (i in array ? this.#at(i, each) : '{"$hole":0}')).join()}]`;
+  *#tagged(tag: string, content: Task | string, atEnd?: () => void): Task {
+    this.#add(`{${JSON.stringify(tag)}:`);
+    if (typeof content === "string") this.#add(content);
+    else yield* content;
+    this.#add("}");
+    atEnd?.();
   }
 
-  #fields(object: object): string {
-    const fields = Object.entries(object).map(
-      ([key, each]) => `${JSON.stringify(key.startsWith("$") ? "$" + key : key)}:${this.#at(key, each)}`,
-    );
-    return `{${fields.join()}}`;
+  *#array(array: unknown[]): Task {
+    this.#add("[");
+    for (let i = 0; i < array.length; i++) {
+      if (i > 0) this.#add(",");
+      if (!(i in array)) this.#add('{"$hole":0}');
+      else if (this.#at(i, array[i])) yield;
+    }
+    this.#add("]");
   }
 
-  #at(place: string | number, value: unknown): string {
-    this.#path.push(place);
-    const text = this.write(value);
-    this.#path.pop();
-    return text;
+  *#pairs(map: Map<unknown, unknown>): Task {
+    this.#add("[");
+    let i = 0;
+    for (const [key, each] of map) {
+      const place = typeof key === "string" || typeof key === "number" ? key : i;
+      this.#add(i++ > 0 ? ",[" : "[");
+      if (this.#at(place, key)) yield;
+      this.#add(",");
+      if (this.#at(place, each)) yield;
+      this.#add("]");
+    }
+    this.#add("]");
+  }
+
+  *#fields(object: object): Task {
+    this.#add("{");
+    let comma = "";
+    for (const key of Object.keys(object)) {
+      this.#add(`${comma}${JSON.stringify(key.startsWith("$") ? "$" + key : key)}:`);
+      comma = ",";
+      if (this.#at(key, (object as Fields)[key])) yield;
+    }
+    this.#add("}");
+  }
+
+  #at(place: string | number, value: unknown): boolean {
+    this.#path[this.#tasks.length - 1] = place;
+    return this.#begin(value);
+  }
+
+  #add(text: string): void {
+    this.#text += text;
+    if (this.#text.length > CHUNK_LENGTH) this.#flush();
+  }
+
+  #flush(): void {
+    const chunk = Buffer.from(this.#text);
+    this.#text = "";
+    this.#chunks.push(chunk);
+    this.#bytes += chunk.length;
+    if (this.#bytes > constants.MAX_STRING_LENGTH) {
+      throw new RangeError("the state is too large to be read back as one string: override snapshot and restore");
+    }
   }
 
   #misfit(what: string): TypeError {
-    return new TypeError(`the state's ${this.#path.join(".").slice(0, 200)} is ${what}`);
+    return new TypeError(`the state's ${this.#path.slice(0, this.#tasks.length).join(".").slice(0, 200)} is ${what}`);
   }
 }
 
 class Reader {
   readonly #prototypes: Map<string, object | null>;
   readonly #objects: object[] = [];
+  readonly #frozen: unknown[] = [];
+  readonly #tasks: Task[] = [];
 
   constructor(classes: Classes) {
     this.#prototypes = new Map(prototypes(classes));
   }
 
-  /** An object gets its number before its content is read, which may refer to it. */
-  read(json: unknown, numbered = true): unknown {
-    if (typeof json !== "object" || json === null) return json;
-    const keep = <T extends object>(made: T): T => {
+  read(json: unknown): unknown {
+    const state = this.#begin(json);
+    finish(this.#tasks);
+    this.#frozen.forEach(Object.freeze);
+    return state;
+  }
+
+  /** An object is returned empty, and a task fills it. So it has its number before its content, which may refer to it. */
+  #begin(json: unknown, numbered = true): unknown {
+    if (!isObject(json)) return json;
+    const keep = <T extends object>(made: T, fill?: (made: T) => Task): T => {
       if (numbered) this.#objects.push(made);
+      if (fill) this.#tasks.push(fill(made));
       return made;
     };
-    if (Array.isArray(json)) return this.#array(keep([]), json);
+    if (Array.isArray(json)) return keep<unknown[]>([], (array) => this.#array(array, json));
     const [tag = ""] = Object.keys(json);
-    if (!tag.startsWith("$") || tag.startsWith("$$")) return this.#fields(keep({}), json);
+    if (!tag.startsWith("$") || tag.startsWith("$$")) return keep({}, (object) => this.#fields(object, json));
     const content = (json as Fields)[tag];
     switch (tag) {
       case "$undefined":
@@ -139,8 +238,11 @@ class Reader {
         return Number(content);
       case "$bigint":
         return BigInt(content as string);
-      case "$frozen":
-        return Object.freeze(this.read(content, false));
+      case "$frozen": {
+        const made = this.#begin(content, false);
+        this.#frozen.push(made);
+        return made;
+      }
       case "$ref":
         return this.#objects[content as number] ?? unreadable("a reference to nothing");
       case "$Date":
@@ -149,39 +251,53 @@ class Reader {
         return keep(Buffer.from(content as string, "base64"));
       case "$Uint8Array":
         return keep(new Uint8Array(Buffer.from(content as string, "base64")));
-      case "$Set": {
-        const set = keep(new Set());
-        for (const each of content as unknown[]) set.add(this.read(each));
-        return set;
-      }
-      case "$Map": {
-        const map = keep(new Map());
-        for (const [key, each] of content as [unknown, unknown][]) map.set(this.read(key), this.read(each));
-        return map;
-      }
+      case "$Set":
+        return keep(new Set(), (set) => this.#members(set, content as unknown[]));
+      case "$Map":
+        return keep(new Map(), (map) => this.#pairs(map, content as [unknown, unknown][]));
     }
     const prototype = this.#prototypes.get(tag);
     if (prototype === undefined) unreadable(`the ${tag.slice(1, 100)}, which is not in the field "classes"`);
-    return this.#fields(keep(Object.create(prototype) as object), content as object);
+    return keep(Object.create(prototype) as object, (object) => this.#fields(object, content as object));
   }
 
-  #array(array: unknown[], json: unknown[]): unknown[] {
+  *#array(array: unknown[], json: unknown[]): Task {
     for (const each of json) {
-      if (typeof each === "object" && each !== null && "$hole" in each) array.length++;
-      else array.push(this.read(each));
+      if (isObject(each) && "$hole" in each) array.length++;
+      else array.push(this.#begin(each));
+      if (isObject(each)) yield;
     }
-    return array;
   }
 
-  #fields(object: object, json: object): object {
+  *#members(set: Set<unknown>, json: unknown[]): Task {
+    for (const each of json) {
+      set.add(this.#begin(each));
+      if (isObject(each)) yield;
+    }
+  }
+
+  *#pairs(map: Map<unknown, unknown>, json: [unknown, unknown][]): Task {
+    for (const [written, each] of json) {
+      const key = this.#begin(written);
+      if (isObject(written)) yield;
+      map.set(key, this.#begin(each));
+      if (isObject(each)) yield;
+    }
+  }
+
+  *#fields(object: object, json: object): Task {
     for (const [written, each] of Object.entries(json)) {
-      const [key, value] = [written.startsWith("$") ? written.slice(1) : written, this.read(each)];
+      const [key, value] = [written.startsWith("$") ? written.slice(1) : written, this.#begin(each)];
       // An assignment would call a setter, such as that of __proto__.
       if (key in object) Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true });
       else (object as Fields)[key] = value;
+      if (isObject(each)) yield;
     }
-    return object;
   }
+}
+
+function isObject(json: unknown): json is object {
+  return typeof json === "object" && json !== null;
 }
 
 function unreadable(what: string): never {
