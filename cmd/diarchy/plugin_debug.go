@@ -27,7 +27,7 @@ type debugFlags struct {
 }
 
 func (f *debugFlags) addTo(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.debug, "debug", false, "debug the plugin in this terminal, without deadlines: Go under delve, Python with breakpoint()")
+	cmd.Flags().BoolVar(&f.debug, "debug", false, "debug the plugin in this terminal, without deadlines: Go under delve, Python with breakpoint(), TypeScript with Node's inspector")
 	cmd.Flags().StringVar(&f.attach, "attach", "", "wait for a plugin that you start with "+fsmpb.DebugSocketKey+"=`SOCKET`, and set it no deadlines")
 }
 
@@ -73,7 +73,7 @@ func (f debugFlags) prepare(plugin plugins.Spec, dir string) (*debugging, error)
 	}
 	d := &debugging{
 		Attacher: a, command: []string{plugin.Path}, env: append(slices.Clone(plugin.Env), fsmpb.DebugSocketKey+"="+a.Socket()),
-		advice: "The plugin runs in this terminal. In Python, it stops at breakpoint().",
+		advice: "The plugin runs in this terminal. In Python, it stops at breakpoint(). In TypeScript, it waits until you connect a debugger.",
 	}
 	if _, notGo := buildinfo.ReadFile(plugin.Path); notGo == nil {
 		if _, err := exec.LookPath("dlv"); err != nil {

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
@@ -67,22 +66,11 @@ func (l language) newProject(t *testing.T) {
 func (l language) runOnDev(t *testing.T, binary, project, page string, flags ...string) string {
 	text, err := os.ReadFile("../../docs/" + page)
 	check(t, err)
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	check(t, err)
-	defer log.Close()
-	cmd := exec.Command(binary, append([]string{"dev", "--any-ports"}, flags...)...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = project, log, t.Output()
-	check(t, cmd.Start())
-	defer cmd.Wait()
-	defer cmd.Process.Signal(os.Interrupt)
-	var addr [][]byte
-	eventually.True(t, "dev prints its address", func() bool {
-		printed, _ := os.ReadFile(log.Name())
-		addr = regexp.MustCompile(`DIARCHY_ADDR=([\d.:]+)[\s,]`).FindSubmatch(printed)
-		return addr != nil
-	})
+	node := start(t, project, append([]string{binary, "dev", "--any-ports"}, flags...)...)
+	defer node.stop()
+	addr := node.await(t, `DIARCHY_ADDR=([\d.:]+)[\s,]`)
 	code := regexp.MustCompile("(?s)```" + l.fence + "\n(.*?)```").FindSubmatch(text)[1]
-	return l.client(t, project, strings.ReplaceAll(string(code), "127.0.0.1:7960", string(addr[1])))
+	return l.client(t, project, strings.ReplaceAll(string(code), "127.0.0.1:7960", addr))
 }
 
 // newProjectInFull also runs the first programs of other pages.

@@ -74,11 +74,8 @@ func TestExample_typescript(t *testing.T) {
 	for _, body := range []string{"0s", "nonsense"} {
 		run(t, ".", binary, "propose", "queue", `{"put":{"tries":1,"body":"`+body+`"}}`, "--addr", addr)
 	}
-	worker := exec.Command(findNode(t), "--import", "tsx", "worker.ts", addr, "queue")
-	worker.Dir, worker.Stderr = project, t.Output()
-	check(t, worker.Start())
-	defer worker.Wait()
-	defer worker.Process.Kill()
+	worker := start(t, project, findNode(t), "--import", "tsx", "worker.ts", addr, "queue")
+	defer worker.stop()
 	eventually.True(t, "the worker has done one job, and failed the other", func() bool {
 		return strings.Contains(run(t, ".", binary, "query", "queue", "", "--addr", addr), `"jobs":1,"ready":0,"taken":0,"dead":1`)
 	})
@@ -97,4 +94,21 @@ func TestVerifyTellsLeaksFromGarbage_long_typescript(t *testing.T) {
 	if out, err := exec.Command(verify[0], verify[1:]...).CombinedOutput(); err == nil || !strings.Contains(string(out), "not part of its state") {
 		t.Errorf("a leak gave %v:\n%s", err, out)
 	}
+}
+
+func TestDevStopsAtABreakpoint_typescript(t *testing.T) {
+	t.Parallel()
+	project, binary := typeScriptProject(t, "../../plugins/scaffold/typescript"), filepath.Join(t.TempDir(), "diarchy")
+	check(t, program.Diarchy(binary))
+	inTypeScript.edit(t, project, strings.NewReplacer("return stock;", "debugger; return stock;").Replace)
+	node := start(t, project, binary, "dev", "--any-ports", "--plugin", ".", "--debug")
+	debugger := start(t, project, findNode(t), "inspect", node.await(t, `'node inspect (\S+)'`))
+	node.await(t, `waits for diarchy`)
+	add := start(t, project, binary, "propose", "m-raft", `{"add":{"item":"apples","count":3}}`, "--timeout=10m",
+		"--addr", node.await(t, `DIARCHY_ADDR=([\d.:]+)\s`))
+	debugger.await(t, `(?s)break in .*debugger;`)
+	fmt.Fprintln(debugger.keyboard, "exec item.repeat(by)")
+	debugger.await(t, `applesapplesapples`)
+	fmt.Fprintln(debugger.keyboard, "cont")
+	add.await(t, `"count":3`)
 }
