@@ -303,13 +303,13 @@ func TestUndoAndAcrossARestore(t *testing.T) {
 		r.propose("c")
 
 		x := r.export()
-		p := r.expectProduction(x, fmt.Sprintf("a; b; bad; a backup is restored, and the numbers go on after %d; the notice that all callers have ended; c; ", restored.Number))
+		r.expectProduction(x, fmt.Sprintf("a; b; bad; a backup is restored, and the numbers go on after %d; the notice that all callers have ended; c; ", restored.Number))
 		s, err := r.play(x, replay.Options{UntilNumber: &restored.Number}).Script(r.ctx)
 		r.must(err)
 		if _, err := script.Parse(s.File("")); err != nil || !bytes.Contains(s[0].Data, good.Value) {
 			t.Errorf("%v; the restored state is not that with %s:\n%s", err, good.Value, s.File(""))
 		}
-		if p = r.play(x, replay.Options{UntilNumber: new(uint64(4))}); p.err == nil || !strings.Contains(p.err.Error(), "jump over it") {
+		if p := r.play(x, replay.Options{UntilNumber: new(uint64(4))}); p.err == nil || !strings.Contains(p.err.Error(), "jump over it") {
 			t.Errorf("a number that was never given out: %v", p.err)
 		}
 	})
