@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
@@ -98,7 +99,7 @@ func (a *Attacher) attach(ctx context.Context) (*attached, error) {
 	_ = os.Remove(a.socket) // so that no other host opens the same machine
 	link := &link{Conn: conn, ended: make(chan struct{})}
 	// Connecting has no time limit either: the debugger may stop the process at any moment.
-	patient := grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 365 * 24 * time.Hour})
+	patient := grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 365 * 24 * time.Hour})
 	rpc, err := grpc.NewClient("passthrough:plugin", append(wire.DialOptions(0),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(link.take), patient)...)
 	if err != nil {

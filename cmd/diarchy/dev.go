@@ -163,7 +163,12 @@ func devPlugins(ctx context.Context, io stdio, r *dev.Run, exe string, c devChoi
 		if err != nil {
 			return err
 		}
-		r.Debug = &dev.Debug{Socket: d.Socket(), Advice: d.advice, Run: func(ctx context.Context) error { return d.run(ctx, io) }}
+		r.Debug = &dev.Debug{Socket: d.Socket(), Advice: d.advice, Run: func(ctx context.Context) error {
+			if err := d.run(ctx, io); !errors.Is(err, errCtrlC) {
+				return err
+			}
+			return nil
+		}}
 	}
 	sum, err := filehash.SHA256(path)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -89,6 +90,9 @@ func (f debugFlags) prepare(plugin plugins.Spec, dir string) (*debugging, error)
 // debuggerGrace is how long a debugger may take to end after SIGTERM.
 const debuggerGrace = 2 * time.Second
 
+// errCtrlC is for a plugin that the user has ended. It has the terminal, so this process gets no signal.
+var errCtrlC = errors.New("interrupted")
+
 // run hands the terminal to the command until that ends, or until ctx does. Without a command, it only
 // waits for ctx.
 func (d *debugging) run(ctx context.Context, io stdio) error {
@@ -108,6 +112,8 @@ func (d *debugging) run(ctx context.Context, io stdio) error {
 	case ctx.Err() != nil:
 	case err != nil:
 		return fmt.Errorf("--debug: %w", err)
+	case code == 128+int(syscall.SIGINT):
+		return errCtrlC
 	case code != 0:
 		return fmt.Errorf("--debug: %s has ended with exit code %d", filepath.Base(cmd.Path), code)
 	}

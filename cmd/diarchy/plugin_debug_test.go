@@ -168,7 +168,7 @@ func TestDevRunsGoUnderDelve(t *testing.T) {
 	d, keyboard := startWithKeyboard(t, cmd)
 	addr := d.await(t, `(?s)DIARCHY_ADDR=(\S+).*dlv exec`)[1]
 	awaitMachine(t, "--addr="+addr)
-	fmt.Fprintln(keyboard, "0")
+	fmt.Fprintln(keyboard, "130")     // as after Ctrl-C
 	if code := d.wait(t); code != 0 { // it ends with its debugger
 		t.Errorf("exit code %d", code)
 	}

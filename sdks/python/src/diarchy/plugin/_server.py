@@ -57,7 +57,7 @@ def _serve_debugged(machine: Callable[[], Machine], path: str) -> NoReturn:
         print(f"the plugin waits for diarchy at {path}", file=sys.stderr)
         with contextlib.suppress(KeyboardInterrupt):
             threading.Event().wait()
-        os._exit(0)  # without waiting for a thread at a breakpoint
+        os._exit(128 + signal.SIGINT)  # without waiting for a thread at a breakpoint
 
 
 @contextlib.contextmanager
