@@ -54,7 +54,8 @@ type waiter struct {
 type impatientKey struct{}
 
 // Impatient returns a context in which Wait gives a call up at once. It is for loads that replay a machine's
-// examples: nobody may ever send the command that such a call waits for.
+// examples: nobody may ever send the command that such a call waits for. If the answer comes first, its
+// State is the call's own number, because these loads expect each command to have another.
 func Impatient(ctx context.Context) context.Context {
 	return context.WithValue(ctx, impatientKey{}, true)
 }
@@ -62,7 +63,8 @@ func Impatient(ctx context.Context) context.Context {
 // Wait returns a call's answer. When ctx ends it gives the call up, and returns the answer only if that
 // came first. After a failure the command has been executed all the same.
 func (l *Line) Wait(ctx context.Context, c Call) (End, *Failure) {
-	if ctx.Value(impatientKey{}) != nil {
+	impatient := ctx.Value(impatientKey{}) != nil
+	if impatient {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		cancel()
@@ -94,7 +96,11 @@ func (l *Line) Wait(ctx context.Context, c Call) (End, *Failure) {
 	case w.failure != nil:
 		f = &Failure{Code: w.failure.Code, Message: "the machine may have answered it: " + w.failure.Message}
 	case w.end.How == Answered:
-		return w.end, nil
+		end := w.end
+		if impatient {
+			end.State = c.Number
+		}
+		return end, nil
 	case w.end.How == GivenUp:
 		f, givingUp = &Failure{Code: codeGivenUp, Message: "it was given up before the machine answered"}, true
 	case w.end.How == SessionEnded:

@@ -92,6 +92,16 @@ func TestAnAnswerThatCameFirstIsReturned(t *testing.T) {
 	})
 }
 
+// With the number of the command that answered it, 'diarchy compare' would count a write as lost.
+func TestAnImpatientCallKeepsItsNumber(t *testing.T) {
+	inBubble(t, func(t *testing.T, l *Line, f *fake) {
+		f.giveUp = func(c Call) (End, *Failure) { return End{Number: c.Number, How: Answered, State: 9}, nil }
+		if end, failure := l.Wait(Impatient(t.Context()), Call{Number: 7}); failure != nil || end.State != 7 {
+			t.Errorf("%+v, %v", end, failure)
+		}
+	})
+}
+
 func TestAnUnknownCallIsGivenUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, l *Line, f *fake) {
 		f.await = func(_ context.Context, numbers []uint64) []End { return []End{{Number: numbers[0], How: 4}} }
