@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -77,8 +78,10 @@ func TestResolveHaltAtATickByUpgrade(t *testing.T) {
 		if err := v.g.Resolve(t.Context(), service.Resolution{At: 3, Upgrade: "sum@2"}); err != nil {
 			t.Fatal(err)
 		}
-		if n := len(v.second.ticked); n != 2 { // one in TryMachine, one after Resolve
-			t.Errorf("the new machine got %d ticks", n)
+		synctest.Wait()
+		// It gets the tick in TryMachine and after Resolve. The leader may then propose a newer one.
+		if ticks := v.second.ticked; len(ticks) < 2 || ticks[1] != ticks[0] || slices.Contains(ticks[2:], ticks[0]) {
+			t.Errorf("the new machine got ticks at %v", ticks)
 		}
 		v.expectAdd(1, 13)
 		for range 2 {
