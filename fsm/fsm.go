@@ -261,6 +261,10 @@ var (
 	// out.
 	ErrHung = errors.New("fsm: machine hung")
 
+	// ErrDetached accompanies ErrLost when a plugin under a debugger has ended. People end those at
+	// breakpoints, so the host does not blame the command.
+	ErrDetached = errors.New("fsm: the attached plugin has ended")
+
 	// ErrUnsupported is returned by an optional method that the machine does not have.
 	// The machine is not lost.
 	ErrUnsupported = errors.New("fsm: not supported by this machine")

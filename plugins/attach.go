@@ -143,12 +143,10 @@ type link struct {
 	ended   chan struct{}
 }
 
-var errDetached = errors.New("the attached plugin has ended")
-
 // take is gRPC's dialer. It refuses to reconnect, because a new process would lack the state.
 func (l *link) take(context.Context, string) (net.Conn, error) {
 	if l.taken.Swap(true) {
-		return nil, errDetached
+		return nil, fsm.ErrDetached
 	}
 	return l, nil
 }
@@ -161,7 +159,7 @@ func (l *link) Close() error {
 
 func explainDetached(cause error) error {
 	if status.Code(cause) == codes.Unavailable {
-		return errDetached
+		return fsm.ErrDetached
 	}
 	return cause
 }

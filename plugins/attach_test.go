@@ -81,7 +81,7 @@ func TestAttachToOneProcessAfterTheOther(t *testing.T) {
 	}
 
 	_, m, _ = attach()
-	if _, err := apply(m, "exit 3"); !errors.Is(err, fsm.ErrLost) || !strings.Contains(err.Error(), "the attached plugin has ended") {
+	if _, err := apply(m, "exit 3"); !errors.Is(err, fsm.ErrLost) || !errors.Is(err, fsm.ErrDetached) {
 		t.Errorf("a crash gave %v", err)
 	}
 	_ = m.Close()

@@ -110,7 +110,7 @@ func (a *applier) skip() {
 // noteDeath records that the machine died while it executed the entries after a.at, up to the
 // given position. The notices are those of a tick.
 func (a *applier) noteDeath(to engine.Position, cause error, notices ...fsm.Notice) {
-	if a.ctx.Err() == nil && a.poison.died(a.at, to) {
+	if a.ctx.Err() == nil && !errors.Is(cause, fsm.ErrDetached) && a.poison.died(a.at, to) {
 		a.haltAt(to, cause, notices)
 	}
 }

@@ -238,6 +238,16 @@ func TestKilledMachineIsNotHalted(t *testing.T) {
 	})
 }
 
+// An author may start a plugin anew at the same breakpoint, as often as it takes.
+func TestMachineUnderADebuggerIsNotHalted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.shared.dieAt[1], r.shared.dieWith = 2*poisonDeaths+1, fsm.ErrDetached })
+		if err := r.commitTogether(1, r.session(1))()[0]; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // decided returns the log entry of another replica's decision.
 func decided(s decision) engine.Entry {
 	return engine.Entry{Kind: engine.KindControl, Data: entryOf(&header{origin: 1, ref: 1}, s.body())}

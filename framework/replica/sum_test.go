@@ -36,6 +36,7 @@ type sumShared struct {
 	made        int
 	closed      int
 	dieAt       map[uint64]int          // how many times the machine dies, by command number
+	dieWith     error                   // is added to the error of those deaths
 	hang        map[string]*blockedCall // the blocked call of each method
 	ticks       bool
 	ignoresTime bool
@@ -170,7 +171,7 @@ func (m *sumMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Resul
 		die := s.dieAt[e.Index] > 0
 		s.dieAt[e.Index]--
 		if die {
-			return errors.New("told to die")
+			return errors.Join(errors.New("told to die"), s.dieWith)
 		}
 		m.seen = append(m.seen, e.Index)
 		switch string(e.Data) {
