@@ -91,6 +91,7 @@ func (w *wordy) inMemory() (bytes int) {
 // budgeted is the port of a node with a small budget, in a cluster with the group "g" of wordy.
 type budgeted struct {
 	*port
+	cluster *noderig.Cluster
 	machine *wordy
 	metrics *prometheus.Registry
 }
@@ -99,7 +100,8 @@ type budgeted struct {
 // true, the group is on another node.
 func withBudget(t *testing.T, forwarded bool, test func(t *testing.T, p budgeted)) {
 	synctest.Test(t, func(t *testing.T) {
-		c, p := noderig.New(t), budgeted{machine: &wordy{}}
+		c := noderig.New(t)
+		p := budgeted{cluster: c, machine: &wordy{}}
 		for i := range map[bool]int{false: 1, true: 3}[forwarded] {
 			p.metrics = prometheus.NewRegistry()
 			c.Serve(framework.NodeConfig{

@@ -18,6 +18,7 @@ func TestStreamsThatWaitLeaveTheirConnectionOpen(t *testing.T) {
 	message, _ := proto.Marshal(calls(false, 500, 1000))
 	message = append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)
 	withBudget(t, false, func(t *testing.T, p budgeted) {
+		p.cluster.LetClientsWrite("n1")
 		shared := p.http.Transport.(*http.Transport).Clone()
 		defer shared.CloseIdleConnections()
 		shared.Protocols, shared.HTTP2, shared.DisableKeepAlives = new(http.Protocols), &http.HTTP2Config{MaxReceiveBufferPerStream: 1 << 10}, false

@@ -65,6 +65,12 @@ func (c *Cluster) SetRoundTrip(a, b string, d time.Duration) {
 	c.net.SetQuality(b, a, memnet.Quality{Delay: d / 2})
 }
 
+// LetClientsWrite gives the clients' link to a node more room than HTTP/2's flow control lets them use. Go's
+// client holds a mutex while a write waits, and the bubble's clock stops if another stream waits for that.
+func (c *Cluster) LetClientsWrite(node string) {
+	c.net.SetQuality("client", node, memnet.Quality{Delay: delay, Window: 64 << 20})
+}
+
 // Cut blocks everything between some hosts and some others, until the result is called.
 func (c *Cluster) Cut(some, others []string) (heal func()) {
 	return c.net.Inject(memnet.Fault{From: some, To: others, Cut: true})
