@@ -18,12 +18,11 @@ try:
 except (ImportError, SyntaxError) as error:
     sys.exit(f"{sys.executable} cannot run this plugin, which needs Python 3.11 or later with grpcio and protobuf: {error}")
 
-# machine.py runs as __main__, so tracebacks and pdb would show this file's lines in place of its own.
-if (found := importlib.util.find_spec("machine")) and found.origin:
-    linecache.lazycache(found.origin, {"__name__": "machine", "__loader__": found.loader})
-
 sys.stdout = sys.stderr  # what a module prints would be taken for the handshake
 try:
+    # machine.py runs as __main__, so tracebacks and pdb would show this file's lines in place of its own.
+    if (found := importlib.util.find_spec("machine")) and found.origin:
+        linecache.lazycache(found.origin, {"__name__": "machine", "__loader__": found.loader})
     runpy.run_module("machine", run_name="__main__", alter_sys=True)
 except Exception as error:  # the node quotes only the last line, so that must name the place
     traceback.print_exc()
