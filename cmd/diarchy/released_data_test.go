@@ -17,7 +17,7 @@ import (
 // A node must open the data of each release. It writes to the data, restarts, and must open
 // the data again. The script record.sh, beside the archives, creates the data: groups on
 // every engine and log store. Each group has two snapshots, later log entries, and a
-// session.
+// session. From feature level 4 on there is also a group that has switched its engine and has locks.
 func TestReleasedDataOpens(t *testing.T) {
 	for _, release := range promises.Releases(t) {
 		t.Run(release, func(t *testing.T) {
@@ -43,6 +43,9 @@ func TestReleasedDataOpens(t *testing.T) {
 			for _, group := range groups {
 				holdsReleased(t, addr, group, "new 35")
 				knowsReleasedSession(t, addr, group)
+			}
+			if !slices.Contains([]string{"1c9bfe5", "c8593561", "be7e05d8"}, release) {
+				passesReleasedLock(t, addr)
 			}
 			must(t, "upgrade", "finish", "--addr", addr)
 			must(t, "group", "snapshot", "restore", "raft-wal", dir+"/backup", "--confirm", "raft-wal", "--addr", addr)
@@ -83,9 +86,32 @@ func knowsReleasedSession(t *testing.T, addr, group string) {
 	}
 }
 
+// passesReleasedLock closes the session that took a lock at the earlier release. Its key must
+// go, and the call that has waited since then must get the lock.
+func passesReleasedLock(t *testing.T, addr string) {
+	t.Helper()
+	has := func(want string) {
+		t.Helper()
+		words := strings.Fields(must(t, "kv", "list", "--group", "switched", "--addr", addr))
+		words = slices.DeleteFunc(words, func(w string) bool { return !slices.Contains([]string{"lock", "owned", "holder", "waiter"}, w) })
+		if got := strings.Join(words, " "); got != want {
+			t.Errorf("the keys and values of group switched are %q, expected %q", got, want)
+		}
+	}
+	has("lock holder owned holder")
+	sendTo(t, addr, "DELETE", "switched", "sessions/000102030405060708090a0b0c0d0e0f", "", nil)
+	sendTo(t, addr, "GET", "switched", "sessions/101112131415161718191a1b1c1d1e1f/calls/2", "", nil)
+	has("lock waiter")
+}
+
 func send(t *testing.T, addr, method, group, key, value string, header map[string]string) http.Header {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr+"/v1/groups/"+group+"/kv/"+key, strings.NewReader(value))
+	return sendTo(t, addr, method, group, "kv/"+key, value, header)
+}
+
+func sendTo(t *testing.T, addr, method, group, path, body string, header map[string]string) http.Header {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr+"/v1/groups/"+group+"/"+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +123,7 @@ func send(t *testing.T, addr, method, group, key, value string, header map[strin
 		t.Fatal(err)
 	}
 	defer a.Body.Close()
-	if b, _ := io.ReadAll(a.Body); a.StatusCode != http.StatusOK {
+	if b, _ := io.ReadAll(a.Body); a.StatusCode/100 != 2 {
 		t.Fatalf("group %s: %s %s", group, a.Status, b)
 	}
 	return a.Header

@@ -21,6 +21,9 @@ var programs = []string{
 	"examples/engine-etcdraft", "examples/engine-etcdraft/cmd/compare",
 }
 
+// laterPrograms are examples that the first releases did not have.
+var laterPrograms = []string{"examples/queue", "examples/queue/jobs", "examples/queue/worker"}
+
 // sdk are the packages of Diarchy that a plugin needs.
 var sdk = []string{"fsm", "plugins/fsmpb", "plugins/internal/wire", "plugins/sdk"}
 
@@ -32,11 +35,11 @@ var sdkParts = []string{"internal/pipeline", "internal/portion"}
 func TestReleasedProgramsCompile_long(t *testing.T) {
 	t.Parallel()
 	for _, release := range Releases(t) {
-		overlay := releasedOverlay(t, release, programs)
+		overlay := releasedOverlay(t, release, programs, laterPrograms...)
 		// This compiles the packages without linking them.
 		args := []string{"list", "-export", "-test", "-overlay", overlay}
 		goTool(t, "examples/engine-etcdraft", append(args, "./...")...)
-		for _, dir := range programs {
+		for _, dir := range slices.Concat(programs, laterPrograms) {
 			if !strings.HasPrefix(dir, "examples/engine-etcdraft") {
 				args = append(args, "./"+dir)
 			}

@@ -12,7 +12,7 @@ trap 'if [ "$node" ]; then kill "$node" || true; fi; git -C "$here" worktree rem
 git -C "$here" worktree add --detach "$work/source" "$release"
 cd "$work/source"
 sdk='(fsm|internal/(pipeline|portion)|plugins/(fsmpb|internal/wire|sdk))/[^/]*\.go'
-programs='(examples/[^/]*|examples/engine-etcdraft/cmd/compare|plugins/scaffold/project)/[^/]*\.go'
+programs='(examples/[^/]*|examples/engine-etcdraft/cmd/compare|examples/queue/[^/]*|plugins/scaffold/project)/[^/]*\.go'
 git archive "$release^{tree}" $(git ls-files | grep -E "^$programs$"; git ls-files | grep -E "^$sdk$" | grep -v _test) |
   zstd -19 -qfo "$here/source-$release.tar.zst"
 CGO_ENABLED=0 go build -o "$work/diarchy" ./cmd/diarchy
@@ -64,6 +64,17 @@ for group in raft-wal raft-boltdb raft-packed vsr; do
   curl -sfX PUT -H "Diarchy-Session: $session" -H 'Diarchy-Seq: 2' -d twice "$of/kv/retried"
 done
 "$work/diarchy" group snapshot save vsr backup
+
+# A group in its second era. Its snapshot has a lock that is held, and a call that waits for that lock.
+"$work/diarchy" group create switched --engine raft --machine builtin:kv --replicas 1
+of="http://$DIARCHY_ADDR/v1/groups/switched"
+waiter=101112131415161718191a1b1c1d1e1f
+curl -sfX PUT "$of/sessions/$session?ttl=24h"
+curl -sfX PUT "$of/sessions/$waiter?ttl=24h"
+curl -sfX PUT -H "Diarchy-Session: $session" -H 'Diarchy-Seq: 1' -d holder "$of/kv/lock?hold=lock"
+curl -sX PUT -H "Diarchy-Session: $waiter" -H 'Diarchy-Seq: 1' -d waiter "$of/kv/lock?hold=lock&wait=1s" | grep '"waiting"'
+"$work/diarchy" group engine switched vsr
+curl -sfX PUT -H "Diarchy-Session: $session" -H 'Diarchy-Seq: 2' -d holder "$of/kv/owned?hold=session"
 kill $node
 wait $node
 node=
