@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -17,8 +18,12 @@ import (
 
 // This file serves sessions with a timeout, and calls: the commands that a machine answers later.
 
-// callWait is how long a request waits for a call, unless it says otherwise.
-const callWait = 30 * time.Second
+const (
+	// callWait is how long a request waits for a call, unless it says otherwise.
+	callWait = 30 * time.Second
+	// callGlance is how long a request that may not wait has to find the calls that have ended.
+	callGlance = time.Second
+)
 
 var errNoCallers = engine.ErrUnsupported.Because("this node serves neither sessions with a timeout nor answers that come later")
 
@@ -42,7 +47,8 @@ func (s *Server) keepAlive(ctx context.Context, who sender, group string, id ser
 	return svc.KeepAlive(ctx, group, id, who.owner)
 }
 
-// awaitCalls returns the calls that end within the given time.
+// awaitCalls returns the calls that end within the given time. Without room to wait, it still returns those that
+// have ended: the requests that fill the room may all be waiting for what this client does with its answer.
 func (s *Server) awaitCalls(ctx context.Context, group string, c service.Calls, wait time.Duration) ([]service.CallEnd, error) {
 	svc, ok := s.svc.(service.Callers)
 	if !ok {
@@ -51,13 +57,23 @@ func (s *Server) awaitCalls(ctx context.Context, group string, c service.Calls, 
 	if len(c.Numbers) == 0 || len(c.Numbers) > service.CallsMax {
 		return nil, engine.ErrInvalid.Because("%d calls: expected 1 to %d in one request", len(c.Numbers), service.CallsMax)
 	}
-	t := tabOf(ctx)
-	if err := t.park(); err != nil {
-		return nil, err
+	await := func(limit time.Duration) ([]service.CallEnd, error) {
+		waiting, cancel := s.waitContext(ctx, limit)
+		defer cancel()
+		return svc.AwaitCalls(waiting, group, c)
 	}
-	waiting, cancel := s.waitContext(ctx, cmp.Or(wait, callWait))
-	defer cancel()
-	ends, err := svc.AwaitCalls(waiting, group, c)
+	var ends []service.CallEnd
+	t := tabOf(ctx)
+	err := t.park()
+	if err == nil {
+		ends, err = await(cmp.Or(wait, callWait))
+	}
+	if errors.Is(err, engine.ErrBusy) {
+		c.NoWait = true
+		if ready, failure := await(callGlance); len(ready) > 0 || failure != nil {
+			ends, err = ready, failure
+		}
+	}
 	if err = cmp.Or(accessEnded(ctx), err); err != nil {
 		return nil, err
 	}

@@ -232,6 +232,20 @@ func TestFollowersLeaveRoomForCommands(t *testing.T) {
 	})
 }
 
+func TestAnswerThatIsReadyNeedsNoRoomToWait(t *testing.T) {
+	whileTalking(t, func(t *testing.T, n *talking) {
+		n.want(n.begin("ann", "PUT", deskPath+"/sessions/"+deskSession+"?ttl=1m", nil), 204)
+		call := n.want(n.inSession(1, "wait", "?wait=1s"), 408).Get("Location")
+		rpc, sameConnection := n.rpc()
+		for follow(t.Context(), rpc, "ann", &pb.EventsRequest{Group: "desk"}) == nil {
+		}
+		n.web = sameConnection
+		n.want(n.begin("ann", "GET", call, nil), 429, `"busy"`)
+		n.do("answer job")
+		n.want(n.begin("ann", "GET", call, nil), 200, `"job"`)
+	})
+}
+
 func TestAServiceWithoutEventsOrCallers(t *testing.T) {
 	p := serve(t, func(c *server.Config) { c.Service = struct{ service.Service }{c.Service} })
 	session := "/v1/groups/orders/sessions/" + deskSession

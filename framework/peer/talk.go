@@ -45,12 +45,12 @@ func EventPageToWire(page service.EventPage) *peerpb.EventsReply {
 
 // CallsToWire encodes the request of AwaitCalls and GiveUp.
 func CallsToWire(group engine.UUID, c service.Calls) *peerpb.CallsRequest {
-	return &peerpb.CallsRequest{Group: group[:], Session: c.Session[:], Owner: uint64(c.Owner), History: c.History[:], Numbers: c.Numbers}
+	return &peerpb.CallsRequest{Group: group[:], Session: c.Session[:], Owner: uint64(c.Owner), History: c.History[:], Numbers: c.Numbers, NoWait: c.NoWait}
 }
 
 // CallsFromWire is the reverse of CallsToWire.
 func CallsFromWire(r *peerpb.CallsRequest) service.Calls {
-	c := service.Calls{Owner: service.Owner(r.Owner), Numbers: r.Numbers}
+	c := service.Calls{Owner: service.Owner(r.Owner), Numbers: r.Numbers, NoWait: r.NoWait}
 	copy(c.Session[:], r.Session)
 	copy(c.History[:], r.History)
 	return c

@@ -1183,12 +1183,14 @@ func (x *Event) GetPosition() string {
 }
 
 type CallsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Session       []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
-	Owner         uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`
-	History       []byte                 `protobuf:"bytes,4,opt,name=history,proto3" json:"history,omitempty"`
-	Numbers       []uint64               `protobuf:"varint,5,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Group   []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Session []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	Owner   uint64                 `protobuf:"fixed64,3,opt,name=owner,proto3" json:"owner,omitempty"`
+	History []byte                 `protobuf:"bytes,4,opt,name=history,proto3" json:"history,omitempty"`
+	Numbers []uint64               `protobuf:"varint,5,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
+	// Earlier releases ignore no_wait, and wait until the request's deadline.
+	NoWait        bool `protobuf:"varint,6,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1256,6 +1258,13 @@ func (x *CallsRequest) GetNumbers() []uint64 {
 		return x.Numbers
 	}
 	return nil
+}
+
+func (x *CallsRequest) GetNoWait() bool {
+	if x != nil {
+		return x.NoWait
+	}
+	return false
 }
 
 type CallsReply struct {
@@ -2660,13 +2669,14 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x1a\n" +
-	"\bposition\x18\x05 \x01(\tR\bposition\"\x88\x01\n" +
+	"\bposition\x18\x05 \x01(\tR\bposition\"\xa1\x01\n" +
 	"\fCallsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\x12\x14\n" +
 	"\x05owner\x18\x03 \x01(\x06R\x05owner\x12\x18\n" +
 	"\ahistory\x18\x04 \x01(\fR\ahistory\x12\x18\n" +
-	"\anumbers\x18\x05 \x03(\x04R\anumbers\":\n" +
+	"\anumbers\x18\x05 \x03(\x04R\anumbers\x12\x17\n" +
+	"\ano_wait\x18\x06 \x01(\bR\x06noWait\":\n" +
 	"\n" +
 	"CallsReply\x12,\n" +
 	"\x04ends\x18\x01 \x03(\v2\x18.diarchy.peer.v1.CallEndR\x04ends\"\x96\x01\n" +

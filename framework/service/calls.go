@@ -45,6 +45,9 @@ type Calls struct {
 	// History is that of the numbers. Zero stands for the present one.
 	History engine.UUID
 	Numbers []uint64
+	// NoWait lets AwaitCalls return at once, even if none of the calls has ended. A node of an earlier release
+	// that the request is passed on to waits all the same.
+	NoWait bool
 }
 
 // A CallEnd says how a call has ended.
