@@ -54,8 +54,10 @@ type NoticeKind uint8
 const (
 	// CallerEnded: the caller's session was closed, has timed out, or has made room for another.
 	CallerEnded NoticeKind = 1
-	// CallGivenUp: the caller no longer waits for the call. The client chooses the call's number, so
-	// check that the call is this caller's, as [Notice.EndsCall] does.
+	// CallGivenUp: the caller no longer waits for the call. It means nothing for a call that the machine has
+	// answered: the notice has crossed the answer, and the client gets the answer. So it must never take back
+	// what an answer has given. The client chooses the call's number, so check that the call is this
+	// caller's. [Calls.Drop] heeds both rules.
 	CallGivenUp NoticeKind = 2
 	// AllCallersEnded: a backup was restored, or the group was recovered from a lost quorum.
 	AllCallersEnded NoticeKind = 3
@@ -67,7 +69,13 @@ func (n Notice) EndsCaller(id uint64) bool {
 }
 
 // EndsCall reports whether nobody waits for a call any more.
-func (n Notice) EndsCall(c Call) bool {
+//
+// Deprecated: it is true also for a call that was answered, whose client has the answer. Use
+// [Notice.EndsCaller] for what an answer has given, and [Calls.Drop] or [Calls.Withdraw] for calls that wait.
+func (n Notice) EndsCall(c Call) bool { return n.endsWait(c) }
+
+// endsWait is only for a call that still waits.
+func (n Notice) endsWait(c Call) bool {
 	return n.EndsCaller(c.Caller) || n.Kind == CallGivenUp && c == Call{n.Call, n.Caller}
 }
 
@@ -105,7 +113,19 @@ func (c *Calls) Remove(index uint64) bool {
 }
 
 // Drop removes the calls that a notice ends.
-func (c *Calls) Drop(n Notice) { c.queue = slices.DeleteFunc(c.queue, n.EndsCall) }
+func (c *Calls) Drop(n Notice) { c.queue = slices.DeleteFunc(c.queue, n.endsWait) }
+
+// Withdraw is like Drop, and returns the calls, the oldest first. None of them was answered, so the machine
+// can forget whatever else it keeps for them.
+func (c *Calls) Withdraw(n Notice) (withdrawn []Call) {
+	for _, call := range c.queue {
+		if n.endsWait(call) {
+			withdrawn = append(withdrawn, call)
+		}
+	}
+	c.Drop(n)
+	return withdrawn
+}
 
 // Len is the number of waiting calls.
 func (c *Calls) Len() int { return len(c.queue) }

@@ -29,6 +29,27 @@ func TestWhatNoticesEnd(t *testing.T) {
 	}
 }
 
+func TestOnlyCallsThatWaitAreWithdrawn(t *testing.T) {
+	var calls fsm.Calls
+	for index := range uint64(4) {
+		_ = calls.Wait(fsm.Entry{Index: 10 + index, Caller: fsm.Caller{ID: 1}})
+	}
+	answered, _ := calls.Next()
+	for _, c := range []struct {
+		notice fsm.Notice
+		want   string
+	}{
+		{fsm.Notice{Kind: fsm.CallGivenUp, Caller: 1, Call: answered.Index}, "[]"},
+		{fsm.Notice{Kind: fsm.CallGivenUp, Caller: 2, Call: 12}, "[]"},
+		{fsm.Notice{Kind: fsm.CallGivenUp, Caller: 1, Call: 12}, "[{12 1}]"},
+		{fsm.Notice{Kind: fsm.CallerEnded, Caller: 1}, "[{11 1} {13 1}]"},
+	} {
+		if got := fmt.Sprint(calls.Withdraw(c.notice)); got != c.want {
+			t.Errorf("%+v withdraws %s, want %s", c.notice, got, c.want)
+		}
+	}
+}
+
 func TestCallsAreAQueue(t *testing.T) {
 	var calls fsm.Calls
 	if err := calls.Wait(fsm.Entry{Index: 1}); !errors.Is(err, fsm.ErrNoCaller) || calls.Len() != 0 {

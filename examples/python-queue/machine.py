@@ -78,8 +78,9 @@ class Queue(Machine):
         self.dispatch()
 
     def on_notice(self, notice: Notice) -> None:
+        """A worker that has given a take up too late has got the job, so only its end releases that."""
         for id in sorted(self.taken):
-            if notice.ends_call(self.taken[id]):
+            if notice.ends_caller(self.taken[id].caller):
                 self.retry(self.jobs[id], "ready", "the worker has ended")
         self.dispatch()
 

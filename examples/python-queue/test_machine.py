@@ -13,6 +13,7 @@ class QueueTest(unittest.TestCase):
         gone, slow, dying = (replica.send(TAKE, caller) for caller in ("gone", "slow", "dying"))
         replica.give_up(gone)
         replica.propose({"put": {"body": "a", "tries": 2}})
+        replica.give_up(slow)  # too late, so it keeps the job
         self.assertEqual(slow.result()["attempt"], 1)
         replica.advance(timedelta(seconds=29))
         self.assertTrue(dying.waiting)

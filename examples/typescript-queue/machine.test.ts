@@ -12,6 +12,7 @@ test("a job passes from worker to worker, and dies", () => {
   const dying = replica.send({ take: {} }, "dying");
   replica.giveUp(gone);
   replica.propose({ put: { body: "a", tries: 2 } });
+  replica.giveUp(slow); // too late, so it keeps the job
   assert.equal(slow.result().attempt, 1);
   replica.advance(29_999);
   assert(dying.waiting);

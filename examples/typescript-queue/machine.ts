@@ -79,8 +79,9 @@ export default class Queue extends Machine {
     return this.move(this.job(id), "dropped");
   });
 
+  /** A worker that has given a take up too late has got the job, so only its end releases that. */
   override onNotice(notice: Notice): void {
-    const ended = [...this.taken].filter(([, take]) => notice.endsCall(take)).map(([id]) => id);
+    const ended = [...this.taken].filter(([, take]) => notice.endsCaller(take.caller)).map(([id]) => id);
     for (const id of sorted(ended)) this.retry(this.job(id), "ready", "the worker has ended");
     this.dispatch();
   }

@@ -94,11 +94,19 @@ func (c *Call) Waiting() bool { return c.r.waiting[c.Index] == c }
 // fsm.ErrLater while the call waits, and [ErrCallEnded] if it has stopped waiting without an answer.
 func (c *Call) Answer() (answer string, err error) { return c.answer, c.err }
 
-// GiveUp stops waiting, and gives the machine a notice of that. It does so even after the answer, because
-// a real client's notice can cross the answer.
+// GiveUp gives the machine the notice that the client no longer waits. The call then ends, unless the machine
+// has answered it by the end of that tick. After the answer it plays a notice that has crossed the answer: the
+// client keeps the answer, so the machine must not react.
 func (c *Call) GiveUp() {
 	c.r.t.Helper()
-	c.r.notify(fsm.Notice{Kind: fsm.CallGivenUp, Caller: c.caller, Call: c.Index})
+	if c.r.notify(fsm.Notice{Kind: fsm.CallGivenUp, Caller: c.caller, Call: c.Index}); c.Waiting() {
+		c.end()
+	}
+}
+
+func (c *Call) end() {
+	c.err = ErrCallEnded
+	delete(c.r.waiting, c.Index)
 }
 
 func (c *Call) settle(value []byte, refusal string) {
@@ -108,13 +116,12 @@ func (c *Call) settle(value []byte, refusal string) {
 	}
 }
 
-// notify ends the calls that a notice names, and gives the notice to the machine.
+// notify ends the calls of the callers that a notice ends, and gives the notice to the machine.
 func (r *Replica) notify(n fsm.Notice) {
 	r.t.Helper()
-	for index, c := range r.waiting {
-		if n.EndsCall(fsm.Call{Index: index, Caller: c.caller}) {
-			c.err = ErrCallEnded
-			delete(r.waiting, index)
+	for _, c := range r.waiting {
+		if n.EndsCaller(c.caller) {
+			c.end()
 		}
 	}
 	if r.Time.UnixNano() <= r.applied {

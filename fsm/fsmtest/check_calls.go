@@ -3,6 +3,7 @@ package fsmtest
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/crowd"
@@ -65,6 +66,76 @@ func checkWaitingCalls(r *rig) error {
 		return notApplicable("none of the commands is answered later")
 	}
 	return nil
+}
+
+// checkLateGiveUps lets a give-up cross each later answer. A twin gets one for a call that was never made, so
+// that both have the same ticks and the same number of notices.
+func checkLateGiveUps(r *rig) error {
+	two, err := r.startMany(2)
+	if err != nil {
+		return err
+	}
+	s, twin := two[0], two[1]
+	if !s.opened.Capabilities.Callers {
+		return notApplicable("the machine has no callers")
+	}
+	callers, crossed := map[uint64]uint64{}, 0 // of the calls that wait
+	for _, e := range r.load() {
+		e.Time = max(e.Time, s.time)
+		one := []fsm.Entry{e}
+		got, err := s.apply(one)
+		if err != nil {
+			return err
+		}
+		want, err := twin.apply(one)
+		if err == nil {
+			err = sameAnswers(one, got, want, nil)
+		}
+		if err != nil {
+			return fmt.Errorf("after %d give-ups of calls that were answered, which only one of two machines got: %w", crossed, err)
+		}
+		if got[0].err == fsm.Later {
+			callers[e.Index] = got[0].caller.ID
+		}
+		for _, o := range slices.Concat(got[0].noticed, got[0].out) {
+			if caller, ok := callers[o.Call]; ok {
+				delete(callers, o.Call)
+				crossed++
+				if err := r.giveUpLate(fsm.Call{Index: o.Call, Caller: caller}, s, twin, crossed); err != nil {
+					return fmt.Errorf("call %d was answered, so its client gets the answer, but the machine reacts to a give-up that crosses it; "+
+						"take back what an answer has given only when its caller ends: %w", o.Call, err)
+				}
+			}
+		}
+	}
+	if crossed == 0 {
+		return notApplicable("none of the commands is answered later")
+	}
+	return r.compareStates(s, twin)
+}
+
+// giveUpLate plays the n-th late give-up. A state is costly to compare, so that is done only for the first few.
+func (r *rig) giveUpLate(call fsm.Call, s, twin *subject, n int) error {
+	const neverMade, statesMax = 1 << 52, 8
+	giveUp := func(s *subject, index uint64) (answer, error) {
+		results, err := s.applyBatch(fsm.Batch{Time: s.time + 1, Notices: []fsm.Notice{{Kind: fsm.CallGivenUp, Caller: call.Caller, Call: index}}})
+		if err != nil {
+			return answer{}, err
+		}
+		return copied(results)[0], nil
+	}
+	got, err := giveUp(s, call.Index)
+	if err != nil {
+		return err
+	}
+	want, err := giveUp(twin, neverMade)
+	if err != nil {
+		return err
+	}
+	if err := sameTick(got, want); err != nil || n > statesMax {
+		return err
+	}
+	return r.compareStates(s, twin)
 }
 
 // continueRestored restores a new machine from s. Both then execute the entries, and must not differ.

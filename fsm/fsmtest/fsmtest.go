@@ -193,6 +193,7 @@ func Checks() []Check {
 		{"ticks", "ticks are deterministic, and nothing stays due after a tick", checkTicks},
 		{"outputs", "events and later answers have their capabilities, and an answer goes to a waiting command, once", checkOutputs},
 		{"waiting-calls", "a snapshot holds the calls that wait", checkWaitingCalls},
+		{"late-give-ups", "the notice that a call is given up changes nothing once the call is answered", checkLateGiveUps},
 		{invariants, "the machine's invariant holds after every step of a script", checkInvariants},
 		{"durable", "a durable machine that is opened again is in the state that its newest Batch.Host names", checkDurable},
 		{"frees-room", "FreesRoom takes any bytes and changes nothing", checkFreesRoom},

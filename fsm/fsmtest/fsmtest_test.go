@@ -48,6 +48,7 @@ var plantedInLock = map[string][]string{
 	"ticks":         {"tick-random"},
 	"outputs":       slices.Sorted(maps.Keys(mistakes)),
 	"waiting-calls": {"forgets-calls"},
+	"late-give-ups": {"takes-back", "takes-back-silently"},
 }
 
 func TestFaultsOfOutputsAreFound(t *testing.T) {

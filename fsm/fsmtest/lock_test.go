@@ -25,6 +25,7 @@ type lock struct {
 
 type lockState struct {
 	Holder  uint64
+	Granted uint64 // the last call that was answered
 	Waiting fsm.Calls
 	Lease   fsm.Timers[int]
 }
@@ -69,8 +70,12 @@ func (m *lock) handle(e fsm.Entry, command string) (uint64, error) {
 
 func (m *lock) notice(n fsm.Notice) {
 	m.state.Waiting.Drop(n)
-	if t, held := m.state.Lease.Get(""); held && n.EndsCaller(m.state.Holder) {
+	late := n.Kind == fsm.CallGivenUp && n.Call == m.state.Granted
+	if t, held := m.state.Lease.Get(""); held && (n.EndsCaller(m.state.Holder) || late && m.fault == "takes-back") {
 		m.passOn(t.At, "ended")
+	}
+	if late && m.fault == "takes-back-silently" {
+		m.state.Holder = 0
 	}
 }
 
@@ -96,6 +101,7 @@ func (m *lock) passOn(now int64, why string) {
 		return
 	}
 	m.grant(call.Caller, now)
+	m.state.Granted = call.Index
 	m.Answer(call.Index, call.Index)
 	switch m.fault {
 	case "answers-twice":

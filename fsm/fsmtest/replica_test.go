@@ -89,3 +89,14 @@ func TestAnswersNeedTheCapability(t *testing.T) {
 		}
 	}
 }
+
+func TestTimerMayAnswerInTheTickOfAGiveUp(t *testing.T) {
+	r := Start(t, newLock(""))
+	r.Caller("").Send("acquire")
+	call := r.Caller("").Send("acquire")
+	r.Time = r.Time.Add(lease)
+	call.GiveUp()
+	if token, err := call.Answer(); token != "2" || err != nil {
+		t.Errorf("the call has got %q, %v", token, err)
+	}
+}

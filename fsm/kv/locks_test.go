@@ -227,7 +227,7 @@ func TestLocksAgainstModel(t *testing.T) {
 				n := rapid.SampledFrom([]fsm.Notice{ended(caller), gaveUp(caller, c.index), gaveUp(caller, c.index/2)}).Draw(t, "notice")
 				c.tell(n)
 				for key, q := range queues {
-					queues[key] = slices.DeleteFunc(slices.Clone(q), func(c fsm.Call) bool { return n.EndsCaller(c.Caller) || n.EndsCall(c) && c != q[0] })
+					queues[key] = slices.DeleteFunc(slices.Clone(q), func(c fsm.Call) bool { return n.EndsCaller(c.Caller) || n == gaveUp(c.Caller, c.Index) && c != q[0] })
 				}
 			case 3:
 				before, bytesBefore := c.digest(), written(t, c.m)

@@ -63,7 +63,8 @@ func (s *store) endedBy(n fsm.Notice) (items []*item) {
 		return nil
 	}
 	s.byOwner.AscendGreaterOrEqual(&item{owner: ownerOf(n.Caller, false), revision: n.Call}, func(it *item) bool {
-		ended := n.EndsCall(fsm.Call{Index: it.revision, Caller: it.owner.caller()})
+		caller := it.owner.caller()
+		ended := n.EndsCaller(caller) || n == fsm.Notice{Kind: fsm.CallGivenUp, Caller: caller, Call: it.revision}
 		if ended {
 			items = append(items, it)
 		}

@@ -150,7 +150,7 @@ func TestCorrectMachinesPass(t *testing.T) {
 		want verify.Verdict
 	}{
 		{"planted", served.Env(planted.Sound), only, verify.Passed},
-		{"barrier", served.Env(planted.Barrier), []string{"outputs", "waiting-calls"}, verify.Passed},
+		{"barrier", served.Env(planted.Barrier), []string{"outputs", "waiting-calls", "late-give-ups"}, verify.Passed},
 		{"kv", []string{roleKey + "=kv"}, nil, verify.Fit},
 	} {
 		t.Run(x.name, func(t *testing.T) {

@@ -56,13 +56,16 @@ func (q *Queue) checkWorkers(notices []fsm.Notice) error {
 	if len(q.s.Ready) > 0 && q.s.Takes.Len() > 0 {
 		return fmt.Errorf("a worker waits, although job %d is ready", q.s.Ready[0])
 	}
-	takes := slices.Collect(q.s.Takes.All())
-	for _, take := range fsm.Sorted(q.s.Taken) {
-		takes = append(takes, take)
-	}
 	for _, n := range notices {
-		if i := slices.IndexFunc(takes, n.EndsCall); i >= 0 {
-			return fmt.Errorf("take %d has ended, but still waits or has a job", takes[i].Index)
+		for take := range q.s.Takes.All() {
+			if n.EndsCaller(take.Caller) || n == (fsm.Notice{Kind: fsm.CallGivenUp, Caller: take.Caller, Call: take.Index}) {
+				return fmt.Errorf("take %d has ended, but still waits", take.Index)
+			}
+		}
+		for id, take := range fsm.Sorted(q.s.Taken) {
+			if n.EndsCaller(take.Caller) {
+				return fmt.Errorf("worker %d has ended, but still has job %d", take.Caller, id)
+			}
 		}
 	}
 	return nil

@@ -163,11 +163,12 @@ func (q *Queue) fire(t fsm.Timer[uint64]) {
 	q.dispatch()
 }
 
-// notice forgets the takes of a worker that has gone, and releases its jobs without waiting for their timeouts.
+// notice forgets the takes for which nobody waits. If a worker has gone, it releases its jobs without waiting
+// for their timeouts. A worker that has given a take up too late has got the job, and keeps it.
 func (q *Queue) notice(n fsm.Notice) {
 	q.s.Takes.Drop(n)
 	for _, id := range slices.Sorted(maps.Keys(q.s.Taken)) {
-		if n.EndsCall(q.s.Taken[id]) {
+		if n.EndsCaller(q.s.Taken[id].Caller) {
 			q.retry(q.s.Jobs[id], Ready, "the worker has ended")
 		}
 	}

@@ -111,6 +111,16 @@ func TestJobOfAWorkerThatHasGoneIsReleased(t *testing.T) {
 	if second.Waiting() {
 		t.Fatal("the next worker still waits")
 	}
-	second.GiveUp() // crosses the answer
-	expectEvents(t, r, "ready 1.0, taken 1.1, ready 1.1, taken 1.2, ready 1.2")
+	expectEvents(t, r, "ready 1.0, taken 1.1, ready 1.1, taken 1.2")
+}
+
+func TestWorkerThatGivesUpTooLateKeepsItsJob(t *testing.T) {
+	r := fsmtest.Start(t, jobs.New())
+	late, next := r.Caller("").Send(take), r.Caller("").Send(take)
+	must(t, r, `{"put":{"body":"a"}}`)
+	if late.GiveUp(); !next.Waiting() {
+		t.Error("two workers have the job")
+	}
+	must(t, r, `{"done":{"id":3,"attempt":1}}`)
+	expectEvents(t, r, "ready 3.0, taken 3.1, done 3.1")
 }
