@@ -15,7 +15,9 @@ from decimal import Decimal
 from time import time_ns
 from typing import Annotated, Any, Literal
 
+from diarchy._pb import fsm_pb2 as pb
 from diarchy.plugin import Calls, Machine, NotDeterministic, Refused, Timers, command
+from diarchy.plugin._service import Service
 from diarchy.plugin.testing import Replica
 
 
@@ -179,8 +181,37 @@ class CommandTest(unittest.TestCase):
         replica.propose("refuse")
         self.assertRaisesRegex(Refused, "without a reason", call.result)
 
+    def test_only_calls_that_wait_are_withdrawn(self):
+        replica = Replica(waiting(lambda m, notice: m.emit("withdrawn", [call.index for call in notice.withdrawn])))
+        answered, waits = replica.send(""), replica.send("")
+        replica.propose("answer")
+        replica.give_up(answered)
+        replica.give_up(waits)
+        self.assertEqual([event.data for event in replica.events], [b"[]", b"[2]"])
+
+    def test_outputs_of_timers_leave_as_they_are_made(self):
+        def on_timer(self, key, _):
+            self.emit(key, bytes(600_000))
+
+        for durable in ({}, {"on_commit": lambda *_: None}):
+            machine = holding(Timers[None], lambda: Timers((1, key, None) for key in "abcdef"), on_timer=on_timer, **durable)()
+            replies = Service(machine).Apply([pb.ApplyRequest(last=True, time=1)])
+            first = next(replies)
+            self.assertEqual(len(machine.x), 4)
+            self.assertEqual(b"".join(output.topic for reply in (first, *replies) for output in reply.outputs), b"abcdef")
+
+
+def waiting(on_notice):
+    """A machine whose empty commands wait. Any other command answers one of them."""
+    return holding(Calls, Calls, on_command=lambda m, data: m.answer(m.x.pop(), 0) if data else m.x.wait(), on_notice=on_notice)
+
 
 class ReplicaTest(unittest.TestCase):
+    def test_finds_a_reaction_to_a_late_give_up(self):
+        replica = Replica(waiting(lambda m, notice: notice.call == 1 and m.emit("taken back", None)))
+        replica.send("")
+        self.assertRaisesRegex(AssertionError, "crosses the answer", replica.send, "answer")
+
     def test_finds_faults(self):
         outside = itertools.count()
         for fault, why in [

@@ -6,11 +6,14 @@ import { suite, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect, promisify } from "node:util";
 
-import { Calls, command, Machine, NotDeterministic, query, Random, Refused, Timers } from "diarchy/plugin";
+import { create } from "@bufbuild/protobuf";
+import { Calls, command, Machine, NotDeterministic, query, Random, Refused, Timers, type Notice } from "diarchy/plugin";
 import { Replica } from "diarchy/plugin/testing";
 import * as z from "zod";
 
+import { ApplyRequestSchema } from "../src/gen/fsm_pb.js";
 import { Frames } from "../src/plugin/lane.js";
+import { Service } from "../src/plugin/service.js";
 import { Spool } from "../src/plugin/spool.js";
 
 abstract class Named extends Machine {
@@ -316,6 +319,58 @@ test("Replica finds faults", () => {
   assert.throws(() => new Replica(Faulty).query({ count: {} }), /query has changed/);
   assert.throws(() => new Replica(Faulty).query({ speak: {} }), /only a command/);
   assert.throws(() => new Replica(Faulty).send("{}"), { message: "broken", where: "in command 1: {}" });
+});
+
+class Waiting extends Named {
+  calls = new Calls();
+  wait = command(() => this.calls.wait());
+  serve = command(() => this.answer(this.calls.shift() ?? assert.fail(), 0));
+
+  override onNotice({ withdrawn }: Notice): void {
+    this.emit("withdrawn", withdrawn.length);
+  }
+}
+
+test("only calls that wait are withdrawn", () => {
+  const replica = new Replica(Waiting);
+  const calls = [replica.send({ wait: {} }), replica.send({ wait: {} })];
+  replica.propose({ serve: {} });
+  for (const call of calls) replica.giveUp(call);
+  assert.equal(replica.events.map((event) => event.data.toString()).join(), "0,1");
+});
+
+test("Replica finds a reaction to a late give-up", () => {
+  class TakesBack extends Waiting {
+    override onNotice(notice: Notice): void {
+      if (notice.call === 1) this.emit("taken back", 0);
+    }
+  }
+  const replica = new Replica(TakesBack);
+  replica.send({ wait: {} });
+  assert.throws(() => replica.send({ serve: {} }), /crosses the answer/);
+});
+
+test("the outputs of timers leave as they are made, and queries wait meanwhile", async () => {
+  for (const isDurable of [false, true]) {
+    let fired = 0;
+    class Letters extends Named {
+      timers = new Timers(() => this.emit(String(fired++), Buffer.alloc(600_000)));
+      constructor() {
+        super();
+        this.timers.load(Array.from("abcdef", (key) => ({ key, at: 1n, value: undefined })));
+        if (isDurable) Object.assign(Letters.prototype, { onCommit: () => undefined });
+      }
+    }
+    const service = new Service(Letters);
+    const seen = [];
+    let halfway;
+    for (const reply of service.apply(create(ApplyRequestSchema, { last: true, time: 1n }))) {
+      seen.push(`${reply.outputs.length} of ${fired}${service.halfway ? ", halfway" : ""}`);
+      halfway ??= service.halfway;
+    }
+    assert.deepEqual(seen, [...[2, 3, 4, 5, 6].map((n) => `1 of ${n}, halfway`), "1 of 6"]);
+    await halfway;
+  }
 });
 
 test("the lane's messages may be cut anywhere, and are bounded", () => {

@@ -9,21 +9,33 @@ export interface Call {
   readonly caller: number;
 }
 
-/** A client no longer waits, or is gone. The machine may never have heard of it. */
+/**
+ * A client no longer waits, or is gone. The machine may never have heard of it.
+ *
+ * Giving up means nothing for a call that was answered, because the client gets the answer. So take back what an answer
+ * has given only on `endsCaller`.
+ */
 export class Notice {
   constructor(
     readonly kind: "callerEnded" | "callGivenUp" | "allCallersEnded" | "unknown",
     readonly caller = 0,
     readonly call = 0,
+    /** The calls that have just left the machine's fields of type Calls, without an answer. */
+    readonly withdrawn: readonly Call[] = [],
   ) {}
 
   endsCaller(caller: number): boolean {
     return this.kind === "allCallersEnded" || (this.kind === "callerEnded" && this.caller === caller);
   }
 
-  endsCall({ index, caller }: Call): boolean {
-    return this.endsCaller(caller) || (this.kind === "callGivenUp" && this.call === index && this.caller === caller);
+  /** @deprecated It is true also for a call that was answered. Use `endsCaller`, `withdrawn` or Calls.drop. */
+  endsCall(call: Call): boolean {
+    return endsWait(this, call);
   }
+}
+
+function endsWait(notice: Notice, { index, caller }: Call): boolean {
+  return notice.endsCaller(caller) || (notice.kind === "callGivenUp" && notice.call === index && notice.caller === caller);
 }
 
 /** A queue of waiting commands. As a field of the machine, it loses by itself those for which nobody waits. */
@@ -48,9 +60,11 @@ export class Calls implements Iterable<Call> {
     return this.waiting.shift();
   }
 
-  /** Removes the calls that a notice ends. For a queue deeper in the state, call it in Machine.onNotice. */
-  drop(notice: Notice): void {
-    this.waiting = this.waiting.filter((call) => !notice.endsCall(call));
+  /** Removes and returns the calls that a notice ends. For a queue deeper in the state, call it in Machine.onNotice. */
+  drop(notice: Notice): Call[] {
+    const withdrawn = this.waiting.filter((call) => endsWait(notice, call));
+    this.waiting = this.waiting.filter((call) => !endsWait(notice, call));
+    return withdrawn;
   }
 
   [Symbol.iterator](): Iterator<Call> {

@@ -26,18 +26,19 @@ export function laneServer(service: Service): Server {
   return createServer((socket) => {
     const answer = answers.shift();
     if (!answer) return void socket.destroy();
-    converse(socket, answer).catch((error: unknown) => {
+    converse(socket, service, answer).catch((error: unknown) => {
       if (!socket.errored) throw error; // else the node has closed the machine
     });
   });
 }
 
 /** Reads no further while the node does not take the answers. */
-async function converse(socket: Socket, answer: Answer): Promise<void> {
+async function converse(socket: Socket, service: Service, answer: Answer): Promise<void> {
   const frames = new Frames();
   for await (const chunk of socket as AsyncIterable<Buffer>) {
     socket.cork();
     for (const request of frames.after(chunk)) {
+      while (service.halfway) await service.halfway;
       for (const reply of answer(request)) {
         const length = Buffer.allocUnsafe(4);
         length.writeUInt32LE(reply.length);

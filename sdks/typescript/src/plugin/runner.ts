@@ -1,6 +1,6 @@
 import { Refused } from "../errors.js";
-import { Calls, type Notice } from "./calls.js";
-import { during, NO_BYTES, type Entry, type Step } from "./entry.js";
+import { Calls, Notice } from "./calls.js";
+import { during, NO_BYTES, type Entry, type Output, type Step } from "./entry.js";
 import { dump } from "./json.js";
 import { Machine, outcome } from "./machine.js";
 import { Timers } from "./timers.js";
@@ -49,14 +49,27 @@ export class Runner<M extends Machine = Machine> {
     return this.#firstDue()?.due ?? 0n;
   }
 
+  /** Whether a timer must fire before an entry. */
+  isDue(entry: Entry): boolean {
+    const timers = this.#firstDue();
+    return timers !== undefined && timers.due <= entry.time;
+  }
+
+  /** Fires one such timer ahead of `execute`, and returns its outputs. */
+  fire(entry: Entry): Output[] {
+    const outputs: Output[] = [];
+    during({ entry, outputs }, () => this.#firstDue()?.fireNext());
+    return outputs;
+  }
+
   /** An entry without an index is a tick. After an error the machine is lost. */
   execute(entry: Entry, notices: readonly Notice[] = []): Step {
     const step: Step = { entry, notices, value: NO_BYTES, error: "", outputs: [] };
     during(step, () => {
-      for (let timers; (timers = this.#firstDue()) && timers.due <= entry.time;) timers.fireNext();
+      while (this.isDue(entry)) this.#firstDue()?.fireNext();
       for (const notice of notices) {
-        for (const field of this.#calls) (Reflect.get(this.machine, field) as Calls).drop(notice);
-        this.machine.onNotice?.(notice);
+        const withdrawn = this.#calls.flatMap((field) => (Reflect.get(this.machine, field) as Calls).drop(notice));
+        this.machine.onNotice?.(new Notice(notice.kind, notice.caller, notice.call, withdrawn));
       }
       if (entry.index === 0) return;
       ({ data: step.value, error: step.error } = outcome(this.#command(entry.data)));

@@ -104,7 +104,10 @@ function methods(service: Service): ServiceImpl<typeof pb.Machine> {
       for await (const request of requests) yield* service.apply(request);
     },
     open: (request) => unary(() => service.open(request)),
-    query: (request) => service.query(request),
+    async query(request) {
+      while (service.halfway) await service.halfway;
+      return service.query(request);
+    },
     snapshot: () => stream(service.snapshot()),
     restore: (requests) => unary(() => service.restore(requests)),
     digest: () => unary(() => service.digest()),

@@ -5,7 +5,7 @@ import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Refused } from "../errors.js";
 import * as pb from "../gen/fsm_pb.js";
 import { Notice } from "./calls.js";
-import { Entry, NO_BYTES, type Step } from "./entry.js";
+import { Entry, NO_BYTES, type Output, type Step } from "./entry.js";
 import { described, failure } from "./failure.js";
 import { asBuffer, request as toRequest } from "./json.js";
 import type { Machine } from "./machine.js";
@@ -25,10 +25,16 @@ export class Service {
   #directory: string | undefined;
   #entries: Entry[] = []; // of a batch that has not yet arrived whole
   #lost = false; // the state may be half changed, so nobody may see it
+  #halfway: Promise<void> | undefined;
 
   constructor(kind: new () => Machine) {
     this.#runner = new Runner(kind);
     this.#machine = this.#runner.machine;
+  }
+
+  /** Is set while a step has paused between its timers, until that step ends. A query must wait for it. */
+  get halfway(): Promise<void> | undefined {
+    return this.#halfway;
   }
 
   open(request: pb.OpenRequest): MessageInitShape<typeof pb.OpenReplySchema> {
@@ -68,7 +74,7 @@ export class Service {
     const entries = this.#entries.splice(0);
     try {
       const replies = this.#batch(request, entries.length > 0 ? entries : [new Entry(request.time)]);
-      yield* this.#machine.onCommit ? [...replies] : replies; // no answer before it is stored
+      yield* this.#machine.onCommit ? whenStored(replies) : replies;
     } catch (error) {
       this.#lost = true;
       yield create(pb.ApplyReplySchema, { batch: request.batch, last: true, failure: failure(error) });
@@ -80,7 +86,8 @@ export class Service {
     let reply = create(pb.ApplyReplySchema, { batch });
     let size = 0;
     for (const [place, entry] of entries.entries()) {
-      for (const part of partsOf(this.#runner.execute(entry, notices.map(toNotice)), place)) {
+      const execute = (): Step => this.#runner.execute(entry, notices.map(toNotice));
+      for (const part of this.#runner.isDue(entry) ? this.#afterTimers(entry, place, execute) : partsOf(execute(), place)) {
         const isResult = part.$typeName === "diarchy.plugin.v1.Result";
         const bytes = FIELD_BYTES + part.err.length + (isResult ? part.value.length : part.topic.length + part.data.length);
         if (size > 0 && size + bytes > CHUNK_BYTES) {
@@ -95,6 +102,19 @@ export class Service {
     this.#machine.onCommit?.(Buffer.from(host));
     for (const result of reply.results.slice(-1)) result.due = this.#runner.due;
     yield { ...reply, last: true, stateBytes: this.#size() };
+  }
+
+  /** Any number of timers may be due before a step, so their outputs leave as they are made. */
+  *#afterTimers(entry: Entry, place: number, execute: () => Step): Iterable<pb.Output | pb.Result> {
+    let end: (() => void) | undefined;
+    this.#halfway = new Promise((resolve) => (end = resolve));
+    try {
+      while (this.#runner.isDue(entry)) yield* outputParts(this.#runner.fire(entry), place);
+      yield* partsOf(execute(), place);
+    } finally {
+      this.#halfway = undefined;
+      end?.();
+    }
   }
 
   query({ id, time, index, data }: pb.QueryRequest): pb.QueryReply {
@@ -225,9 +245,19 @@ function toBytes(text: string): Buffer {
   return text ? Buffer.from(text) : NO_BYTES;
 }
 
-/** A step's outputs, each in parts that fit into a message, and then its result. */
-function* partsOf(step: Step, result: number): Iterable<pb.Output | pb.Result> {
-  for (const { topic, call, data, error } of step.outputs) {
+/** Holds the results back until the batch has ended. Outputs may go ahead: the node passes none on without its result. */
+function* whenStored(replies: Iterable<pb.ApplyReply>): Iterable<pb.ApplyReply> {
+  const held = [];
+  for (const reply of replies) {
+    if (held.length > 0 || reply.results.length > 0) held.push(reply);
+    else yield reply;
+  }
+  yield* held;
+}
+
+/** Each output in parts that fit into a message. */
+function* outputParts(outputs: Output[], result: number): Iterable<pb.Output> {
+  for (const { topic, call, data, error } of outputs) {
     const err = toBytes(error);
     for (let at = 0; at === 0 || at < data.length || at < err.length; at += CHUNK_BYTES) {
       yield {
@@ -241,6 +271,11 @@ function* partsOf(step: Step, result: number): Iterable<pb.Output | pb.Result> {
       };
     }
   }
+}
+
+/** A step's outputs, and then its result. */
+function* partsOf(step: Step, result: number): Iterable<pb.Output | pb.Result> {
+  if (step.outputs.length > 0) yield* outputParts(step.outputs, result);
   let [value, err] = [step.value, toBytes(step.error)];
   const bytes = value.length + err.length;
   if (bytes > RESULT_BYTES_MAX) [value, err] = [NO_BYTES, toBytes(`result too large (${bytes} > ${RESULT_BYTES_MAX})`)];

@@ -45,7 +45,8 @@ export class Sent<T = unknown> {
  * Plays the node, its callers and its clock.
  *
  * After every step it checks the invariant. It also gives each step to a new machine that has restored the last
- * snapshot, and expects the same result and state. So every test tests determinism and snapshots too.
+ * snapshot, and expects the same result and state. So every test tests determinism and snapshots too. After each later
+ * answer, such a machine gets a give-up that has crossed the answer, and must not react to it.
  */
 export class Replica<M extends Machine> {
   /** In Unix nanoseconds. */
@@ -119,7 +120,7 @@ export class Replica<M extends Machine> {
     this.#step(new Entry(this.time), new Notice("callerEnded", id));
   }
 
-  /** Tells the machine that nobody waits for a command any more. */
+  /** Tells the machine that nobody waits for a command any more. After the answer, that must change nothing. */
   giveUp({ entry }: Sent): void {
     this.#step(new Entry(this.time), new Notice("callGivenUp", entry.caller, entry.index));
   }
@@ -158,7 +159,7 @@ export class Replica<M extends Machine> {
       this.machine.invariant?.(step);
       for (const output of step.outputs) {
         if (output.call === 0) this.events.push(output);
-        else this.#settle(output.call, output.data, output.error);
+        else this.#giveUpLate(this.#settle(output.call, output.data, output.error).entry);
       }
       return step;
     } catch (error) {
@@ -170,11 +171,29 @@ export class Replica<M extends Machine> {
     }
   }
 
-  #settle(index: number, value: Buffer, error: string): void {
+  /** Gives a restored machine a give-up that has crossed the answer, and another one that of a command which was never sent. */
+  #giveUpLate({ index, caller }: Entry): void {
+    const state = stateOf(this.#runner);
+    const reaction = (call: number): unknown => {
+      const twin = this.#open();
+      try {
+        twin.machine.restore([state], this.machine.version);
+        const step = twin.execute(new Entry(this.time), [new Notice("callGivenUp", caller, call)]);
+        return [outcome(step), stateOf(twin).toString("latin1")];
+      } finally {
+        twin.machine.onClose?.();
+      }
+    };
+    const advice = "take back what an answer has given only on Notice.endsCaller";
+    const what = `command ${index} was answered, but the machine reacts to a give-up that crosses the answer; ${advice}`;
+    expectSame(what, reaction(index), reaction(Number.MAX_SAFE_INTEGER));
+  }
+
+  #settle(index: number, value: Buffer, error: string): Sent {
     const sent = this.#waiting.get(index);
     if (!sent) throw new AssertionError({ message: `the machine has answered command ${index}, which does not wait` });
     this.#waiting.delete(index);
-    Object.assign(sent, { value, error });
+    return Object.assign(sent, { value, error });
   }
 }
 

@@ -21,16 +21,26 @@ class Call:
 
 @dataclass(frozen=True)
 class Notice:
-    """A client no longer waits, or is gone. The machine may never have heard of it."""
+    """A client no longer waits, or is gone. The machine may never have heard of it.
+
+    Giving up means nothing for a call that was answered, because the client gets the answer. So take back what an
+    answer has given only on `ends_caller`. `withdrawn` has the calls that have just left the machine's fields of
+    type Calls, without an answer.
+    """
 
     kind: int
     caller: int = 0
     call: int = 0
+    withdrawn: tuple[Call, ...] = field(default=(), compare=False)
 
     def ends_caller(self, caller: int) -> bool:
         return self.kind == ALL_CALLERS_ENDED or (self.kind == CALLER_ENDED and self.caller == caller)
 
     def ends_call(self, call: Call) -> bool:
+        """Deprecated: it is true also for a call that was answered. Use `ends_caller`, `withdrawn` or Calls.drop."""
+        return self._ends_wait(call)
+
+    def _ends_wait(self, call: Call) -> bool:
         return self.ends_caller(call.caller) or (self.kind == CALL_GIVEN_UP and call == Call(self.call, self.caller))
 
 
@@ -52,9 +62,11 @@ class Calls:
         """Removes the oldest call, for Machine.answer."""
         return self.waiting.popleft()
 
-    def drop(self, notice: Notice) -> None:
-        """Removes the calls that a notice ends. For a queue deeper in the state, call it in Machine.on_notice."""
-        self.waiting = deque(call for call in self.waiting if not notice.ends_call(call))
+    def drop(self, notice: Notice) -> list[Call]:
+        """Removes and returns the calls that a notice ends. For a queue deeper in the state, call it in Machine.on_notice."""
+        if withdrawn := [call for call in self.waiting if notice._ends_wait(call)]:
+            self.waiting = deque(call for call in self.waiting if not notice._ends_wait(call))
+        return withdrawn
 
     def __len__(self) -> int:
         return len(self.waiting)

@@ -1,14 +1,14 @@
 """Executes entries on a machine, for a node and for tests alike."""
 
 import dataclasses
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from .._errors import Refused
 from . import _codec, _guard
 from ._calls import Calls, Notice
 from ._entry import Entry, executing
-from ._machine import Machine, Step, methods, reason, state_converter
+from ._machine import Machine, Output, Step, methods, reason, state_converter
 from ._timers import Timers
 
 
@@ -46,25 +46,42 @@ class Runner:
 
     def execute(self, entry: Entry, notices: tuple[Notice, ...] = ()) -> Step:
         """An entry without an index is a tick. After an exception the machine is lost."""
-        machine, step = self.machine, Step(entry, notices)
-        machine._outputs = step.outputs
-        outside = executing.set(entry)
+        step = Step(entry, notices)
+        while (outputs := self.fire(entry)) is not None:
+            step.outputs += outputs
+        return self.finish(step)
+
+    def fire(self, entry: Entry) -> list[Output] | None:
+        """Fires the next timer and returns its outputs, or None if no timer is due at the entry's time."""
+        return self._run(Step(entry), self._on_timer).outputs if 0 < self.due() <= entry.time else None
+
+    def finish(self, step: Step) -> Step:
+        """Executes what follows the timers: the notices, or the command."""
+        return self._run(step, self._on_entry)
+
+    def _run(self, step: Step, part: Callable[[Step], None]) -> Step:
+        self.machine._outputs = step.outputs
+        outside = executing.set(step.entry)
         try:
-            while 0 < self.due() <= entry.time:
-                machine.on_timer(*self._the_timers()._pop())
-            for notice in notices:
-                for name in self._calls:
-                    getattr(machine, name).drop(notice)
-                machine.on_notice(notice)
-            if entry.index:
-                try:
-                    step.value = _codec.dump(machine.on_command(entry.data))
-                except Refused as refusal:
-                    step.value, step.error = refusal.value, reason(refusal)
+            part(step)
         finally:
             executing.reset(outside)
-            machine._outputs = None
+            self.machine._outputs = None
         return step
+
+    def _on_timer(self, _: Step) -> None:
+        self.machine.on_timer(*self._the_timers()._pop())
+
+    def _on_entry(self, step: Step) -> None:
+        machine = self.machine
+        for notice in step.notices:
+            withdrawn = tuple(call for name in self._calls for call in getattr(machine, name).drop(notice))
+            machine.on_notice(dataclasses.replace(notice, withdrawn=withdrawn))
+        if step.entry.index:
+            try:
+                step.value = _codec.dump(machine.on_command(step.entry.data))
+            except Refused as refusal:
+                step.value, step.error = refusal.value, reason(refusal)
 
     def query(self, entry: Entry) -> bytes:
         outside = executing.set(entry)

@@ -22,6 +22,8 @@ _TOPIC_BYTES_MAX = 4096
 _FIELD_BYTES = 64  # more than what surrounds a result or output in its message
 _SPOOL_BYTES = 64 << 20
 
+_Part = tuple[str, int, dict[str, Any]]  # a field of ApplyReply, and the size and content of one of its elements
+
 
 class Service:
     def __init__(self, machine: Machine) -> None:
@@ -59,7 +61,7 @@ class Service:
             if request.last:
                 try:
                     replies = self._batch(request, entries or [Entry(time=request.time)])
-                    yield from list(replies) if self._runner.has("on_commit") else replies  # no answer before it is stored
+                    yield from _when_stored(replies) if self._runner.has("on_commit") else replies
                 except Exception as error:
                     yield pb.ApplyReply(batch=request.batch, last=True, failure=failure(error))
                     return
@@ -69,11 +71,7 @@ class Service:
         """Sends results as they are made, because thousands of them can be large."""
         reply, size, notices = pb.ApplyReply(batch=request.batch), 0, _notices(request)
         for place, entry in enumerate(entries):
-            with self._lock:
-                self._lost = True
-                step = self._runner.execute(entry, notices)
-                self._lost = False
-            for field, length, part in _parts(place, step):
+            for field, length, part in self._parts(place, Step(entry, notices)):
                 if size and size + length + _FIELD_BYTES > _CHUNK_BYTES:
                     yield reply
                     reply, size = pb.ApplyReply(batch=request.batch), 0
@@ -83,6 +81,18 @@ class Service:
             self._machine.on_commit(request.host)
             reply.last, reply.results[-1].due, reply.state_bytes = True, self._runner.due(), self._machine.state_bytes()
         yield reply
+
+    def _parts(self, place: int, step: Step) -> Iterator[_Part]:
+        """Executes a step. Any number of timers may be due before it, so their outputs leave as they are made."""
+        with self._lock:
+            self._lost = True
+            while (outputs := self._runner.fire(step.entry)) is not None:
+                yield from _output_parts(place, outputs)
+            self._runner.finish(step)
+            self._lost = False
+        if step.outputs:
+            yield from _output_parts(place, step.outputs)
+        yield _result_part(step)
 
     def Query(self, request: Any) -> Any:
         try:
@@ -174,18 +184,26 @@ def _notices(request: Any) -> tuple[Notice, ...]:
     return tuple(Notice(n.kind, n.caller, n.call) for n in request.notices)
 
 
-def _parts(place: int, step: Step) -> Iterator[tuple[str, int, dict[str, Any]]]:
-    """A step's outputs and then its result: the field of ApplyReply, the size and the content."""
-    for output in step.outputs:
+def _when_stored(replies: Iterator[Any]) -> Iterator[Any]:
+    """Holds the results back until the batch has ended. Outputs may go ahead: the node passes none on without its result."""
+    for reply in replies:
+        yield from [reply, *replies] if reply.results else [reply]
+
+
+def _output_parts(place: int, outputs: list[Output]) -> Iterator[_Part]:
+    for output in outputs:
         topic, error = to_bytes(output.topic)[:_TOPIC_BYTES_MAX], to_bytes(output.error)
         for start in range(0, max(len(output.data), len(error), 1), _CHUNK_BYTES):
             data, err = output.data[start : start + _CHUNK_BYTES], error[start : start + _CHUNK_BYTES]
             head = {"continues": True} if start else {"call": output.call, "topic": topic}
             yield "outputs", len(topic) + len(data) + len(err), {"result": place, "data": data, "err": err, **head}
+
+
+def _result_part(step: Step) -> _Part:
     value, err = step.value, to_bytes(step.error) if step.error else b""
     if len(value) + len(err) > _RESULT_BYTES_MAX:
         value, err = b"", b"result too large (%d > %d)" % (len(value) + len(err), _RESULT_BYTES_MAX)
-    yield "results", len(value) + len(err), {"value": value, "err": err}
+    return "results", len(value) + len(err), {"value": value, "err": err}
 
 
 def failure(error: Exception) -> Any:

@@ -19,6 +19,8 @@ __all__ = ["Replica", "Sent"]
 
 M = TypeVar("M", bound=Machine)
 
+_NEVER_SENT = 1 << 52  # the index of no command
+
 
 @dataclass
 class Sent:
@@ -46,6 +48,7 @@ class Replica(Generic[M]):
 
     After every step it checks the invariant. It also gives each step to a new machine that has restored the
     last snapshot, and expects the same result and state. So every test tests determinism and snapshots too.
+    After each later answer, such a machine gets a give-up that has crossed the answer, and must not react to it.
     """
 
     def __init__(self, machine: Callable[[], M], *, quota: int = 0) -> None:
@@ -103,7 +106,7 @@ class Replica(Generic[M]):
         self._step(Entry(time=self.time), Notice(CALLER_ENDED, self._callers.pop(caller)))
 
     def give_up(self, sent: Sent) -> None:
-        """Tells the machine that nobody waits for a command any more."""
+        """Tells the machine that nobody waits for a command any more. After the answer, that must change nothing."""
         self._step(Entry(time=self.time), Notice(CALL_GIVEN_UP, sent.entry.caller, sent.entry.index))
 
     def run_examples(self, count: int = 200, seed: int = 1) -> None:
@@ -132,15 +135,31 @@ class Replica(Generic[M]):
             twin.machine.on_close()
         for output in step.outputs:
             if output.call:
-                self._settle(output.call, output.data, output.error)
+                self._give_up_late(self._settle(output.call, output.data, output.error).entry)
             else:
                 self.events.append(output)
         return step
 
-    def _settle(self, index: int, value: bytes, error: str) -> None:
+    def _give_up_late(self, call: Entry) -> None:
+        state = _state(self._runner)
+
+        def reaction(index: int) -> tuple[list[Output], bytes]:
+            twin = Runner(self._open())
+            try:
+                twin.machine.restore(io.BytesIO(state), self.machine.version)
+                return twin.execute(Entry(time=self.time), (Notice(CALL_GIVEN_UP, call.caller, index),)).outputs, _state(twin)
+            finally:
+                twin.machine.on_close()
+
+        advice = "take back what an answer has given only on Notice.ends_caller"
+        what = f"command {call.index} was answered, but the machine reacts to a give-up that crosses the answer; {advice}"
+        _same(what, reaction(call.index), reaction(_NEVER_SENT))
+
+    def _settle(self, index: int, value: bytes, error: str) -> Sent:
         if (sent := self._waiting.pop(index, None)) is None:
             raise AssertionError(f"the machine has answered command {index}, which does not wait")
         sent.value, sent.error = value, error
+        return sent
 
 
 def _state(runner: Runner) -> bytes:
