@@ -194,9 +194,9 @@ conformance: ## the Engine contract's suite on every engine, its cases of engine
 	ENGINETEST_ALL=1 $(GO) test -timeout 60m $(call named,Conformance)
 	cd $(OUTSIDE) && ENGINETEST_ALL=1 $(GO) test -timeout 60m ./...
 
-released: ## record what RELEASE, the tag or commit that is checked out, promises
+released: $(NPM_TOOLS) ## record what RELEASE, the tag or commit that is checked out, promises
 	$(if $(RELEASE),,$(error RELEASE=tag is missing))
-	RECORD_RELEASE=1 $(GO) test -count=1 $(call named,Released)
+	RECORD_RELEASE=1 DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(GO) test -count=1 $(call named,Released)
 	RECORD_RELEASE=1 $(GO) test -count=1 -run '^TestMonitoring$$/^names$$' ./deploy/monitoring
 	internal/testkit/promises/testdata/record.sh $(RELEASE)
 

@@ -37,13 +37,16 @@ func TestMain(m *testing.M) {
 func goCommand() []string { return []string{os.Args[0], "driver"} }
 
 // The blocking client runs the one for asyncio, so its driver tests both.
-func pythonCommand(t *testing.T) []string {
+func pythonCommand(t *testing.T) []string { return pythonCommandIn(t, "../python") }
+
+// pythonCommandIn runs the driver of the package in a directory.
+func pythonCommandIn(t *testing.T, dir string) []string {
 	interpreter, err := python.Interpreter(t.Context())
 	if err != nil && os.Getenv("DIARCHY_PYTHON") == "" {
 		t.Skip(err)
 	}
 	check(t, err)
-	return []string{"env", "PYTHONPATH=../python/src", interpreter, "-B", "../python/tests/driver.py"}
+	return []string{"env", "PYTHONPATH=" + dir + "/src", interpreter, "-B", dir + "/tests/driver.py"}
 }
 
 func TestGo_long(t *testing.T)                  { run(t, goCommand(), "vsr", "raft") }

@@ -23,10 +23,13 @@ func inTypeScript(t *testing.T, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// The driver is bundled once, because the suite starts it dozens of times.
-func typescriptCommand(t *testing.T) []string {
+func typescriptCommand(t *testing.T) []string { return typescriptCommandIn(t, ".") }
+
+// typescriptCommandIn runs the driver of the package in a directory. It is bundled once, because the suite starts it
+// dozens of times.
+func typescriptCommandIn(t *testing.T, dir string) []string {
 	driver := filepath.Join(t.TempDir(), "driver.mjs")
-	check(t, inTypeScript(t, "node_modules/.bin/esbuild", "test/driver.ts", "--bundle", "--platform=node", "--format=esm",
+	check(t, inTypeScript(t, "node_modules/.bin/esbuild", dir+"/test/driver.ts", "--bundle", "--platform=node", "--format=esm",
 		"--target=node20", "--log-level=warning", "--outfile="+driver).Run())
 	return []string{"node", driver}
 }

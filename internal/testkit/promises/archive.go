@@ -7,23 +7,41 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
 )
 
-// Releases returns the short commit hash of each release whose source is in testdata.
+// Releases returns the name of each release, the oldest first.
 func Releases(t testing.TB) []string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir(t), "source-*.tar.zst"))
-	if err != nil || len(files) == 0 {
+	b, err := os.ReadFile(filepath.Join(dir(t), "releases.txt"))
+	if err != nil || len(b) == 0 {
 		t.Fatalf("no release in testdata (%v)", err)
 	}
-	for i, f := range files {
-		name := filepath.Base(f)
-		files[i] = name[len("source-") : len(name)-len(".tar.zst")]
+	return strings.Fields(string(b))
+}
+
+// firstWithPackages is the first release with packages for Python and TypeScript.
+const firstWithPackages = "693cd2f5"
+
+// WithPackages runs a subtest for each release that has packages for Python and TypeScript, or only for the
+// newest. The subtest gets a directory with that release's sdks/ and its queues in examples/.
+func WithPackages(t *testing.T, onlyNewest bool, test func(t *testing.T, root string)) {
+	releases := Releases(t)
+	from := slices.Index(releases, firstWithPackages)
+	if onlyNewest {
+		from = len(releases) - 1
 	}
-	return files
+	for _, release := range releases[from:] {
+		t.Run(release, func(t *testing.T) {
+			root := t.TempDir()
+			Unpack(t, "sdks-"+release, root)
+			test(t, root)
+		})
+	}
 }
 
 // Unpack writes the files of an archive in testdata to a directory.

@@ -1,6 +1,7 @@
 #!/bin/sh
-# Makes two archives of a release, a commit or a tag:
+# Adds a release, a commit or a tag, to releases.txt, and makes three archives of it:
 #   source-RELEASE.tar.zst   programs of its time, and the SDK of plugins
+#   sdks-RELEASE.tar.zst     its packages for Python and TypeScript, with programs that use them
 #   data-RELEASE.tar.zst     what its node and its `snapshot save` store
 # It needs ports 27460 to 27462 of the loopback address.
 set -eu
@@ -15,6 +16,9 @@ sdk='(fsm|internal/(pipeline|portion)|plugins/(fsmpb|internal/wire|sdk))/[^/]*\.
 programs='(examples/[^/]*|examples/engine-etcdraft/cmd/compare|examples/queue/[^/]*|plugins/scaffold/project)/[^/]*\.go'
 git archive "$release^{tree}" $(git ls-files | grep -E "^$programs$"; git ls-files | grep -E "^$sdk$" | grep -v _test) |
   zstd -19 -qfo "$here/source-$release.tar.zst"
+git archive "$release^{tree}" examples/python-queue examples/typescript-queue sdks/python/src sdks/python/launcher.py sdks/python/tests/driver.py \
+  sdks/typescript/src sdks/typescript/package.json sdks/typescript/tsconfig.json sdks/typescript/test/driver.ts |
+  zstd -19 -qfo "$here/sdks-$release.tar.zst"
 CGO_ENABLED=0 go build -o "$work/diarchy" ./cmd/diarchy
 mkdir "$work/released"
 cd "$work/released"
@@ -79,3 +83,4 @@ kill $node
 wait $node
 node=
 tar --sort=name --owner=0 --group=0 --numeric-owner -cf - . | zstd -19 -qfo "$here/data-$release.tar.zst"
+grep -qxF "$release" "$here/releases.txt" || echo "$release" >> "$here/releases.txt"
