@@ -70,6 +70,7 @@ type storedLog interface {
 
 // shared is the part of the applier that is safe for concurrent use.
 type shared struct {
+	*retained
 	cfg       *GroupConfig
 	limits    service.Limits
 	log       *slog.Logger
@@ -78,9 +79,6 @@ type shared struct {
 	consensus *consensus // set once, before run starts
 	ring      *ring
 	pending   *pending
-	tail      *tail
-	events    eventFeed
-	calls     *callTable
 	home      home
 	staged    *staging
 	ctx       context.Context
@@ -147,8 +145,7 @@ type activeMachine struct {
 func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func()) *shared {
 	s := &shared{
 		cfg: c, limits: c.Limits, log: c.Logger, origin: origin, openedAt: c.Now(),
-		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), tail: newTail(c.Queues.TailBytes),
-		events: eventFeed{eventRing: eventRing{max: c.Queues.TailBytes}}, calls: newCallTable(),
+		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), retained: newRetained(c.Queues),
 		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}), snapshotSlot: make(chan struct{}, 1),
 		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{home: h},
 	}
@@ -168,7 +165,9 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func(
 // use the result.
 func newApplier(s *shared) *applier {
 	a := &applier{shared: s, stored: s.consensus, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine()}
-	a.loadHalt()
+	if a.loadHalt(); a.quarantinedAt != 0 {
+		s.state.setUnproven()
+	}
 	return a
 }
 

@@ -312,6 +312,7 @@ func (a *applier) advanceTo(to engine.Position) {
 
 func (a *applier) publish() {
 	a.publishUsage()
+	a.reach(a.at, a.st.number)
 	a.progress.set(a.at, a.st.number, a.st.time, a.history)
 	if a.at < a.replayTo || a.state.phase() != phaseReplaying {
 		return

@@ -16,8 +16,6 @@ var (
 	errAside = errors.New("the replica stands aside until its node has the memory for the group's state")
 	// errAskAnother has a code with which nodes and clients turn to another replica.
 	errAskAnother = engine.ErrNotLeader.Because("%s", errAside)
-	// errNoMachine is for requests that no other replica can answer in this one's place.
-	errNoMachine = engine.ErrMachineDown.Because("%s", errAside)
 )
 
 // CanStandAside reports whether the replica stops growing in memory without its machine. A log in memory would
@@ -59,13 +57,6 @@ func (s *machineState) closedAside() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.aside && s.now == phaseDown
-}
-
-// notBack reports whether the replica has stood aside, and its next machine has not caught up yet.
-func (s *machineState) notBack() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.aside
 }
 
 // unlessAside ends the restore of a snapshot when the replica stands aside.

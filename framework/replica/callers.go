@@ -99,9 +99,8 @@ func (a *applier) sessionControl(kind control, d *decoder, at engine.Position) (
 	var ended *session
 	switch kind {
 	case controlOpenSession:
-		if ended, refusal = a.st.sessions.open(id, o); refusal == nil && o.Timeout != 0 && a.isNew(at) {
-			a.timekeeper.leases.add(a.st.sessions.byID[id])
-			a.timekeeper.due.wake()
+		if ended, refusal = a.st.sessions.open(id, o); refusal == nil && o.Timeout != 0 {
+			a.retainSession(a.st.sessions.byID[id], at)
 		}
 	case controlCloseSession:
 		ended, refusal = a.st.sessions.close(id, o.Owner)
@@ -122,7 +121,7 @@ func (a *applier) giveUp(id service.SessionID, sender service.Owner, call uint64
 		return errNotYours, nil
 	default:
 		// The machine hears first, so that it can still answer.
-		if err = a.tell(fsm.Notice{Kind: fsm.CallGivenUp, Caller: s.caller, Call: call}, at); err == nil && a.isNew(at) {
+		if err = a.tell(fsm.Notice{Kind: fsm.CallGivenUp, Caller: s.caller, Call: call}, at); err == nil && a.lacksOutputs(at) {
 			a.calls.giveUp(id, call, a.endNow(service.GivenUp))
 		}
 		return nil, err
@@ -131,10 +130,7 @@ func (a *applier) giveUp(id service.SessionID, sender service.Owner, call uint64
 
 // endSession is called for a session that has left the table.
 func (a *applier) endSession(s *session, at engine.Position) error {
-	if a.isNew(at) {
-		a.timekeeper.leases.remove(s.id)
-		a.calls.endSession(s.id, a.endNow(service.SessionEnded))
-	}
+	a.releaseSession(s.id, at)
 	if s.caller == 0 {
 		return nil // the machine has never heard of it
 	}
@@ -143,10 +139,7 @@ func (a *applier) endSession(s *session, at engine.Position) error {
 
 // endAllSessions is called when the table has been emptied.
 func (a *applier) endAllSessions(at engine.Position) error {
-	if a.isNew(at) {
-		a.timekeeper.leases.replace(a.st.sessions)
-		a.calls.endAll(a.endNow(service.SessionEnded))
-	}
+	a.releaseAllSessions(at)
 	if a.st.level < level.Callers {
 		return nil
 	}

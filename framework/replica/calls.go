@@ -19,7 +19,11 @@ func (g *Group) AwaitCalls(ctx context.Context, c service.Calls) ([]service.Call
 	if len(c.Numbers) == 0 || len(c.Numbers) > service.CallsMax {
 		return nil, engine.ErrInvalid.Because("%d calls: wait for 1 to %d at once", len(c.Numbers), service.CallsMax)
 	}
+	pass := g.a.passFor(forFollower)
 	ends, err := g.awaitCalls(ctx, &c)
+	if refusal := pass.check(); refusal != nil {
+		ends, err = nil, refusal
+	}
 	switch {
 	case len(ends) > 0:
 		return ends, nil
@@ -62,8 +66,13 @@ func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, e
 	if !g.knowsCallers() {
 		return service.CallEnd{}, needsCallers("a call")
 	}
+	pass := g.a.passFor(forFollower)
 	_, number, _, history := g.a.progress.get()
-	if ends := g.a.calls.find(&c, service.Token{History: history, Number: number}, nil); len(ends) > 0 && ends[0].How != service.Unknown {
+	ends := g.a.calls.find(&c, service.Token{History: history, Number: number}, nil)
+	if refusal := pass.check(); refusal != nil {
+		return service.CallEnd{}, cmp.Or(g.MustLead(), refusal)
+	}
+	if len(ends) > 0 && ends[0].How != service.Unknown {
 		return ends[0], nil
 	}
 	body := binary.AppendUvarint(append([]byte{byte(controlGiveUp)}, c.Session[:]...), c.Numbers[0])
@@ -71,10 +80,11 @@ func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, e
 	if err != nil {
 		return service.CallEnd{}, err
 	}
-	if ends := g.a.calls.find(&c, r.Token, nil); len(ends) > 0 {
-		return ends[0], nil
+	ends = append(g.a.calls.find(&c, r.Token, nil), service.CallEnd{Number: c.Numbers[0], How: service.Unknown, Token: r.Token})
+	if refusal := pass.check(); refusal != nil {
+		return service.CallEnd{}, engine.ErrMaybe.Because("the call has ended, but another replica must tell how (%v); retry", refusal)
 	}
-	return service.CallEnd{Number: c.Numbers[0], How: service.Unknown, Token: r.Token}, nil
+	return ends[0], nil
 }
 
 // callTable has the calls that wait for their answers, and those that have ended lately. It outlives the

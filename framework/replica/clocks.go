@@ -26,15 +26,6 @@ func (g *Group) Time() time.Time {
 	return time.Unix(0, groupTime)
 }
 
-// notYet is the refusal while GroupConfig.ClusterTime forbids requests.
-func (g *Group) notYet() error {
-	if err := g.MustLead(); err != nil {
-		return err
-	}
-	return engine.ErrNotLeader.Because("this node must first hear from the others that its clock is right and that the group was not recovered without it; "+
-		"retry, and if this lasts see 'diarchy group status %s'", g.cfg.Identity.Name)
-}
-
 // clockView is the result of comparing this node's clock with the group's time, or with
 // the clocks of the other voters.
 type clockView struct {

@@ -29,7 +29,8 @@
 // aside.go closes the machine to spare memory, and
 // compare.go, diverge.go and quarantine.go find replicas that diverge. outputs.go passes a machine's
 // events and later answers to events.go and calls.go, where clients wait for them. callers.go tells the
-// machine when a session ends, and leases.go ends those that time out. export.go saves the stored log in a file
+// machine when a session ends, and leases.go ends those that time out. retained.go owns all of that, which
+// outlives a machine. gate.go decides whether the replica may answer. export.go saves the stored log in a file
 // (export_file.go), and playback.go runs an applier over that file.
 //
 // # What the log decides

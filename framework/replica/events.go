@@ -18,10 +18,13 @@ import (
 
 // NextEvents waits for events of this replica's machine (see service.EventSource).
 func (g *Group) NextEvents(ctx context.Context, q service.EventQuery) (service.EventPage, error) {
+	pass := g.a.passFor(forFollower)
 	page, err := g.a.events.next(ctx, &g.lookout, q)
-	switch {
+	switch refusal := pass.check(); {
 	case g.closing.Load():
 		return service.EventPage{}, engine.ErrStopped
+	case refusal != nil:
+		return service.EventPage{}, refusal
 	case isEndOf(ctx, err) && page.Position == service.EventPosition{}:
 		return page, engine.ErrMachineDown.Because("this replica's machine is starting")
 	case isEndOf(ctx, err):
@@ -187,9 +190,20 @@ func (r *eventRing) skipTo(newest service.EventPosition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if newest.History != r.last.History || newest.Compare(r.last) > 0 {
-		r.waiters.wakeAll(r.last, true)
-		r.floor, r.last, r.blocks, r.bytes = newest, newest, nil, 0
+		r.restartLocked(newest)
 	}
+}
+
+// restartAt drops all events. The ring starts anew after the given position.
+func (r *eventRing) restartAt(newest service.EventPosition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.restartLocked(newest)
+}
+
+func (r *eventRing) restartLocked(newest service.EventPosition) {
+	r.waiters.wakeAll(r.last, true)
+	r.floor, r.last, r.blocks, r.bytes = newest, newest, nil, 0
 }
 
 // read returns the next page. If that would be empty, it registers a waiter instead, which must leave.

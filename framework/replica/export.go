@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,8 +24,9 @@ const exportPatience = time.Second
 
 // Export, called on the leader, writes the oldest state from which this replica has the whole log, and that log.
 func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
-	committed, err := g.consensus.awaitReadIndex(ctx)
-	if err != nil {
+	pass := g.a.passFor(forExport)
+	committed, err := g.confirmLeader(ctx)
+	if err = cmp.Or(err, pass.check()); err != nil {
 		return rep, err
 	}
 	if g.a.halted.Load() == nil {
@@ -38,6 +40,9 @@ func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotRe
 		return rep, err
 	}
 	defer x.remove(file)
+	if err := pass.check(); err != nil {
+		return rep, err
+	}
 	rep.Bytes, err = io.CopyBuffer(ctxWriter{ctx, w}, struct{ io.Reader }{file}, make([]byte, chunkBytes))
 	return rep, err
 }

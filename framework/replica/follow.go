@@ -53,7 +53,7 @@ func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Tok
 func isEndOf(ctx context.Context, err error) bool { return err != nil && errors.Is(err, ctx.Err()) }
 
 // A lookout waits for whoever follows this replica's commands, events or calls. It also ends the wait if
-// nothing will come, because this replica no longer hears of the group's commands.
+// the gate closes, or if nothing will come because this replica no longer hears of the group's commands.
 type lookout struct {
 	replica    *shared
 	leaders    *leaderships
@@ -63,11 +63,8 @@ type lookout struct {
 
 // enter returns this replica's state, if it is of the history of the state that a subscriber has
 // seen. A zero history fits every state. The error is ErrNotLeader if this replica cannot tell
-// whether that history has ended or is still to come.
+// whether that history has ended or is still to come, or if the gate is closed.
 func (l *lookout) enter(ctx context.Context, seen service.Token) (service.Token, error) {
-	if l.replica.aside.Load() || l.replica.state.notBack() {
-		return service.Token{}, errAskAnother
-	}
 	now, err := l.awaitState(ctx, func(service.Token) bool { return true })
 	if err != nil || seen.History == (engine.UUID{}) || now.History == seen.History {
 		return now, err
@@ -87,7 +84,7 @@ func (l *lookout) awaitState(ctx context.Context, accepts func(service.Token) bo
 	for {
 		now, moved := l.replica.progress.watch(accepts)
 		if moved == nil {
-			return now, nil
+			return now, l.replica.checkGate(forFollower)
 		}
 		if err := l.await(ctx, moved, nil); err != nil {
 			return now, err
@@ -99,6 +96,9 @@ func (l *lookout) awaitState(ctx context.Context, accepts func(service.Token) bo
 func (l *lookout) await(ctx context.Context, one, other <-chan struct{}) error {
 	for {
 		changed := l.changes.Wait()
+		if err := l.replica.checkGate(forFollower); err != nil {
+			return err
+		}
 		var due <-chan time.Time
 		if since, why := l.stranded(); why != nil {
 			rest := l.replica.cfg.patience() - time.Since(since)
@@ -125,15 +125,12 @@ func (l *lookout) await(ctx context.Context, one, other <-chan struct{}) error {
 // stranded returns why this replica gets no new commands, and since when. The error is nil if it
 // gets them.
 func (l *lookout) stranded() (since time.Time, why error) {
-	if l.replica.aside.Load() {
-		return time.Time{}, errAskAnother // waiting will not help
-	}
 	if since := l.leaders.noneSince(); !since.IsZero() {
 		return since, engine.ErrNoQuorum.Because("this replica of group %q has had no leader for %s: its node is cut off from the others, or the group has lost its quorum",
 			l.replica.cfg.Identity.Name, time.Since(since).Round(time.Second))
 	}
 	if l.replica.state.phase() == phaseDown {
-		return l.replica.state.status(l.replica.cfg.MachineStallAfter).Since, l.replica.state.checkServing()
+		return l.replica.state.status(l.replica.cfg.MachineStallAfter).Since, l.replica.checkGate(forQuery)
 	}
 	return time.Time{}, nil
 }

@@ -50,10 +50,7 @@ func (g *Group) awaitReadIndex(ctx context.Context) error {
 	if err := g.checkHalted(); err != nil {
 		return err // the machine would never reach the read index
 	}
-	if _, ok := g.cfg.now(); !ok {
-		return g.notYet()
-	}
-	at, err := g.consensus.awaitReadIndex(ctx)
+	at, err := g.confirmLeader(ctx)
 	if err != nil {
 		return err
 	}
@@ -113,7 +110,7 @@ func (g *Group) awaitApplied(ctx context.Context, wait func() error) error {
 	if err == nil || errors.Is(err, engine.ErrStopped) || errors.Is(err, engine.ErrHalted) {
 		return err
 	}
-	if down := g.a.state.checkServing(); down != nil {
+	if down := g.a.checkGate(forQuery); down != nil {
 		return down
 	}
 	return engine.ErrDeadline.Because("this replica has not applied that far in time: %v", err)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -15,8 +16,12 @@ import (
 //
 //   - The leader moves the deadline first, and then has a quorum confirm that it leads. So any later
 //     leader starts the timeout after the keep-alive was sent.
-//   - It confirms the keep-alive only when it has executed all that earlier leaders have committed, and
-//     has not proposed the end itself.
+//   - It confirms the keep-alive only if it has not proposed the end itself, and no committed entry ends
+//     the session. What earlier leaders have proposed is either at or before the read index, or lost.
+//
+// The second rule seldom needs the applier, which may be busy for longer than a timeout. The engine announces
+// every committed entry, or a snapshot in its place, and the leases note those that may end a session. Once
+// the announcements have reached the read index, a keep-alive waits for the applier only up to the last of these.
 
 // KeepAlive, called on the leader, starts a session's timeout anew (see service.Callers).
 func (g *Group) KeepAlive(ctx context.Context, id service.SessionID, owner service.Owner) error {
@@ -24,15 +29,45 @@ func (g *Group) KeepAlive(ctx context.Context, id service.SessionID, owner servi
 	if s.Role != engine.RoleLeader {
 		return NotLeader(s)
 	}
+	g.wakeLead()
 	// If the session is unknown here, its timeout starts when this replica executes its opening.
-	g.a.timekeeper.leases.extend(uint64(s.Term), id, owner)
-	if err := g.awaitReadIndex(ctx); err != nil {
+	g.a.leases.extend(uint64(s.Term), id, owner)
+	readIndex, err := g.confirmLeader(ctx)
+	if err == nil {
+		err = g.awaitLease(ctx, id, readIndex)
+	}
+	if err != nil {
 		return err
 	}
 	if now := g.consensus.status(); now.Role != engine.RoleLeader || now.Term != s.Term {
 		return NotLeader(now)
 	}
-	return g.a.timekeeper.leases.confirm(id, owner)
+	return g.a.leases.confirm(id, owner)
+}
+
+// awaitLease waits until no entry up to the read index can still begin or end a session's lease.
+func (g *Group) awaitLease(ctx context.Context, id service.SessionID, readIndex engine.Position) error {
+	for {
+		needed := readIndex
+		if g.a.ring.committed() >= readIndex { // first, because an entry is noted before it counts as committed
+			needed = min(readIndex, max(g.a.ring.installed(), g.a.leases.settledAt(id)))
+		}
+		if g.a.progress.position() >= needed {
+			return nil
+		}
+		if err := g.checkHalted(); err != nil {
+			return err // the machine would never get there
+		}
+		brief, cancel := context.WithTimeout(ctx, leaseRecheck)
+		err := g.a.progress.waitAt(brief, needed)
+		cancel()
+		switch {
+		case isEndOf(ctx, err):
+			return engine.ErrDeadline.Because("this replica has not applied an entry that may open or end the session: %v", err)
+		case !isEndOf(brief, err):
+			return err
+		}
+	}
 }
 
 var errNotAlive = &engine.Error{Code: engine.CodeSessionExpired,
@@ -41,7 +76,7 @@ var errNotAlive = &engine.Error{Code: engine.CodeSessionExpired,
 // expireSessions proposes the end of the sessions that have timed out. It returns how long it is until
 // the next may, and false if there is no session with a timeout.
 func (k *timekeeper) expireSessions(ctx context.Context, term uint64) (next time.Duration, some bool) {
-	expired, next, some := k.leases.expire(term)
+	expired, next, some := k.replica.leases.expire(term)
 	if len(expired) == 0 || k.leader.canPropose(ctx) != nil {
 		return next, some
 	}
@@ -62,6 +97,8 @@ type leases struct {
 	term uint64 // in which the deadlines were set
 	byID map[service.SessionID]*lease
 	next time.Time // no deadline is earlier
+	// The newest committed entries that close some session, and that may end all of them.
+	anyClosedAt, allEndedAt engine.Position
 }
 
 type lease struct {
@@ -72,6 +109,7 @@ type lease struct {
 	// queuedUntil is how long a proposed end may still wait on this replica. If it leads again meanwhile,
 	// as after a switch of engines, that end can enter the log of the new term.
 	queuedUntil time.Time
+	closedAt    engine.Position // no later entry that is known to be committed closes the session
 }
 
 const (
@@ -81,7 +119,46 @@ const (
 	expiriesMax = 256
 	// queuedAtMost is longer than a proposal waits for its turn, or for a seal.
 	queuedAtMost = 5 * time.Second
+	// leaseRecheck is how soon a waiting keep-alive looks whether it needs less of the applier by now.
+	leaseRecheck = 50 * time.Millisecond
 )
+
+// noteCommitted gets the entries that the engine announces.
+func (ls *leases) noteCommitted(entries []engine.Entry) {
+	for i := range entries {
+		if entries[i].Kind == engine.KindControl {
+			ls.noteControl(&entries[i])
+		}
+	}
+}
+
+func (ls *leases) noteControl(e *engine.Entry) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	switch kind, d := controlOf(e); kind {
+	case controlOpenSession: // it evicts only sessions without a timeout
+	case controlTick, controlUpgrade, controlUpgradeOutcome, controlDecision, controlCompare, controlQuarantine, controlReadmit,
+		controlRaiseLevel, controlQuota, controlGiveUp:
+	case controlCloseSession:
+		var id service.SessionID
+		copy(id[:], d.take(len(id)))
+		if ls.anyClosedAt = e.Position; ls.byID[id] != nil {
+			ls.byID[id].closedAt = e.Position
+		}
+	default: // a restore, a recovery, or an entry that this release does not know
+		ls.allEndedAt = e.Position
+	}
+}
+
+// settledAt returns a position after which no entry that was noted begins or ends a session's lease.
+func (ls *leases) settledAt(id service.SessionID) engine.Position {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if l := ls.byID[id]; l != nil {
+		return max(l.closedAt, ls.allEndedAt)
+	}
+	return math.MaxUint64 // any entry may open the session
+}
 
 func (ls *leases) add(s *session) {
 	ls.mu.Lock()
@@ -95,7 +172,8 @@ func (ls *leases) addLocked(s *session) {
 	if ls.byID == nil {
 		ls.byID = map[service.SessionID]*lease{}
 	}
-	l := &lease{owner: s.holding.owner, timeout: s.timeout, deadline: time.Now().Add(s.timeout)}
+	// The session's end may have been noted while it had no lease yet.
+	l := &lease{owner: s.holding.owner, timeout: s.timeout, deadline: time.Now().Add(s.timeout), closedAt: ls.anyClosedAt}
 	if ls.byID[s.id] = l; l.deadline.Before(ls.next) {
 		ls.next = l.deadline
 	}

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -43,6 +42,8 @@ type machineState struct {
 	lostAt      time.Time
 	down        bool      // the machine was lost, and no machine has run since
 	aside       bool      // the replica has stood aside, and no machine has run or failed since
+	unproven    bool      // see condition
+	rebuilds    uint64    // the calls of setUnproven
 	busy        time.Time // when the current call into the machine began
 	held        *heldMachine
 	quarantined string         // why the replica is quarantined, "" while it is not
@@ -55,8 +56,15 @@ const (
 	machineQuarantined = "quarantined"
 )
 
-// setQuarantined makes all queries fail with the given reason. An empty reason permits
-// queries again.
+// setUnproven closes the gate until a machine has caught up.
+func (s *machineState) setUnproven() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unproven = true
+	s.rebuilds++
+}
+
+// setQuarantined closes the gate with the given reason. An empty reason opens it again.
 func (s *machineState) setQuarantined(why string) {
 	s.mu.Lock()
 	s.quarantined = why
@@ -85,6 +93,7 @@ func (s *machineState) set(p phase, err error) {
 		s.lost, s.lostAt = err, now
 	}
 	s.down = p == phaseDown || s.down && p != phaseRunning
+	s.unproven = s.unproven && p != phaseRunning
 	s.now, s.since, s.err = p, now, err
 	if s.nextPhase != nil {
 		close(s.nextPhase)
@@ -214,7 +223,7 @@ func (s *machineState) busyFor() time.Duration {
 func (s *machineState) acquire() (*heldMachine, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.refusal(); err != nil {
+	if err := s.conditionLocked().refusal(forQuery); err != nil {
 		return nil, err
 	}
 	s.held.queries++
@@ -231,30 +240,15 @@ func (s *machineState) release(h *heldMachine) {
 	s.mu.Unlock()
 }
 
-// checkServing returns why the machine cannot be queried now, nil if it can.
-func (s *machineState) checkServing() error {
+// condition returns what the gate needs to know, and how often setUnproven was called.
+func (s *machineState) condition() (_ condition, rebuilds uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.refusal()
+	return s.conditionLocked(), s.rebuilds
 }
 
-// refusal is called with mu held.
-func (s *machineState) refusal() error {
-	switch {
-	case s.quarantined != "" && (s.now == phaseRunning || s.now == Halted):
-		return engine.ErrMachineDown.Because("this replica is quarantined: %s", s.quarantined)
-	case s.held != nil && s.held.serving && (s.now == phaseRunning || s.now == Halted):
-		return nil
-	case s.now == phaseRunning:
-		return engine.ErrMachineDown.Because("this replica's machine is restoring another state")
-	case s.aside:
-		return errAskAnother
-	case s.now == phaseStopped:
-		return engine.ErrStopped
-	case s.err != nil:
-		return engine.ErrMachineDown.Because("this replica's machine is down: %s; the replica still stores and votes", s.err)
-	}
-	return engine.ErrMachineDown.Because("this replica's machine is %s", s.now)
+func (s *machineState) conditionLocked() condition {
+	return condition{phase: s.now, err: s.err, serving: s.held != nil && s.held.serving, quarantined: s.quarantined, aside: s.aside, unproven: s.unproven}
 }
 
 // healthy reports whether this replica can execute commands now.

@@ -44,7 +44,7 @@ func (a *applier) beginCall(i int) {
 		r.Err = "the machine has executed the command and wants to answer later, which needs a session"
 	default:
 		// A replay does not repeat the ends of calls, so it must not bring back one that the table has dropped.
-		if _, published, _, _ := a.progress.get(); b.entries[i].Index > published {
+		if b.entries[i].Index > a.outputsNumber {
 			own := sort.Search(len(b.steps), func(k int) bool { return b.steps[k].result > i }) - 1
 			a.calls.begin(b.entries[i].Index, b.steps[own].session)
 		}
@@ -120,14 +120,11 @@ func (a *applier) missOutputs(to engine.Position) {
 	if can.Events {
 		a.st.newestEvent = service.EventPosition{History: a.history, Number: a.st.number, Tick: to, Count: service.AllOutputs}
 	}
-	if a.isNew(to) {
+	if a.lacksOutputs(to) {
 		a.skipEvents()
 		a.calls.endAll(a.endNow(service.Unknown))
 	}
 }
-
-// isNew reports whether this replica comes to a position for the first time since it was opened.
-func (a *applier) isNew(at engine.Position) bool { return at > a.progress.position() }
 
 func (a *applier) skipEvents() {
 	a.st.newestEvent.History = a.history

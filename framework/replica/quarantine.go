@@ -11,7 +11,7 @@ import (
 )
 
 // A quarantined replica still votes, stores entries and executes commands. But it hands
-// leadership over, does not answer clients, and does not take or send snapshots.
+// leadership over, does not answer clients (gate.go), and does not take or send snapshots.
 
 var (
 	errQuarantined = engine.ErrMaybe.Because("this replica was quarantined before it could answer: its results differ from the majority's")

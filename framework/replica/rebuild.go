@@ -160,9 +160,11 @@ func (g *Group) awaitMachine(ctx context.Context) error {
 }
 
 // restartMachine closes the machine, so that the applier starts a new machine. The new
-// machine starts from the newest snapshot, even if it has newer data of its own on disk.
+// machine starts from the newest snapshot, even if it has newer data of its own on disk,
+// and nothing remains of what the old one has said.
 // Only the applier's goroutine may call it.
 func (a *applier) restartMachine() {
+	a.discardOutputs()
 	a.closeMachine()
 	if !a.aside.Load() {
 		a.state.set(phaseStarting, nil)

@@ -30,9 +30,7 @@ func (a *applier) reload() error {
 		// their callers must get an error. Otherwise they would wait for ever.
 		a.pending.failAll(engine.ErrMaybe.Because("a snapshot from another replica took the command's place here: it may have happened"))
 	}
-	if at >= a.progress.position() { // otherwise the replica has been further, and still has these events
-		a.skipEvents()
-	}
+	a.retainFrom(at)
 	a.at, a.noSnapshots = at, false
 	a.lacksState.Store(false)
 	a.clearHaltIfCovered()
@@ -211,10 +209,8 @@ func (a *applier) adoptState(info *payloadInfo, at engine.Position) error {
 	if a.st.newestEvent = info.newestEvent; info.calls == nil { // an earlier format does not tell
 		a.st.newestEvent = service.EventPosition{Number: info.number, Tick: at, Count: service.AllOutputs}
 	}
-	if err == nil && a.isNew(at) {
-		a.timekeeper.leases.replace(a.st.sessions)
-		a.timekeeper.due.wake()
-		err = a.calls.replace(info.calls)
+	if err == nil {
+		err = a.retainSnapshot(info, at)
 	}
 	return errors.Join(err, a.st.digests.decode(info.digest))
 }

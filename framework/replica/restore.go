@@ -93,9 +93,7 @@ func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at en
 	}
 	a.witnessHistory() // before the followers of events hear that the old one has ended
 	first := a.isNew(at)
-	if a.st.newestEvent = service.AfterCommand(service.Token{Number: a.st.number}); first {
-		a.skipEvents()
-	}
+	a.retainHistory(at)
 	if err := a.endAllSessions(at); err != nil {
 		return err
 	}

@@ -168,10 +168,8 @@ func (j *captureJob) run(a *applier) {
 	var c captured
 	if a == nil {
 		c.err = engine.ErrStopped
-	} else if a.state.notBack() {
-		c.err = errNoMachine
 	} else if !j.claimed.Load() {
-		if c.err = a.state.checkServing(); c.err == nil {
+		if c.err = a.checkGate(forCapture); c.err == nil {
 			c.w, c.at, c.err = a.capture(j.ctx)
 		}
 	}

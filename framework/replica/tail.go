@@ -261,7 +261,7 @@ func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(serv
 		next += uint64(n)
 		if now, err = g.lookout.awaitState(ctx, hasNext); err != nil {
 			if errors.Is(err, engine.ErrNotLeader) && (from.Number == 0 || from.History != history) { // another replica would begin elsewhere
-				return errNoMachine
+				return onlyHere(err)
 			}
 			return err
 		}

@@ -30,7 +30,6 @@ type timekeeper struct {
 	replica    *shared
 	leader     proposer // set once, before run starts
 	due        deadline
-	leases     leases
 	timeless   atomic.Bool // the machine has Capabilities.QueriesIgnoreTime
 	freshening freshening
 }

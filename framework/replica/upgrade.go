@@ -311,6 +311,7 @@ func (a *applier) activate(s *successor) {
 	a.machineDir = s.dir
 	a.machine, a.opened, a.st.active, a.noSnapshots = s.machine, s.opened, s.active, false
 	a.noteCapabilities()
+	a.endUnanswerable(s.active.since)
 	a.sinceSnapshot.entries = a.cfg.Snapshots.Entries // take a snapshot soon, so that the old machine is not needed any more
 	a.log.Info("another machine has taken over", "machine", s.active.name, "version", s.opened.Version, "number", a.st.number)
 	a.closing.Go(func() {

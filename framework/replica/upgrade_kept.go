@@ -46,7 +46,7 @@ func (k *keptState) isUnfinished() bool {
 func (k *keptState) save(s *shared, old fsm.Machine, info payloadInfo) {
 	defer s.ring.notify() // a snapshot is due
 	defer close(k.done)
-	if info.number == 0 || s.cfg.Dir == "" || s.consensus.volatile() {
+	if info.number == 0 || s.cfg.Dir == "" || s.consensus.volatile() || s.checkGate(forExport) != nil {
 		return
 	}
 	select {
