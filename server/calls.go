@@ -197,7 +197,7 @@ func (s *Server) getCall(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	return writeCall(w, r, c, ends)
+	return s.writeEnd(w, r, c, ends)
 }
 
 func (s *Server) deleteCall(w http.ResponseWriter, r *request) error {
@@ -218,7 +218,7 @@ func (s *Server) deleteCall(w http.ResponseWriter, r *request) error {
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
-	return writeCall(w, r, c, []service.CallEnd{end})
+	return s.writeEnd(w, r, c, []service.CallEnd{end})
 }
 
 // calls returns the call that a request's path names.

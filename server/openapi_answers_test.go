@@ -6,12 +6,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math"
 	"mime"
 	"net/http"
 	"net/url"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -82,6 +84,9 @@ func newDescribedAPI(t *testing.T, c *http.Client, addr, token string) *describe
 	tighten(document)
 	a.schemas = jsonschema.NewCompiler()
 	a.schemas.AssertFormat()
+	a.schemas.RegisterFormat(&jsonschema.Format{Name: "uuid", Validate: func(any) error {
+		return errors.New("generated validators demand a version and a variant, which ids do not have")
+	}})
 	a.schemas.AssertContent()
 	noError(t, a.schemas.AddResource("urn:api", document))
 	return a
@@ -309,7 +314,11 @@ func useKeys(a *describedAPI) {
 	for range 2 {
 		a.call(200, "putKey", g, "key=lock", "hold=lock", "body=", "Diarchy-Session="+sessionA, "Diarchy-Seq=1", "Diarchy-Acked=1")
 	}
-	a.call(408, "putKey", g, "key=lock", "hold=lock", "wait=1s", "body=", "Diarchy-Session="+sessionB, "Diarchy-Seq=1")
+	waiting := a.call(408, "putKey", g, "key=lock", "hold=lock", "wait=1s", "body=", "Diarchy-Session="+sessionB, "Diarchy-Seq=1")
+	a.call(200, "deleteKey", g, "key=lock")
+	for _, id := range []string{"awaitCall", "giveUpCall"} {
+		a.call(200, id, g, "session="+sessionB, "call="+path.Base(waiting.Header.Get("Location")))
+	}
 	watch.Body.Close()
 }
 

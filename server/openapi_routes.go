@@ -18,7 +18,8 @@ const aboutAPI = "The plain HTTP routes of a node. Any node answers for any grou
 	"**Numbers** are JSON numbers. Those of commands, and so revisions, stay below 2^53, and JavaScript reads them exactly. " +
 	"Counters of the operation `add`, and the positions, terms, ids and digests in a status, can be larger.\n\n" +
 	"**Streams** (`tail`, `events` and `watch`) do not end by themselves, so read their bodies as they arrive. The schema for " +
-	"`application/x-ndjson` is that of one line. With `Accept: text/event-stream`, each such line is the data of an event.\n\n" +
+	"`application/x-ndjson` is that of one line. With `Accept: text/event-stream`, each such line is the data of an event. If that is " +
+	"all that a request accepts, an error that may pass comes as the event `error`, with the status 200.\n\n" +
 	"Every `GET` also works as `HEAD`. Unknown parameters are refused. Later releases may add fields and error codes."
 
 var tags = []object{
@@ -36,7 +37,10 @@ func asLines(line any) content {
 	return content{"application/x-ndjson": either{line, errorLine{}}, "text/event-stream": aText}
 }
 
-var asBytes = content{"application/octet-stream": rawBytes}
+var (
+	asBytes   = content{"application/octet-stream": rawBytes}
+	asCallEnd = content{"application/octet-stream": rawBytes, "application/json": writeResult{}}
+)
 
 func gives(about string, c content) map[int]answer { return map[int]answer{http.StatusOK: {about, c}} }
 
@@ -91,7 +95,8 @@ var operations = map[string]operation{
 	},
 	"PUT /v1/groups/{group}/kv/{key...}": {
 		tag: "keys", id: "putKey", summary: "Write a key, or take a lock",
-		more:   "With `hold`, the answer's `revision` is the lock's fencing token. After `waiting`, repeat the request with the same `Diarchy-Seq`.",
+		more: "`hold` needs a session with `ttl`. The answer's `revision` is then the lock's fencing token. After `waiting`, repeat the request " +
+			"with the same `Diarchy-Seq`, or `GET` the path in `Location`.",
 		params: map[string]parameter{"ttl": {aDuration, "The key expires after this time."}},
 		sends:  inSession, body: asBytes, answers: gives("The key was written.", asJSON(writeResult{})), gets: ofCommand,
 		errors: slices.Concat(ofCommands, []string{pb.CodeConflict, pb.CodeWaiting}),
@@ -136,12 +141,12 @@ var operations = map[string]operation{
 	},
 	"GET " + callRoute: {
 		tag: "sessions", id: "awaitCall", summary: "Wait for an answer that comes later",
-		sends: []string{headerHistory}, answers: gives("The machine's answer, unchanged.", asBytes), gets: ofState, errors: ofCalls,
+		sends: []string{headerHistory}, answers: gives("The machine's answer, unchanged. For a lock, that of `putKey`.", asCallEnd), gets: ofState, errors: ofCalls,
 	},
 	"DELETE " + callRoute: {
 		tag: "sessions", id: "giveUpCall", summary: "Give up waiting for an answer",
-		sends: []string{headerHistory}, gets: ofState, errors: []string{pb.CodeRefused, pb.CodeSessionExpired, pb.CodeResultGone},
-		answers: map[int]answer{http.StatusOK: {"The machine's answer, which came first.", asBytes}, http.StatusNoContent: {about: "The call is given up."}},
+		sends: []string{headerHistory}, gets: ofState, errors: []string{pb.CodeRefused, pb.CodeWaiting, pb.CodeSessionExpired, pb.CodeResultGone},
+		answers: map[int]answer{http.StatusOK: {"The machine's answer, which came first.", asCallEnd}, http.StatusNoContent: {about: "The call is given up."}},
 	},
 
 	"GET /v1/groups": {tag: "groups", id: "listGroups", summary: "List the groups", answers: gives("All groups.", asJSON(groupList{}))},
@@ -279,14 +284,14 @@ var requestHeaders = map[string]parameter{
 	headerSeq:        {aCount, "The command's number in its session, from 1."},
 	headerAcked:      {aCount, "You have the answers to all of the session's commands below this number, so the group may forget them."},
 	headerIndex:      {aCount, "From an earlier answer, with `Diarchy-History`. The request then sees at least that state."},
-	headerHistory:    {aUUID, "From an earlier answer. If that history has ended, the error is `other_history`."},
-	headerLastEvent:  {aText, "The id of the last server-sent event, after which the stream continues."},
-	pb.ClusterHeader: {aUUID, "The cluster that is meant: `cluster` of /v1/health. A node of another one answers `other_cluster`."},
+	headerHistory:    {anID, "From an earlier answer. If that history has ended, the error is `other_history`."},
+	headerLastEvent:  {aText, "The id of the last server-sent event, after which the stream continues. It goes before `from` and `after`."},
+	pb.ClusterHeader: {anID, "The cluster that is meant: `cluster` of /v1/health. A node of another one answers `other_cluster`."},
 }
 
 var answerHeaders = map[string]parameter{
 	headerIndex:    {aCount, "The number of the command, or of the last command that a read includes."},
-	headerHistory:  {aUUID, "The group's history, within which numbers count. A restore or a recovery begins a new one."},
+	headerHistory:  {anID, "The group's history, within which numbers count. A restore or a recovery begins a new one."},
 	headerRepeated: {aFlag, "The command was executed before, and this is its first answer."},
 	headerAge:      {aDuration, "How long ago this replica last heard from its leader."},
 	headerRevision: {aCount, "The number of the last command that wrote the key."},

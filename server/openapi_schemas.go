@@ -17,10 +17,11 @@ var (
 	aFlag     = object{"type": "boolean"}
 	aCount    = object{"type": "integer", "format": "int64", "minimum": 0}
 	aTime     = object{"type": "string", "format": "date-time"}
-	aUUID     = object{"type": "string", "format": "uuid"}
 	aDuration = object{"type": "string", "examples": []string{"30s", "1m30s"}}
 	inBase64  = object{"type": "string", "format": "byte", "contentEncoding": "base64"}
 	rawBytes  = object{"type": "string", "format": "binary"}
+	// anID lacks the format uuid, with which validators demand bits for a version and a variant. Ids have none.
+	anID = object{"type": "string", "pattern": "^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$"}
 	// anyBits is no integer, or a client would fail on half of its values.
 	anyBits = object{"type": "number", "description": "A hash or id with 64 bits and no sign. It may not fit into an int64, and loses digits as a float."}
 )
@@ -40,7 +41,7 @@ func explained(schema object, text string) object { return with(schema, "descrip
 var encodedTypes = map[reflect.Type]object{
 	reflect.TypeFor[time.Time]():       aTime,
 	reflect.TypeFor[time.Duration]():   {"type": "integer", "format": "int64", "description": "In nanoseconds."},
-	reflect.TypeFor[engine.UUID]():     aUUID,
+	reflect.TypeFor[engine.UUID]():     anID,
 	reflect.TypeFor[[]byte]():          inBase64,
 	reflect.TypeFor[json.RawMessage](): {"description": "Any JSON."},
 }
