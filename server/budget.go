@@ -168,7 +168,7 @@ func (t *tab) begin(w *statusWriter, r *http.Request, who sender, isRPC bool) bo
 	if isRPC && t.s.rpcErr.IsSupported(r) {
 		_ = t.s.rpcErr.Write(w, r, toConnect(errTooMany))
 	} else {
-		writeError(w, errTooMany)
+		writeFailure(w, r, errTooMany)
 	}
 	w.Flush()
 	return false

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -135,7 +134,7 @@ func (s *Server) getGroupEvents(w http.ResponseWriter, r *request) error {
 	if err := r.who.checkTopic(r.group, q.Topic); err != nil {
 		return err
 	}
-	out := newLines(w, r)
+	out := newLines(w, r.Request)
 	err = s.followEvents(r.Context(), r.group, q, func(page service.EventPage) error {
 		for _, e := range page.Events {
 			if len(out.out) >= linesPartBytes {
@@ -163,8 +162,7 @@ func (r *request) eventQuery() (q service.EventQuery, err error) {
 		return q, engine.ErrInvalid.Because("expected either ?topic=TOPIC or ?prefix=BEGINNING; an empty prefix selects all topics")
 	}
 	q = service.EventQuery{Topic: r.query.Get("topic") + r.query.Get("prefix"), Prefix: r.query.Has("prefix")}
-	// A browser that reconnects sends its first request again, with this header.
-	position := cmp.Or(r.Header.Get(headerLastEvent), r.query.Get("after"))
+	position := r.resumeAt("after")
 	var command service.Token
 	if position == "" {
 		if command, err = tokenFrom(r.Header); err != nil {

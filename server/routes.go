@@ -31,6 +31,13 @@ const (
 	headerLastEvent = "Last-Event-ID"
 )
 
+// The paths that have streams.
+const (
+	tailPath   = "/v1/groups/{group}/tail"
+	eventsPath = "/v1/groups/{group}/events"
+	listPath   = "/v1/groups/{group}/kv"
+)
+
 // A route is one plain HTTP endpoint. In path, {name} matches one segment and a final
 // {name...} matches the rest of the path.
 type route struct {
@@ -63,7 +70,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/groups/{group}", need{reader, groupStatus}, "local", s.getGroup},
 		{"GET", "/v1/groups/{group}/checksum", need{reader, groupData}, "", s.getChecksum},
 		{"GET", tailPath, need{reader, groupData}, "from", s.getTail},
-		{"GET", "/v1/groups/{group}/events", need{reader, topicData}, "topic prefix after", s.getGroupEvents},
+		{"GET", eventsPath, need{reader, topicData}, "topic prefix after", s.getGroupEvents},
 		{"GET", "/v1/groups/{group}/snapshot", need{reader, groupData}, "consistency", s.getSnapshot},
 		{"PUT", "/v1/groups/{group}/snapshot", need{admin, groupData}, "any_version", s.putSnapshot},
 		{"PUT", "/v1/groups/{group}/switch", need{admin, groupData}, "dry_run wait timeout", s.putSwitch},
@@ -75,7 +82,7 @@ func (s *Server) routeTable() []route {
 		{"DELETE", callRoute, need{writer, groupStatus}, "timeout", s.deleteCall},
 		{"POST", "/v1/groups/{group}/propose", need{writer, keyData}, "wait timeout no_forward", s.postPropose},
 		{"POST", "/v1/groups/{group}/query", need{reader, keyData}, "consistency timeout no_forward", s.postQuery},
-		{"GET", "/v1/groups/{group}/kv", need{reader, keyData}, "prefix after limit keys_only consistency index changed wait timeout no_forward watch from", s.listKeys},
+		{"GET", listPath, need{reader, keyData}, "prefix after limit keys_only consistency index changed wait timeout no_forward watch from", s.listKeys},
 		{"POST", "/v1/groups/{group}/kv", need{writer, keyData}, "timeout no_forward", s.postTxn},
 		{"DELETE", "/v1/groups/{group}/kv", need{writer, keyData}, "prefix all limit timeout no_forward", s.deleteKeys},
 		{"GET", "/v1/groups/{group}/kv/{key...}", need{reader, keyData}, "consistency index changed wait timeout no_forward", s.getKey},
@@ -158,7 +165,7 @@ func (s *Server) serveRoute(w *statusWriter, r *http.Request, who sender) string
 	if isMethodNotAllowed(err, &e) {
 		w.Header().Set("Allow", s.allowed(r))
 	}
-	writeError(w, err)
+	writeFailure(w, r, err)
 	return name
 }
 

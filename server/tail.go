@@ -172,15 +172,13 @@ type tailLine struct {
 	History engine.UUID `json:"history,omitzero"`
 }
 
-const tailPath = "/v1/groups/{group}/tail"
-
 // getTail streams one JSON object per line.
 func (s *Server) getTail(w http.ResponseWriter, r *request) error {
 	from, _, err := r.number("from")
 	if err != nil {
 		return err
 	}
-	if _, given := r.query["from"]; !given && r.Header.Get(headerLastEvent) != "" {
+	if r.Header.Get(headerLastEvent) != "" {
 		last, err := headerNumber(r.Header, headerLastEvent)
 		if err != nil {
 			return err
@@ -191,17 +189,38 @@ func (s *Server) getTail(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	out := newLines(w, r)
+	out := newLines(w, r.Request)
+	if out.events && from == 0 { // the client needs an id before the first command, or it would miss those between two connections
+		if from, err = s.nextNumber(r.Context(), r.group); err != nil {
+			return out.end(r.Context(), err)
+		}
+	}
 	err = s.tail(r.Context(), r.group, service.Token{History: seen.History, Number: from}, func(entries []service.TailEntry) error {
 		for _, e := range entries {
 			out.write(strconv.FormatUint(e.Number, 10), tailLine{Number: e.Number, Time: e.Time.UTC(), Data: e.Data, History: e.History})
+			from = e.Number + 1
 		}
 		if len(entries) == 0 {
-			out.write("", nil)
+			out.write(strconv.FormatUint(from-1, 10), nil)
 		}
 		return out.flush()
 	})
 	return out.end(r.Context(), err)
+}
+
+// nextNumber returns the number of a group's next command. WaitAfter answers at once, unless the group has no
+// command yet: then it uses up its time. So it gets more only if it needs that, to reach another node.
+func (s *Server) nextNumber(ctx context.Context, group string) (_ uint64, err error) {
+	var now service.Token
+	for _, limit := range []time.Duration{time.Millisecond, tailFirst, s.cfg.RequestTimeout} {
+		limited, cancel := s.waitContext(ctx, limit)
+		now, err = s.follow.WaitAfter(limited, group, service.Token{})
+		late := limited.Err() != nil
+		if cancel(); err == nil || !late {
+			break
+		}
+	}
+	return now.Number + 1, err
 }
 
 // lines is a response that never ends by itself: one JSON object per line, or server-sent
@@ -222,8 +241,8 @@ type errorLine struct {
 // linesKeptBytes is how much memory a response keeps while it has nothing to send.
 const linesKeptBytes = 4 << 10
 
-func newLines(w http.ResponseWriter, r *request) *lines {
-	return &lines{w: w, rc: http.NewResponseController(w), events: strings.Contains(r.Header.Get("Accept"), "text/event-stream")}
+func newLines(w http.ResponseWriter, r *http.Request) *lines {
+	return &lines{w: w, rc: http.NewResponseController(w), events: strings.Contains(r.Header.Get("Accept"), eventStream)}
 }
 
 // write adds a line. The id names an event, so that a client can continue after that event.
@@ -267,7 +286,7 @@ func (l *lines) send() error {
 	if !l.begun {
 		kind := "application/x-ndjson"
 		if l.events {
-			kind = "text/event-stream"
+			kind = eventStream
 		}
 		l.w.Header().Set("Content-Type", kind)
 		l.w.Header().Set("Cache-Control", "no-store")
@@ -292,10 +311,14 @@ func (l *lines) end(ctx context.Context, err error) error {
 	if err == nil || !l.begun {
 		return err
 	}
+	return l.fail("", err)
+}
+
+// fail sends the last line.
+func (l *lines) fail(id string, err error) error {
 	if l.events {
 		l.out = append(l.out, "event: error\n"...)
 	}
-	l.write("", errorLine{bodyOf(engine.AsError(err))})
-	_, werr := l.w.Write(l.out)
-	return werr
+	l.write(id, errorLine{bodyOf(engine.AsError(err))})
+	return l.send()
 }

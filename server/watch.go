@@ -33,10 +33,7 @@ func (s *Server) watchKeys(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	prefix, from := r.query.Get("prefix"), r.query.Get("from")
-	if from == "" {
-		from = r.Header.Get(headerLastEvent)
-	}
+	prefix, from := r.query.Get("prefix"), r.resumeAt("from")
 	watch, after := kv.NewWatch(prefix, keysOnly), kv.Position{}
 	if from != "" {
 		if after, err = kv.ParsePosition(from); err != nil {
@@ -54,7 +51,7 @@ func (s *Server) watchKeys(w http.ResponseWriter, r *request) error {
 	if err := tabOf(r.Context()).park(); err != nil {
 		return err
 	}
-	out := newLines(w, r)
+	out := newLines(w, r.Request)
 	source := &watchSource{s: s, group: r.group, timeout: s.cfg.RequestTimeout, last: service.Token{Number: kvwatch.StartsAfter(after)}}
 	err = source.run(r.Context(), watch, func(step kvwatch.Step) error {
 		if len(step.Changes) == 0 {
