@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/lifeline"
 )
 
 // NewKV makes the key-value machine, which has the [Locks]. It is for Config.Machines.
@@ -57,12 +58,18 @@ type Lock struct {
 
 // Lock waits for the lock at key, which waiters get in the order in which they came. It is not reentrant.
 // ctx limits only the waiting: the lock is held until Unlock, or until its session ends. Closing the node
-// passes it on at once, so stop the work first.
+// passes it on at once, so stop the work first. A waiter whose session ends, as in a long outage, asks
+// again, at the end of the queue.
 //
 // If ctx ends while another holds the lock, the error is engine.ErrConflict, and wraps the error of ctx.
 // After any error the request is withdrawn: at once, or after the timeout if the group cannot be reached.
-func (ls *Locks) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
-	return ls.lock(ctx, key, kv.Lock(key, o.Value), o)
+func (ls *Locks) Lock(ctx context.Context, key string, o LockOptions) (l *Lock, err error) {
+	command := kv.Lock(key, o.Value)
+	lifeline.Contend(ctx, func() *lifeline.Failure {
+		l, err = ls.lock(ctx, key, command, o)
+		return failureOf(err)
+	})
+	return l, err
 }
 
 // TryLock is like Lock, but fails with engine.ErrConflict instead of waiting for a holder.
@@ -114,16 +121,17 @@ func (l *Lock) hold() {
 	defer close(l.over)
 	select {
 	case <-l.session.Done():
-		l.err = fmt.Errorf("lock %q may be lost: %w", l.key, l.session.Err())
-		l.end(l.err)
 	case <-l.ctx.Done():
-		var answer []byte
-		answer, l.err = l.session.s.propose(context.Background(), kv.DeleteIf(l.key, l.token)) // ends with the session
-		if o, _ := kv.DecodeOutcome(answer); o.Conflict() {
-			l.err = l.taken()
-		}
-		l.closeSession()
 	}
+	if l.err = l.checkSession(); l.err != nil {
+		return
+	}
+	var answer []byte
+	answer, l.err = l.session.s.propose(context.Background(), kv.DeleteIf(l.key, l.token)) // ends with the session
+	if o, _ := kv.DecodeOutcome(answer); o.Conflict() {
+		l.err = l.taken()
+	}
+	l.closeSession()
 }
 
 func (l *Lock) closeSession() {
@@ -143,17 +151,32 @@ func (l *Lock) Token() uint64 { return l.token }
 // Context ends at Unlock, when the lock may be lost (see [Session.Done]), and soon after somebody has
 // deleted its key. [context.Cause] says why.
 func (l *Lock) Context() context.Context {
+	_ = l.checkSession()
 	l.watch.Do(func() { go l.watchKey() })
 	return l.ctx
 }
 
-// watchKey ends the context when the key has changed. If that fails, the session still guards the lock.
+// checkSession ends the context if the session has ended, and then returns why.
+func (l *Lock) checkSession() error {
+	err := l.session.Err()
+	if err != nil {
+		err = fmt.Errorf("lock %q may be lost: %w", l.key, err)
+		l.end(err)
+	}
+	return err
+}
+
+// watchKey ends the context when the key has changed.
 func (l *Lock) watchKey() {
-	for h, err := range l.locks.Observe(l.ctx, l.key) {
-		if err == nil && h.Token != l.token {
-			l.end(l.taken())
-			return
+	if lifeline.Guard(l.ctx, func(ctx context.Context) bool {
+		for h, err := range l.locks.Observe(ctx, l.key) {
+			if err == nil && h.Token != l.token {
+				return true
+			}
 		}
+		return false
+	}) {
+		l.end(l.taken())
 	}
 }
 

@@ -1,6 +1,7 @@
 package diarchy_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"iter"
@@ -32,6 +33,7 @@ func TestLocksAndElections(t *testing.T) {
 		c.passesInOrder()
 		c.refusedCallsLeaveNothing()
 		c.lostByDeletion()
+		c.waiterOutlastsARestore()
 		c.lostWithTheQuorum()
 	})
 }
@@ -111,6 +113,18 @@ func (c *contest) lostByDeletion() {
 	c.is(err, nil)
 	c.awaitLoss(holder, engine.ErrConflict)
 	c.is(await(nil).Unlock(c.ctx), nil)
+}
+
+// A restore ends all sessions.
+func (c *contest) waiterOutlastsARestore() {
+	holder, await := c.ask(c.ctx, 0)(nil), c.ask(c.ctx, 1)
+	var backup bytes.Buffer
+	_, err := c.nodes[0].Framework().Backup(c.ctx, "kv", &backup)
+	c.is(err, nil)
+	_, err = c.nodes[0].Framework().RestoreBackup(c.ctx, "kv", &backup)
+	c.is(err, nil)
+	c.is(await(nil).Unlock(c.ctx), nil)
+	c.is(holder.Unlock(c.ctx), engine.ErrSessionExpired)
 }
 
 func (c *contest) lostWithTheQuorum() {

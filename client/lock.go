@@ -52,10 +52,21 @@ type Lock struct {
 // ctx limits only the waiting: the lock is held until Unlock, or until its session ends. If ctx ends while
 // another holds the lock, the error is ErrConflict, and wraps the error of ctx.
 //
+// A waiter whose own session ends, as in a long outage, asks again, at the end of the queue. One in
+// LockOptions.Session fails with ErrSessionExpired.
+//
 // After an error the caller neither holds the lock nor waits for it. If the group does not confirm that
 // within a second, the client sees to it in the background. Locks need feature level 4.
-func (k KV) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
-	return k.lock(ctx, key, kv.Lock(key, o.Value), o)
+func (k KV) Lock(ctx context.Context, key string, o LockOptions) (l *Lock, err error) {
+	command := kv.Lock(key, o.Value)
+	if o.Session != nil {
+		return k.lock(ctx, key, command, o)
+	}
+	lifeline.Contend(ctx, func() *lifeline.Failure {
+		l, err = k.lock(ctx, key, command, o)
+		return failureOf(err)
+	})
+	return l, err
 }
 
 // TryLock is like Lock, but does not wait for a holder. It fails with ErrConflict, whose Index is the
@@ -110,8 +121,15 @@ func (l *Lock) Held() kv.Guard { return kv.RevisionIs(l.key, l.Token()) }
 // Context ends at Unlock, when the lock may be lost (see [Session.Done]), and soon after somebody has
 // deleted its key. [context.Cause] says why.
 func (l *Lock) Context() context.Context {
+	l.checkSession()
 	l.watch.Do(func() { go l.watchKey() })
 	return l.ctx
+}
+
+func (l *Lock) checkSession() {
+	if err := l.session.Err(); err != nil {
+		l.end(fmt.Errorf("lock %q may be lost: %w", l.key, err))
+	}
 }
 
 // Unlock releases the lock. An error says that it may not have been held to the end: ErrConflict if its
@@ -134,12 +152,14 @@ func (l *Lock) live(command []byte) {
 	defer close(l.over)
 	defer l.end(nil)
 	var free bool // the group has neither a grant nor a waiter for this Lock
-	if free, l.err = l.acquire(command); l.err == nil {
+	free, l.err = l.acquire(command)
+	granted := l.err == nil
+	if granted {
 		close(l.granted)
 		select {
 		case <-l.ctx.Done():
 		case <-l.session.Done():
-			l.end(fmt.Errorf("lock %q may be lost: %w", l.key, l.session.Err()))
+			l.checkSession()
 		}
 		free, l.err = l.release()
 	} else if !free && !l.ownSession && l.token.Number != 0 {
@@ -147,7 +167,7 @@ func (l *Lock) live(command []byte) {
 	}
 	// Closing a session passes its locks on at once. So one under which work may still run must time out.
 	switch {
-	case l.session.Err() != nil:
+	case granted && l.session.Err() != nil:
 	case l.ownSession: // even if this fails, the keep-alives end
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
@@ -210,13 +230,17 @@ func (l *Lock) taken() error {
 	return &Error{Code: pb.CodeConflict, Message: fmt.Sprintf("lock %q is lost: its key was deleted, or its session was ended", l.key)}
 }
 
-// watchKey ends the context when the key has changed. If the watch fails, the session still guards the lock.
+// watchKey ends the context when the key has changed.
 func (l *Lock) watchKey() {
-	for now, err := range l.k.Watch(l.ctx, l.key) {
-		if err == nil && now.Item.Revision != l.Token() {
-			l.end(l.taken())
-			return
+	if lifeline.Guard(l.ctx, func(ctx context.Context) bool {
+		for now, err := range l.k.Watch(ctx, l.key) {
+			if err == nil && now.Item.Revision != l.Token() {
+				return true
+			}
 		}
+		return false
+	}) {
+		l.end(l.taken())
 	}
 }
 

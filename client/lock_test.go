@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -43,6 +44,7 @@ func TestLocks(t *testing.T) {
 				r.cancelledCallsLeaveNothing()
 				r.lostByDeletion()
 				r.lostBeforeItPassesOn()
+				r.outlastsAnOutage()
 				r.electionAndSessionKey()
 				r.overHTTP()
 				r.lostByRestore()
@@ -52,7 +54,7 @@ func TestLocks(t *testing.T) {
 }
 
 func newLockRig(t *testing.T, name string, driver engine.Driver) *lockRig {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	r := &lockRig{Cluster: noderig.New(t), t: t, ctx: ctx}
 	var addrs []string
@@ -203,6 +205,21 @@ func (r *lockRig) lostBeforeItPassesOn() {
 	r.is(r.lock(client.LockOptions{}).Unlock(r.ctx), nil)
 }
 
+// outlastsAnOutage takes the quorum away for longer than a watch and a waiter's session last.
+func (r *lockRig) outlastsAnOutage() {
+	holder := r.lock(client.LockOptions{Timeout: time.Hour})
+	held, waiter := holder.Context(), r.queue(client.LockOptions{Timeout: 3 * time.Second})
+	heal, healToo := r.Cut([]string{"n1"}, []string{"n2", "n3"}), r.Cut([]string{"n2"}, []string{"n3"})
+	time.Sleep(25 * time.Second)
+	heal()
+	healToo()
+	r.is(held.Err(), nil)
+	_, err := r.Delete(r.ctx, "l")
+	r.is(err, nil)
+	r.awaitLoss(holder, client.ErrConflict)
+	r.is((<-waiter).Unlock(r.ctx), nil)
+}
+
 func (r *lockRig) electionAndSessionKey() {
 	e, s := r.Election("l"), r.session(time.Hour)
 	_, err := r.PutInSession(r.ctx, s, "alive", nil)
@@ -229,7 +246,7 @@ func (r *lockRig) electionAndSessionKey() {
 
 func (r *lockRig) overHTTP() {
 	const session = "000102030405060708090a0b0c0d0e0f"
-	do := func(method, path, seq, want string) {
+	do := func(method, path, seq, want string) (location string) {
 		r.t.Helper()
 		req, _ := http.NewRequestWithContext(r.ctx, method, "http://"+r.Running()[1].Info.ClientAddr+"/v1/groups/kv/"+path, nil)
 		if seq != "" {
@@ -241,19 +258,32 @@ func (r *lockRig) overHTTP() {
 		if body, _ := io.ReadAll(res.Body); !strings.Contains(res.Status+string(body), want) {
 			r.t.Fatalf("%s %s: %s %s, want %s", method, path, res.Status, body, want)
 		}
+		return strings.TrimPrefix(res.Header.Get("Location"), "/v1/groups/kv/")
 	}
 	holder := r.lock(client.LockOptions{})
+	do("PUT", "sessions/"+session, "", "204")
+	do("PUT", "kv/free?hold=lock", "1", "needs a session with a timeout")
+	do("GET", "kv/free", "", "404 Not Found")
+	do("DELETE", "sessions/"+session, "", "204")
 	do("PUT", "sessions/"+session+"?ttl=1h", "", "204")
 	do("PUT", "kv/l?hold=lock", "", "needs the headers")
 	do("PUT", "kv/l?hold=lock&ttl=1s", "1", "neither")
 	do("PUT", "kv/l?hold", "1", "expected session")
 	do("PUT", "kv/l?wait=1s", "1", "needs ?hold")
 	do("PUT", "kv/l?hold=try-lock", "1", "409 Conflict")
-	do("PUT", "kv/l?hold=lock&wait=10ms", "2", `"waiting"`)
+	call := do("PUT", "kv/l?hold=lock&wait=10ms", "2", `"waiting"`)
 	r.is(holder.Unlock(r.ctx), nil)
-	do("PUT", "kv/l?hold=lock", "2", `"revision"`)
+	granted, err := r.Election("l").Leader(r.ctx)
+	r.is(err, nil)
+	grant := fmt.Sprintf(`"revision":%d}`, granted.Token)
+	do("PUT", "kv/l?hold=lock", "2", grant)
+	do("GET", call, "", grant)
+	do("DELETE", call, "", grant)
 	do("PUT", "kv/alive?hold=session", "3", `"revision"`)
 	do("DELETE", "sessions/"+session, "", "204")
+	do("PUT", "kv/l?hold=lock", "2", `"session_expired"`)
+	do("GET", call, "", `"session_expired"`)
+	do("DELETE", call, "", `"session_expired"`)
 	do("GET", "kv/l", "", "404 Not Found")
 	do("GET", "kv/alive", "", "404 Not Found")
 }

@@ -18,11 +18,32 @@ func CheckTimeout(d time.Duration) *Failure {
 	return nil
 }
 
+// A lease says for how long a session is sure to last. It is never changed, only replaced.
+type lease struct {
+	timeout   time.Duration
+	confirmed time.Time // when the last request was sent that the group has confirmed
+	obstacle  string    // why it has confirmed no later one
+}
+
+func newLease(timeout time.Duration, confirmed time.Time) *lease {
+	return &lease{timeout, confirmed, "no node has answered"}
+}
+
+// end is a tenth early: that is for the drift of clocks, and for the user's work to stop.
+func (e *lease) end() time.Time { return e.confirmed.Add(e.timeout - e.timeout/10) }
+
+// checkClock ends the line if its lease is over.
+func (l *Line) checkClock() {
+	if e := l.lease.Load(); e != nil && l.ctx.Err() == nil && time.Until(e.end()) <= 0 {
+		l.End(&Failure{Code: codeExpired, Message: fmt.Sprintf(
+			"the session may have timed out: the group has not confirmed it within its timeout of %s (%s); open another session", e.timeout, e.obstacle)})
+	}
+}
+
 // Keep keeps a session alive that has just been opened. "sent" is when the first request to open it
 // was sent. If that is long ago, Keep first starts the timeout anew, within ctx.
 //
-// The group counts the timeout from some moment after a request was sent. So the line counts from the
-// sending, and ends a tenth early: that is for the drift of clocks, and for the user's work to stop.
+// The group counts the timeout from some moment after a request was sent. So the line counts from the sending.
 func (l *Line) Keep(ctx context.Context, timeout time.Duration, sent time.Time) *Failure {
 	for try := 0; try < 3 && time.Since(sent) > timeout/3; try++ {
 		sent = time.Now()
@@ -30,29 +51,30 @@ func (l *Line) Keep(ctx context.Context, timeout time.Duration, sent time.Time) 
 			return f
 		}
 	}
+	l.lease.Store(newLease(timeout, sent))
 	l.join(func() {
-		for l.ctx.Err() == nil {
-			sent = l.renew(timeout, sent)
+		for l.Ended() == nil {
+			l.renew()
 		}
 	})
 	return l.Ended()
 }
 
-// renew waits until a keep-alive is due, and returns when the one that the group confirms was sent. While
-// there is no answer it sends further ones, because one node may hang, and all may be slow. If none is
-// confirmed in time, it ends the line.
-func (l *Line) renew(timeout time.Duration, confirmed time.Time) time.Time {
+// renew waits until a keep-alive is due, and returns with a new lease, or when the old one is over. While
+// there is no answer it sends further keep-alives, because one node may hang, and all may be slow.
+func (l *Line) renew() {
 	type attempt struct {
 		sent    time.Time
 		failure *Failure
 	}
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
-	ctx, cancel := context.WithDeadline(l.ctx, confirmed.Add(timeout-timeout/10))
+	old := l.lease.Load()
+	ctx, cancel := context.WithDeadline(l.ctx, old.end())
 	defer cancel()
-	due := time.NewTimer(time.Until(confirmed.Add(timeout / 3)))
+	due := time.NewTimer(time.Until(old.confirmed.Add(old.timeout / 3)))
 	defer due.Stop()
-	answers, why := make(chan attempt), "no node has answered"
+	answers := make(chan attempt)
 	for earlier := 0; ; {
 		select {
 		case <-due.C:
@@ -65,20 +87,20 @@ func (l *Line) renew(timeout time.Duration, confirmed time.Time) time.Time {
 				}
 			})
 			earlier++
-			due.Reset(timeout / 6)
+			due.Reset(old.timeout / 6)
 		case a := <-answers:
 			switch {
 			case a.failure == nil:
-				return a.sent
+				l.lease.Store(newLease(old.timeout, a.sent))
+				return
 			case a.failure.Code == codeExpired:
 				l.End(a.failure)
 			case ctx.Err() == nil:
-				why = a.failure.Message
+				l.lease.Store(&lease{old.timeout, old.confirmed, a.failure.Message})
 			}
 		case <-ctx.Done():
-			l.End(&Failure{Code: codeExpired, Message: fmt.Sprintf(
-				"the session may have timed out: the group has not confirmed it within its timeout of %s (%s); open another session", timeout, why)})
-			return confirmed
+			l.checkClock() // before the attempts have returned
+			return
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -32,9 +33,11 @@ func (f *Failure) Error() string { return f.Message }
 
 // The codes that this package makes or looks at.
 const (
-	codeExpired    = "session_expired"
-	codeResultGone = "result_gone"
-	codeGivenUp    = "given_up"
+	codeExpired      = "session_expired"
+	codeResultGone   = "result_gone"
+	codeGivenUp      = "given_up"
+	codeDeadline     = "deadline"
+	codeOtherHistory = "other_history"
 )
 
 // ErrClosed ends a session that its user has closed.
@@ -73,7 +76,8 @@ type Line struct {
 	remote Remote
 	ctx    context.Context // ends with the session; the cause is a *Failure
 	end    context.CancelCauseFunc
-	giving chan struct{} // has an element for each request that gives a call up
+	giving chan struct{}         // has an element for each request that gives a call up
+	lease  atomic.Pointer[lease] // nil unless the session is kept alive
 
 	mu        sync.Mutex
 	waiting   int // the calls in all polls
@@ -98,12 +102,15 @@ func (l *Line) End(why *Failure) {
 
 // Done is closed when the session has ended.
 func (l *Line) Done() <-chan struct{} {
+	l.checkClock()
 	l.join(nil)
 	return l.ctx.Done()
 }
 
-// Ended returns why the session has ended, or nil.
+// Ended returns why the session has ended, or nil. Like Done, it is right even if this process has just
+// been paused, and its timers have yet to fire.
 func (l *Line) Ended() *Failure {
+	l.checkClock()
 	why, _ := errors.AsType[*Failure](context.Cause(l.ctx))
 	return why
 }
@@ -136,20 +143,29 @@ func (l *Line) join(f func()) bool {
 	return true
 }
 
-// persistPause is the time between two attempts of persist.
-const persistPause = 500 * time.Millisecond
-
-// persist repeats a request after the errors that end an ordinary call, but that a session outlives.
+// persist repeats a request after the errors that a session outlasts.
 func persist(ctx context.Context, request func() *Failure) *Failure {
 	for {
-		f := request()
-		if f == nil || f.Code != "deadline" && f.Code != "machine_halted" && f.Code != "group_down" && f.Code != "no_room" {
+		if f := request(); f == nil || !isOutlasted(f) || !pause(ctx) {
 			return f
 		}
-		select {
-		case <-time.After(persistPause):
-		case <-ctx.Done():
-			return f
-		}
+	}
+}
+
+// isOutlasted reports whether an error ends an ordinary call, but not a session.
+func isOutlasted(f *Failure) bool {
+	return f.Code == codeDeadline || f.Code == "machine_halted" || f.Code == "group_down" || f.Code == "no_room"
+}
+
+// persistPause is the time between two attempts.
+const persistPause = 500 * time.Millisecond
+
+// pause returns false if ctx has ended first.
+func pause(ctx context.Context) bool {
+	select {
+	case <-time.After(persistPause):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }

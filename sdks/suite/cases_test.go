@@ -34,6 +34,7 @@ var lanes = [][]struct {
 	{{"keys", keys}, {"errors", refusals}, {"lost answers", lostAnswers}, {"other cluster", otherCluster}, {"security", security}, {"watch", watch}},
 	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}},
 	{{"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
+	{{"holder after outages", holderAfterOutages}, {"waiter after an outage", waiterAfterOutage}, {"paused waiter", pausedWaiter}, {"interrupted waiter", interruptedWaiter}},
 }
 
 func run(t *testing.T, command []string, engines ...string) {
@@ -82,9 +83,7 @@ func refusals(t *testing.T, c *cluster) {
 	d.fails(request{Op: "put", Group: "nowhere", Key: "k"}, "no_such_group", "no")
 	d.fails(toDesk(strings.Repeat("x", 5<<20)), "too_large", "no")
 	equal(t, "the refusal", d.fails(toDesk("answer x"), "refused", "yes").Message, "nobody waits")
-	for _, r := range c.relays {
-		r.lead("")
-	}
+	c.cutOff()
 	c.connect(t).fails(request{Op: "put", Key: "k", Timeout: 0.3}, "", "no")
 }
 
@@ -352,9 +351,7 @@ func lostLock(t *testing.T, c *cluster) {
 	dying.kill()
 	living.do(request{Op: "lock", Key: "left", TTL: 3})
 	equal(t, "the lock that is kept alive, after its ttl", living.do(request{Op: "get", Key: "kept"}).Number, kept)
-	for _, r := range c.relays {
-		r.lead("")
-	}
+	c.cutOff()
 	living.do(request{Op: "lost", Name: "kept"})
 	living.fails(request{Op: "unlock", Name: "kept"}, "session_expired", "no")
 }

@@ -119,6 +119,13 @@ func (c *cluster) mute(text string) {
 	}
 }
 
+// cutOff ends the connections of the clients under test, until mend.
+func (c *cluster) cutOff() {
+	for _, r := range c.relays {
+		r.lead("")
+	}
+}
+
 // mend ends the relays' faults, and their connections.
 func (c *cluster) mend() {
 	for n, r := range c.relays {

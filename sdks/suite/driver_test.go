@@ -41,6 +41,8 @@ type settings struct {
 //	query     value                    value
 //	lock      name key ttl wait        number: the token. "wait" is as above
 //	trylock   name key ttl             the same, without waiting
+//	interrupt key ttl wait             ok: it got the lock, and has released it. Else the language's own means, such as
+//	                                   a context or a signal, has ended the asking after "wait" seconds
 //	lost      name                     when the lock may be lost
 //	unlock    name
 //	events    name key (a topic) after at once. The stream includes marks of progress

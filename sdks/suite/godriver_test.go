@@ -117,8 +117,16 @@ func (d *goDriver) serve(r request) (reply, error) {
 		if err != nil {
 			return reply{}, err
 		}
+		l.Context() // from now on it watches the key, as the other clients do
 		d.named.Store(r.Name, l)
 		return reply{Number: int64(l.Token())}, nil
+	case "interrupt":
+		l, err := k.Lock(ctx, r.Key, client.LockOptions{Timeout: seconds(r.TTL)})
+		if err == nil {
+			return reply{OK: true}, l.Unlock(context.Background())
+		} else if ctx.Err() == nil {
+			return reply{}, err
+		}
 	case "lost":
 		<-named.(*client.Lock).Context().Done()
 	case "unlock":

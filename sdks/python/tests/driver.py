@@ -1,6 +1,7 @@
 """The Python client in the suite for all clients. sdks/suite/driver_test.go has the protocol."""
 
 import json
+import signal
 import sys
 import threading
 import traceback
@@ -10,6 +11,16 @@ import diarchy
 
 named = {}
 printing = threading.Lock()
+
+
+class Interrupt(Exception):
+    pass
+
+
+def interrupt(_, frame):
+    """Raises only within the library's acquiring, so that the driver has no race of its own."""
+    if any(f.f_locals.get("acquiring") and f is not frame for f, _ in traceback.walk_stack(frame)):
+        raise Interrupt
 
 
 def serve(client, r):
@@ -39,6 +50,16 @@ def serve(client, r):
             lock.acquire()
             assert lock.held
             return {"number": lock.token}
+        case "interrupt":
+            acquiring = True
+            signal.setitimer(signal.ITIMER_REAL, r.wait)
+            try:
+                with kv.lock(r.key, ttl=r.ttl):
+                    acquiring = False
+            except Interrupt:
+                pass
+            signal.setitimer(signal.ITIMER_REAL, 0)
+            return {"ok": not acquiring}
         case "lost":
             named[r.name].wait_lost()
             assert not named[r.name].held
@@ -72,10 +93,14 @@ def answer(client, request):
 def main():
     lines = (SimpleNamespace(**json.loads(line)) for line in sys.stdin.buffer)
     s = next(lines)
+    signal.signal(signal.SIGALRM, interrupt)
     tls = diarchy.TLS(s.ca, s.cert or None, s.key or None) if s.ca else None
     with diarchy.Client(*s.addresses, token=s.token, tls=tls, timeout=60) as client:
         for request in lines:
-            threading.Thread(target=answer, args=(client, request), daemon=True).start()
+            if request.op == "interrupt":  # only this thread gets signals
+                answer(client, request)
+            else:
+                threading.Thread(target=answer, args=(client, request), daemon=True).start()
 
 
 if __name__ == "__main__":

@@ -3,8 +3,11 @@
 import asyncio
 import contextlib
 import os
+import queue
 import random
 import re
+import subprocess
+import sys
 import time
 import unittest
 from pathlib import Path
@@ -46,6 +49,11 @@ class PureTest(unittest.TestCase):
                         _kv.Reader(data).page()
                     case code:
                         _kv.Reader(data).outcome(None, code)
+
+    def test_blocking_client_refuses_green_threads(self):
+        program = "import _thread, diarchy; _thread.start_new_thread = lambda *_: 0; diarchy.Client('127.0.0.1:1').close()"
+        ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
+        self.assertRegex(ended.stderr, "RuntimeError: gevent")
 
     def test_wrong_arguments(self):
         self.assertRaisesRegex(ValueError, "host:port", diarchy.Client, "no port")
@@ -136,6 +144,24 @@ class LiveTest(unittest.IsolatedAsyncioTestCase):
                 self.assertFalse(lock.held)
         self.assertFalse((await self.kv.transact([lock.condition], [])).ok)
         await self.kv.lock("fence", wait=60).acquire()
+
+    async def test_lock_is_given_up_if_interrupted_after_its_grant_or_before_its_release(self):
+        class Late(queue.SimpleQueue):
+            def get(self):
+                super().get()
+                raise KeyboardInterrupt
+
+        with diarchy.Client(NODE, timeout=60) as client:
+            lock = client.kv("kv").lock("late", ttl=3600)
+            with mock.patch("queue.SimpleQueue", Late):
+                self.assertRaises(KeyboardInterrupt, lock.acquire)
+            lock = client.kv("kv").lock("late", ttl=3600, wait=60)
+            lock.acquire()
+            self.assertRaises(RuntimeError, lock.acquire)
+            self.assertTrue(lock.held)
+            with mock.patch("queue.SimpleQueue", Late), mock.patch.object(aio.Lock, "release", mock.AsyncMock()):
+                self.assertRaises(KeyboardInterrupt, lock.__exit__, None, None, None)
+            await self.kv.lock("late", wait=60).acquire()
 
     async def test_close_ends_all_that_waits(self):
         before = asyncio.all_tasks()

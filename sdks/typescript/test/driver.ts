@@ -49,6 +49,14 @@ async function serve(client: Client, r: Request): Promise<object | void> {
       assert(lock.held);
       return { number: lock.token };
     }
+    case "interrupt": {
+      const signal = AbortSignal.timeout(Math.ceil(r.wait * 1000));
+      const lock = await kv.lock(r.key, { ttlMs: r.ttl * 1000, signal }).catch((error: unknown) => {
+        if (!signal.aborted) throw error;
+      });
+      await lock?.release();
+      return { ok: !!lock };
+    }
     case "lost": {
       const lock = locks.get(r.name)!;
       if (!lock.signal.aborted) await once(lock.signal, "abort");

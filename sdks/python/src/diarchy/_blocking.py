@@ -1,11 +1,14 @@
 """The client without asyncio. It runs `diarchy.aio` in one thread, which keeps sessions alive while the program works."""
 
+import _thread
 import asyncio
 import functools
+import inspect
 import os
+import queue
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from . import aio
 from ._kv import If, Outcome
@@ -19,28 +22,79 @@ _starting = threading.Lock()
 
 @functools.cache
 def _start() -> tuple[asyncio.AbstractEventLoop, int]:
+    if not inspect.isbuiltin(_thread.start_new_thread):
+        raise RuntimeError(
+            "gevent or eventlet has replaced the threads of this process, and this client would hang: "
+            "use it in a process without their monkey patching, or use the HTTP API"
+        )
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, name="diarchy", daemon=True).start()
     return loop, os.getpid()
 
 
-def _run(work: Coroutine[Any, Any, T]) -> T:
+def _loop() -> asyncio.AbstractEventLoop:
     with _starting:
         loop, process = _start()
     if process != os.getpid():
-        work.close()
         raise RuntimeError("gRPC does not survive a fork: send the first request after it, or use the start method 'spawn'")
-    future = asyncio.run_coroutine_threadsafe(work, loop)
-    try:
-        return future.result()
-    finally:
-        future.cancel()  # after Ctrl-C
+    return loop
+
+
+class _Job(Generic[T]):
+    """Work for the loop's thread, for which another thread waits.
+
+    A signal's handler may raise in that one at any moment, as after Ctrl-C. The work is then cancelled. It may have
+    ended already, or not have begun, so `undo` follows it in the loop's thread. A concurrent.futures.Future would not do:
+    such an exception can leave its lock held.
+    """
+
+    def __init__(self, work: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[], object] = lambda: None) -> None:
+        self._work, self._undo = work, undo
+        self._task: asyncio.Task[None] | None = None  # only for the loop's thread
+        self._outcome: queue.SimpleQueue[tuple[T] | BaseException] = queue.SimpleQueue()
+
+    def result(self) -> T:
+        loop = _loop()
+        try:
+            loop.call_soon_threadsafe(self._begin)
+            outcome = self._outcome.get()
+            if not isinstance(outcome, BaseException):
+                return outcome[0]
+        except BaseException:
+            loop.call_soon_threadsafe(self._interrupt)
+            raise
+        raise outcome
+
+    def _begin(self) -> None:
+        self._task = asyncio.create_task(self._do())
+
+    async def _do(self) -> None:
+        try:
+            self._outcome.put((await self._work(),))
+        except BaseException as error:
+            self._outcome.put(error)
+        self._task = None  # if the caller's thread freed it, that would run code in which Python ignores a Ctrl-C
+
+    def _interrupt(self) -> None:
+        if self._task:
+            self._task.cancel()
+        self._undo()
 
 
 def _blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
     @functools.wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return _run(method(self._aio, *args, **kwargs))
+        return _Job(lambda: method(self._aio, *args, **kwargs)).result()
+
+    return call
+
+
+def _or_abandoning(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
+    """For what takes or gives up a session or a lock. If that is interrupted, nothing stays that is kept alive."""
+
+    @functools.wraps(method)
+    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return _Job(lambda: method(self._aio, *args, **kwargs), self._aio._abandon).result()
 
     return call
 
@@ -55,7 +109,7 @@ def _iterating(
         async def step() -> T | None:
             return await anext(values, None)
 
-        while (value := _run(step())) is not None:
+        while (value := _Job(step).result()) is not None:
             yield value
 
     return iterate
@@ -70,14 +124,16 @@ def _wrapping(method: Callable[Concatenate[Any, P], Any], wrapper: Callable[[Any
 
 
 class _Context:
+    """A session or a lock in a `with` statement: see _or_abandoning."""
+
     _aio: Any
 
     def __enter__(self) -> Self:
-        _run(self._aio.__aenter__())
+        _Job(self._aio.__aenter__, self._aio._abandon).result()
         return self
 
     def __exit__(self, *exception: object) -> None:
-        _run(self._aio.__aexit__(*exception))
+        _Job(lambda: self._aio.__aexit__(*exception), self._aio._abandon).result()
 
 
 class Session(_Context):
@@ -93,7 +149,7 @@ class Session(_Context):
 
     propose = _blocking(aio.Session.propose)
     wait_ended = _blocking(aio.Session.wait_ended)
-    close = _blocking(aio.Session.close)
+    close = _or_abandoning(aio.Session.close)
 
 
 class Group:
@@ -129,8 +185,8 @@ class Lock(_Context):
         """False before the session can have timed out, and soon after somebody has deleted the key."""
         return self._aio.held
 
-    acquire = _blocking(aio.Lock.acquire)
-    release = _blocking(aio.Lock.release)
+    acquire = _or_abandoning(aio.Lock.acquire)
+    release = _or_abandoning(aio.Lock.release)
     wait_lost = _blocking(aio.Lock.wait_lost)
 
 
@@ -152,16 +208,22 @@ class KV:
 
     def put_in_session(self, session: Session, key: str, value: str | bytes, *, timeout: float | None = None) -> Outcome:
         """Sets a key that is deleted when the session ends."""
-        return _run(self._aio.put_in_session(session._aio, key, value, timeout=timeout))
+        return _Job(lambda: self._aio.put_in_session(session._aio, key, value, timeout=timeout)).result()
 
 
-class Client(_Context):
+class Client:
     """A client of one cluster, for any number of threads. The arguments are those of `diarchy.aio.Client`."""
 
     def __init__(
         self, *addresses: str, token: str | None = None, tls: TLS | None = None, timeout: float = 10, dead_after: float = 1
     ) -> None:
         self._aio = aio.Client(*addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     group = _wrapping(aio.Client.group, Group)
     kv = _wrapping(aio.Client.kv, KV)

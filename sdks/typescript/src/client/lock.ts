@@ -6,9 +6,15 @@ import { AbortError, Conflict, DiarchyError } from "../errors.js";
 import { blob, type Bytes, Code, If, outcomeOf, pack } from "./encoding.js";
 import type { Group } from "./group.js";
 import type { KV } from "./kv.js";
+import { OUTLASTED } from "./retry.js";
 import type { Session } from "./session.js";
 import type { RequestOptions, Token } from "./values.js";
-import { onAbort } from "./waiting.js";
+import { Limit, milliseconds, onAbort, sleep, within } from "./waiting.js";
+
+// The rules of locks, as in internal/lifeline/locks.go.
+const PLACE_LOST = new Set(["session_expired", "result_gone", "other_history"]);
+const GUARD_ROUND_MS = 15_000;
+const PAUSE_MS = 500;
 
 export interface LockOptions extends RequestOptions {
   /** The key's value while the lock is held. It should tell others who the holder is. */
@@ -38,28 +44,34 @@ export class Lock implements AsyncDisposable {
     onAbort(session.signal, () => this.#ending.abort(session.signal.reason));
   }
 
-  /** @internal */
+  /** @internal A waiter has done nothing under the lock. So when it has lost its place in the queue, it takes a new one. */
   static async acquire(group: Group, kv: KV, key: Bytes, options: LockOptions): Promise<Lock> {
-    const { value = "", ttlMs = 15_000, waitMs, signal } = options;
+    const { value = "", ttlMs = 15_000, waitMs = Infinity, signal } = options;
     const command = pack(Code.Lock, blob(key), waitMs !== 0, blob(value));
-    const limit = group.route.cluster.limit(options);
-    const session = await group.openSession({ ...options, ttlMs });
-    try {
-      const grant = await outcomeOf(command, session.execute(command, limit, waitMs));
-      limit.throwIfAborted();
-      session.throwIfEnded();
-      const lock = new Lock(session, key, grant.revision);
-      void lock.#watch(group, kv, grant.token);
-      return lock;
-    } catch (error) {
-      await session.close();
-      if (error instanceof AbortError) {
-        throw new AbortError(`the request for lock ${inspect(key)} was aborted`, "deadline", { cause: signal?.reason });
+    const waiting = new Limit(milliseconds("waitMs", waitMs), signal);
+    for (let again = false; ; again = true) {
+      const limit = again ? waiting : group.route.cluster.limit(options);
+      let session: Session | undefined;
+      try {
+        session = await group.openSession({ signal, ttlMs, timeoutMs: Math.max(limit.leftMs, 0) });
+        const grant = await outcomeOf(command, session.execute(command, limit, Math.max(waiting.leftMs, 0)));
+        limit.throwIfAborted();
+        session.throwIfEnded();
+        const lock = new Lock(session, key, grant.revision);
+        void lock.#guard(group, kv, grant.token);
+        return lock;
+      } catch (error) {
+        const closed = session?.isClosed;
+        await session?.close();
+        if (error instanceof AbortError) {
+          throw new AbortError(`the request for lock ${inspect(key)} was aborted`, "deadline", { cause: signal?.reason });
+        }
+        const code = error instanceof DiarchyError ? error.code : "";
+        if (code === "given_up") throw new Conflict(`lock ${inspect(key)} is still held after ${waitMs} ms`);
+        const passes = PLACE_LOST.has(code) || (again && OUTLASTED.has(code));
+        if (!passes || closed || waiting.leftMs <= PAUSE_MS) throw error;
       }
-      if (error instanceof DiarchyError && error.code === "given_up") {
-        throw new Conflict(`lock ${inspect(key)} is still held after ${waitMs} ms`);
-      }
-      throw error;
+      await sleep(PAUSE_MS, signal, group.route.cluster.closed);
     }
   }
 
@@ -93,16 +105,23 @@ export class Lock implements AsyncDisposable {
     }
   }
 
-  /** Each change of a key is an event. */
-  async #watch(group: Group, kv: KV, granted: Token): Promise<void> {
-    const options = { signal: this.signal, timeoutMs: Infinity };
-    try {
-      for await (const _ of group.events(this.#key, { ...options, after: granted, progress: true })) {
-        if ((await kv.get(this.#key, options))?.revision !== this.token) break;
-      }
-    } catch {
-      return; // the lock has ended, or its key cannot be followed. Then the session still guards it
+  /** Reads the key after each of its events. In case these fail, it also does so after each error and each round. */
+  async #guard(group: Group, kv: KV, granted: Token): Promise<void> {
+    for (let after: Token | undefined = granted; !this.signal.aborted; after = undefined) {
+      const round = new AbortController();
+      const follow = async (): Promise<void> => {
+        for await (const _ of group.events(this.#key, { after, progress: true, signal: round.signal })) await this.#checkKey(kv);
+      };
+      await within(follow(), GUARD_ROUND_MS, this.signal).catch(() => {});
+      round.abort();
+      await this.#checkKey(kv).catch(() => {});
+      await sleep(PAUSE_MS, this.signal);
     }
+  }
+
+  async #checkKey(kv: KV): Promise<void> {
+    const item = await kv.get(this.#key, { signal: this.signal, timeoutMs: GUARD_ROUND_MS });
+    if (item?.revision === this.token || this.signal.aborted) return;
     this.#session.end(new Conflict(`lock ${inspect(this.#key)} is lost: its key was deleted, or its session was ended`));
   }
 }

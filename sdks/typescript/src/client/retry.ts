@@ -18,7 +18,7 @@ export const ELSEWHERE = new Set([
 export const AFTER_PAUSE = new Set(["busy", "rate_limited", "session_order", "session_window"]);
 export const BRIEFLY = new Set(["no_room"]);
 
-const OUTLASTED = new Set(["group_down", "machine_halted", "no_room"]); // these end a program's request, but not a session
+export const OUTLASTED = new Set(["group_down", "machine_halted", "no_room"]); // these end a program's request, but not a session
 const BRIEFLY_FOR_MS = 2000;
 const REDIRECTS_MAX = 3; // without a pause
 const ATTEMPT_MAX_MS = 600_000;

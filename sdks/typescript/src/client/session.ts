@@ -78,6 +78,11 @@ export class Session implements AsyncDisposable {
     return this.close();
   }
 
+  /** @internal The program or its client has ended it, and not the group or the clock. */
+  get isClosed(): boolean {
+    return this.#closing !== undefined;
+  }
+
   /** @internal */
   async execute(data: Uint8Array, limit: Limit, waitMs = Infinity): Promise<Result> {
     milliseconds("waitMs", waitMs);

@@ -19,8 +19,8 @@ T = TypeVar("T")
 ELSEWHERE = {"machine_down", "no_quorum", "not_leader", "not_ready", "other_cluster", "stopped", "unavailable"}
 AFTER_PAUSE = {"busy", "rate_limited", "session_order", "session_window"}
 BRIEFLY = {"no_room"}
+OUTLASTED = {"group_down", "machine_halted", "no_room"}  # these end a program's request, but not a session
 
-_OUTLASTED = {"group_down", "machine_halted", "no_room"}  # these end a program's request, but not a session
 _BRIEFLY_FOR = 2.0
 _REDIRECTS_MAX = 3  # without a pause
 _ATTEMPT_MAX = 600.0
@@ -120,7 +120,7 @@ class Attempts:
                 self._forward = True
             if self._failures <= _REDIRECTS_MAX:
                 return
-        elif lost or error.code in ELSEWHERE or error.code == "deadline" or (self._upkeep and error.code in _OUTLASTED):
+        elif lost or error.code in ELSEWHERE or error.code == "deadline" or (self._upkeep and error.code in OUTLASTED):
             self._address, self._forward = self._cluster.after(self._address), False
         elif error.code in BRIEFLY:
             self._brief_until = min(self._brief_until, time.monotonic() + _BRIEFLY_FOR)

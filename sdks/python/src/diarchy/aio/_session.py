@@ -49,7 +49,7 @@ class Session:
         self._names = {"group": route.group, "session": os.urandom(16)}
         self._window = Window()
         self._opening = asyncio.Lock()
-        self._opened = False
+        self._opened = self._closed = False
         self._first_sent = math.inf
         self._good_until = math.inf
         self._why = "the session may have timed out"
@@ -88,6 +88,7 @@ class Session:
 
     async def close(self) -> None:
         """Ends the session. If the group cannot be told within seconds, the session times out there, or is evicted."""
+        self._closed = True
         self._end("the session has been closed")
         if self._first_sent < math.inf:
             self._unclosed.add(self)  # so that a client that closes meanwhile tells the group itself
@@ -98,6 +99,10 @@ class Session:
                     self._first_sent = math.inf
             finally:
                 self._unclosed.discard(self)
+
+    def _abandon(self) -> asyncio.Task[None]:
+        """Closes the session in a task that no caller's cancellation ends."""
+        return self._route.cluster.spawn(self.close())
 
     def _end(self, why: str) -> None:
         if not self._ended.is_set():

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import math
+import time
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any, Self
 
@@ -13,10 +14,15 @@ from .._pb import diarchy_pb2 as pb
 from .._values import Consistency, Token
 from ._group import Group
 from ._link import Link, NodeError
-from ._retry import Attempts
+from ._retry import OUTLASTED, Attempts
 from ._session import Session
 
 _WATCH_CREDIT = 256 << 10
+
+# The rules of locks, as in internal/lifeline/locks.go.
+_PLACE_LOST = {"session_expired", "result_gone", "other_history"}
+_GUARD_ROUND = 15.0
+_PAUSE = 0.5
 
 
 class KV:
@@ -160,20 +166,19 @@ class Lock:
         await self._session.wait_ended()
 
     async def acquire(self) -> None:
-        """Waits for the lock. After an exception the caller neither holds it nor waits for it."""
+        """Waits for the lock, and asks again if its session ends meanwhile. After an exception nothing is held or asked for."""
         if self._asked:
             raise RuntimeError("a Lock is for one grant: call lock() again")
         self._asked = True
         try:
-            grant = await _execute(self._session, pack(_kv.LOCK, blob(self._key), self._wait != 0, self._value), None, self._wait)
-            self._session._check()
+            grant = await self._contend()
         except BaseException as error:
-            await self._close()
+            await asyncio.wait([self._abandon()])
             if isinstance(error, Error) and error.code == "given_up":
                 raise Conflict(f"lock {self._key!r} is still held after {self._wait} s") from None
             raise
         self._token = grant.revision
-        self._watching = self._session._spawn(self._watch(grant.token))
+        self._watching = self._session._spawn(self._guard(grant.token))
 
     async def release(self) -> None:
         """Passes the lock on. An Error says that it may not have been held to the end."""
@@ -187,19 +192,50 @@ class Lock:
                 raise self._deleted
             await _execute(self._session, command, None)
         finally:
-            await self._close()
+            await asyncio.wait([self._abandon()])
 
-    async def _close(self) -> None:
-        await asyncio.wait([self._group._route.cluster.spawn(self._session.close())])  # goes on after a cancellation
+    def _abandon(self) -> asyncio.Task[None]:
+        """Gives up the lock or the request for it, at whatever stage."""
+        self._released = True
+        return self._session._abandon()
 
-    async def _watch(self, granted: Token) -> None:
-        """Each change of a key is an event. If they cannot be followed, the session still guards the lock."""
-        with contextlib.suppress(Error):
-            async with contextlib.aclosing(self._group.events(self._key, after=granted, progress=True)) as events:
-                async for _ in events:
-                    item = await KV(self._group).get(self._key, timeout=math.inf)
-                    if item is None or item.revision != self._token:
-                        break
+    async def _contend(self) -> Outcome:
+        """A waiter has done nothing under the lock. So when it has lost its place in the queue, it takes a new one."""
+        command = pack(_kv.LOCK, blob(self._key), self._wait != 0, self._value)
+        deadline = time.monotonic() + (math.inf if self._wait is None else self._wait)
+        again = False
+        while True:
+            try:
+                if again:
+                    await self._session._open(deadline - time.monotonic())
+                left = deadline - time.monotonic()
+                grant = await _execute(self._session, command, left if again else None, None if self._wait is None else left)
+                self._session._check()
+                return grant
+            except Error as error:
+                passes = error.code in _PLACE_LOST or (again and error.code in OUTLASTED)
+                if not passes or self._session._closed or deadline - time.monotonic() <= _PAUSE:
+                    raise
+            self._session._abandon()
+            self._session, again = self._group.session(self._session.ttl), True
+            await asyncio.sleep(_PAUSE)
+
+    async def _guard(self, after: Token | None) -> None:
+        """Reads the key after each of its events. In case these fail, it also does so after each error and each round."""
+        while self.held:
+            with contextlib.suppress(Error, TimeoutError):
+                events = self._group.events(self._key, after=after, progress=True)
+                async with asyncio.timeout(_GUARD_ROUND), contextlib.aclosing(events):
+                    async for _ in events:
+                        await self._check_key()
+            with contextlib.suppress(Error):
+                await self._check_key()
+            after = None
+            await asyncio.sleep(_PAUSE)
+
+    async def _check_key(self) -> None:
+        item = await KV(self._group).get(self._key, timeout=_GUARD_ROUND)
+        if item is None or item.revision != self._token:
             self._deleted = Conflict(f"lock {self._key!r} is lost: its key was deleted, or its session was ended")
             self._session._end(self._deleted.message)
 
