@@ -27,6 +27,9 @@ func (h *memberTable) NotifyAlive(n *memberlist.Node) error {
 	defer h.mu.Unlock()
 	if no := h.admit(&r); no != nil {
 		h.metrics.refused[no.reason].Inc()
+		if no.reason == refusedName {
+			h.noteStranger(r)
+		}
 		notify(h.dirty)
 		return no
 	}
@@ -117,8 +120,8 @@ func (h *memberTable) checkConflict(r, known *record) *refusal {
 func (h *memberTable) NotifyMerge(peers []*memberlist.Node) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	var foreign *refusal
-	friends := false
+	var foreign, conflict *refusal
+	var friends []record
 	for _, n := range peers {
 		if n.State != memberlist.StateAlive && n.State != memberlist.StateSuspect {
 			continue
@@ -131,17 +134,24 @@ func (h *memberTable) NotifyMerge(peers []*memberlist.Node) error {
 			foreign = &refusal{refusedCluster, fmt.Sprintf("%s belongs to cluster %s, this node to cluster %s", &r, r.meta.Cluster, h.self.meta.Cluster)}
 			continue
 		}
-		friends = true
-		if r.addr == h.self.addr {
+		if friends = append(friends, r); r.addr == h.self.addr {
 			continue
 		}
-		if no := h.checkConflict(&r, &h.self); no != nil {
-			h.metrics.refused[no.reason].Inc()
-			notify(h.dirty)
-			return no
+		if no := h.checkConflict(&r, &h.self); no != nil && (conflict == nil || no.reason == refusedID) {
+			conflict = no
 		}
 	}
-	if foreign != nil && !friends {
+	if conflict != nil {
+		if conflict.reason == refusedName { // a copy of a running node must reach nobody
+			for _, r := range friends {
+				h.noteStranger(r)
+			}
+		}
+		h.metrics.refused[conflict.reason].Inc()
+		notify(h.dirty)
+		return conflict
+	}
+	if foreign != nil && len(friends) == 0 {
 		h.metrics.refused[refusedCluster].Inc()
 		return foreign
 	}

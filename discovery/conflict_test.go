@@ -1,8 +1,11 @@
 package discovery
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
@@ -103,4 +106,53 @@ func TestNodesOfAnotherCluster(t *testing.T) {
 	if got := member(t, a, "n3").Cluster; got == y {
 		t.Errorf("n3 is in cluster %s", got)
 	}
+}
+
+func TestBothSidesOfAConflictOfNamesKnowEachOther(t *testing.T) {
+	in := func(cluster engine.UUID, c Config) *Pool {
+		c.Cluster = cluster
+		return start(t, c)
+	}
+	knows := func(p *Pool, want ...*Pool) {
+		t.Helper()
+		shows(t, p.cfg.Name+" knows the strangers", func() (bool, string) {
+			have := p.Strangers()
+			for _, w := range want {
+				_, resolves := p.PeerAddr(w.cfg.ID)
+				if !resolves || !slices.ContainsFunc(have, func(m Member) bool { return m.ID == w.cfg.ID && !m.Self }) {
+					return false, fmt.Sprint(have)
+				}
+			}
+			return len(have) == len(want), fmt.Sprint(have)
+		})
+	}
+	cluster := engine.UUID{1}
+	a := in(cluster, patient("n1"))
+	b := in(cluster, patient("n2", a))
+	sees(t, a, "n1=alive n2=alive")
+
+	// Neither a new node under a live name nor a copy of a running one learns an address, or is asked.
+	copied := b.cfg
+	copied.Join = []string{a.gossipAddr()}
+	fresh, twin := start(t, patient("n2", a)), start(t, copied)
+	hasConflict(t, fresh, SameName)
+	hasConflict(t, twin, SameID)
+	knows(fresh)
+	knows(twin)
+	fresh.Close()
+	twin.Close()
+
+	former := in(cluster, patient("n2", a))
+	knows(former, a, b)
+	knows(a, former)
+	if v := view(former); v != "n2=alive" {
+		t.Errorf("the refused node has members: %s", v)
+	}
+	b.Close()
+	sees(t, former, "n1=alive n2=alive")
+	knows(a)
+	former.members.mu.Lock()
+	former.members.forgetStrangers(time.Now().Add(time.Hour))
+	former.members.mu.Unlock()
+	knows(former)
 }

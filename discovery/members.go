@@ -59,7 +59,8 @@ type record struct {
 // log, and may wait only for mu. No code does slow work while it holds mu.
 //
 // Invariants, under mu: byName has one record for each name. Of all records with the same id,
-// only the record accepted last can be Alive. encoded is the encoding of self.meta.
+// only the record accepted last can be Alive. No stranger has the id of an Alive record. encoded is
+// the encoding of self.meta.
 type memberTable struct {
 	mu         sync.Mutex
 	self       record
@@ -68,6 +69,7 @@ type memberTable struct {
 	byName     map[string]*record
 	departures departures
 	conflicts  conflicts
+	strangers  map[engine.UUID]record
 	changed    chan struct{}
 
 	dirty   chan struct{} // capacity 1: wakes maintainLoop
@@ -82,7 +84,7 @@ type memberTable struct {
 
 func newMemberTable(self record, t Timing, met *metrics) (*memberTable, error) {
 	h := &memberTable{
-		self: self, byName: map[string]*record{},
+		self: self, byName: map[string]*record{}, strangers: map[engine.UUID]record{},
 		departures: departures{byRun: map[runKey]departure{}, kept: t.FailedKept},
 		conflicts:  conflicts{kept: max(time.Minute, 3*t.PushPullInterval)},
 		changed:    make(chan struct{}), dirty: make(chan struct{}, 1), publish: make(chan struct{}, 1),
@@ -148,6 +150,7 @@ func (h *memberTable) put(n *memberlist.Node, came bool) {
 	}
 	h.byName[n.Name] = &r
 	h.conflicts.remove(&r)
+	delete(h.strangers, r.meta.ID)
 	h.membersChanged()
 }
 
@@ -349,4 +352,5 @@ func (h *memberTable) removeOld(t Timing) {
 		}
 	}
 	h.departures.expire(now)
+	h.forgetStrangers(now)
 }

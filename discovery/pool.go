@@ -266,6 +266,9 @@ func (p *Pool) PeerAddr(id engine.NodeID) (string, bool) {
 func (h *memberTable) peerAddr(id engine.UUID) (addr string, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if r, is := h.strangers[id]; is {
+		return r.peerAddr(), true
+	}
 	for _, r := range h.byName {
 		if r.meta.ID != id || r.status == Left || h.isOtherCluster(r.meta.Cluster) {
 			continue
@@ -277,7 +280,7 @@ func (h *memberTable) peerAddr(id engine.UUID) (addr string, ok bool) {
 	return addr, ok
 }
 
-// Changed returns a channel that is closed at the next change of Members, and when the
+// Changed returns a channel that is closed at the next change of Members or Strangers, and when the
 // first search round ends. To miss no change, get the channel before you read Members.
 func (p *Pool) Changed() <-chan struct{} { return p.members.changedChan() }
 

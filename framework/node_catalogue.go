@@ -315,14 +315,19 @@ func (cc *catalogueClient) waitLimit() time.Duration {
 	return viewWait
 }
 
-// sources lists the nodes to ask for the catalogue, members of the system group
-// first.
+// sources lists the nodes to ask for the catalogue. First come the members of the system group, and the
+// nodes that know of a recovery without this one.
 func (cc *catalogueClient) sources() []engine.NodeID {
 	var ids []engine.NodeID
 	if sys := cc.views.get().byID[cc.identity.systemID()]; sys != nil {
 		ids = append(ids, sys.Placed...)
 	} else {
 		ids = cc.identity.founders()
+	}
+	for _, r := range cc.replicas.all().byID {
+		if id := r.leftBehindBy(); id != "" && !slices.Contains(ids, id) {
+			ids = append(slices.Clip(ids), id)
+		}
 	}
 	first := len(ids)
 	for _, m := range cc.gossip.members() {

@@ -46,6 +46,10 @@ type NodeConfig struct {
 	// state of a node. Both may be nil.
 	Members        func() []service.NodeInfo
 	MembersChanged func() <-chan struct{}
+	// Strangers returns the nodes of this cluster from which a conflict of names keeps this node apart.
+	// Streams must reach them, and MembersChanged must tell of new ones. The node asks them whether its
+	// groups were recovered without it. Strangers may be nil.
+	Strangers func() []engine.NodeID
 	// Secrets describes this node's keys and certificates; may be nil.
 	Secrets func() *service.NodeSecrets
 	// OpenFiles returns how many file descriptors the process has open, and its limit (0 if

@@ -30,6 +30,13 @@ func (g *gossip) members() []service.NodeInfo {
 	return g.cfg.Members()
 }
 
+func (g *gossip) strangers() []engine.NodeID {
+	if g.cfg.Strangers == nil {
+		return nil
+	}
+	return g.cfg.Strangers()
+}
+
 func (g *gossip) changed() <-chan struct{} {
 	if g.cfg.MembersChanged == nil {
 		return nil

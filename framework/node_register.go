@@ -96,7 +96,7 @@ func (rg *registration) register(ctx context.Context) {
 	}
 	takeover := false
 	if owner := v.state.NodeNamed(rg.cfg.Name); owner != nil && owner.ID != rg.cfg.ID {
-		if rg.isAlive(ctx, owner.ID) {
+		if rg.isKeptOut(v, owner.ID) || rg.isAlive(ctx, owner.ID) {
 			rg.silent = time.Time{}
 			rg.set(catalogue.NameTaken(rg.cfg.Name, owner.ID))
 			return
@@ -120,6 +120,12 @@ func (rg *registration) register(ctx context.Context) {
 // takeoverTicks is how many ticks the owner of a name must be silent before another node
 // may take the name.
 const takeoverTicks = 5
+
+// isKeptOut reports whether a conflict of names keeps this node apart from others than the owner of its name.
+// Its gossip then cannot tell whether the owner is alive.
+func (rg *registration) isKeptOut(v *catalogueView, owner engine.NodeID) bool {
+	return slices.ContainsFunc(rg.gossip.strangers(), func(id engine.NodeID) bool { return id != owner && v.nodes[id] != nil && !isPast(v, id) })
+}
 
 // isAlive reports whether gossip lists a node as alive or suspect, or the node answers a call.
 func (rg *registration) isAlive(ctx context.Context, id engine.NodeID) bool {

@@ -16,8 +16,17 @@ type roll struct {
 	asked, answered    bool // as in bearings; they never become false again
 }
 
+// presence is what is known of a node before it is called.
+type presence struct {
+	alive bool // as far as gossip knows
+	// outsider: only a conflict of names has made the node known. It may have been started by mistake, so its
+	// clock does not count.
+	outsider bool
+}
+
 // called is another node in a roll call.
 type called struct {
+	presence
 	reply             // the last one that was an answer
 	calling bool      // a call is under way
 	next    time.Time // of the next call
@@ -35,15 +44,15 @@ func newRoll(now time.Time, patience time.Duration) *roll {
 }
 
 // advance takes the result of rollCall.otherNodes, and returns the nodes to greet now.
-func (r *roll) advance(now time.Time, nodes map[engine.NodeID]bool) (greet []engine.NodeID) {
+func (r *roll) advance(now time.Time, nodes map[engine.NodeID]presence) (greet []engine.NodeID) {
 	maps.DeleteFunc(r.nodes, func(id engine.NodeID, _ *called) bool { _, known := nodes[id]; return !known })
 	all, patience := true, r.patience
-	for id, alive := range nodes {
+	for id, s := range nodes {
 		if r.nodes[id] == nil {
 			r.nodes[id] = new(called)
 		}
 		c := r.nodes[id]
-		if alive && !c.answered { // it may be far away, or a packet was lost
+		if c.presence = s; s.alive && !c.answered { // it may be far away, or a packet was lost
 			patience = 2 * r.patience
 		}
 		if all = all && c.answered; !c.calling && !now.Before(c.next) {
@@ -84,9 +93,12 @@ func (r *roll) pause() time.Duration {
 
 // clocks includes the nodes that no longer answer, so that a wrong clock gains nothing from their failure.
 func (r *roll) clocks() health.Clocks {
-	clocks := health.Clocks{Nodes: len(r.nodes) + 1}
+	clocks := health.Clocks{Nodes: 1}
 	for _, c := range r.nodes {
-		if c.ahead != nil {
+		if c.outsider {
+			continue
+		}
+		if clocks.Nodes++; c.ahead != nil {
 			clocks.Others = append(clocks.Others, *c.ahead)
 		}
 	}

@@ -154,26 +154,31 @@ func (rc *rollCall) publish(r *roll, now time.Time) {
 	rc.bearings.Store(&bearings{at: now.UnixNano(), correction: correction, agreed: agreed, sole: clocks.Nodes == 1, asked: r.asked, answered: r.answered})
 }
 
-// otherNodes returns the cluster's other nodes, and whether gossip counts each as alive. The catalogue may be
-// old or missing, so gossip and the replicas' records count too.
-func (rc *rollCall) otherNodes() map[engine.NodeID]bool {
-	nodes, v, cluster := map[engine.NodeID]bool{}, rc.views.get(), rc.identity.cluster()
+// otherNodes returns the nodes to ask. The catalogue may be old or missing, so gossip and the replicas' records
+// count too.
+func (rc *rollCall) otherNodes() map[engine.NodeID]presence {
+	nodes, v, cluster := map[engine.NodeID]presence{}, rc.views.get(), rc.identity.cluster()
 	if cluster == (engine.UUID{}) {
 		return nil
 	}
 	for id := range v.nodes {
 		if !isPast(v, id) {
-			nodes[id] = false
+			nodes[id] = presence{}
 		}
 	}
 	for _, r := range rc.replicas().byID {
 		for _, id := range r.info().Placed {
-			nodes[id] = false
+			nodes[id] = presence{}
 		}
 	}
 	for _, m := range rc.gossip.members() {
 		if m.Cluster == cluster && m.Status == "alive" && !isPast(v, m.ID) {
-			nodes[m.ID] = true
+			nodes[m.ID] = presence{alive: true}
+		}
+	}
+	for _, id := range rc.gossip.strangers() {
+		if _, listed := nodes[id]; !isPast(v, id) {
+			nodes[id] = presence{alive: true, outsider: !listed}
 		}
 	}
 	delete(nodes, rc.cfg.ID)

@@ -56,6 +56,16 @@ func (g *gossip) members() []service.NodeInfo {
 	return out
 }
 
+// strangers is the function for framework.NodeConfig.Strangers.
+func (g *gossip) strangers() (ids []engine.NodeID) {
+	if p := g.get(); p != nil {
+		for _, m := range p.Strangers() {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
 // changed is the function for framework.NodeConfig.MembersChanged.
 func (g *gossip) changed() <-chan struct{} {
 	if p := g.get(); p != nil {
@@ -66,9 +76,11 @@ func (g *gossip) changed() <-chan struct{} {
 
 // nameOf is the function for streamnet.Config.NameOf.
 func (g *gossip) nameOf(id engine.NodeID) (string, bool) {
-	for _, m := range g.members() {
-		if m.ID == id {
-			return m.Name, true
+	if p := g.get(); p != nil {
+		for _, m := range append(p.Members(), p.Strangers()...) {
+			if m.ID == id {
+				return m.Name, true
+			}
 		}
 	}
 	return "", false

@@ -32,7 +32,7 @@ const leaveWithin = 2 * time.Second
 
 // Config configures a member.
 type Config struct {
-	// Node configures the framework's node. Open sets ID, Streams, Members and
+	// Node configures the framework's node. Open sets ID, Streams, Members, Strangers and
 	// MembersChanged.
 	Node framework.NodeConfig
 	// Gossip configures the pool. If a field is also in Node, Join uses the value from Node.
@@ -111,7 +111,8 @@ func (m *Member) open(ctx context.Context) (err error) {
 	if err := m.registerExpiry(); err != nil {
 		return err
 	}
-	c.Streams, c.Members, c.MembersChanged, c.Secrets = m.streams, m.gossip.members, m.gossip.changed, m.secrets
+	c.Streams, c.Secrets = m.streams, m.secrets
+	c.Members, c.Strangers, c.MembersChanged = m.gossip.members, m.gossip.strangers, m.gossip.changed
 	if c.FS == nil { // a node on another file system is not on the real computer
 		c.OpenFiles, c.Memory = openFiles, memory
 	}
