@@ -22,6 +22,9 @@ func TestRounds(t *testing.T) {
 		"a long round counts for one more": {
 			{0, 0, 10, 0, false}, {4, 5, 20, 4, false}, {5, 10, 30, 4, true}, {6, 20, 40, 4, true}, {7, 30, 50, 1, true},
 		},
+		"a lag spans two rounds": {
+			{0, 0, 10, 0, false}, {1, 0, 20, 1, false}, {3, 0, 40, 3, false}, {4, 10, 50, 3, true}, {7, 10, 80, 6, true}, {8, 45, 90, 4, true},
+		},
 		"idle time does not count": {{0, 10, 10, 0, true}, {60, 10, 11, 0, true}, {62, 10, 11, 2, true}},
 	} {
 		var r Rounds
