@@ -26,6 +26,7 @@ type helm struct {
 	since    map[string]time.Time // when each wait of the present switch began
 	waitsFor uint64               // the era that "since" is about
 	logged   string               // the last failure in the log
+	decided  decision             // the last that the catalogue has accepted from this helm
 }
 
 // steer starts the goroutine of a helm, if there is work for one. It returns a channel that is closed at
@@ -172,7 +173,7 @@ func (r *hosted) noteEntered(era service.Era) error {
 
 func (h *helm) warm(ctx context.Context, info *service.GroupInfo, next *engine.Status) error {
 	if h.canReopen(next) {
-		return errors.Join(next.Err, h.g.CancelEra(ctx)) // the next step starts it again
+		return errors.Join(next.Err, h.g.CancelEra(ctx), h.leadDecision(ctx, info, false)) // the next step starts it again
 	}
 	ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
 	defer cancel()
@@ -222,7 +223,10 @@ func (h *helm) removeOtherEras(ctx context.Context, record groupRecord) error {
 			return err
 		}
 	}
-	return h.dir.removeEras(filepath.Join(h.dir.groupPath(h.id), replicaDir), record.eraIDs())
+	if err := h.dir.removeEras(filepath.Join(h.dir.groupPath(h.id), replicaDir), record.eraIDs()); err != nil || len(record.Earlier) == 0 {
+		return err
+	}
+	return h.changeRecord(func(now *groupRecord) { now.forgetEarlier(record.Group.Era) })
 }
 
 // switchFor returns how long ago it was first called during the present switch, or 0 if there is none.
@@ -239,6 +243,14 @@ func (r *hosted) switchFor() time.Duration {
 	return time.Since(r.switchSeen.at)
 }
 
+// applied returns the position that the replica's machine has reached, or 0 if the replica does not run.
+func (r *hosted) applied() engine.Position {
+	if g := r.live.Load(); g != nil {
+		return g.Status().Applied
+	}
+	return 0
+}
+
 // eraStatus is what this replica tells the leader.
 func (r *hosted) eraStatus(g *replica.Group) service.EraStatus {
 	s := g.Eras()
@@ -252,16 +264,6 @@ func (r *hosted) eraStatus(g *replica.Group) service.EraStatus {
 		out.NextErr = r.unprepared.why
 	}
 	return out
-}
-
-// adopt copies a group from the catalogue into a record. The catalogue may be an old copy, or may have lost
-// commands, so the eras never go back.
-func (r *groupRecord) adopt(g *catalogue.Group) {
-	own := r.Group
-	if r.Group, r.Created = g.GroupInfo, g.Created; own.Supersedes(&g.Eras) {
-		r.Group.Eras = own.Eras
-		r.Group.SetEngineSettings(own.EngineSettings())
-	}
 }
 
 // eraIDs returns the ID of the record's era, and during a switch that of the next.

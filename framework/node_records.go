@@ -54,6 +54,9 @@ type groupRecord struct {
 	// Entered is the latest era whose seal this replica has seen committed, with its base. A stopped engine
 	// cannot tell that, and a recovery must know.
 	Entered service.Era `json:"entered,omitzero"`
+	// Earlier has the eras that the record has left since the replica last had a snapshot in its own, oldest
+	// first. Their directories are still there. See node_earlier.go.
+	Earlier []earlierEra `json:"earlier,omitempty"`
 	// Removed: the replica is no longer a member. Its data is kept, but it is not
 	// started.
 	Removed bool `json:"removed,omitempty"`

@@ -9,19 +9,26 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // This file has the steps of a switch that the group's leader takes. Any later leader can take over.
 
 const (
-	// prepareWithin is how long a leader waits for all members, before it calls a switch off. The group's
-	// members cannot be changed meanwhile.
+	// prepareWithin is how long a leader waits for all members, or for the new engine, before it calls a
+	// switch off. The group's members cannot be changed meanwhile.
 	prepareWithin = 30 * time.Second
 	// alignWithin is how long it waits to lead the next era too. Otherwise clients must find another leader.
 	alignWithin = 3 * time.Second
 	// anchorWithin is how long it keeps the old era for a minority, whose replicas must then get a whole state.
 	anchorWithin = 30 * time.Second
 )
+
+// A decision lets the leader of one term seal, for one switch.
+type decision struct {
+	era  uint64
+	term engine.Term
+}
 
 // leadDecision decides a switch or calls it off, and seals the era once it is decided. The parameter
 // "begun" says whether the next era works.
@@ -34,12 +41,7 @@ func (h *helm) leadDecision(ctx context.Context, info *service.GroupInfo, begun 
 	leadsBoth := h.g.Eras().NextStatus.Role == engine.RoleLeader
 	ready := begun && (h.waited(w.To.ID, "align") > alignWithin || leadsBoth)
 	if w.Decided {
-		if !ready {
-			return nil
-		}
-		ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
-		defer cancel()
-		return h.g.SealEra(ctx)
+		return h.leadSeal(ctx, info, s.Term, begun, ready)
 	}
 	lacks, hopeless := unprepared(w, s.Membership, h.memberEras(ctx, w.Members), h.views.get().state.NameOf)
 	if lacks == "" && !ready {
@@ -51,12 +53,59 @@ func (h *helm) leadDecision(ctx context.Context, info *service.GroupInfo, begun 
 		if err := h.confirmLead(ctx, s.Term); err != nil {
 			return err
 		}
-		return h.tell(ctx, catalogue.Command{Stage: catalogue.Decided, Eras: &info.Eras})
+		return h.decide(ctx, info, s.Term)
 	case hopeless || h.waited(w.To.ID, "prepare") > prepareWithin:
 		h.log.Warn("the switch of engines is called off", "group", info.Name, "because", lacks)
 		return h.tell(ctx, catalogue.Command{Stage: catalogue.CalledOff, Eras: &service.Eras{Switch: w, CalledOff: fmt.Sprintf("%.500s", lacks)}})
 	}
 	return nil
+}
+
+// leadSeal ends a decided switch: with the seal, or by calling it off if the next era does not work any more.
+// An era in memory never works again once a majority has restarted.
+func (h *helm) leadSeal(ctx context.Context, info *service.GroupInfo, term engine.Term, begun, ready bool) error {
+	era := info.Switch.To.ID
+	if begun {
+		delete(h.since, "prepare")
+	}
+	switch {
+	case ready && h.decided != decision{era, term}:
+		return h.decide(ctx, info, term)
+	case ready:
+		ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
+		defer cancel()
+		return h.g.SealEra(ctx)
+	case !begun && h.waited(era, "prepare") > prepareWithin:
+		return h.revoke(ctx, info)
+	}
+	return nil
+}
+
+func (h *helm) decide(ctx context.Context, info *service.GroupInfo, term engine.Term) error {
+	err := h.tell(ctx, catalogue.Command{Stage: catalogue.Decided, Eras: &info.Eras})
+	if err == nil {
+		h.decided = decision{info.Switch.To.ID, term}
+	}
+	return err
+}
+
+// revoke calls a decided switch off. Nobody will seal then. The leaders whose decisions came before info.ErasAt
+// are this one, which forgets its own, and earlier ones, whose seals its entry rules out. If a decision comes
+// after that, the catalogue refuses either that decision or this command.
+func (h *helm) revoke(ctx context.Context, info *service.GroupInfo) error {
+	if err := h.views.get().needsLevel("calling off a decided switch whose engine does not work", level.SwitchesEnd); err != nil {
+		return err
+	}
+	h.decided = decision{}
+	committing, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
+	defer cancel()
+	at, err := h.g.CommitUnsealed(committing, info.Era)
+	if err != nil {
+		return err
+	}
+	const why = "the new engine has stopped working before it took over"
+	h.log.Warn("the switch of engines is called off", "group", info.Name, "because", why)
+	return h.tell(ctx, catalogue.Command{Stage: catalogue.CalledOff, Eras: &service.Eras{Switch: info.Switch, CalledOff: why, Unsealed: at, ErasAt: info.ErasAt}})
 }
 
 func (h *helm) confirmLead(ctx context.Context, term engine.Term) error {

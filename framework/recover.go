@@ -96,6 +96,8 @@ type recovery struct {
 	source string // the directory that has the record and the replica to recover
 	peers  []engine.NodeID
 	name   func(engine.NodeID) string
+	// skipped is the era that the record has on the disk, if the recovery goes on from an earlier one.
+	skipped service.Era
 }
 
 func openRecovery(c RecoverConfig, dir *dataDir) (*recovery, error) {
@@ -214,7 +216,7 @@ func (r *recovery) run(ctx context.Context) error {
 	}
 	draft := r.dir.draftPath(id)
 	defer r.dir.discardDraft(id)
-	record, err := r.prepare(ctx, draft)
+	record, err := r.prepareLatest(ctx, draft)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
@@ -255,7 +257,7 @@ func (r *recovery) prepare(ctx context.Context, draft string) (groupRecord, erro
 	record := r.record
 	record.Group.Incarnation = catalogue.NextIncarnation(record.Group.Incarnation, r.peers)
 	record.Group.Placed, record.Recovered = r.peers, r.peers
-	record.Founders, record.Started, record.Removed = nil, false, false
+	record.Founders, record.Earlier, record.Started, record.Removed = nil, nil, false, false
 	held, outcome, err := r.recoverEras(ctx, draft, &record)
 	if err != nil {
 		return groupRecord{}, fmt.Errorf("on a copy of %s: %w", r.source, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // This file has the engines' part of a recovery. During a switch a replica has two engines, and the old one's
@@ -59,6 +60,54 @@ func (r *recovery) checkSurvivors() error {
 		"run --dry-run on each with only its own name in --peers, recover the one that holds the most, and add the others again%s", g.Name, or)
 }
 
+// prepareLatest is prepare, for the latest era in which the replica has a state.
+func (r *recovery) prepareLatest(ctx context.Context, draft string) (groupRecord, error) {
+	for {
+		record, err := r.prepare(ctx, draft)
+		switch g := &r.record.Group; {
+		case err == nil || mayPass(ctx, err) || len(r.record.Earlier) == 0:
+			return record, err
+		case len(r.peers) > 1:
+			return record, engine.ErrConflict.Because("this replica has nothing to use in era %d of group %q (%v): leave it out of --peers, "+
+				"or recover it as the only survivor, from the era before", g.Era.Number, g.Name, err)
+		case r.skipped.Number == 0:
+			r.skipped = g.Era
+		}
+		r.record.rewind()
+		if err := r.checkEngine(r.record.Group.Engine); err != nil {
+			return record, err
+		}
+	}
+}
+
+// mayPass reports whether another attempt may not have an error.
+func mayPass(ctx context.Context, err error) bool {
+	var system syscall.Errno
+	return ctx.Err() != nil || errors.As(err, &system) && !errors.Is(err, fs.ErrNotExist)
+}
+
+// termsLeap is more than an engine's terms rise without a recovery. On vsr, each change of members adds 2^40.
+const termsLeap = 100_000_000 * service.TermsPerEra
+
+// raiseTerms puts the recovered group's terms above those of any era that it may have entered without this
+// replica. Programs use terms for fencing.
+func (r *recovery) raiseTerms(record *groupRecord) {
+	known := r.skipped.TermBase()
+	if r.record.mayBeSealed() {
+		known = max(known, r.record.Group.Switch.To.TermBase())
+	}
+	if known == 0 || r.node.Format < level.SwitchesEnd {
+		return
+	}
+	era := &record.Group.Era
+	if w := record.Group.Switch; w != nil { // goOnSwitching has made it for this record
+		era = &w.To
+	}
+	if era.Terms = max(known, era.Terms) + termsLeap; record.Entered.ID == era.ID && era.ID != 0 {
+		record.Entered.Terms = era.Terms
+	}
+}
+
 // recoverEras recovers the engines in a draft, and changes the record's eras to match. It returns what each
 // engine contributes, and for a switch a sentence on what becomes of it.
 func (r *recovery) recoverEras(ctx context.Context, draft string, record *groupRecord) (held []recoveredEra, outcome string, err error) {
@@ -88,6 +137,9 @@ func (r *recovery) recoverEras(ctx context.Context, draft string, record *groupR
 		}
 		record.dropSwitch("the group was recovered")
 	}
+	if err == nil {
+		r.raiseTerms(record)
+	}
 	if err == nil && g.Era.Number > 0 && len(r.peers) == 1 && !slices.ContainsFunc(held, func(e recoveredEra) bool { return e.Snapshot != 0 }) {
 		err = errors.New("this replica has no snapshot since the group switched its engine, so it has no state to go on from: " +
 			"recover on another survivor, or restore a backup")
@@ -114,13 +166,12 @@ func (r *recovery) goOnSwitching(ctx context.Context, draft string, record *grou
 	if seen := r.record.Entered; seen.ID == w.To.ID && seen.Base == record.Entered.Base {
 		next, err = r.recoverEra(ctx, draft, w.To, w.Settings)
 	}
-	var system syscall.Errno
 	switch {
 	case err == nil:
 		next.Base = record.Entered.Base
 		record.noteRan(w.To.ID)
 		return append(held, next), outcome, nil
-	case ctx.Err() != nil, errors.As(err, &system) && !errors.Is(err, fs.ErrNotExist): // another attempt may succeed
+	case mayPass(ctx, err):
 		return nil, "", err
 	}
 	// The engine has nothing to use, as in memory mode before its first snapshot. The replica founds the era again.
@@ -187,14 +238,20 @@ func (r *recovery) printEra(e *recoveredEra) {
 
 // printEras explains the eras in a report, if the group has any but its first.
 func (r *recovery) printEras(held []recoveredEra, outcome string) {
-	if held[0].Number == 0 && outcome == "" {
+	if held[0].Number == 0 && outcome == "" && r.skipped.Number == 0 {
 		return
 	}
 	r.printf("eras       each switch of engines begins a new era of the log; all peers must report the same one")
+	if r.skipped.Number > 0 {
+		r.printf("behind     the group has reached era %d, but this replica has no snapshot there: it goes on from era %d", r.skipped.Number, held[0].Number)
+	}
 	if outcome != "" {
 		r.printf("switch     %s", outcome)
 	}
 	if held[0].Number > 0 && held[0].Snapshot == 0 && len(r.peers) > 1 {
 		r.printf("no state   this replica has no snapshot in its era: the group starts only if another peer has one")
+		if len(r.record.Earlier) > 0 {
+			r.printf("           if none has, give this node alone in --peers: it then goes on from the era before")
+		}
 	}
 }

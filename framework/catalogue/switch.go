@@ -5,14 +5,18 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // The stages of a switch. Each names the switch in Command.Eras. The catalogue's part is to decide
 // between going on and calling off, which the group's log cannot do: a snapshot would hide the decision.
 const (
-	Prepared  Stage = "prepared"   // Nodes: the group's Placed when its members were read
-	Decided   Stage = "decided"    // every member has started the new era
-	CalledOff Stage = "called off" // with the reason
+	Prepared Stage = "prepared" // Nodes: the group's Placed when its members were read
+	// Decided: every member has started the new era. Each leader sends it, and seals only after its success.
+	Decided Stage = "decided"
+	// CalledOff has the reason. For a decided switch it also needs Unsealed, and the ErasAt that the sender had
+	// read before it committed that position: a leader that has decided since then may seal.
+	CalledOff Stage = "called off"
 	// Reached takes over Command.Eras and the settings of Command.Spec, if they are later. The leader
 	// finishes a switch with it, and any replica tells a catalogue that has lost commands in a recovery.
 	Reached Stage = "reached"
@@ -35,11 +39,15 @@ func (s *State) applySwitch(c Command) error {
 	case c.Stage == Prepared:
 		return s.prepareSwitch(g, *c.Eras.Switch, c.Nodes)
 	}
-	to := c.Eras.Switch.To
+	to, revocable := c.Eras.Switch.To, s.FeatureLevel() >= level.SwitchesEnd
 	switch under := g.Switch != nil && g.Switch.To.ID == to.ID; {
+	case revocable && c.Stage == CalledOff && under && g.Switch.Decided && c.Eras.ErasAt == g.ErasAt && c.Eras.Unsealed > g.Unsealed:
+		g.Switch, g.CalledOff, g.Unsealed = nil, c.Eras.CalledOff, c.Eras.Unsealed
 	case c.Stage == CalledOff && (under && g.Switch.Decided || g.Era.ID == to.ID):
 		return engine.ErrConflict.Because("the switch of group %q is decided, and cannot be called off: switch back when it is finished", g.Name)
-	case !under || g.Switch.Decided:
+	case revocable && c.Stage == Decided && !under:
+		return engine.ErrConflict.Because("that switch of group %q is not under way", g.Name)
+	case !under || g.Switch.Decided && !revocable:
 		return nil
 	case c.Stage == CalledOff:
 		g.Switch, g.CalledOff = nil, c.Eras.CalledOff

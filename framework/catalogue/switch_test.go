@@ -126,3 +126,35 @@ func TestSwitchesThatAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaderCallsOffADecidedSwitch(t *testing.T) {
+	for _, at := range []int{level.SwitchesEnd - 1, level.SwitchesEnd} {
+		f := movesFeed(t, at)
+		now := func() service.Eras { return f.c.state.Load().group(fixedUUID(1)).Eras }
+		revoke := func(seen service.Eras, unsealed engine.Position) error {
+			c := stageStep(CalledOff)(seen)
+			c.Eras.ErasAt, c.Eras.Unsealed = seen.ErasAt, unsealed
+			return f.do(c, nil)
+		}
+		decide := func(e service.Eras) error { return f.do(stageStep(Decided)(e), nil) }
+		if err := errors.Join(f.do(prepareStep("next", 1, 3)(now()), nil), decide(now())); err != nil {
+			t.Fatal(err)
+		}
+		before := now()
+		if err := decide(before); err != nil {
+			t.Fatalf("level %d, the decision of a second leader: %v", at, err)
+		}
+		decided := now()
+		if err := revoke(before, 7); !errors.Is(err, engine.ErrConflict) {
+			t.Errorf("level %d, after a later decision: %v", at, err)
+		}
+		if err := revoke(decided, 0); !errors.Is(err, engine.ErrConflict) {
+			t.Errorf("level %d, without a position: %v", at, err)
+		}
+		if err := revoke(decided, 7); (err == nil) != (at == level.SwitchesEnd) {
+			t.Errorf("level %d: %v", at, err)
+		} else if off := now(); err == nil && (off.Switch != nil || !off.Supersedes(&decided) || decide(decided) == nil) {
+			t.Errorf("the decision still counts: %+v", off)
+		}
+	}
+}

@@ -101,6 +101,9 @@ func (e *era) global(p engine.Position) engine.Position { return engine.Position
 
 func (e *era) term(t engine.Term) engine.Term { return e.TermBase() + t }
 
+// isPlain reports whether the engine's positions and terms are the group's.
+func (e *era) isPlain() bool { return e.Number == 0 && e.Terms == 0 }
+
 func (e *era) sealed() engine.Position { return engine.Position(e.end.Load()) }
 
 var errVoid = engine.ErrNotLeader.Because("the group has just switched its engine; retry")
@@ -286,7 +289,7 @@ func (l *Log) Transfer(ctx context.Context, to engine.NodeID) error {
 func (l *Log) Status() engine.Status {
 	r := l.row.Load()
 	s := r.now.engine.Status()
-	if r.now.Number == 0 {
+	if r.now.isPlain() {
 		return s
 	}
 	e, compacted := r.now, isCompacted(s)

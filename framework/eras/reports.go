@@ -52,7 +52,7 @@ func firstSeal(entries []engine.Entry) *engine.Entry {
 // translate returns the entries in (after, through] as the host sees them. It may use the given buffer,
 // or return the engine's slice. No seal may be before "through".
 func (e *era) translate(buffer, entries []engine.Entry, after, through engine.Position) []engine.Entry {
-	if n := len(entries); e.Number == 0 && (n == 0 || entries[0].Position > after && entries[n-1].Position <= through && !IsOwn(&entries[n-1])) {
+	if n := len(entries); e.isPlain() && (n == 0 || entries[0].Position > after && entries[n-1].Position <= through && !IsOwn(&entries[n-1])) {
 		return entries
 	}
 	buffer = slices.Grow(buffer[:0], len(entries))
@@ -91,7 +91,7 @@ func (e *era) pass(entries []engine.Entry, through engine.Position) {
 	l := e.log
 	own := e.translate(l.scratch, entries, e.passed, through)
 	e.passed = through
-	if l.host.Announce(own, e.global(through)); e.Number > 0 {
+	if l.host.Announce(own, e.global(through)); !e.isPlain() {
 		clear(own)
 		l.scratch = own
 	}

@@ -76,6 +76,19 @@ func (g *Group) ConfirmLead(ctx context.Context, term engine.Term) error {
 	return err
 }
 
+// CommitUnsealed, called on the leader, commits an entry in the given era. It returns a committed position at or
+// after that entry. No seal that was proposed before the call can be committed any more.
+func (g *Group) CommitUnsealed(ctx context.Context, era service.Era) (engine.Position, error) {
+	if _, err := g.control(ctx, []byte{byte(controlTick)}); err != nil {
+		return 0, err
+	}
+	at, err := g.consensus.awaitReadIndex(ctx)
+	if err == nil && g.Eras().Now.ID != era.ID {
+		return 0, engine.ErrConflict.Because("the era has been sealed")
+	}
+	return at, err
+}
+
 // SealEra, called on the leader, ends the present era.
 func (g *Group) SealEra(ctx context.Context) error {
 	term := g.consensus.status().Term

@@ -71,7 +71,7 @@ type Era struct {
 	Level int `json:"level"`
 	// Base is the position at which the era before has ended. It is known once the switch is finished.
 	Base engine.Position `json:"base,omitempty"`
-	// Terms is the result of TermBaseAfter when the era was prepared. Use TermBase.
+	// Terms is the result of TermBaseAfter when the era was prepared. A recovery may raise it. Use TermBase.
 	Terms engine.Term `json:"terms,omitempty"`
 }
 
@@ -90,7 +90,8 @@ type Switch struct {
 	Settings EngineSettings `json:"settings"`
 	// Members found the new era.
 	Members []engine.Member `json:"members"`
-	// Decided: all members have started the new engine, and the switch can no longer be called off.
+	// Decided: all members have started the new engine, and a leader may seal. Only a leader can still
+	// call the switch off: see Eras.Unsealed.
 	Decided bool `json:"decided,omitempty"`
 }
 
@@ -100,6 +101,9 @@ type Eras struct {
 	Switch *Switch `json:"switch,omitempty"`
 	// CalledOff says why the latest switch was called off, if it was.
 	CalledOff string `json:"called_off,omitempty"`
+	// Unsealed is 0 unless a decided switch was called off in this era, because its engine had stopped
+	// working. A leader had then committed this position without a seal, so no earlier seal ever counts.
+	Unsealed engine.Position `json:"unsealed,omitempty"`
 	// ErasAt is the number of the catalogue's command that has last changed these fields.
 	ErasAt uint64 `json:"eras_at,omitempty"`
 }
@@ -115,11 +119,12 @@ func (e *Eras) HasSwitched() bool { return e.Era.Number > 0 || e.Switch != nil }
 func (e *Eras) Supersedes(other *Eras) bool {
 	step := func(e *Eras) int {
 		if e.Decided() {
-			return 2*e.Era.Number + 1
+			return 1
 		}
-		return 2 * e.Era.Number
+		return 0
 	}
-	return cmp.Or(cmp.Compare(step(e), step(other)), cmp.Compare(e.ErasAt, other.ErasAt)) > 0
+	return cmp.Or(cmp.Compare(e.Era.Number, other.Era.Number), cmp.Compare(e.Unsealed, other.Unsealed),
+		cmp.Compare(step(e), step(other)), cmp.Compare(e.ErasAt, other.ErasAt)) > 0
 }
 
 // TermsPerEra keeps terms rising across engines: in era 2, the engine's term 5 is the group's term 2000000005,

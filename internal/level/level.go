@@ -78,6 +78,10 @@ const (
 	Eras = 4
 	// TimeReturns: a restore sets a group's time back, if that is far ahead of the cluster's.
 	TimeReturns = 4
+
+	// SwitchesEnd: a leader can call off a decided switch whose engine does not work. A recovery that may have
+	// missed the end of a switch raises the group's terms, also in its first era.
+	SwitchesEnd = 5
 )
 
 // Check returns an error if this release does not support the given level. The error begins

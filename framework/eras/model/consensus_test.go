@@ -23,6 +23,7 @@ const (
 	change  // the value is the new set of members
 	upgrade // a machine does not pass it until it sees a later verdict
 	verdict
+	barrier // the value identifies it
 )
 
 type entry struct {
@@ -38,6 +39,8 @@ type consensus struct {
 	term              int
 	leader            *node
 	sealed            bool
+	revoked           bool // the switch to it was decided, and called off
+	dead              bool // it was in memory, and a majority has restarted
 }
 
 // store is the directory of one era on one node.
@@ -58,6 +61,19 @@ type instance struct {
 	leads            int // the term in which it believes that it leads, or 0
 	members          set // as far as such a leader knows
 	changing         bool
+	maySeal          permit     // by the catalogue's answer
+	revocations      int        // how many it has begun
+	revoking         revocation // the last of them
+}
+
+// A permit lets the leader of a term seal for a switch.
+type permit struct{ to, term int }
+
+// A revocation is an attempt to call off a decided switch.
+type revocation struct {
+	of      eras
+	at      int
+	barrier entry
 }
 
 // engine returns a node's running engine of an era, or nil.
@@ -73,6 +89,9 @@ func (w *world) engine(n *node, era int) *instance {
 // quorum returns a random majority of an era's running voters, or 0.
 func (w *world) quorum(era int) (q set) {
 	c, first := w.eras[era], w.rand.IntN(nodes)
+	if c.dead {
+		return 0
+	}
 	for i := range nodes {
 		if n := w.nodes[(first+i)%nodes]; c.members.has(n) && w.engine(n, era) != nil && n.stores[era].votes {
 			if q |= n.self; q.isMajority(c.members) {
@@ -136,6 +155,7 @@ func (w *world) commit(n *node, e *instance) {
 	switch {
 	case x.kind == seal && !c.sealed:
 		c.sealed = true
+		w.require(!w.eras[x.value].revoked, "an era is sealed for a switch that was called off")
 		w.require(w.eras[x.value].founders == c.members, "the new era undoes a change of members")
 	case x.kind == change:
 		w.require(!c.sealed, "the new era undoes a change of members")

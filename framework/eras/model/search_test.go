@@ -23,7 +23,11 @@ const (
 	leaderIsConfirmed   rule = "the decision needs a confirmed leader"
 	membersAreFrozen    rule = "the members are frozen"
 	sealOnlyIfDecided   rule = "only a decided switch is sealed"
-	decisionIsFinal     rule = "a decided switch is not called off"
+	decisionIsFinal     rule = "only a leader calls off a decided switch"
+	ownDecision         rule = "a leader seals only after its own decision"
+	revokeInTime        rule = "a decided switch whose era is dead is called off"
+	barrierFirst        rule = "that needs a commit without a seal"
+	noLaterDecision     rule = "and no later decision"
 	callOffInTime       rule = "an undecided switch is called off"
 	firstEntry          rule = "an era has a first entry"
 	firstSealCounts     rule = "the first seal counts"
@@ -39,6 +43,7 @@ const (
 
 var rules = []rule{
 	freshID, recordNeverGoesBack, foundOnce, allStart, sameMembers, leaderIsConfirmed, membersAreFrozen, sealOnlyIfDecided, decisionIsFinal, callOffInTime,
+	ownDecision, revokeInTime, barrierFirst, noLaterDecision,
 	firstEntry, firstSealCounts, enterOnCommit, outcomesWait, readsWait, noSnapshotAtSeal, oldEngineRuns, majorityHasSnapshot, baseInCatalogue, neverEmpty,
 }
 
@@ -133,6 +138,12 @@ var actions = []action{
 	{16, inAnyEra((*world).elect)},
 	{2, (*world).crash},
 	{1, (*world).timeOut},
+	{20, func(w *world, n *node) {
+		if n.record.decided {
+			w.timeOut(n)
+		}
+	}},
+	{1, func(w *world, _ *node) { w.loseNextEra() }},
 	{1, func(w *world, _ *node) { w.tell(calledOff, w.catalogue()) }},
 	{4, func(w *world, _ *node) { w.takeMail(func(message) {}) }},
 	{10, func(w *world, n *node) { w.reconcile(n, w.versions[max(0, len(w.versions)-2-w.rand.IntN(4))]) }},
@@ -256,7 +267,7 @@ func TestRulesSuffice(t *testing.T) {
 	}
 	t.Log(count)
 	for _, what := range []string{
-		"switches", "switches called off", "missed seals", "void commands", "fetched states", "installed snapshots", "changes of members", "reads",
+		"switches", "switches called off", "decided switches called off", "missed seals", "void commands", "fetched states", "installed snapshots", "changes of members", "reads",
 	} {
 		if count[what] < *runs/100 {
 			t.Errorf("the search has only %d %s", count[what], what)

@@ -11,6 +11,7 @@ type eras struct {
 	to               int // the next era's ID, or 0
 	members          set
 	decided          bool
+	unsealed         int
 	at               int
 }
 
@@ -18,6 +19,8 @@ func (e eras) supersedes(o eras) bool {
 	switch {
 	case e.number != o.number:
 		return e.number > o.number
+	case e.unsealed != o.unsealed:
+		return e.unsealed > o.unsealed
 	case e.decided != o.decided:
 		return e.decided
 	}
@@ -37,6 +40,9 @@ const (
 type message struct {
 	stage
 	eras
+	// For a decision: who waits for the answer, in which term, and after how many revocations.
+	from              *instance
+	term, revocations int
 }
 
 // report is what a member tells the leader.
@@ -44,8 +50,14 @@ type report struct{ next, anchoredIn int }
 
 func (w *world) catalogue() eras { return w.versions[len(w.versions)-1] }
 
-func (w *world) tell(s stage, e eras) {
-	if m := (message{s, e}); !slices.Contains(w.mail, m) {
+func (w *world) tell(s stage, e eras) { w.send(message{stage: s, eras: e}) }
+
+func (w *world) decide(leader *instance, e eras) {
+	w.send(message{decided, e, leader, leader.leads, leader.revocations})
+}
+
+func (w *world) send(m message) {
+	if !slices.Contains(w.mail, m) {
 		w.mail = append(w.mail, m)
 	}
 }
@@ -61,11 +73,18 @@ func (w *world) deliver(m message) {
 		if w.eras[g.to] == nil {
 			w.eras[g.to] = &consensus{founders: g.members, members: g.members}
 		}
-	case m.stage == decided && under && !g.decided:
-		g.decided, g.at = true, at
+	case m.stage == decided && under:
+		if g.decided, g.at = true, at; m.from.revocations == m.revocations {
+			m.from.maySeal = permit{m.to, m.term}
+		}
 	case m.stage == calledOff && under && (!g.decided || !w.keeps(decisionIsFinal)):
-		g = eras{id: g.id, number: g.number, base: g.base, at: at}
+		g = eras{id: g.id, number: g.number, base: g.base, unsealed: g.unsealed, at: at}
 		w.count["switches called off"]++
+	case m.stage == calledOff && under && m.unsealed > g.unsealed && (m.at == g.at || !w.keeps(noLaterDecision)):
+		w.require(!w.group().sealed, "an era is sealed for a switch that was called off")
+		w.eras[g.to].revoked = true
+		g = eras{id: g.id, number: g.number, base: g.base, unsealed: m.unsealed, at: at}
+		w.count["decided switches called off"]++
 	case m.stage == reached && m.supersedes(g):
 		w.count["switches"] += m.number - g.number
 		g = m.eras
@@ -138,7 +157,12 @@ func (w *world) anchor(n *node) {
 			w.keep(n, n.machine)
 		}
 	} else if from := w.eras[n.now.id].leader; from == n {
-		n.now.leads = 0 // a leader without a machine hands over
+		for _, o := range w.nodes { // a leader without a machine hands over, to a replica that has its log
+			if e := w.engine(o, n.now.id); e != nil && o != n {
+				w.hear(o, e)
+			}
+		}
+		n.now.leads = 0
 	} else if from != nil {
 		if w.keep(n, from.machine); n.anchored() {
 			w.count["fetched states"]++
@@ -168,15 +192,21 @@ func (w *world) poll(n *node, has func(report) bool) (have set) {
 // warm has the steps of the two eras' leaders, up to the seal.
 func (w *world) warm(n *node) {
 	r, old := n.record, n.now
+	w.finishRevocation(old)
 	if n.next.through == 0 && w.keeps(firstEntry) {
 		w.propose(n.next, entry{kind: begin})
 		return
 	}
-	if old.leads == 0 {
+	if old.leads == 0 || w.eras[r.to].dead {
 		return
 	}
-	if r.decided {
+	if r.decided && (old.maySeal == permit{r.to, old.leads} || !w.keeps(ownDecision)) {
 		w.propose(old, entry{seal, r.to})
+		return
+	} else if r.decided {
+		if w.rand.IntN(4) == 0 { // so that the mail does not grow faster than it is delivered
+			w.decide(old, r)
+		}
 		return
 	}
 	started := w.poll(n, func(s report) bool { return s.next == r.to })
@@ -187,16 +217,40 @@ func (w *world) warm(n *node) {
 	case old.changing && w.keeps(sameMembers):
 	case !w.confirms(old) && w.keeps(leaderIsConfirmed):
 	default:
-		if w.tell(decided, r); !w.keeps(sealOnlyIfDecided) {
+		if w.decide(old, r); !w.keeps(sealOnlyIfDecided) {
 			w.propose(old, entry{seal, r.to})
 		}
 	}
 }
 
-// timeOut is what a leader does when it has waited too long for the decision.
+// timeOut is what a leader does when it has waited too long for the decision, or for the next era.
 func (w *world) timeOut(n *node) {
-	if n.now.leads != 0 && n.record.to != 0 && !n.record.decided && w.keeps(callOffInTime) {
+	switch e := n.now; {
+	case e.leads == 0 || n.record.to == 0 || e.id != n.record.id:
+	case !n.record.decided && w.keeps(callOffInTime):
 		w.tell(calledOff, n.record)
+	case n.record.decided && w.keeps(revokeInTime):
+		w.commands++
+		x := entry{barrier, w.commands}
+		e.maySeal, e.revocations, e.revoking = permit{}, e.revocations+1, revocation{n.record, w.propose(e, x), x}
+		w.finishRevocation(e)
+	}
+}
+
+// finishRevocation calls a decided switch off, once the leader's barrier is committed without a seal before it.
+func (w *world) finishRevocation(e *instance) {
+	v := e.revoking
+	if v.at != 0 && (e.through >= v.at && e.end == 0 && w.eras[e.id].committed[v.at-1] == v.barrier || !w.keeps(barrierFirst)) {
+		v.of.unsealed, e.revoking = e.base+v.at, revocation{}
+		w.tell(calledOff, v.of)
+	}
+}
+
+// loseNextEra restarts all members of an era in memory, before anybody has sealed. Afterwards the group would be lost.
+func (w *world) loseNextEra() {
+	c, g := w.group(), w.catalogue()
+	if g.decided && !c.sealed && !slices.ContainsFunc(c.tail, func(x entry) bool { return x.kind == seal }) {
+		w.eras[g.to].dead = true
 	}
 }
 
