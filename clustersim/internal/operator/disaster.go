@@ -101,14 +101,23 @@ func (o *Operator) loseCluster(ctx context.Context, r *rand.Rand) {
 	}
 }
 
-// loseQuorum loses half or more of a group's voters for ever, and follows "The quorum is lost for
+// A loss is the way in which a quorum is lost.
+type loss int
+
+const (
+	forEver      loss = iota
+	forNow            // the lost nodes return for a while after the recovery
+	namesReused       // the same, but new nodes have their names by then
+	afterASwitch      // a group's only survivor has missed the end of a switch
+)
+
+// loseQuorum loses half or more of a group's voters, and follows "The quorum is lost for
 // ever" in docs/troubleshooting.md for each group that has suffered.
-func (o *Operator) loseQuorum(ctx context.Context, r *rand.Rand) { o.recoverQuorum(ctx, r, false) }
+func (o *Operator) loseQuorum(how loss) func(context.Context, *rand.Rand) {
+	return o.afterwards(func(ctx context.Context, r *rand.Rand) { o.recoverQuorum(ctx, r, how) })
+}
 
-// loseQuorumForNow is the same, but the lost nodes return for a while after the recovery.
-func (o *Operator) loseQuorumForNow(ctx context.Context, r *rand.Rand) { o.recoverQuorum(ctx, r, true) }
-
-func (o *Operator) recoverQuorum(ctx context.Context, r *rand.Rand, lostReturn bool) {
+func (o *Operator) recoverQuorum(ctx context.Context, r *rand.Rand, how loss) {
 	w := o.w
 	cl := o.client(r)
 	all, err := statuses(ctx, cl)
@@ -117,9 +126,17 @@ func (o *Operator) recoverQuorum(ctx context.Context, r *rand.Rand, lostReturn b
 	if err != nil || len(all) == 0 || slices.ContainsFunc(all, leaderless) || !w.Spend(world.FewerVoters) {
 		return
 	}
-	lost := o.votersOf(plan.OneOf(r, all...))
+	struck := plan.OneOf(r, all...)
+	if i := slices.IndexFunc(all, func(s *pb.GroupStatusResponse) bool { return o.mayRecoverSwitch(nameOf(s)) && len(voters(s)) >= 3 }); how == afterASwitch && i >= 0 {
+		struck = all[i]
+	}
+	lost := o.votersOf(struck)
 	r.Shuffle(len(lost), func(i, j int) { lost[i], lost[j] = lost[j], lost[i] })
-	lost = lost[:plan.OneOf(r, (len(lost)+1)/2, len(lost)-1)]
+	if how == afterASwitch {
+		lost = lost[1:]
+	} else {
+		lost = lost[:plan.OneOf(r, (len(lost)+1)/2, len(lost)-1)]
+	}
 	isLost := func(c *world.Computer) bool { return slices.Contains(lost, c) }
 	var recoveries []*recovery
 	for _, s := range all {
@@ -138,7 +155,15 @@ func (o *Operator) recoverQuorum(ctx context.Context, r *rand.Rand, lostReturn b
 	}
 
 	survivors := slices.DeleteFunc(o.nodes(), isLost)
+	for _, rec := range recoveries {
+		if how == afterASwitch && rec.group == nameOf(struck) && o.mayRecoverSwitch(rec.group) {
+			o.missSwitch(ctx, r, rec)
+		}
+	}
 	o.strike(r, recoveries, lost, survivors)
+	if how == afterASwitch || r.IntN(3) == 0 {
+		o.startSurvivors(ctx, r, recoveries, survivors)
+	}
 	for _, rec := range recoveries {
 		rec.run(ctx, r)
 	}
@@ -149,8 +174,12 @@ func (o *Operator) recoverQuorum(ctx context.Context, r *rand.Rand, lostReturn b
 	for _, rec := range recoveries {
 		o.checkRecovery(ctx, r, rec)
 	}
-	if lostReturn {
+	switch how {
+	case forNow:
 		o.bringBack(ctx, r, recoveries, lost)
+	case namesReused:
+		o.bringBack(ctx, r, recoveries, o.reuseNames(ctx, lost))
+		return // Mend gives the new nodes the places of the old ones
 	}
 	for _, c := range lost {
 		_ = o.finish(ctx, r, o.drain(c.Name, true))
@@ -186,11 +215,7 @@ func (o *Operator) strike(r *rand.Rand, recoveries []*recovery, lost, survivors 
 	}
 	release()
 	time.Sleep(plan.Spread(r, time.Millisecond, time.Second))
-	for _, c := range survivors {
-		o.w.Say("operator", "stops %s", c.Name)
-		c.Disable()
-		plan.OneOf(r, c.Stop, c.Kill, c.PowerCut)()
-	}
+	o.stopSurvivors(r, survivors)
 }
 
 // scribble writes a command that differs from all others. The clients have stopped writing by now.

@@ -72,14 +72,10 @@ func (rec *recovery) watch() {
 
 // termBase returns what a group adds to the terms of an era's engine, if the computer's node knows that era.
 func termBase(c *world.Computer, group string, era uint64) (base engine.Term, known bool) {
-	_, node := c.Running()
-	if node == nil || era == 0 {
+	if _, node := c.Running(); node == nil || era == 0 {
 		return 0, node != nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
-	defer cancel()
-	groups, _ := node.Groups(ctx) // a node always lists what it knows
-	for _, g := range groups {
+	for _, g := range knownGroups(context.Background(), c) {
 		switch {
 		case g.Name != group:
 		case g.Era.ID == era:
@@ -89,6 +85,18 @@ func termBase(c *world.Computer, group string, era uint64) (base engine.Term, kn
 		}
 	}
 	return 0, false
+}
+
+// knownGroups returns the groups as a computer's node knows them, or none if it does not run.
+func knownGroups(ctx context.Context, c *world.Computer) []service.GroupInfo {
+	_, node := c.Running()
+	if node == nil {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	cancel() // a node always lists what it knows
+	groups, _ := node.Groups(ctx)
+	return groups
 }
 
 // run recovers the group on its stopped survivors.
@@ -131,13 +139,19 @@ func (rec *recovery) run(ctx context.Context, r *rand.Rand) {
 	}
 }
 
+var onlyOne = regexp.MustCompile(`only (one )?survivor`)
+
 // chooseSurvivor keeps only the one that holds the most, if a dry run says that no more can go on.
 func (rec *recovery) chooseSurvivor(ctx context.Context) {
 	all := rec.survivors
-	if !slices.ContainsFunc(all, func(c *world.Computer) bool {
-		_, err := rec.command(ctx, c, true)
-		return err != nil && strings.Contains(err.Error(), "only one survivor")
-	}) {
+	alone, stateless := false, 0
+	for _, c := range all {
+		report, err := rec.command(ctx, c, true)
+		if alone = alone || err != nil && onlyOne.MatchString(err.Error()); strings.Contains(report, "\nno state ") {
+			stateless++
+		}
+	}
+	if !alone && stateless < len(all) {
 		return
 	}
 	rec.w.Count(oneSurvivor)

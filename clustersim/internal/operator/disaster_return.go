@@ -14,11 +14,27 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
-// A counter, and its check.
+// Two counters, and their check.
 const (
 	FormerReturn  = "former members return after a recovery"
+	nameReused    = "a new node has the name of a lost one"
 	FormerAreMute = "former members acknowledge nothing"
 )
+
+// reuseNames starts new nodes under the names of the lost ones. It returns the computers that have the old disks.
+func (o *Operator) reuseNames(ctx context.Context, lost []*world.Computer) []*world.Computer {
+	former := o.w.MoveDisks(lost)
+	for _, c := range lost {
+		o.w.Say("operator", "starts a new node called %s", c.Name)
+		c.Enable()
+	}
+	for _, c := range lost {
+		if o.awaitReady(ctx, c) != nil {
+			o.w.Count(nameReused)
+		}
+	}
+	return former
+}
 
 // bringBack starts the lost nodes with their old disks, while clients that know only them write.
 // Then they are lost again.

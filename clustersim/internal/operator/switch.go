@@ -86,9 +86,14 @@ func (o *Operator) switchOnce(ctx context.Context, r *rand.Rand, group string) (
 	return true
 }
 
-// maySwitchInDisaster reports whether the run has switches at all, and every engine can be recovered.
+// maySwitchInDisaster reports whether the run has switches at all, and the group can be recovered during one.
 func (o *Operator) maySwitchInDisaster(group string) bool {
-	return group != service.SystemGroup && o.w.Counted(switchBegun) &&
+	return o.w.Counted(switchBegun) && o.mayRecoverSwitch(group)
+}
+
+// mayRecoverSwitch reports whether a group can switch, and every engine can be recovered.
+func (o *Operator) mayRecoverSwitch(group string) bool {
+	return group != service.SystemGroup &&
 		!slices.ContainsFunc(o.w.Engines, func(e plan.Engine) bool { return o.w.Drivers[e.Name].Recover == nil })
 }
 

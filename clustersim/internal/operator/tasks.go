@@ -38,8 +38,10 @@ func (o *Operator) Kinds() []world.Kind {
 		task("backup of the cluster", 10, 2, 1*s, 20*s, o.saveAndRestoreCluster),
 		task("export and replay", 4, 3, 1*s, 20*s, o.exportAndReplay),
 		task("create a group in memory", 6, 1, 5*s, 10*s, o.createInMemory),
-		task("lost quorum", 4, 1, 0, 0, o.afterwards(o.loseQuorum)),
-		task("lost quorum that returns", 8, 1, 0, 0, o.afterwards(o.loseQuorumForNow)),
+		task("lost quorum", 4, 1, 0, 0, o.loseQuorum(forEver)),
+		task("lost quorum that returns", 8, 1, 0, 0, o.loseQuorum(forNow)),
+		task("lost quorum whose names are reused", 12, 1, 0, 0, o.loseQuorum(namesReused)),
+		task("lost quorum after a switch", 12, 1, 0, 0, o.loseQuorum(afterASwitch)),
 		task("lost cluster", 25, 1, 0, 0, o.afterwards(o.loseCluster)),
 	}
 }
@@ -62,6 +64,7 @@ func Counters() []string {
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused", shortageTried, asideTried,
 		groupSaved, groupRestored, restoreUncertain, clusterRestored, groupReplayed,
 		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, FormerReturn, memoryCreated, memoryLost,
+		nameReused, switchMissed, survivorStarted,
 		switchBegun, switchFinished, switchRefused, switchCalledOff, switchTooLate, switchSeen,
 	}
 }

@@ -34,6 +34,8 @@ type Computer struct {
 
 	w    *World
 	zone string
+	// joins are the computers in the list of addresses to join; nil for the usual ones.
+	joins []*Computer
 	// BlindToMemory is a planted fault: the node measures no shortage.
 	BlindToMemory atomic.Bool
 	hogs          atomic.Int32 // how many steps use up its memory
@@ -146,6 +148,8 @@ func (c *Computer) config() *config.Config {
 	known := c.w.Computers // the first nodes may all be gone when a spare one starts
 	if first := known[:s.Nodes]; slices.Contains(first, c) {
 		known, conf.Gossip.BootstrapExpect = first, s.Nodes
+	} else if c.joins != nil {
+		known = c.joins
 	}
 	for _, other := range known {
 		conf.Gossip.Join = append(conf.Gossip.Join, other.gossipAddr())
