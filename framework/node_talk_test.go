@@ -169,6 +169,32 @@ func TestTalkingThroughANodeWithoutAReplica(t *testing.T) {
 	})
 }
 
+func TestAnswerThatIsReadyPassesThoseWhoWait(t *testing.T) {
+	atTheDesk(t, []string{"raft", "vsr"}, func(t *testing.T, r *deskRig) {
+		n, first, second := r.node("n4"), deskCalls(r.say("wait")), deskCalls(r.say("wait"))
+		ctx, leave := context.WithCancel(t.Context())
+		var waiters sync.WaitGroup
+		defer waiters.Wait()
+		defer leave()
+		for range 2048 {
+			waiters.Go(func() { _, _ = n.AwaitCalls(ctx, "desk", second) })
+		}
+		synctest.Wait()
+		if _, err := n.AwaitCalls(r.soon(), "desk", first); !errors.Is(err, engine.ErrBusy) {
+			t.Fatalf("one more wait: %v", err)
+		}
+		first.NoWait = true
+		if ends, err := n.AwaitCalls(ctx, "desk", first); err != nil || len(ends) > 0 {
+			t.Errorf("before the answer: %+v, %v", ends, err)
+		}
+		r.say("answer yes")
+		eventually.True(t, "the answer gets through", func() bool {
+			ends, _ := n.AwaitCalls(ctx, "desk", first)
+			return len(ends) == 1
+		})
+	})
+}
+
 func TestAnotherReplicaKnowsBetter(t *testing.T) {
 	atTheDesk(t, []string{"vsr"}, func(t *testing.T, r *deskRig) {
 		answered, older := r.say("wait"), r.say("wait")
