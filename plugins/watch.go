@@ -164,10 +164,10 @@ func (m *instance) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result)
 }
 
 // ApplyInPortions implements portion.Streamer.
-func (m *instance) ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm.Result, deliver portion.Deliver) error {
+func (m *instance) ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm.Result, deliver portion.Deliver, early portion.Early) error {
 	m.process.calls.await(applying)
 	defer m.process.calls.answered()
-	return m.Client.ApplyInPortions(ctx, b, results, deliver)
+	return m.Client.ApplyInPortions(ctx, b, results, deliver, early)
 }
 
 // Digest implements fsm.Machine.

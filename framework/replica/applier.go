@@ -47,6 +47,7 @@ type applier struct {
 	machineStoredTo   engine.Position // a durable machine has stored everything up to this position
 	ignoreMachineData bool            // restore a durable machine from the snapshot, whatever it has stored
 	batch             batch
+	early             earlyOutputs
 	sinceSnapshot     struct{ entries, bytes int64 }
 	toldOf            map[string]bool // the capabilities that the log has named as missing
 	skipTick          bool            // the group has decided to skip the tick of the control entry in hand

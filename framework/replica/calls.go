@@ -46,6 +46,9 @@ func (g *Group) awaitCalls(ctx context.Context, c *service.Calls) ([]service.Cal
 		if now.History != history {
 			return nil, service.HistoryEnded(g.cfg.Identity.Name)
 		}
+		if c.NoWait {
+			return g.a.calls.find(c, now, nil), nil
+		}
 		woken := make(chan struct{}, 1)
 		if ends := g.a.calls.find(c, now, woken); len(ends) > 0 {
 			return ends, nil
@@ -150,6 +153,13 @@ func (t *callTable) add(c *laterCall) {
 		t.open[c.session] = map[uint64]*laterCall{}
 	}
 	t.open[c.session][c.number] = c
+}
+
+func (t *callTable) isOpen(number uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.byNumber[number]
+	return c != nil && c.how == 0
 }
 
 // answer ends a call with the machine's answer, if it is open.

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -168,20 +167,16 @@ func (a *applier) callTick(at engine.Position, notices ...fsm.Notice) error {
 		a.missOutputs(at)
 		return nil
 	}
-	var result [1]fsm.Result
 	fb := fsm.Batch{Time: a.st.time, Notices: notices}
 	if a.opened.Capabilities.Durable {
 		fb.Host = a.hostBytes(at)
 	}
-	a.state.begin(time.Now())
-	err := a.machine.Apply(a.ctx, fb, result[:])
-	a.state.end()
+	due, err := a.applyTick(fb, service.EventPosition{Number: a.st.number, Tick: at})
 	if err != nil {
 		a.noteDeath(at, err, notices...)
 		return lostIn("tick", err)
 	}
-	a.noteDue(result[0].Due)
-	a.passOn(result[0].Out, service.EventPosition{Number: a.st.number, Tick: at}, a.st.time)
+	a.noteDue(due)
 	return nil
 }
 

@@ -28,7 +28,8 @@
 // machine, ticks.go moves the time on, room.go refuses commands while memory or disk is short,
 // aside.go closes the machine to spare memory, and
 // compare.go, diverge.go and quarantine.go find replicas that diverge. outputs.go passes a machine's
-// events and later answers to events.go and calls.go, where clients wait for them. callers.go tells the
+// events and later answers to events.go and calls.go, where clients wait for them, and early.go holds
+// those that arrive before their command or tick has ended. callers.go tells the
 // machine when a session ends, and leases.go ends those that time out. retained.go owns all of that, which
 // outlives a machine. gate.go decides whether the replica may answer. export.go saves the stored log in a file
 // (export_file.go), and playback.go runs an applier over that file.

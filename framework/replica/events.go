@@ -117,6 +117,9 @@ const (
 	eventBlockBytes  = 64 << 10
 )
 
+// eventSize is what an event counts in the ring.
+func eventSize(o *fsm.Output) int { return storedEventBytes + len(o.Topic) + len(o.Data) }
+
 func (b *eventBlock) size() int { return len(b.events)*storedEventBytes + len(b.text) }
 
 func (e *storedEvent) position(history engine.UUID) service.EventPosition {
@@ -136,7 +139,7 @@ func (r *eventRing) add(at service.EventPosition, groupTime int64, o *fsm.Output
 		start: uint32(len(b.text)), topicBytes: uint16(len(o.Topic)), dataBytes: uint32(len(o.Data)), tooLarge: o.Err != "",
 	})
 	b.text = append(append(b.text, o.Topic...), o.Data...)
-	r.bytes += storedEventBytes + len(o.Topic) + len(o.Data)
+	r.bytes += eventSize(o)
 	r.waiters.wakeMatching(o.Topic, r.last)
 	r.last = at
 }

@@ -52,26 +52,46 @@ func (a *applier) beginCall(i int) {
 	}
 }
 
-// passOn handles the outputs of the command or tick at a position.
+// passOn handles the outputs in the result of the command or tick at a position, after those that came early.
 func (a *applier) passOn(out []fsm.Output, at service.EventPosition, groupTime int64) {
-	at.History = a.history
+	if at.History, at.Count = a.history, a.early.count; at.Count > 0 {
+		a.releaseOutputs(at, groupTime)
+	}
 	for i := range out {
-		o := limitOutput(out[i], a.limits.ResultBytes)
-		if at.Count++; a.st.level >= level.Callers {
-			a.st.digests.addOutput(at, &o)
-		}
-		switch can := &a.opened.Capabilities; {
-		case o.Call != 0 && can.Callers:
-			a.calls.answer(o.Call, callEnd{how: service.Answered, after: at.Number, time: groupTime, value: o.Data, err: o.Err})
-		case o.Call != 0:
-			a.lacks("Callers", "answers a call")
-		case can.Events:
-			a.events.add(at, groupTime, &o)
-			a.st.newestEvent = at
+		at.Count++
+		switch o, counts := a.admitOutput(&out[i], at); {
+		case !counts:
+		case o.Call == 0:
+			a.emit(&o, at, groupTime)
 		default:
-			a.lacks("Events", "emits an event")
+			a.calls.answer(o.Call, answerAt(&o, at, groupTime))
 		}
 	}
+}
+
+// admitOutput limits an output and adds it to the digests. It reports whether the machine has the capability for it.
+func (a *applier) admitOutput(made *fsm.Output, at service.EventPosition) (o fsm.Output, counts bool) {
+	if o = limitOutput(*made, a.limits.ResultBytes); a.st.level >= level.Callers {
+		a.st.digests.addOutput(at, &o)
+	}
+	switch can := &a.opened.Capabilities; {
+	case o.Call != 0 && !can.Callers:
+		a.lacks("Callers", "answers a call")
+	case o.Call == 0 && !can.Events:
+		a.lacks("Events", "emits an event")
+	default:
+		counts = true
+	}
+	return o, counts
+}
+
+func (a *applier) emit(o *fsm.Output, at service.EventPosition, groupTime int64) {
+	a.events.add(at, groupTime, o)
+	a.st.newestEvent = at
+}
+
+func answerAt(o *fsm.Output, at service.EventPosition, groupTime int64) callEnd {
+	return callEnd{how: service.Answered, after: at.Number, time: groupTime, value: o.Data, err: o.Err}
 }
 
 // limitOutput replaces data that is too long by an error, the same on every replica.

@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"context"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/portion"
 )
@@ -13,13 +15,63 @@ import (
 // applyInPortions executes the applier's batch.
 func (a *applier) applyInPortions(b fsm.Batch) error {
 	if m, ok := a.machine.(portion.Streamer); ok {
-		return m.ApplyInPortions(a.ctx, b, a.batch.results, a.deliver)
+		return a.stream(m, b, a.batch.results, func(n int, out []fsm.Output) {
+			a.holdOutputs(out, service.EventPosition{Number: b.Entries[n].Index}, b.Entries[n].Time)
+		})
 	}
 	// Each call would cost a transaction, or an exchange with a plugin that a wrapper hides.
 	if a.opened.Capabilities.Durable || a.opened.Process != nil {
 		return a.machine.Apply(a.ctx, b, a.batch.results)
 	}
 	return portion.Apply(a.ctx, a.machine, b, a.batch.results, a.limits.ResultBytes, a.deliver)
+}
+
+// applyTick executes the tick at a position, and passes its outputs on. It returns the machine's next deadline.
+func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, err error) {
+	var result [1]fsm.Result
+	a.state.begin(time.Now())
+	if m, ok := a.machine.(portion.Streamer); ok {
+		err = a.stream(m, b, result[:], func(_ int, out []fsm.Output) { a.holdOutputs(out, at, b.Time) })
+	} else {
+		err = a.machine.Apply(a.ctx, b, result[:])
+	}
+	if a.state.end(); err == nil {
+		a.passOn(result[0].Out, at, b.Time)
+	}
+	return result[0].Due, err
+}
+
+// stream executes a batch on a plugin. The outputs of a step in which that dies are dropped.
+func (a *applier) stream(m portion.Streamer, b fsm.Batch, results []fsm.Result, early portion.Early) error {
+	err := m.ApplyInPortions(a.ctx, b, results, a.deliver, early)
+	if err != nil {
+		a.early = earlyOutputs{}
+	}
+	return err
+}
+
+// triedOutputBytes is how much of a step's outputs a trial looks at.
+const triedOutputBytes = 64 << 20
+
+// triedMachine is a machine in a trial, which gives it one step at a time. It keeps only the first outputs of each.
+type triedMachine struct{ fsm.Machine }
+
+func (m triedMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) (err error) {
+	var first []fsm.Output
+	size := 0
+	keep := func(_ int, out []fsm.Output) {
+		for i := 0; i < len(out) && size < triedOutputBytes; i++ {
+			first, size = append(first, out[i]), size+portion.OutputSize(&out[i])
+		}
+	}
+	if s, ok := m.Machine.(portion.Streamer); ok {
+		err = s.ApplyInPortions(ctx, b, results, func(int) error { return nil }, keep)
+	} else {
+		err = m.Machine.Apply(ctx, b, results)
+	}
+	keep(0, results[0].Out)
+	results[0].Out = first
+	return err
 }
 
 // durableCommandsMax limits the batches of a durable machine that is not fsm.Brief. Each batch costs such

@@ -106,6 +106,7 @@ func (r *trialRun) start(ctx context.Context, machine string) (p script.Player, 
 	}
 	r.cleanups = append(r.cleanups, r.g.a.machineDirs.abandon(dir))
 	if p.Machine, p.Opened, err = r.g.a.startSuccessor(ctx, machine, dir, &r.state); err == nil {
+		p.Machine = triedMachine{p.Machine}
 		r.cleanups = append(r.cleanups, func() { _ = p.Machine.Close() }) // its state is thrown away
 	}
 	return p, err

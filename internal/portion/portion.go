@@ -27,10 +27,15 @@ const (
 // without, the n-th. It must copy what it keeps of them.
 type Deliver func(n int) error
 
+// Early takes the next outputs of the n-th result before that is complete, because any number of timers
+// can fire in one command or tick. All results before it are delivered, and it will itself have the remaining
+// outputs, at least one. The machine can still die in that step. Early must not keep the slice.
+type Early func(n int, out []fsm.Output)
+
 // Streamer is a machine that bounds the results of a whole batch itself.
 type Streamer interface {
-	// ApplyInPortions is the function Apply for this machine.
-	ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm.Result, deliver Deliver) error
+	// ApplyInPortions is the function Apply for this machine. It also bounds the outputs of each result.
+	ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm.Result, deliver Deliver, early Early) error
 }
 
 // Weight returns how large the result of a command can get, in a group with the given
@@ -108,12 +113,17 @@ func detachOutputs(out []fsm.Output) []fsm.Output {
 
 // size returns how much memory a result holds.
 func size(r *fsm.Result) int {
-	const outputBytes = 64 // of the struct
 	n := len(r.Value) + len(r.Err)
 	for i := range r.Out {
-		n += outputBytes + len(r.Out[i].Topic) + len(r.Out[i].Data) + len(r.Out[i].Err)
+		n += OutputSize(&r.Out[i])
 	}
 	return n
+}
+
+// OutputSize returns how much memory an output holds.
+func OutputSize(o *fsm.Output) int {
+	const structBytes = 64
+	return structBytes + len(o.Topic) + len(o.Data) + len(o.Err)
 }
 
 // Held counts the results of a batch that are written, but not delivered.
@@ -132,8 +142,16 @@ func (h *Held) Add(n int) error {
 	if h.bytes < HeldBytes {
 		return nil
 	}
+	return h.Flush(n)
+}
+
+// Flush delivers and clears the first n results, whatever their size is.
+func (h *Held) Flush(n int) error {
+	if n == h.delivered {
+		return nil
+	}
 	err := h.Deliver(n)
 	clear(h.Results[h.delivered:n])
-	h.delivered, h.bytes = n, 0
+	h.delivered, h.written, h.bytes = n, n, 0
 	return err
 }

@@ -46,8 +46,9 @@ const (
 	// application error, which must be equal on all replicas.
 	ResultBytesMax = 4 << 20
 
-	// OutputsBytesMax is the largest size of all outputs of one result, where each counts 64 bytes
-	// besides its topic, data and error. The host holds them at once, so it ends a plugin that sends more.
+	// OutputsBytesMax limits what the host must hold at once: a single output, or the outputs of a result
+	// that are sent ahead of an earlier result. It ends a plugin that sends more. Each output counts 64
+	// bytes besides its topic, data and error. Outputs that follow the earlier results have no limit.
 	OutputsBytesMax = 256 << 20
 
 	// EntryBytesMax is the largest size of a command or query.

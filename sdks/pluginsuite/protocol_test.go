@@ -10,12 +10,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/examples/queue/jobs"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/portion"
+	"github.com/diarchy/diarchy/internal/script"
 	"github.com/diarchy/diarchy/plugins"
 )
 
@@ -23,6 +26,8 @@ func TestContract_long_python(t *testing.T)          { inPython.contract(t) }
 func TestContract_long_typescript(t *testing.T)      { inTypeScript.contract(t) }
 func TestQueuesAgree_python(t *testing.T)            { inPython.queuesAgree(t) }
 func TestQueuesAgree_typescript(t *testing.T)        { inTypeScript.queuesAgree(t) }
+func TestManyTimers_python(t *testing.T)             { inPython.manyTimers(t) }
+func TestManyTimers_typescript(t *testing.T)         { inTypeScript.manyTimers(t) }
 func TestEdgesOfTheProtocol_python(t *testing.T)     { inPython.edges(t, "use self.entry") }
 func TestEdgesOfTheProtocol_typescript(t *testing.T) { inTypeScript.edges(t, "use this.entry") }
 
@@ -89,6 +94,39 @@ func (l language) queuesAgree(t *testing.T) {
 		}
 	}
 	check(t, opened.Invariant(t.Context(), fsm.Step{}))
+}
+
+// manyTimers lets many jobs time out just before a command. The host must get their events in parts, as the queue in
+// Go makes them, and a query meanwhile must not see some of the timers fired.
+func (l language) manyTimers(t *testing.T) {
+	t.Parallel()
+	const count = 400
+	inGo, _ := open(t, fsmtest.InProcess(func() fsm.Machine { return jobs.New() }))
+	other, _ := open(t, factory(t, l.packed(t, l.queue)))
+	take, put := []byte(`{"take":{}}`), fmt.Appendf(nil, `{"put":{"body":%q}}`, strings.Repeat("x", 50_000))
+	b := fsm.Batch{Time: 1}
+	for i := range uint64(count) {
+		b.Entries = append(b.Entries, fsm.Entry{Index: 2*i + 1, Time: 1, Data: put}, fsm.Entry{Index: 2*i + 2, Time: 1, Data: take})
+	}
+	apply(t, inGo, b)
+	apply(t, other, b)
+
+	b = fsm.Batch{Time: 1e18, Entries: []fsm.Entry{{Index: 2*count + 1, Time: 1e18, Data: take}}}
+	var got []fsm.Output
+	var status []byte
+	var asking sync.WaitGroup
+	results := make([]fsm.Result, 1)
+	check(t, other.(portion.Streamer).ApplyInPortions(t.Context(), b, results, func(int) error { return nil }, func(_ int, out []fsm.Output) {
+		if got == nil {
+			asking.Go(func() { status, _ = other.Query(t.Context(), fsm.Query{}) })
+		}
+		got = append(got, out...)
+	}))
+	if asking.Wait(); !bytes.Contains(status, []byte(`"taken":1,`)) {
+		t.Errorf("after %d early outputs, a query has seen %s", len(got), status)
+	}
+	results[0].Out = append(got, results[0].Out...)
+	check(t, script.Same("go", apply(t, inGo, b)[0], l.name, results[0]))
 }
 
 func (l language) edges(t *testing.T, advice string) {

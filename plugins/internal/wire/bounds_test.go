@@ -62,7 +62,7 @@ func TestResultsAreDeliveredInPortions(t *testing.T) {
 			}
 			delivered = n
 			return nil
-		})
+		}, nil)
 		if left := len(results) - delivered; err != nil || left<<20 > portion.HeldBytes || len(results[delivered].Value) != len(megabyte) {
 			t.Errorf("durable=%v: %d results were left, %v", durable, left, err)
 		}

@@ -174,12 +174,12 @@ func (c *Client) dialLane(ctx context.Context) (net.Conn, error) {
 // Apply implements fsm.Machine. If ctx ends before the answer arrives, it is unknown
 // what was executed, so the machine is lost.
 func (c *Client) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
-	return c.ApplyInPortions(ctx, b, results, nil)
+	return c.ApplyInPortions(ctx, b, results, nil, nil)
 }
 
-// ApplyInPortions implements portion.Streamer. It delivers the results as their messages arrive, so the
-// host's memory is bounded with any plugin. If "deliver" is nil, all results stay.
-func (c *Client) ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm.Result, deliver portion.Deliver) error {
+// ApplyInPortions implements portion.Streamer. It hands results and outputs over as their messages arrive, so
+// the host's memory is bounded with any plugin. If both functions are nil, everything stays in the results.
+func (c *Client) ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm.Result, deliver portion.Deliver, early portion.Early) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (c *Client) ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm
 	if err := c.Begin(b); err != nil {
 		return err
 	}
-	return c.finish(results, deliver)
+	return c.finish(results, deliver, early)
 }
 
 // Begin sends a batch. It may be called before earlier batches are answered. Begin and
@@ -241,13 +241,13 @@ func (c *Client) send() error {
 }
 
 // Finish receives the results of the oldest unanswered batch, one for each entry.
-func (c *Client) Finish(results []fsm.Result) error { return c.finish(results, nil) }
+func (c *Client) Finish(results []fsm.Result) error { return c.finish(results, nil, nil) }
 
-func (c *Client) finish(results []fsm.Result, deliver portion.Deliver) error {
+func (c *Client) finish(results []fsm.Result, deliver portion.Deliver, early portion.Early) error {
 	held := portion.Held{Results: results, Deliver: deliver}
 	c.done++
 	clear(results)
-	c.in = resultsIn{results: results}
+	c.in = resultsIn{results: results, keepsAll: deliver == nil}
 	for !c.in.last {
 		err := c.apply.RecvMsg(&c.in)
 		if err == io.EOF {
@@ -260,7 +260,7 @@ func (c *Client) finish(results []fsm.Result, deliver portion.Deliver) error {
 			return c.lost(fmt.Errorf("apply: answer to batch %d, expected %d", c.in.batch, c.done))
 		}
 		if deliver != nil && c.in.failure == nil && c.in.filled < len(results) {
-			if err := held.Add(c.in.filled); err != nil {
+			if err := c.in.handOver(&held, early); err != nil {
 				return c.lost(fmt.Errorf("apply: %w", err))
 			}
 		}

@@ -268,7 +268,9 @@ type resultsIn struct {
 	failure *fsmpb.Failure
 	state   int64
 	spare   []fsm.Output // room for the first outputs of further results
-	// The result of the newest output, and the size of its outputs so far.
+	// keepsAll is for a caller that wants all outputs in their results, however many they are.
+	keepsAll bool
+	// The result of the newest output, and the size of its outputs that were not handed over.
 	outputsOf    uint64
 	outputsBytes int
 }

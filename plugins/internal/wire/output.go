@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/portion"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 
@@ -17,9 +19,6 @@ const (
 	outputErr       = 5<<3 | tagBytes
 	outputContinues = 6<<3 | tagVarint
 )
-
-// outputBytes is what an output counts in fsmpb.OutputsBytesMax besides its text.
-const outputBytes = 64
 
 // An output is the message Output: an fsm.Output, or a part of a long one.
 type output struct {
@@ -94,8 +93,8 @@ func (f *resultsIn) addOutput(b []byte, complete int) error {
 	if o.result != f.outputsOf {
 		f.outputsOf, f.outputsBytes = o.result, 0
 	}
-	if f.outputsBytes += outputBytes + len(o.Topic) + len(o.Data) + len(o.Err); f.outputsBytes > fsmpb.OutputsBytesMax {
-		return fmt.Errorf("the outputs of one command or tick are over the limit of %d MiB: spread them over several", fsmpb.OutputsBytesMax>>20)
+	if f.outputsBytes += portion.OutputSize(&o.Output); f.outputsBytes > fsmpb.OutputsBytesMax && !f.keepsAll {
+		return fmt.Errorf("one output, or the outputs that are sent ahead of an earlier command's result, are over the limit of %d MiB", fsmpb.OutputsBytesMax>>20)
 	}
 	r := &f.results[o.result]
 	if r.Out == nil { // one allocation serves many results, because most have a single output
@@ -113,5 +112,21 @@ func (f *resultsIn) addOutput(b []byte, complete int) error {
 	}
 	last := &r.Out[len(r.Out)-1]
 	last.Data, last.Err = append(last.Data, o.Data...), last.Err+o.Err
+	return nil
+}
+
+// handOver is called between two messages. It lets go of the results and outputs that have become too many.
+func (f *resultsIn) handOver(held *portion.Held, early portion.Early) error {
+	r := &f.results[f.filled]
+	whole := len(r.Out) - 1 // the next message may continue the last one
+	if f.outputsOf != uint64(f.filled) || f.outputsBytes < portion.HeldBytes || whole < 1 {
+		return held.Add(f.filled)
+	}
+	if err := held.Flush(f.filled); err != nil {
+		return err
+	}
+	early(f.filled, r.Out[:whole])
+	r.Out = slices.Delete(r.Out, 0, whole)
+	f.outputsBytes = portion.OutputSize(&r.Out[0])
 	return nil
 }

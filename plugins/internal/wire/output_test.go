@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/portion"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 
@@ -58,15 +59,21 @@ func TestOutputsOfAnyNumberAndLengthArrive(t *testing.T) {
 		b.Entries[i].Index = uint64(i)
 	}
 	got, compared := make([]fsm.Result, len(want)), 0
+	first := make([][]fsm.Output, len(want))
+	early := func(n int, out []fsm.Output) {
+		if first[n] = append(first[n], out...); n != compared {
+			t.Errorf("outputs of result %d come when %d results are delivered", n, compared)
+		}
+	}
 	compare := func(n int) error {
 		for ; compared < n; compared++ {
-			if !slices.EqualFunc(got[compared].Out, want[compared].Out, sameOutput) {
+			if !slices.EqualFunc(append(first[compared], got[compared].Out...), want[compared].Out, sameOutput) {
 				t.Errorf("the %d outputs of result %d are not the %d that were sent", len(got[compared].Out), compared, len(want[compared].Out))
 			}
 		}
 		return nil
 	}
-	if err := c.ApplyInPortions(context.Background(), b, got, compare); err != nil || compared == 0 {
+	if err := c.ApplyInPortions(context.Background(), b, got, compare, early); err != nil || compared == 0 {
 		t.Fatalf("%d results were delivered early, %v", compared, err)
 	}
 	_ = compare(len(want))
@@ -91,10 +98,32 @@ func TestMisplacedOutputsAreRejected(t *testing.T) {
 	}
 }
 
-func TestOutputsOfOneResultAreLimited(t *testing.T) {
+func TestOutputsOfOneResultAreNotHeldAtOnce(t *testing.T) {
+	flood := slices.Repeat([]fsm.Output{fsm.Event("", megabyte[:1<<18])}, fsmpb.OutputsBytesMax>>18+1)
+	ours, theirs := net.Pipe()
+	defer ours.Close()
+	s := &Server{machine: scripted{results: []fsm.Result{{Value: []byte("before")}, {Out: flood}}}}
+	go func() { _ = s.serve(t.Context(), newLane(theirs, fsmpb.RequestBytesMax)) }()
+	c := &Client{apply: newLane(ours, fsmpb.ReplyBytesMax), end: func() {}, explain: func(err error) error { return err }}
+	results, delivered, outputs := make([]fsm.Result, 2), 0, 0
+	take := func(n int, out []fsm.Output) {
+		if outputs += len(out); n != 1 || delivered != 1 || len(out)<<18 > portion.HeldBytes+fsmpb.ChunkBytes {
+			t.Fatalf("%d outputs of result %d at once, after %d results", len(out), n, delivered)
+		}
+	}
+	b := fsm.Batch{Entries: []fsm.Entry{{Index: 0}, {Index: 1}}}
+	if err := c.ApplyInPortions(t.Context(), b, results, func(n int) error { delivered = n; return nil }, take); err != nil {
+		t.Fatal(err)
+	}
+	if take(1, results[1].Out); outputs != len(flood) {
+		t.Errorf("%d of %d outputs have arrived", outputs, len(flood))
+	}
+}
+
+func TestOutputsThatMustBeHeldAreLimited(t *testing.T) {
 	in := resultsIn{results: make([]fsm.Result, 2)}
 	for result := range uint32(2) {
-		b, _ := proto.Marshal(&fsmpb.Output{Result: result, Data: make([]byte, 1<<20-outputBytes)})
+		b, _ := proto.Marshal(&fsmpb.Output{Result: result, Data: make([]byte, 1<<20-portion.OutputSize(&fsm.Output{}))})
 		for range fsmpb.OutputsBytesMax >> 20 {
 			if err := in.addOutput(b, 0); err != nil {
 				t.Fatal(err)
@@ -104,6 +133,9 @@ func TestOutputsOfOneResultAreLimited(t *testing.T) {
 	empty, _ := proto.Marshal(&fsmpb.Output{Result: 1})
 	if err := in.addOutput(empty, 0); err == nil || !strings.Contains(err.Error(), "256 MiB") {
 		t.Errorf("past the limit: %v", err)
+	}
+	if in.keepsAll = true; in.addOutput(empty, 0) != nil {
+		t.Error("a caller that wants all outputs does not get them")
 	}
 }
 
