@@ -24,13 +24,15 @@ its holder, and 'diarchy kv delete NAME' takes it away.
 
 COMMAND gets the fencing token in DIARCHY_LOCK_TOKEN. The token rises with every grant.
 Signals are passed on to COMMAND and its children. They are ended if the lock may be lost or
-this program is killed. Children that outlive COMMAND are killed before the lock is released.
+this program is killed. Children that outlive COMMAND, except daemons, are killed before the
+lock is released. On Linux the lock stays held while the job is stopped, as by Ctrl-Z.
 
 The exit code is that of COMMAND, or:
    75  the lock was not free within --wait
    76  the lock may have been lost while COMMAND ran
   126  COMMAND cannot be run
-  127  COMMAND was not found`
+  127  COMMAND was not found
+  128 + N  signal N has ended the waiting`
 
 // The exit codes of 'diarchy lock'. The last two are those of a shell.
 const (
@@ -48,6 +50,7 @@ type lockRun struct {
 	wait, timeout time.Duration
 	limited       bool // --wait was given
 	child         *exec.Cmd
+	job           *tether.Job
 }
 
 func lockCommand(io stdio) *cobra.Command {
@@ -59,13 +62,12 @@ func lockCommand(io stdio) *cobra.Command {
 			if err := r.prepare(cmd, args, io); err != nil {
 				return err
 			}
-			return follow(cmd, func(ctx context.Context, t *target) error {
-				lock, err := r.acquire(ctx, cmd, t)
-				if err != nil {
-					return err
-				}
-				return r.hold(lock, t)
-			})
+			r.job = tether.NewJob(lockGuard)
+			err := r.run(cmd)
+			if _, ok := errors.AsType[*silent](err); ok {
+				r.job.Finish(exitCode(&failure{err}))
+			}
+			return err
 		},
 	}
 	cmd.Flags().StringP("group", "g", "", "the group (default: the group named kv, or the only key-value group)")
@@ -96,10 +98,6 @@ func (r *lockRun) prepare(cmd *cobra.Command, args []string, io stdio) error {
 	if err := checkKey(r.name); err != nil {
 		return err
 	}
-	if !cmd.Flags().Changed("value") {
-		host, _ := os.Hostname()
-		r.value = fmt.Sprintf("%s:%d", host, os.Getpid())
-	}
 	if _, err := exec.LookPath(args[1]); err != nil {
 		return notRun(err)
 	}
@@ -115,7 +113,47 @@ func notRun(err error) error {
 	return &exitError{exitCannotRun, err}
 }
 
+// exitWith ends the program with an exit code that needs no words.
+func exitWith(code int) error {
+	if code == 0 {
+		return nil
+	}
+	return &exitError{code, &silent{fmt.Errorf("exit code %d", code)}}
+}
+
+func (r *lockRun) run(cmd *cobra.Command) error {
+	switch end, done, err := r.job.Split(); {
+	case err != nil:
+		return &exitError{exitCannotRun, err}
+	case end.Abandoned:
+		return &exitError{exitLockLost, fmt.Errorf("the process that kept lock %q was killed; %s", r.name, end.Fate())}
+	case done:
+		return exitWith(end.Code)
+	}
+	if !cmd.Flags().Changed("value") {
+		host, _ := os.Hostname()
+		r.value = fmt.Sprintf("%s:%d", host, r.job.PID())
+	}
+	t, err := targetOf(cmd)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = t.Close() }() // reach may replace its client
+	var lock *client.Lock
+	signalled := r.job.Await(cmd.Context(), func(ctx context.Context) { lock, err = r.acquire(ctx, cmd, t) })
+	switch {
+	case err == nil:
+		return r.hold(lock, t)
+	case signalled != 0:
+		return exitWith(signalled)
+	}
+	return err
+}
+
 func (r *lockRun) acquire(ctx context.Context, cmd *cobra.Command, t *target) (*client.Lock, error) {
+	if err := t.reach(ctx); err != nil {
+		return nil, err
+	}
 	short, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	group, err := t.kvGroup(short, cmd)
@@ -148,7 +186,7 @@ func (r *lockRun) hold(lock *client.Lock, t *target) error {
 	r.child.Env = append(os.Environ(), "DIARCHY_LOCK_TOKEN="+strconv.FormatUint(lock.Token(), 10))
 	// The lock's context ends a tenth of the timeout early. The command gets half of that to end.
 	held := lock.Context()
-	code, notStarted := tether.Run(held, r.child, r.timeout/20, lockGuard)
+	end, notStarted := r.job.Run(held, r.child, r.timeout/20)
 	lost := context.Cause(held)
 	// A session that is confirmed up to now lasts longer than this. So if it has ended, the group's
 	// silence after the command's end is not the reason.
@@ -156,16 +194,18 @@ func (r *lockRun) hold(lock *client.Lock, t *target) error {
 	defer cancel()
 	err := lock.Unlock(ctx)
 	switch {
+	case lost != nil && r.child.Process == nil:
+		return &exitError{exitLockLost, fmt.Errorf("%v; the command was not started", lost)}
 	case lost != nil:
-		return &exitError{exitLockLost, fmt.Errorf("%v; the command was ended", lost)}
+		return &exitError{exitLockLost, fmt.Errorf("%v; %s", lost, end.Fate())}
+	case len(end.Survivors) > 0:
+		return &exitError{exitLockLost, fmt.Errorf("lock %q is no longer held, but %s", r.name, end.Fate())}
 	case errors.Is(err, client.ErrConflict), errors.Is(err, client.ErrSessionExpired):
 		return &exitError{exitLockLost, fmt.Errorf("the lock may have been lost while the command ran: %w", err)}
 	case notStarted != nil:
 		return notRun(notStarted)
 	case err != nil: // the command has done its work under the lock, so its exit code counts
-		return &exitError{code, fmt.Errorf("the command has ended, but the lock may stay held for up to %s: %v", r.timeout, err)}
-	case code != 0:
-		return &exitError{code, &silent{fmt.Errorf("exit code %d", code)}}
+		return &exitError{end.Code, fmt.Errorf("the command has ended, but the lock may stay held for up to %s: %v", r.timeout, err)}
 	}
-	return nil
+	return exitWith(end.Code)
 }

@@ -26,6 +26,7 @@ func Guard() {
 // A group is a process group. The guard leads it, so no other group gets its number before close.
 type group struct {
 	guard    *exec.Cmd
+	command  int  // the command's process id, once it has started
 	terminal bool // the group has taken the terminal on standard input over from this process
 }
 
@@ -45,6 +46,7 @@ func start(cmd *exec.Cmd, guardArgs []string) (*group, error) {
 		g.close()
 		return nil, err
 	}
+	g.command = cmd.Process.Pid
 	return g, nil
 }
 
@@ -69,7 +71,12 @@ func startGuard(args []string) (*exec.Cmd, error) {
 	return guard, nil
 }
 
-func (g *group) signal(s os.Signal) { _ = syscall.Kill(-g.guard.Process.Pid, s.(syscall.Signal)) }
+func (g *group) signal(s os.Signal) {
+	_ = syscall.Kill(-g.guard.Process.Pid, s.(syscall.Signal))
+	if g.command != 0 { // it may have made a group of its own, as timeout(1) does
+		_ = syscall.Kill(-g.command, s.(syscall.Signal))
+	}
+}
 
 func (g *group) close() {
 	if g.terminal {

@@ -1,9 +1,12 @@
 // Package tether runs a command whose processes cannot outlive this process, even if this one is killed.
 // 'diarchy lock' needs that: a command must not run on when its lock has passed to another.
 //
-// On Unix the command gets a process group, together with a guard process that kills the group when its
-// pipe from this process closes. A process that leaves the group, as a daemon does, escapes. On Windows
-// the command gets a job object.
+// [Run] gives the command a process group and the terminal, as a debugger needs. A guard process kills the group
+// when its pipe from this process closes. A process that leaves the group escapes. On Windows the command gets a
+// job object.
+//
+// A [Job] on Linux leaves the command in the shell's process group instead, and finds its processes by their
+// descent: read job_linux.go first. On other systems it does as Run does.
 package tether
 
 import (
@@ -23,16 +26,25 @@ import (
 // guard is the arguments with which this program calls [Guard]. Run leaves the signals of job control
 // ignored, so the program should end soon after it.
 func Run(ctx context.Context, cmd *exec.Cmd, grace time.Duration, guard ...string) (code int, err error) {
-	signals := make(chan os.Signal, len(forwarded))
+	signals := catchForwarded()
+	defer signal.Stop(signals)
+	if ctx.Err() != nil {
+		return 0, context.Cause(ctx)
+	}
+	return runInGroup(ctx, cmd, grace, signals, guard)
+}
+
+func catchForwarded() chan os.Signal {
+	signals := make(chan os.Signal, 32)
 	for _, s := range forwarded {
 		if !signal.Ignored(s) { // as under nohup
 			signal.Notify(signals, s)
 		}
 	}
-	defer signal.Stop(signals)
-	if ctx.Err() != nil {
-		return 0, context.Cause(ctx)
-	}
+	return signals
+}
+
+func runInGroup(ctx context.Context, cmd *exec.Cmd, grace time.Duration, signals <-chan os.Signal, guard []string) (code int, err error) {
 	g, err := start(cmd, guard)
 	if err != nil {
 		return 0, err
@@ -64,8 +76,12 @@ func exitCode(err error) int {
 	case !errors.As(err, &exit):
 		return 1
 	}
-	if s, ok := exit.Sys().(syscall.WaitStatus); ok && s.Signaled() {
+	return codeOf(exit.Sys().(syscall.WaitStatus))
+}
+
+func codeOf(s syscall.WaitStatus) int {
+	if s.Signaled() {
 		return 128 + int(s.Signal())
 	}
-	return exit.ExitCode()
+	return s.ExitStatus()
 }
