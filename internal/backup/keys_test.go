@@ -37,6 +37,22 @@ func TestKeysForS3AsPeopleSaveThem(t *testing.T) {
 	}
 }
 
+func TestSecretsForS3MayHaveAnyCharacter(t *testing.T) {
+	t.Setenv("AWS_PROFILE", "prod")
+	for written, want := range map[string]string{
+		"a#b": "a#b", "a;b": "a;b", "#a": "#a", `a\`: `a\`, "`a`b": "`a`b", `"a`: `"a`, "a=b:c==": "a=b:c==", "%(a)s": "%(a)s",
+		"a # old": "a", "a\t; old": "a", `"a #b"`: "a #b", "'a' # old": "a",
+	} {
+		keys := keysIn("[prod] # ours\naws_secret_access_key = " + written + "\naws_access_key_id: id\n# aws_access_key_id = old\n" +
+			"aws_session_token = # none\n[default]\naws_secret_access_key = other\n")
+		if keys == nil {
+			t.Errorf("%s: no keys", written)
+		} else if v, _ := keys.GetWithContext(nil); v.AccessKeyID != "id" || v.SecretAccessKey != want || v.SessionToken != "" {
+			t.Errorf("%s: got %s and %s, want the secret %s", written, v.AccessKeyID, v.SecretAccessKey, want)
+		}
+	}
+}
+
 func TestAgeKeysAsPeopleSaveThem(t *testing.T) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {

@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"regexp"
+	"strings"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
-	"gopkg.in/ini.v1"
 
 	"github.com/diarchy/diarchy/internal/display"
 	"github.com/diarchy/diarchy/internal/files/textfile"
@@ -81,16 +82,28 @@ func (s *keySource) RetrieveWithCredContext(cc *credentials.CredContext) (creden
 }
 
 // keysIn returns the keys in the text of a credentials file, or nil. The S3 library reads such
-// files only in UTF-8, and only with names in small letters.
+// files only in UTF-8 and with names in small letters, and changes values with # ; ` or \.
 func keysIn(text string) *credentials.Credentials {
-	file, err := ini.LoadSources(ini.LoadOptions{InsensitiveKeys: true}, []byte(text))
-	if err != nil {
-		return nil
+	wanted, section, values := cmp.Or(os.Getenv("AWS_PROFILE"), "default"), "", map[string]string{}
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if header, ok := strings.CutPrefix(line, "["); ok {
+			section, _, _ = strings.Cut(header, "]")
+		} else if at := strings.IndexAny(line, "=:"); at > 0 && strings.TrimSpace(section) == wanted {
+			values[strings.ToLower(strings.TrimSpace(line[:at]))] = valueIn(line[at+1:])
+		}
 	}
-	profile := file.Section(cmp.Or(os.Getenv("AWS_PROFILE"), "default"))
-	id, secret := profile.Key("aws_access_key_id").String(), profile.Key("aws_secret_access_key").String()
+	id, secret := values["aws_access_key_id"], values["aws_secret_access_key"]
 	if id == "" || secret == "" {
 		return nil
 	}
-	return credentials.NewStaticV4(id, secret, profile.Key("aws_session_token").String())
+	return credentials.NewStaticV4(id, secret, values["aws_session_token"])
+}
+
+// valueForm is a value, in quotes or without, and perhaps a comment. A comment needs a space before or after its # or ;.
+var valueForm = regexp.MustCompile(`^(?:[#;]\s.*|"([^"]*)"|'([^']*)'|(.*?))(?:\s+[#;].*)?$`)
+
+func valueIn(rest string) string {
+	parts := valueForm.FindStringSubmatch(strings.TrimSpace(rest)) // any line matches
+	return parts[1] + parts[2] + parts[3]
 }
