@@ -3,8 +3,10 @@ package server
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"connectrpc.com/connect"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -70,11 +72,35 @@ func toConnect(err error) error {
 		return err
 	}
 	e := engine.AsError(err)
-	c := connect.NewError(pb.RowOf(string(e.Code)).GRPC, e)
-	if d, err := connect.NewErrorDetail(errorPB(e)); err == nil {
+	c := connect.NewError(pb.RowOf(string(e.Code)).GRPC, briefError{e})
+	detail := errorPB(e)
+	detail.Message = shortened(detail.Message, detailTextMax)
+	if d, err := connect.NewErrorDetail(detail); err == nil {
 		c.AddDetail(d)
 	}
 	return c
+}
+
+// gRPC carries an error in headers: the status's text with up to three bytes for one, and both texts in base64.
+// Node ends the whole connection at a header of 64 KiB. A machine's refusal can be far longer.
+const (
+	statusTextMax = 1 << 10
+	detailTextMax = 32 << 10
+)
+
+// briefError is an error with a text that fits a status.
+type briefError struct{ err error }
+
+func (b briefError) Error() string { return shortened(service.ValidText(b.err.Error()), statusTextMax) }
+func (b briefError) Unwrap() error { return b.err }
+
+// shortened cuts a text in UTF-8 to at most so many bytes, and says that it has.
+func shortened(text string, bytesMax int) string {
+	if len(text) <= bytesMax {
+		return text
+	}
+	note := fmt.Sprintf("... (shortened from %d bytes)", len(text))
+	return strings.ToValidUTF8(text[:bytesMax-len(note)], "") + note
 }
 
 func errorPB(e *engine.Error) *pb.Error {
