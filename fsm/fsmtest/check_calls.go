@@ -68,8 +68,9 @@ func checkWaitingCalls(r *rig) error {
 	return nil
 }
 
-// checkLateGiveUps lets a give-up cross each later answer. A twin gets one for a call that was never made, so
-// that both have the same ticks and the same number of notices.
+// checkLateGiveUps lets a give-up cross each answer, also those that come at once: with some examples no
+// command ever waits, and a client may name any call. A twin gets a give-up for a call that was never made, so that
+// both have the same ticks and the same number of notices.
 func checkLateGiveUps(r *rig) error {
 	two, err := r.startMany(2)
 	if err != nil {
@@ -79,7 +80,7 @@ func checkLateGiveUps(r *rig) error {
 	if !s.opened.Capabilities.Callers {
 		return notApplicable("the machine has no callers")
 	}
-	callers, crossed := map[uint64]uint64{}, 0 // of the calls that wait
+	waiting, crossed := map[uint64]fsm.Call{}, 0
 	for _, e := range r.load() {
 		e.Time = max(e.Time, s.time)
 		one := []fsm.Entry{e}
@@ -94,22 +95,25 @@ func checkLateGiveUps(r *rig) error {
 		if err != nil {
 			return fmt.Errorf("after %d give-ups of calls that were answered, which only one of two machines got: %w", crossed, err)
 		}
-		if got[0].err == fsm.Later {
-			callers[e.Index] = got[0].caller.ID
+		var answered []fsm.Call
+		if call := (fsm.Call{Index: e.Index, Caller: got[0].caller.ID}); got[0].err == fsm.Later {
+			waiting[e.Index] = call
+		} else if call.Caller != 0 {
+			answered = append(answered, call)
 		}
 		for _, o := range slices.Concat(got[0].noticed, got[0].out) {
-			if caller, ok := callers[o.Call]; ok {
-				delete(callers, o.Call)
-				crossed++
-				if err := r.giveUpLate(fsm.Call{Index: o.Call, Caller: caller}, s, twin, crossed); err != nil {
-					return fmt.Errorf("call %d was answered, so its client gets the answer, but the machine reacts to a give-up that crosses it; "+
-						"take back what an answer has given only when its caller ends: %w", o.Call, err)
-				}
+			if call, ok := waiting[o.Call]; ok {
+				answered = append(answered, call)
+				delete(waiting, o.Call)
 			}
 		}
-	}
-	if crossed == 0 {
-		return notApplicable("none of the commands is answered later")
+		for _, call := range answered {
+			crossed++
+			if err := r.giveUpLate(call, s, twin, crossed); err != nil {
+				return fmt.Errorf("command %d was answered, so its client gets the answer, but the machine reacts to a give-up that crosses it; "+
+					"take back what an answer has given only when its caller ends: %w", call.Index, err)
+			}
+		}
 	}
 	return r.compareStates(s, twin)
 }

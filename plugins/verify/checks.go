@@ -43,7 +43,7 @@ var effort = map[string]struct{ most, rounds int }{
 	"restore-replaces":      {3000, 3},
 	"outputs":               {3000, 1},
 	waitingCalls:            {3000, 1},
-	"late-give-ups":         {3000, 1},
+	"late-give-ups":         {1000, 1},
 	"sizes":                 {4, 1}, // the check makes a large command from each command
 }
 
