@@ -64,6 +64,21 @@ func TestWrongLocksAndLostJobsAreFound(t *testing.T) {
 	}
 }
 
+func TestMishandledGiveUpsAreFound(t *testing.T) {
+	for fault, check := range map[string]string{
+		"a late give-up takes the job back": "a job has one worker",
+		"takes are never given up":          "a take that is given up gets no job",
+	} {
+		t.Run(fault, func(t *testing.T) {
+			p := smallPlan("vsr", plan.Step{Kind: fault, At: plan.BeforeStart})
+			p.Seed = 188 // its group has one worker
+			// The run ends at the first failure. It may be so long because races are a matter of chance.
+			p.Length, p.Setup.Nodes, p.Setup.Groups[0].Replicas = 8*time.Minute, 1, 1
+			expect(t, check, p, planted.Answers()...)
+		})
+	}
+}
+
 func TestConfusedOwnersAreFound(t *testing.T) {
 	for fault, check := range map[string]string{
 		"bob's commands are ann's": "a session serves only its owner",

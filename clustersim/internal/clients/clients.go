@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/internal/notify"
 )
 
 // patience is how long clients may need after the cluster has come back. They may first have to
@@ -148,9 +149,11 @@ func (c *Clients) useSessions(g *group, r *rand.Rand) {
 		}
 	}
 	if g.hasJobs = r.IntN(3) == 0; g.hasJobs {
-		g.users.Go(c.newUser(g.name, r).produce)
+		crew, producer := &crew{putting: notify.New()}, c.newUser(g.name, r)
+		g.users.Go(func() { producer.produce(crew) })
 		for range plan.Between(r, 1, 2) {
-			c.running.Go(c.newUser(g.name, r).work)
+			u := c.newUser(g.name, r)
+			c.running.Go(func() { u.work(crew) })
 		}
 	}
 }

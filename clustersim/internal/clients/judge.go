@@ -55,7 +55,8 @@ const (
 
 // Counters returns the names of this package's counters.
 func Counters() []string {
-	names := []string{countDuplicate, countLate, countStranger, countCrowded, countReplaced, countOlder, countGranted, countLockLost, countAnswered, countRetried}
+	names := []string{countDuplicate, countLate, countStranger, countCrowded, countReplaced, countOlder, countGranted, countLockLost, countAnswered, countRetried,
+		countGivenUp, countTooLate}
 	for _, code := range counted {
 		names = append(names, countError+code)
 	}

@@ -80,6 +80,12 @@ func faultyInputs() []world.Kind {
 				results[0].Out = nil
 			}
 		}),
+		faultyMachine{notice: func(n *fsm.Notice, answered bool) {
+			if answered {
+				n.Kind = fsm.CallerEnded
+			}
+		}}.kind("a late give-up takes the job back"),
+		faultyMachine{notice: func(n *fsm.Notice, _ bool) { n.Call = 0 }}.kind("takes are never given up"),
 		applying("the tail has other commands", nil, func(b fsm.Batch, _ []fsm.Result) { b.Entries[0].Data = nil }),
 	}
 }
@@ -129,6 +135,9 @@ type faultyMachine struct {
 	after  func(fsm.Batch, []fsm.Result)
 	query  kv.Op
 	answer func(ctx context.Context, q fsm.Query, right []byte) ([]byte, error)
+	// notice may change the give-up of a take. The map says of each take that has waited whether it is answered.
+	notice func(n *fsm.Notice, answered bool)
+	takes  map[uint64]bool
 }
 
 func (m *faultyMachine) Open(ctx context.Context) (fsm.Opened, error) {
@@ -143,11 +152,31 @@ func (m *faultyMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Re
 	if m.before != nil && len(b.Entries) > 0 {
 		m.before(m, &b)
 	}
+	b.Notices = slices.Clone(b.Notices)
+	for i, n := range b.Notices {
+		if answered, ok := m.takes[n.Call]; ok && m.notice != nil {
+			m.notice(&b.Notices[i], answered)
+		}
+	}
 	err := m.Machine.Apply(ctx, b, results)
 	if m.after != nil && len(b.Entries) > 0 {
 		m.after(b, results)
 	}
+	m.noteTakes(b, results)
 	return err
+}
+
+func (m *faultyMachine) noteTakes(b fsm.Batch, results []fsm.Result) {
+	for i, r := range results {
+		if r.Err == fsm.Later && bytes.HasPrefix(b.Entries[i].Data, []byte("{")) {
+			m.takes[b.Entries[i].Index] = false
+		}
+		for _, o := range r.Out {
+			if _, ok := m.takes[o.Call]; ok {
+				m.takes[o.Call] = true
+			}
+		}
+	}
 }
 
 func (m *faultyMachine) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
@@ -175,7 +204,7 @@ func (m faultyMachine) kind(name string) world.Kind {
 			return func(ctx context.Context) (fsm.Machine, error) {
 				inner, err := factory(ctx)
 				faulty := m
-				faulty.Machine, faulty.node = inner.(*ledger.Machine), p.Computer.Name
+				faulty.Machine, faulty.node, faulty.takes = inner.(*ledger.Machine), p.Computer.Name, map[uint64]bool{}
 				return &faulty, err
 			}, err
 		}
