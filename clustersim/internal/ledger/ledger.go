@@ -83,6 +83,7 @@ type Ledger struct {
 	groups     map[string]*group
 	names      []string
 	untraced   []*Machine
+	garbling   [2]string // a node and a group, see Garble
 }
 
 // New returns an empty ledger, which reports a failed check to the function.

@@ -107,6 +107,7 @@ func (m *Machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 			m.l.place(m)
 		}
 		m.l.compare(m, digest)
+		m.garble(b, results)
 		if time.Since(m.l.untraced[0].tracedAt) > time.Second {
 			m.l.flush()
 		}

@@ -34,7 +34,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 }
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
-	return slices.Concat(faults.Kinds(), o.Kinds(), clients.Kinds(), planted)
+	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), clients.Kinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -46,6 +46,7 @@ func Counters() []string {
 	names = append(names, world.Counters()...)
 	names = append(names, faults.Counters()...)
 	names = append(names, operator.Counters()...)
+	names = append(names, operator.DivergenceTried)
 	names = append(names, clients.Counters()...)
 	return names
 }
@@ -96,6 +97,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		func() { takeSteps(w, all) },
 		users.Check,
 		op.Mend,
+		op.Diverge,
 		op.Rehearse,
 		users.Stop,
 		func() { bounds.Check(w) },

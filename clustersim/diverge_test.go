@@ -1,0 +1,29 @@
+package clustersim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/operator"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/planted"
+)
+
+func TestDivergenceIsChecked(t *testing.T) {
+	diverging := func(engine string, steps ...plan.Step) plan.Plan {
+		p := smallPlan(engine, append(steps, plan.Step{Kind: "a machine diverges"})...)
+		p.Length = time.Second
+		return p
+	}
+	for _, engine := range []string{"raft", "vsr"} {
+		t.Run(engine, func(t *testing.T) { expect(t, "", diverging(engine)) })
+	}
+	for fault, check := range map[string]string{
+		"digests miss the difference":       operator.DivergenceFound,
+		"every replica sends wrong outputs": operator.DivergenceHidden,
+	} {
+		t.Run(fault, func(t *testing.T) {
+			expect(t, check, diverging("vsr", plan.Step{Kind: fault, At: plan.BeforeStart}), planted.Divergences()...)
+		})
+	}
+}
