@@ -50,10 +50,12 @@ class PureTest(unittest.TestCase):
                     case code:
                         _kv.Reader(data).outcome(None, code)
 
-    def test_blocking_client_refuses_green_threads(self):
-        program = "import _thread, diarchy; _thread.start_new_thread = lambda *_: 0; diarchy.Client('127.0.0.1:1').close()"
-        ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
-        self.assertRegex(ended.stderr, "RuntimeError: gevent")
+    def test_blocking_client_refuses_gevent(self):
+        for part in ("_thread.start_new_thread", "selectors.DefaultSelector"):
+            patch = f"{part} = type('Green', (), dict(__module__='gevent.any'))"
+            program = f"import _thread, selectors, diarchy; {patch}; diarchy.Client('127.0.0.1:1').close()"
+            ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
+            self.assertRegex(ended.stderr, "RuntimeError: gevent")
 
     def test_wrong_arguments(self):
         self.assertRaisesRegex(ValueError, "host:port", diarchy.Client, "no port")
@@ -153,13 +155,13 @@ class LiveTest(unittest.IsolatedAsyncioTestCase):
 
         with diarchy.Client(NODE, timeout=60) as client:
             lock = client.kv("kv").lock("late", ttl=3600)
-            with mock.patch("queue.SimpleQueue", Late):
+            with mock.patch("diarchy._blocking.SimpleQueue", Late):
                 self.assertRaises(KeyboardInterrupt, lock.acquire)
             lock = client.kv("kv").lock("late", ttl=3600, wait=60)
             lock.acquire()
             self.assertRaises(RuntimeError, lock.acquire)
             self.assertTrue(lock.held)
-            with mock.patch("queue.SimpleQueue", Late), mock.patch.object(aio.Lock, "release", mock.AsyncMock()):
+            with mock.patch("diarchy._blocking.SimpleQueue", Late), mock.patch.object(aio.Lock, "release", mock.AsyncMock()):
                 self.assertRaises(KeyboardInterrupt, lock.__exit__, None, None, None)
             await self.kv.lock("late", wait=60).acquire()
 

@@ -3,10 +3,10 @@
 import _thread
 import asyncio
 import functools
-import inspect
 import os
-import queue
+import selectors
 import threading
+from _queue import SimpleQueue  # gevent replaces that of "queue", even if it leaves threads alone
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
@@ -22,10 +22,11 @@ _starting = threading.Lock()
 
 @functools.cache
 def _start() -> tuple[asyncio.AbstractEventLoop, int]:
-    if not inspect.isbuiltin(_thread.start_new_thread):
+    needed = (_thread.start_new_thread, selectors.DefaultSelector)
+    if any(str(getattr(part, "__module__", "")).startswith("gevent") for part in needed):
         raise RuntimeError(
-            "gevent or eventlet has replaced the threads of this process, and this client would hang: "
-            "use it in a process without their monkey patching, or use the HTTP API"
+            "gevent has replaced the threads or selectors of this process, so this client would hang: "
+            "use it in a process without that monkey patching, or use the HTTP API"
         )
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, name="diarchy", daemon=True).start()
@@ -51,7 +52,7 @@ class _Job(Generic[T]):
     def __init__(self, work: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[], object] = lambda: None) -> None:
         self._work, self._undo = work, undo
         self._task: asyncio.Task[None] | None = None  # only for the loop's thread
-        self._outcome: queue.SimpleQueue[tuple[T] | BaseException] = queue.SimpleQueue()
+        self._outcome: SimpleQueue[tuple[T] | BaseException] = SimpleQueue()
 
     def result(self) -> T:
         loop = _loop()
