@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/memlimit"
 	"github.com/hashicorp/go-plugin"
 )
 
@@ -51,6 +52,7 @@ type child struct {
 	socketDir string
 	output    *output
 	limits    Limits
+	onNode    bool                  // the program runs on Node
 	account   *user.User            // nil for the host's own user
 	instead   func(*exec.Cmd) error // Spec.Launch: starts the process instead of (*exec.Cmd).Start; may be nil
 	memory    *memoryGroup          // nil if no control group limits the memory
@@ -76,7 +78,10 @@ type child struct {
 func newChild(s Spec, p staged, socketDir string, out *output) *child {
 	c := &child{
 		staged: p, name: s.Path, args: s.Args, env: append(goMemLimit(s), s.Env...), socketDir: socketDir,
-		output: out, limits: s.Limits, instead: s.Launch, done: make(chan struct{}),
+		output: out, limits: s.Limits, instead: s.Launch, onNode: runsOnNode(s.Path, p.path), done: make(chan struct{}),
+	}
+	if c.onNode {
+		c.env = withNodeHeap(c.env, nodeHeapBytes(s.Limits.MemoryBytes, memlimit.OfSystem()))
 	}
 	c.handshake, c.handshakeLine = io.Pipe()
 	return c
@@ -121,7 +126,7 @@ func (c *child) Start(context.Context) error {
 	c.stdin = stdinW
 	c.mu.Unlock()
 	go c.drain(stdout, stderr, reaped)
-	return c.limit()
+	return c.limit(false)
 }
 
 // run starts the process and waits for its end. Both happen on one locked thread, because the

@@ -20,7 +20,7 @@ type Limits struct {
 	// exceed RLIMIT_DATA by one allocation: Go reserves address space before it uses it, and
 	// Linux lets a process that is still below the limit use all of a reservation. The next
 	// allocation fails, and the program crashes. The host also sets GOMEMLIMIT, unless Env
-	// contains it.
+	// contains it, and limits the heap of a program that runs on Node.
 	MemoryBytes int64
 	// OpenFiles limits the number of open file descriptors. It is supported only on Linux.
 	OpenFiles int

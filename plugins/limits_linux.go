@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/diarchy/diarchy/internal/memlimit"
 	"golang.org/x/sys/unix"
 )
 
@@ -26,8 +27,9 @@ func (c *child) launch(cmd *exec.Cmd) error {
 
 // limit sets the resource limits of the process. It is called twice: right after the start
 // and after the handshake. The second call is needed because a Go program that runs as root
-// raises its own limit on open files while it starts.
-func (c *child) limit() error {
+// raises its own limit on open files while it starts, and because only then it is known what Node
+// has reserved.
+func (c *child) limit(greeted bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.pid == 0 || c.reaped {
@@ -40,8 +42,13 @@ func (c *child) limit() error {
 		return unix.Prlimit(c.pid, resource, &unix.Rlimit{Cur: uint64(value), Max: uint64(value)}, nil)
 	}
 	data := c.limits.MemoryBytes
-	if c.memory != nil {
+	switch {
+	case c.memory != nil:
 		data = 0
+	case data != 0 && c.onNode && greeted:
+		data += min(memlimit.Untouched(c.pid), nodeReserveMax)
+	case data != 0 && c.onNode:
+		data += nodeReserveMax
 	}
 	err := asUser(c.account, func() error {
 		return errors.Join(set(unix.RLIMIT_NOFILE, int64(c.limits.OpenFiles)), set(unix.RLIMIT_DATA, data))

@@ -8,7 +8,7 @@ const canLimit = false
 
 func (c *child) launch(cmd *exec.Cmd) error { return cmd.Start() }
 
-func (c *child) limit() error { return nil }
+func (c *child) limit(bool) error { return nil }
 
 func isStopped(string) bool { return false }
 

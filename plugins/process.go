@@ -116,7 +116,7 @@ func (p *process) start(ctx context.Context) error {
 	p.started = time.Now()
 	err := p.connect(ctx)
 	if err == nil {
-		err = p.child.limit() // set the limits again: see limits_linux.go
+		err = p.child.limit(true) // set the limits again: see limits_linux.go
 	}
 	if err == nil && stop() {
 		p.log.Info("plugin started", "pid", p.child.ID(), "sha256", p.sha256)

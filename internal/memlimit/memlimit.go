@@ -32,6 +32,9 @@ func All() []Limit {
 // Bytes returns the lowest limit, or 0 if none is known.
 func Bytes() int64 { return lowest(All()) }
 
+// OfSystem is like Bytes, but leaves out GOMEMLIMIT. So it holds for the processes that this one starts, too.
+func OfSystem() int64 { return lowest(ofSystem()) }
+
 func lowest(limits []Limit) (bytes int64) {
 	for _, l := range limits {
 		if bytes == 0 || l.Bytes < bytes {

@@ -50,6 +50,13 @@ func read(root fs.FS, u usage) (limits []Limit) {
 	return limits
 }
 
+// Untouched returns how much of a process's data, as RLIMIT_DATA counts it, takes no memory.
+func Untouched(pid int) int64 {
+	b, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
+	status := string(b)
+	return max(0, number(status, "VmData:")-number(status, "RssAnon:")-number(status, "VmSwap:")) << 10
+}
+
 // zfsCache returns how much of its cache ZFS gives back on demand. MemAvailable does not include that.
 func zfsCache(arcstats string) int64 {
 	var size, least int64

@@ -1,0 +1,59 @@
+package plugins
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// nodeReserveMax bounds the memory that Node maps at its start without using it. RLIMIT_DATA counts that as
+// data. Node 24 maps 512 MiB for compiled code, and every version the stacks of its threads.
+const nodeReserveMax = 1 << 30
+
+var nodeProgram = regexp.MustCompile(`(^|[/\s])node(js)?[\d.-]*(\s|$)`)
+
+// runsOnNode reports whether a program is Node, or names it after "#!". Its copy is at the second path.
+func runsOnNode(name, copied string) bool {
+	var head []byte
+	if f, err := os.Open(copied); err == nil { // else the start fails, and says why
+		head, _ = io.ReadAll(io.LimitReader(f, 256))
+		_ = f.Close()
+	}
+	if line, _, _ := bytes.Cut(head, []byte("\n")); bytes.HasPrefix(line, []byte("#!")) {
+		return nodeProgram.Match(line)
+	}
+	return nodeProgram.MatchString(name)
+}
+
+// nodeHeapBytes returns the limit for V8's heap, or 0 for V8's own choice: half of the memory, and at most 4 GiB.
+// own is the plugin's limit and shared the lowest one of the host; 0 is none.
+//
+// V8 ends the process at its limit. Under the shared limit, the host must therefore refuse writes first. Under its
+// own limit, V8 must collect garbage before the kernel steps in, so the rest of the process needs room.
+func nodeHeapBytes(own, shared int64) int64 {
+	const besideHeap = 96 << 20
+	heap := max(own/2, own/10*9-besideHeap)
+	if heap == 0 || shared != 0 && shared < heap {
+		return shared
+	}
+	return heap
+}
+
+// withNodeHeap returns env with a limit for V8's heap. A limit in env's own NODE_OPTIONS comes later, and so counts.
+func withNodeHeap(env []string, heapBytes int64) []string {
+	const key = "NODE_OPTIONS="
+	if heapBytes == 0 {
+		return env
+	}
+	options := fmt.Sprintf("%s--max-old-space-size=%d", key, heapBytes>>20)
+	for _, v := range env {
+		if own, ok := strings.CutPrefix(v, key); ok {
+			options += " " + own
+		}
+	}
+	return append(slices.Clone(env), options) // of equal keys, package exec passes the last
+}
