@@ -41,6 +41,7 @@ class Cluster:
         if not (timeout > 0 and dead_after > 0):
             raise ValueError("timeout and dead_after must be above 0")
         self.timeout, self.dead_after = timeout, dead_after
+        self._connect_timeout = max(_CONNECT_TIMEOUT, dead_after)
         self.closed = False
         self._configured = random.sample(sorted(set(addresses)), len(set(addresses)))
         self._learned: list[str] = []  # oldest first
@@ -113,14 +114,14 @@ class Cluster:
         link = self._links.get(address)
         if link is None or link.spent:
             named = [(CLUSTER_HEADER, self._id)] if self._id and address not in self._configured else []
-            link = self._links[address] = Link(address, self._credentials, self._headers + named)
+            link = self._links[address] = Link(address, self._credentials, self._headers + named, self._connect_timeout)
             self._open.add(link)
             self.spawn(self._run(link))
         return link
 
     async def _run(self, link: Link) -> None:
         try:
-            self._note_id(link.address, await link.greet(max(_CONNECT_TIMEOUT, self.dead_after)))
+            self._note_id(link.address, await link.greet(self._connect_timeout))
             with contextlib.suppress(Error):
                 for node in (await link.ask("ListNodes", pb.ListNodesRequest(), self.dead_after)).nodes:
                     self.learn(node.client_addr)

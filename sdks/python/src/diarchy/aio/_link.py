@@ -15,6 +15,7 @@ CLUSTER_HEADER = "diarchy-cluster"
 
 _METHODS = pb.DESCRIPTOR.services_by_name["Diarchy"].methods_by_name
 _REQUESTS_MAX = 1000  # a node takes 1,024 on a connection, and a ping must never wait for a place
+_ADDRESSES_MAX = 8  # of one name, that a link tries in turn
 _PING = b"\x0a\x07clients"  # a HealthCheckRequest for the probe that asks no other node
 _OPTIONS = (
     ("grpc.max_receive_message_length", -1),  # the group has the limit; gRPC's error would look like "did not happen"
@@ -46,7 +47,7 @@ class NodeError(Error):
 class Link:
     """A link is never mended: after a failure the cluster makes a new one, and asks again who is at its end."""
 
-    def __init__(self, address: str, credentials: Any, headers: list[tuple[str, str]]) -> None:
+    def __init__(self, address: str, credentials: Any, headers: list[tuple[str, str]], connect_timeout: float = 20) -> None:
         self.address = address
         self.settled = asyncio.Event()  # the node has answered the greeting, or there is a failure
         self.failure: Error | None = None
@@ -55,8 +56,11 @@ class Link:
         self._heard = 0
         self._full = False
         target = f"dns:///{address}"  # or a host called "unix" would be a scheme
+        # Despite its name, this is the time for each address of a host. Older versions of grpcio try them one by one.
+        patience = int(min(connect_timeout, 3600) * 1000)
+        options = (*_OPTIONS, ("grpc.min_reconnect_backoff_ms", patience))
         self._channel = (
-            grpc.aio.secure_channel(target, credentials, _OPTIONS) if credentials else grpc.aio.insecure_channel(target, _OPTIONS)
+            grpc.aio.secure_channel(target, credentials, options) if credentials else grpc.aio.insecure_channel(target, options)
         )
 
     @property
@@ -68,6 +72,18 @@ class Link:
 
     async def greet(self, timeout: float) -> str:
         """Returns the id of the node's cluster; earlier releases name none."""
+        connecting, ready = grpc.ChannelConnectivity.CONNECTING, grpc.ChannelConnectivity.READY
+        for _ in range(_ADDRESSES_MAX):
+            if self._channel.get_state() == ready:
+                break
+            try:
+                return await self._greet_once(timeout)
+            except Error as error:  # gRPC may have gone on to the name's next address, which needs time of its own
+                if error.happened is Happened.NO or self._channel.get_state() not in (connecting, ready):
+                    raise
+        return await self._greet_once(timeout)
+
+    async def _greet_once(self, timeout: float) -> str:
         with self.call("Version", pb.VersionRequest(), timeout) as call:
             await self.receive(call)
             return str(dict(tuple(await self.receive(call.initial_metadata()))).get(CLUSTER_HEADER, ""))
