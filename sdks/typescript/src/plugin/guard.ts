@@ -20,13 +20,18 @@ export function installGuard(): void {
   replace(Math, "random", (entry) => entry.random.float());
 
   const entropy = "this.entry.id or this.entry.random; let clients send secrets";
-  forbid(crypto, "randomUUID randomBytes randomInt randomFill randomFillSync generateKeySync generateKeyPairSync", entropy);
-  forbid(crypto.webcrypto, "randomUUID getRandomValues", entropy);
+  for (const owner of [crypto, crypto.webcrypto, crypto.ECDH.prototype]) forbid(owner, sourcesOfChance(owner), entropy);
   for (const owner of [globalThis, timers, promisedTimers])
     forbid(owner, "setTimeout setInterval setImmediate", "a field with Timers");
   forbid(globalThis, "fetch queueMicrotask", "this.emit, and let a client do the work");
-  forbid(process, "uptime cpuUsage memoryUsage", "this.entry.time, or a size that the machine counts");
+  forbid(process, "uptime cpuUsage threadCpuUsage memoryUsage", "this.entry.time, or a size that the machine counts");
   syncBuiltinESMExports(); // for those who have imported them by name
+}
+
+/** Finds them by their names, so that those of later versions of Node are among them. */
+function sourcesOfChance(owner: object): string {
+  const names = [owner, Object.getPrototypeOf(owner) as object].flatMap((o) => Object.getOwnPropertyNames(o));
+  return names.filter((name) => /random|^p?rng$|^generate|^encapsulate/i.test(name)).join(" ");
 }
 
 function guardClocks(): void {
@@ -38,6 +43,8 @@ function guardClocks(): void {
       Reflect.construct(real, executing && args.length === 0 ? [now(executing.entry)] : args, kind) as Date,
   });
   replace(performance, "now", now);
+  const { timeOrigin } = performance;
+  Object.defineProperty(performance, "timeOrigin", { configurable: true, get: () => (executing ? 0 : timeOrigin) });
   replace(process.hrtime, "bigint", (entry) => entry.time);
   replace(process, "hrtime", (entry, [since]) => {
     const [seconds, rest] = (since ?? [0, 0]) as [number, number];

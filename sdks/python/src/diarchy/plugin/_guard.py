@@ -44,7 +44,9 @@ def install() -> None:
     entropy = _forbid("os.urandom(), and so uuid4() and secrets,", "self.entry.id or self.entry.random; let clients send secrets")
     for owner, name in ((os, "urandom"), (os, "getrandom"), (random, "_urandom")):
         _replace(owner, name, entropy)
-    _replace(uuid, "uuid1", _forbid("uuid1()", "self.entry.id"))
+    _replace(sys.modules.get("ssl"), "RAND_bytes", entropy)  # asyncio has imported it, if this Python has it
+    for name in ("uuid1", "uuid6", "uuid7", "getnode"):  # uuid8 draws from the entry's numbers
+        _replace(uuid, name, _forbid(f"{name}()", "self.entry.id"))
 
     _replace_in_c(datetime, "now", _now)
     _replace_in_c(datetime, "utcnow", _now)

@@ -1,6 +1,8 @@
 """The process of a plugin: the handshake, gRPC and the lane."""
 
 import contextlib
+import contextvars
+import decimal
 import faulthandler
 import os
 import signal
@@ -39,7 +41,7 @@ def serve(machine: Callable[[], Machine]) -> NoReturn:
     service, directory = Service(machine()), os.environ["PLUGIN_UNIX_SOCKET_DIR"]
 
     lane = socket.create_server(f"{directory}/lane", family=socket.AF_UNIX)
-    threading.Thread(target=_accept, args=(lane, service), daemon=True).start()
+    threading.Thread(target=_accept, args=(lane, service, _inheritance()), daemon=True).start()
     with _listening(service, f"{directory}/plugin"):
         os.write(1, os.fsencode(f"1|1|unix|{directory}/plugin|grpc\n"))
         sys.stdin.buffer.read()  # until the node ends, or has closed the machine
@@ -60,12 +62,26 @@ def _serve_debugged(machine: Callable[[], Machine], path: str) -> NoReturn:
         os._exit(128 + signal.SIGINT)  # without waiting for a thread at a breakpoint
 
 
+def _inheritance() -> Callable[[], None]:
+    """Returns a function that gives a new thread the context variables of this one, such as the rounding of decimal.
+
+    In a test, the machine runs in the thread that has imported its module. Here it must see the same.
+    """
+    decimal.getcontext()  # or each thread would make its own
+    variables = contextvars.copy_context()
+
+    def inherit() -> None:
+        for variable, value in variables.items():
+            variable.set(value)
+
+    return inherit
+
+
 @contextlib.contextmanager
 def _listening(service: Service, path: str) -> Iterator[None]:
     """gRPC removes a socket that is at the path already."""
-    server = grpc.server(
-        ThreadPoolExecutor(16), _handlers(service), options=[("grpc.max_receive_message_length", _REQUEST_BYTES_MAX)]
-    )
+    threads = ThreadPoolExecutor(16, initializer=_inheritance())
+    server = grpc.server(threads, _handlers(service), options=[("grpc.max_receive_message_length", _REQUEST_BYTES_MAX)])
     server.add_insecure_port(f"unix:{path}")
     server.start()
     yield  # the server would stop if nothing referred to it
@@ -114,15 +130,19 @@ def _attend(_: bytes, context: Any) -> Iterator[bytes]:
     threading.Event().wait()
 
 
-def _accept(lane: socket.socket, service: Service) -> None:
+def _accept(lane: socket.socket, service: Service, inherit: Callable[[], None]) -> None:
     """The node's first connection is for batches, and its second for queries."""
 
     def queries(requests: Iterator[Any]) -> Iterator[Any]:
         return (service.Query(request) for request in requests if not request.cancel)
 
+    def converse(*args: Any) -> None:
+        inherit()
+        _converse(*args)
+
     with lane:
         for message, answer in ((pb.ApplyRequest, service.Apply), (pb.QueryRequest, queries)):
-            threading.Thread(target=_converse, args=(lane.accept()[0], message, answer), daemon=True).start()
+            threading.Thread(target=converse, args=(lane.accept()[0], message, answer), daemon=True).start()
 
 
 def _converse(connection: socket.socket, message: Any, answer: Callable[[Iterator[Any]], Iterator[Any]]) -> None:

@@ -1,0 +1,65 @@
+"""What depends on the version of Python or of grpcio."""
+
+import asyncio
+import contextlib
+import re
+import socket
+import ssl
+import unittest
+import uuid
+from dataclasses import dataclass
+from unittest import mock
+
+import grpc
+
+import diarchy
+from diarchy.aio import _cluster
+from diarchy.plugin import Machine, NotDeterministic
+from diarchy.plugin.testing import Replica
+
+
+def in_command(function):
+    @dataclass
+    class Calling(Machine):
+        name = "m"
+
+        def on_command(self, data):
+            return str(function())
+
+    return Replica(Calling).propose("")
+
+
+class GuardTest(unittest.TestCase):
+    def test_every_kind_of_uuid_is_refused_or_the_same_on_all_replicas(self):
+        for name in dir(uuid):
+            if re.fullmatch(r"uuid[^35]", name):  # those two are hashes of their arguments
+                with self.subTest(name), contextlib.suppress(NotDeterministic):
+                    self.assertEqual(in_command(getattr(uuid, name)), in_command(getattr(uuid, name)))
+
+    def test_other_sources_of_chance_are_refused(self):
+        for source in (uuid.getnode, lambda: ssl.RAND_bytes(1)):
+            self.assertRaises(NotDeterministic, in_command, source)
+
+
+class AddressTest(unittest.IsolatedAsyncioTestCase):
+    async def test_a_name_leads_past_its_silent_addresses(self):
+        async def empty(*_):
+            return b""
+
+        methods = {"Version": grpc.unary_unary_rpc_method_handler(empty)}
+        server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("diarchy.v1.Diarchy", methods)])
+        silent = [self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(2)]
+        resolved = "ipv4:" + ",".join(f"127.0.0.1:{port}" for port in [*silent, server.add_insecure_port("127.0.0.1:0")])
+        await server.start()
+        self.addAsyncCleanup(server.stop, None)
+        real = grpc.aio.insecure_channel
+        self.enterContext(mock.patch("grpc.aio.insecure_channel", lambda _, options: real(resolved, options)))
+        self.enterContext(mock.patch.object(_cluster, "_CONNECT_TIMEOUT", 1))  # gRPC allows no less
+        cluster = _cluster.Cluster(["db.test:7960"], None, None, 60, 1)
+        self.addAsyncCleanup(cluster.close)
+        async with asyncio.timeout(60):
+            while True:  # on a busy computer, even the last address may be too slow
+                with contextlib.suppress(diarchy.Error):
+                    if not (await cluster.connect("db.test:7960", 60)).failure:
+                        return
+                await asyncio.sleep(0.05)
