@@ -30,6 +30,7 @@ const (
 	Notice_UNSPECIFIED  Notice_Kind = 0
 	Notice_CALLER_ENDED Notice_Kind = 1
 	// The client chooses the call, so check that it is this caller's.
+	// It means nothing for a call that was answered: the client gets the answer.
 	Notice_CALL_GIVEN_UP     Notice_Kind = 2
 	Notice_ALL_CALLERS_ENDED Notice_Kind = 3
 )

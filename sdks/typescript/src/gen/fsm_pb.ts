@@ -309,6 +309,7 @@ export enum Notice_Kind {
 
   /**
    * The client chooses the call, so check that it is this caller's.
+   * It means nothing for a call that was answered: the client gets the answer.
    *
    * @generated from enum value: CALL_GIVEN_UP = 2;
    */
