@@ -281,6 +281,9 @@ func (e *replica) end() error {
 	if e.trans != nil {
 		e.trans.close()
 	}
+	if l, ok := e.disk.(*journallog.Log); ok { // raft ends only when its write has
+		l.StopWaitingForRoom()
+	}
 	e.watcher.Wait()
 	e.admin.Wait()
 	if r := e.raft.Load(); r != nil {

@@ -37,6 +37,7 @@ type Journal struct {
 	bytes, oldest         atomic.Int64
 	flushes, syncs, wrote atomic.Uint64
 	full                  atomic.Bool
+	impatient             atomic.Bool   // see StopWaitingForRoom
 	roomWanted            atomic.Uint64 // bytes that the next segment must have room for
 	grownSize             atomic.Uint64 // size of the next segment, if segments fill up fast
 	largeWanted, large    atomic.Bool   // see Admits

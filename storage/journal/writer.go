@@ -359,6 +359,10 @@ func (j *Journal) ensureRoom(n uint64) error {
 		if j.nextSegment() {
 			continue
 		}
+		if j.impatient.Load() && j.full.Load() {
+			j.fail(errStoppedWaiting)
+			return ErrClosed
+		}
 		if j.outOfRoom() {
 			return ErrClosed
 		}
@@ -370,6 +374,15 @@ func (j *Journal) ensureRoom(n uint64) error {
 	}
 	j.roomWanted.Store(0)
 	return nil
+}
+
+var errStoppedWaiting = errors.New("the disk is full, and the replica is stopping")
+
+// StopWaitingForRoom makes the journal fail if a write finds the disk full, now or later. It is for an owner
+// that can call Close only when its writes have ended.
+func (j *Journal) StopWaitingForRoom() {
+	j.impatient.Store(true)
+	signal(j.prepared)
 }
 
 // outOfRoom reports whether the journal is closing and will get no further segment, because the

@@ -333,6 +333,9 @@ func (l *Log) Stats() journal.Stats { return l.j.Stats() }
 // MakeRoom is journal.Journal.MakeRoom.
 func (l *Log) MakeRoom() { l.j.MakeRoom() }
 
+// StopWaitingForRoom is journal.Journal.StopWaitingForRoom.
+func (l *Log) StopWaitingForRoom() { l.j.StopWaitingForRoom() }
+
 // Close implements io.Closer. The journal drops pending writes, so the callers that wait for
 // them get an error.
 func (l *Log) Close() error {
