@@ -19,13 +19,15 @@ import (
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
-// gradual takes its memory while it reads a snapshot, at 100 kB a second.
+// gradual takes its memory while it reads a snapshot, at 100 kB a second. It is loading for a moment longer,
+// so that its node sees it do so with all of the state.
 type gradual struct{ *weighed }
 
 func (m gradual) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader) error {
 	var all bytes.Buffer
 	for ; ; time.Sleep(100 * time.Millisecond) {
 		if _, err := io.CopyN(&all, r, 10_000); err == io.EOF {
+			defer time.Sleep(300 * time.Millisecond)
 			return m.weighed.Restore(ctx, info, &all)
 		} else if err != nil {
 			return err

@@ -7,21 +7,32 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// This file decides when a replica stands aside for lack of memory, and when it comes back. Such a replica has
-// no machine, but stores and votes. So no decision here, however stale its reports, can cost a group its quorum.
+// This file decides when a follower stands aside, and when it comes back. It stops the part of itself that takes
+// what its node lacks, while the group grows without it. It comes back when the group's state fits, or when the group
+// needs it. It gives up nothing that it has stored, so no decision here, however stale its reports, can lose a command.
+//
+// For memory, that part is the machine. The replica still stores and votes. For disk it is the log: see aside_log.go.
 
 // asideAfter is how long a follower executes commands in a mild shortage. Meanwhile its node empties its
 // caches, and its leader hears who else is short.
 const asideAfter = 3 * time.Second
 
+// isSevere reports whether more than a quarter of a reserve is gone. Until then, the node tries to make room.
+func isSevere(r service.Room) bool { return r.Left() < -r.Reserve/4 }
+
 // MustStandAside reports whether a replica closes its machine. Its node has the given memory, and busyFor is
 // the time since the replica's first command in this shortage.
 func MustStandAside(own *service.ReplicaStatus, leader *Report, memory service.Room, busyFor time.Duration) bool {
-	severe := memory.Left() < -memory.Reserve/4
+	severe := isSevere(memory)
+	if loads(&leader.Status) { // it cannot tell yet whether the state fills all nodes alike
+		severe, busyFor = NearlyOut(memory), 0
+	}
 	switch c, _ := Replica(own, leader); {
 	case memory.Left() >= 0, own.Role == engine.RoleLeader.String(), !leader.Leads(), !Executes(&leader.Status) && !loads(&leader.Status):
 		return false
-	case loads(own), severe && c == service.Behind: // it grows whatever the leader refuses
+	case loads(own): // a state that has merely filled its node would never fit again
+		return severe && leader.NoRoom == ""
+	case severe && c == service.Behind: // it grows whatever the leader refuses
 		return true
 	}
 	return leader.NoRoom == "" && own.Machine.State != "down" && own.Machine.State != "halted" && (severe || busyFor >= asideAfter)

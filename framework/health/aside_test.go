@@ -22,7 +22,11 @@ func TestMustStandAside(t *testing.T) {
 		"a mild shortage, busy":        {"running", "running", "", 90, time.Minute, true},
 		"a severe shortage":            {"running", "running", "", 50, 0, true},
 		"the group does not grow":      {"running", "running", "full", 50, time.Minute, false},
-		"a state that loads does grow": {"starting", "running", "full", 90, 0, true},
+		"a state that fills all nodes": {"starting", "running", "full", 60, time.Minute, false},
+		"a state that may just fit":    {"starting", "running", "", 90, time.Minute, false},
+		"a state that does not fit":    {"starting", "running", "", 60, 0, true},
+		"the leader still loads":       {"running", "starting", "", 60, time.Minute, false},
+		"no time to wait for that":     {"running", "starting", "", 40, 0, true},
 		"the leader has no machine":    {"running", "down", "", 0, time.Minute, false},
 		"a halted machine":             {"halted", "running", "", 0, time.Minute, false},
 	} {
