@@ -101,7 +101,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 		nodeEnv: env, identity: n.identity, views: n.views, gossip: n.gossip, others: n.others, catalogue: n.catalogue, registered: errNotRegistered,
 	}
 	n.levels = &levels{env, n.identity, n.views, n.others, n.replicas, n.survey, n.catalogue}
-	n.reconciler = &reconciler{env, n.dir, n.identity, n.views, n.gossip, n.replicas, n.catalogue, n.registration, n.levels}
+	n.reconciler = &reconciler{env, n.dir, n.identity, n.views, n.gossip, n.replicas, n.catalogue, n.registration, n.levels, newLeftovers(n.replicas, n.survey)}
 	n.coordinator = &coordinator{env, n.views, n.others, n.survey, n.catalogue}
 	n.mover = &mover{env, n.views, n.others, n.replicas, n.survey, n.router, n.catalogue}
 	n.planner = &planner{env, n.views, n.gossip, n.others, n.replicas, n.survey, n.catalogue, n.registration, n.mover}

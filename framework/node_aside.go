@@ -3,6 +3,7 @@ package framework
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,8 +15,9 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// aside is the part of a node that closes the machines of its followers when it is short of memory, and
-// starts them again when their states fit. health/aside.go has the rules, and replica/aside.go the effect.
+// aside is the part of a node that lets its followers stand aside while it is short, and brings them back.
+// health/aside.go has the rules. For memory it closes their machines (replica/aside.go), and starts them again
+// when their states fit. For disk it stops their logs (node_aside_log.go).
 //
 // A replica without a machine can take no snapshot. It copies its leader's state to its disk instead, so
 // that its log stays short. It also does so before it comes back: its log leads through states that did not fit.
@@ -51,7 +53,10 @@ type asideNotes struct {
 	busy    time.Time // when it was first seen past that command
 	size    int64     // of the group's state, when a machine last told it
 	needed  bool      // it has come back because of health.MustComeBack
-	returns health.Returns
+	permits health.Permits
+	// permitAt is when to decide again how far its log may go into the disk's reserve.
+	permitAt time.Time
+	returns  health.Returns
 	// The pause after a copy that failed, and its end. While aside.busy is set, they belong to that goroutine.
 	retryPause time.Duration
 	retryAt    time.Time
@@ -69,9 +74,9 @@ const (
 func (a *aside) run(ctx context.Context) {
 	defer a.working.Wait()
 	room := a.replicas.room
-	for !a.replicas.dir.volatile && room.awaitShortage(ctx) {
+	for !a.replicas.dir.volatile && room.awaitShortage(ctx, func() bool { return len(room.lacking()) > 0 }) {
 		for again := true; again && ctx.Err() == nil; {
-			short := room.memory().Left() < 0
+			short, disk := room.memory().Left() < 0, room.disk()
 			executing, standing := a.watch(short)
 			if short {
 				a.closeMachines(ctx, executing)
@@ -82,7 +87,8 @@ func (a *aside) run(ctx context.Context) {
 				a.lookAfter(ctx, standing)
 				a.lookAt = time.Now().Add(a.replicas.cfg.Tick)
 			}
-			again = short || len(standing) > 0
+			a.permitLogs(ctx, slices.Concat(executing, standing), disk)
+			again = short || disk.Left() < 0 || len(standing) > 0
 			sleep(ctx, asideEvery+time.Duration(len(executing))*time.Millisecond/4) // each costs its leader a report
 		}
 	}

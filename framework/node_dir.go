@@ -31,6 +31,7 @@ import (
 //	groups/UUID/replica/    GroupConfig.Dir of the replica
 //	groups/UUID/contradicted.json
 //	                        only if the replica must stay closed: see node_contradicted.go
+//	groups/UUID.deleted     a moved replica while it is being deleted: see node_leftovers.go
 //	groups/UUID.recovering, groups/UUID.before-recovery-TIME
 //	                        a recovery's copy of a replica, and the original: see recover_dir.go
 //
@@ -50,8 +51,8 @@ const (
 
 // dataDir is the part of a node that knows the paths and files of its data directory. No other
 // part uses the file system. Its methods are in this file, and in node_records.go,
-// node_contradicted.go, node_disk.go, node_diskwatch.go and recover_dir.go. They may run concurrently for different
-// files.
+// node_contradicted.go, node_disk.go, node_diskwatch.go, node_room.go, node_leftovers.go and recover_dir.go.
+// They may run concurrently for different files.
 type dataDir struct {
 	fs   storage.FS
 	path string

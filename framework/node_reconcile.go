@@ -25,6 +25,7 @@ type reconciler struct {
 	catalogue    *catalogueClient
 	registration *registration
 	levels       *levels
+	leftovers    *leftovers
 }
 
 // start runs the reconciler. The function that it returns ends it and waits, and may be called again.
@@ -60,6 +61,7 @@ func (rc *reconciler) run(ctx context.Context) {
 			}
 		}
 		rc.stopReplicas(ctx, v)
+		rc.leftovers.sweep(ctx, v)
 		rc.initCatalogue(ctx, v)
 		rc.registration.register(ctx)
 		select {
@@ -227,6 +229,7 @@ func (rc *reconciler) retire(ctx context.Context, r *hosted, record groupRecord)
 		err = rc.dir.setAside(record.Group, "unfit", why)
 	default:
 		err = r.changeRecord(func(now *groupRecord) { now.Removed = true })
+		rc.leftovers.unmarked[r.id] = err != nil
 	}
 	if err != nil {
 		rc.log.Error("a removed replica could not be marked", "group", record.Group.Name, "err", err)

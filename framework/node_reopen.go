@@ -48,6 +48,7 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 				r.forgetFailures()
 			}
 			r.closeFailed(g, err)
+			r.logGate.noteClosed()
 		}
 		if engine.IsContradicted(err) {
 			r.stayClosed(err)
@@ -60,7 +61,7 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 }
 
 // awaitFailure waits until the engine has failed and the replica can be opened again (canReopen),
-// and returns the cause. It returns nil once the replica is halted. Meanwhile the replica follows its
+// or until its logGate asks for that, and returns the cause. It returns nil once the replica is halted. Meanwhile the replica follows its
 // group's switches.
 func (r *hosted) awaitFailure(g *replica.Group) error {
 	told := false
@@ -92,6 +93,10 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 		select {
 		case <-changed:
 		case <-again:
+		case <-r.logGate.restart:
+			if r.logGate.afterRestart.Load() != 0 && g.EngineStatus().Err == nil {
+				return errWayBack
+			}
 		case <-steering:
 			steering = nil
 		case <-erasChanged:
@@ -239,6 +244,9 @@ func (r *hosted) reportOf(g *replica.Group) health.Report {
 	tries, group, halted := r.tries, r.record.Group.Name, r.halted
 	r.mu.Unlock()
 	rep, es := g.Report(), g.EngineStatus()
+	if r.logGate.closed.Load() && health.IsFull(&rep.Status) {
+		rep.Status.Warning = health.WarningLogAside
+	}
 	if node := r.leftBehindBy(); node != "" {
 		rep.Status.Impaired, rep.Status.Warning = true, leftBehindText(r.views.get().nodeName(node))
 	}

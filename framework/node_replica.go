@@ -46,7 +46,8 @@ type hosted struct {
 	recordMu    sync.Mutex    // held by changeRecord
 	// live has the same value as the field "group" while the replica takes requests, and is
 	// nil otherwise.
-	live atomic.Pointer[replica.Group]
+	live    atomic.Pointer[replica.Group]
+	logGate logGate
 
 	mu         sync.Mutex
 	record     groupRecord
@@ -77,7 +78,7 @@ type hosted struct {
 func (rs *replicaSet) newReplica(record groupRecord) *hosted {
 	r := &hosted{
 		replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{}),
-		erasChanged: make(chan struct{}, 1),
+		erasChanged: make(chan struct{}, 1), logGate: logGate{restart: make(chan struct{}, 1)},
 	}
 	if len(record.Founders) > 0 && !record.Started {
 		r.newUntil = time.Now().Add(health.NewFor)
@@ -198,12 +199,12 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 			bootstrap = append(bootstrap, engine.Member{ID: id, Suffrage: engine.Voter})
 		}
 	}
-	id, shortages := r.id, r.room.shortages
+	id, shortages, mayGrow := r.id, r.room.shortages, r.mayGrow
 	if info.System { // it is small, and the operator needs it to end a shortage
-		shortages = nil
+		shortages, mayGrow = nil, nil
 	}
 	return replica.GroupConfig{
-		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone, Disk: r.disk.status, Shortages: shortages,
+		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone, Disk: r.disk.status, Shortages: shortages, MayGrow: mayGrow,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
 		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap,
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.get().state.FeatureLevel() },

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/notify"
@@ -19,7 +21,7 @@ type room struct {
 	nodeEnv
 	dir    *dataDir
 	polled *polled
-	short  *notify.Signal // raised when this node is found short
+	short  *notify.Signal // raised while any node is known to be short
 
 	all atomic.Pointer[[]service.Shortage] // replaced under mu
 
@@ -79,7 +81,9 @@ func (r *room) publish() {
 		}
 	}
 	all = append(all, r.polled.shortages()...)
-	r.all.Store(&all)
+	if r.all.Store(&all); len(all) > 0 {
+		r.short.Raise()
+	}
 }
 
 // note records a measurement of this node.
@@ -95,7 +99,6 @@ func (r *room) note(resource service.Resource, now service.Room) {
 	switch short := now.Left() < 0; {
 	case short && was.Left() >= 0:
 		r.log.Warn(health.DescribeShortage(r.cfg.Name, now))
-		r.short.Raise()
 	case !short && was.Left() < 0:
 		r.log.Info("the node has room again", "resource", resource)
 	}
@@ -148,12 +151,10 @@ func (g *diskGauge) measure() {
 // read counts the files only if the free space has changed enough to matter: a node may have
 // thousands of groups.
 func (g *diskGauge) read() {
-	free, size, known := g.dir.space(g.replicas.cfg.DiskFaults)
-	if !known || size == 0 {
-		g.now = service.Room{}
+	if g.now = g.dir.room(g.replicas.cfg.DiskFaults); g.now.Size == 0 {
 		return
 	}
-	g.now = service.Room{Limit: "the disk of data_dir", Size: int64(min(size, 1<<62)), Free: int64(min(free, 1<<62)), Reserve: g.counted.Reserve}
+	g.now.Reserve = g.counted.Reserve
 	if change := g.now.Free - g.counted.Free; g.counted.Size != 0 && max(change, -change) <= max(0, g.counted.Left()/8) {
 		return
 	}
@@ -166,32 +167,42 @@ func (g *diskGauge) read() {
 	g.counted = g.now
 }
 
-// freeDisk measures anew, because the snapshot of the replica before may have changed it.
-func (r *room) freeDisk() int64 {
-	if r.dir.volatile {
-		return 0
+// diskNow is the method "disk" with the free space of this moment. It may wait for the disk.
+func (r *room) diskNow() service.Room {
+	now := r.dir.room(r.cfg.DiskFaults)
+	if now.Size != 0 { // a replica may start before the files are counted
+		now.Reserve = cmp.Or(r.disk().Reserve, health.DiskReserve(now.Size, nil))
 	}
-	free, _, _ := r.dir.space(r.cfg.DiskFaults)
-	return int64(min(free, 1<<62))
+	return now
 }
 
-// giveUp makes the replicas get rid of what they can, while this node is short. They take their
-// snapshots one after the other, and in a fifth of the time at most.
+// room returns the directory's disk, without a reserve.
+func (d *dataDir) room(faults *engine.DiskFaults) service.Room {
+	free, size, known := d.space(faults)
+	if d.volatile || !known || size == 0 {
+		return service.Room{}
+	}
+	return service.Room{Limit: "the disk of data_dir", Size: int64(min(size, 1<<62)), Free: int64(min(free, 1<<62))}
+}
+
+// giveUp makes the replicas get rid of what they can, while this node is short, and its leaders while
+// another is. They take their snapshots one after the other, and in a fifth of the time at most.
 func (r *room) giveUp(ctx context.Context, replicas *replicaSet) {
-	for r.awaitShortage(ctx) {
-		began := time.Now()
+	for r.awaitShortage(ctx, func() bool { return len(r.shortages()) > 0 }) {
+		began, short := time.Now(), len(r.lacking()) > 0
 		for _, h := range replicas.all().byID {
-			if g := h.live.Load(); g != nil && ctx.Err() == nil {
-				awaitDisk(ctx, func() { g.GiveUpRoom(ctx, r.freeDisk()) })
+			if g := h.live.Load(); g != nil && ctx.Err() == nil && (short || g.EngineStatus().Role == engine.RoleLeader) {
+				awaitDisk(ctx, func() { g.GiveUpRoom(ctx, r.diskNow().Free) }) // the snapshot of the replica before may have changed it
 			}
 		}
 		sleep(ctx, max(time.Second, 4*time.Since(began)))
 	}
 }
 
-// awaitShortage waits unless this node is short. It returns false once ctx has ended.
-func (r *room) awaitShortage(ctx context.Context) bool {
-	if found := r.short.Wait(); len(r.lacking()) == 0 {
+// awaitShortage waits until there is a shortage for which the given function returns true. It returns false
+// once ctx has ended.
+func (r *room) awaitShortage(ctx context.Context, matters func() bool) bool {
+	for found := r.short.Wait(); !matters() && ctx.Err() == nil; found = r.short.Wait() {
 		select {
 		case <-found:
 		case <-ctx.Done():

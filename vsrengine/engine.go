@@ -240,7 +240,7 @@ func (e *replica) open(s seams) error {
 func journalConfig(c *engine.Config, set *settings) journal.Config {
 	fsys, dir := c.Storage()
 	return journal.Config{
-		Dir: dir, FS: fsys, Cluster: c.Cluster, Group: c.Group.ID, Replica: replicaID(c.Self), Node: string(c.Self), Memory: set.memory, Short: c.ShortOfDisk,
+		Dir: dir, FS: fsys, Cluster: c.Cluster, Group: c.Group.ID, Replica: replicaID(c.Self), Node: string(c.Self), Memory: set.memory, Short: c.ShortOfDisk, MayGrow: c.MayGrow,
 		PipelineMax: set.pipeline, ReservedBatches: set.fullBatches, BatchBytesMax: set.batchBytes, SegmentBytes: set.segmentBytes, SegmentFirst: firstSegmentBytes, SmallBatch: smallBatchBytes, Logger: c.Logger, Synced: c.LogSynced,
 	}
 }

@@ -78,7 +78,11 @@ func (e *replica) storeSnapshot(ctx context.Context, s vsr.Snapshot, payload io.
 	if err != nil {
 		return fmt.Errorf("snapshot: make durable: %w", err)
 	}
+	short := e.conf.ShortOfDisk != nil && e.conf.ShortOfDisk()
 	return e.runInLoop(func() error {
+		if short {
+			e.core.DropIdlePins()
+		}
 		e.core.Snapshotted(whole)
 		if e.core.Status().Snapshot == whole.Header.Op {
 			e.keptSnapshots = append(e.keptSnapshots, whole)

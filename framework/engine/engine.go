@@ -388,10 +388,14 @@ type Config struct {
 	// nil.
 	Withhold func() bool
 	// ShortOfMemory and ShortOfDisk return true while the node is short of these. The engine should
-	// then keep as little as it can, in its caches and of the entries before its snapshots. They are
-	// quick, and may be nil.
+	// then keep as little as it can, in its caches and of the entries before its snapshots. ShortOfDisk
+	// is also true while another replica has no room for those entries. They are quick, and may be nil.
 	ShortOfMemory, ShortOfDisk func() bool
-	Logger                     *slog.Logger
+	// MayGrow is to be asked before the log takes more disk space, with its present size and the bytes that
+	// it wants. While the answer is no, the engine should act as on a full disk, and ask again about once
+	// a second. Snapshots need no permission. It may call Status and wait for the disk, and may be nil.
+	MayGrow func(size, more int64) bool
+	Logger  *slog.Logger
 	// LogSynced is called after each write that made log entries durable, with the time
 	// that the write took. It is quick, and may be nil.
 	LogSynced func(took time.Duration)

@@ -145,6 +145,9 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 		if c := r.Condition; c == service.DiskHangs || c == service.DiskFull || c == service.Impaired {
 			name = nameOf(c)
 		}
+		if strings.HasSuffix(r.Warning, WarningLogAside) {
+			name = "stands-aside"
+		}
 		e.add(service.Warning, name, r.Name, "replica %s: %s", r.Name, r.Warning)
 	}
 	switch m := &r.Machine; {

@@ -35,6 +35,9 @@ type Report struct {
 	Stuck map[engine.NodeID]string `json:"stuck,omitempty"`
 	// NoRoom is why the leader takes only commands that free room; "" if it takes all.
 	NoRoom string `json:"no_room,omitempty"`
+	// SnapshotBytes is the size of a snapshot that the leader has just taken for members that lack the disk
+	// for its log, or 0.
+	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"`
 }
 
 // Follower is what a leader has measured of another member.
@@ -64,7 +67,7 @@ func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, cat
 		c = service.Stopped
 	case s.Role == engine.RoleStopped.String():
 		c = service.Starting
-	case strings.HasPrefix(s.Warning, engine.WarningDiskFull):
+	case IsFull(s):
 		c = service.DiskFull
 	case strings.HasPrefix(s.Warning, engine.WarningDiskHangs), s.Disk.Hangs > 0:
 		c = service.DiskHangs
@@ -84,6 +87,11 @@ func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, cat
 		c = service.Fit
 	}
 	return c, catchUp
+}
+
+// IsFull reports whether a replica stores nothing for lack of disk.
+func IsFull(s *service.ReplicaStatus) bool {
+	return strings.HasPrefix(s.Warning, engine.WarningDiskFull)
 }
 
 // timeToCatchUp is how long a follower's log or its machine takes, whichever is more. Under more

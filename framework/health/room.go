@@ -26,12 +26,15 @@ func DiskReserve(size int64, replicas []Files) int64 {
 	return min(logs, 256<<20, size/4) + snapshot
 }
 
+// RoomForSnapshot returns the size of the largest snapshot that a disk with so many free bytes should get.
+// The logs need a little meanwhile.
+func RoomForSnapshot(free int64) int64 { return free - min(free/8, 16<<20) }
+
 // Blocking returns the shortage because of which a leader refuses commands, or nil. The given
 // function reports whether a member is the leader or has answered it lately.
 //
-// A group grows while the voters with room are a majority. The others stand aside: a full disk stops storing,
-// and a node that lacks memory closes its machines (aside.go). A member that cannot do that would die with all
-// groups of its node, so it blocks by itself.
+// A group grows while the voters with room are a majority. The others stand aside (aside.go). A member that
+// lacks memory and cannot do that would die with all groups of its node, so it blocks by itself.
 func Blocking(shortages []service.Shortage, m engine.Membership, answers func(engine.NodeID) bool) *service.Shortage {
 	var first *service.Shortage
 	for i, s := range shortages {

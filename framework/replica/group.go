@@ -94,6 +94,8 @@ type GroupConfig struct {
 	// Shortages returns what this node and others are short of. It is called for every batch of
 	// commands, and the result is not modified. May be nil.
 	Shortages func() []service.Shortage
+	// MayGrow is passed to the engine.
+	MayGrow func(size, more int64) bool
 	// MayLead reports whether the group's leader may be on a node. The operator can limit the
 	// leader to one node or zone. nil allows every node.
 	MayLead func(engine.NodeID) bool
@@ -139,6 +141,7 @@ type Group struct {
 	catchUps  catchUps
 	screening screening
 	gaveUp    lastTry
+	wayBack   wayBack
 	// peersAside has the other members that stand aside, or is nil. The method "lead" sets it.
 	peersAside atomic.Pointer[[]service.Shortage]
 	// earlyPause counts down batches of reads. While it is above 0, the machine is not queried before

@@ -50,7 +50,7 @@ func (g *Group) Report() health.Report {
 	opened, _ := g.a.state.openedAs()
 	r.Durable = opened.Capabilities.Durable
 	if s.Role == engine.RoleLeader {
-		r.Followers, r.NoRoom = g.catchUps.ofFollowers(&s), g.noRoom()
+		r.Followers, r.NoRoom, r.SnapshotBytes = g.catchUps.ofFollowers(&s), g.noRoom(), g.wayBack.snapshotBytes()
 	}
 	return r
 }

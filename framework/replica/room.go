@@ -244,9 +244,10 @@ func (l *lastTry) due(at engine.Position, state, free int64, now time.Time) bool
 }
 
 // GiveUpRoom gets rid of what this replica can do without, while its own node is short and its disk has
-// so many free bytes. It may take a snapshot, so that the engine can shorten the log. Only one goroutine
-// may call it.
+// so many free bytes. It may take a snapshot, so that the engine can shorten the log. A leader also does
+// that for a member whose disk is short. Only one goroutine may call it.
 func (g *Group) GiveUpRoom(ctx context.Context, free int64) {
+	g.openWayBack(ctx, free)
 	if g.shouldMakeWay() && g.MustLead() == nil {
 		g.wakeLead()
 	}
@@ -264,7 +265,7 @@ func (g *Group) GiveUpRoom(ctx context.Context, free int64) {
 	}
 	var err error
 	if !volatile {
-		err = g.checkSnapshotFits(ctx, free-min(free/8, 16<<20)) // the logs need a little meanwhile
+		err = g.checkSnapshotFits(ctx, health.RoomForSnapshot(free))
 	}
 	if err == nil {
 		_, err = g.Snapshot(ctx)

@@ -48,6 +48,9 @@ type Config struct {
 	CloseWait    time.Duration // how long Close waits for storage that hangs; 0: 10 s
 	Logger       *slog.Logger
 	Short        func() bool // true while the disk is short: no old files are kept for reuse then; may be nil
+	// MayGrow is asked before the log takes new disk space, with the size of its files and of the next one.
+	// While it says no, the disk counts as full. It may call Stats, and may be nil.
+	MayGrow func(size, more int64) bool
 
 	Durable      func(vsr.Ticket)           // this write and all before it are durable
 	SealFailed   func(vsr.Ticket)           // the received snapshot is incomplete or damaged; called before Durable

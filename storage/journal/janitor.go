@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -15,6 +16,8 @@ import (
 
 // retryRoom is the delay before a failed attempt to prepare a segment is repeated.
 const retryRoom = time.Second
+
+var errMayNotGrow = errors.New("the rest of the disk is kept in reserve")
 
 func (j *Journal) janitor() {
 	defer j.background.Done()
@@ -68,7 +71,8 @@ func (j *Journal) prepare() bool {
 		large := j.largeWanted.Load()
 		enough := j.c.enoughReady(j.ready, large)
 		base, write := j.nextBase, j.roomWanted.Load()
-		size := max(j.c.sizeAfter(base-j.segs[0].base, write, large), j.grownSize.Load())
+		kept := base - j.segs[0].base
+		size := max(j.c.sizeAfter(kept, write, large), j.grownSize.Load())
 		var old oldFile
 		if !enough {
 			if f, ok := j.takeOldFile(size, j.c.sizeAfter(0, write, large)); ok {
@@ -86,7 +90,11 @@ func (j *Journal) prepare() bool {
 		if old.name == "" {
 			size = j.c.fitDisk(size, j.c.sizeAfter(0, write, large))
 		}
-		g, err := j.c.makeSegment(base, size, old.name)
+		var g *segment
+		err := errMayNotGrow
+		if old.name != "" || j.c.MayGrow == nil || j.c.MayGrow(int64(kept), int64(size)) {
+			g, err = j.c.makeSegment(base, size, old.name)
+		}
 		if err != nil && (j.limitOldFiles(0) || j.makeRoomIfFull(err)) {
 			continue // there may be room now
 		}

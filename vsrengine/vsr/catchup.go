@@ -10,6 +10,7 @@ type pin struct {
 	after    Op     // the peer needs the log after this op, and the snapshot at this op if there is one
 	through  Op     // the head, if the last answer to the peer has reached it; else 0
 	snapshot uint64 // size of the last snapshot that the peer was sent
+	askedAt  uint64 // when the peer last asked for entries or a chunk
 }
 
 const (
@@ -26,7 +27,7 @@ func (r *Replica) pinSnapshot(p *peer, s *Snapshot) {
 	if p.pin.after != s.Header.Op {
 		p.chunks = train{}
 	}
-	p.pin, p.entries = pin{on: true, after: s.Header.Op, snapshot: s.Size}, train{}
+	p.pin, p.entries = pin{on: true, after: s.Header.Op, snapshot: s.Size, askedAt: r.now}, train{}
 }
 
 // unpinIfCaughtUp is called when a peer has reported what it holds.
@@ -48,6 +49,17 @@ func (r *Replica) reviewPins(kept Op) {
 		p := &r.peers[i]
 		limit := 2*max(p.pin.snapshot, newest.Size) + uint64(r.cfg.PinBytes)
 		if !r.isPinned(p) || r.full || p.pin.after+1 < r.log.first || r.logBytes(p.pin.after+1, kept) > limit {
+			p.pin = pin{}
+		}
+	}
+}
+
+// DropIdlePins ends the pins of the peers that have asked for nothing lately. Call it before Snapshotted while the log
+// must be short. A peer whose disk has filled as it caught up still answers, so its pin would stay. But it has no
+// room for that log, and needs a snapshot.
+func (r *Replica) DropIdlePins() {
+	for i := range r.peers {
+		if p := &r.peers[i]; r.now >= p.pin.askedAt+2*uint64(r.cfg.ViewChangeTicks) {
 			p.pin = pin{}
 		}
 	}

@@ -70,6 +70,7 @@ func (r *Replica) sendState(p *peer, has Op) {
 		}
 		p.pin = pin{on: true, after: has, through: through, snapshot: p.pin.snapshot}
 	}
+	p.pin.askedAt = r.now
 	p.entries.answer(uint64(has), r.now, r.toldRoundTrip(p), func(position uint64, again bool) uint64 {
 		after, bytes := Op(position), 0
 		if after > has && after == p.pin.through {

@@ -80,7 +80,7 @@ const (
 // Config returns the settings of a replica's journal in dir.
 func Config(c *engine.Config, dir string, fsys journal.FS, log *slog.Logger) journal.Config {
 	return journal.Config{
-		Dir: dir, FS: fsys, Cluster: c.Cluster, Group: c.Group.ID, Replica: vsr.ID(max(1, xxhash.Sum64String(string(c.Self)))), Node: string(c.Self), Plain: true, Short: c.ShortOfDisk,
+		Dir: dir, FS: fsys, Cluster: c.Cluster, Group: c.Group.ID, Replica: vsr.ID(max(1, xxhash.Sum64String(string(c.Self)))), Node: string(c.Self), Plain: true, Short: c.ShortOfDisk, MayGrow: c.MayGrow,
 		PipelineMax: 1, BatchBytesMax: logstore.EntryBytesMax, SegmentBytes: journalFileBytes, SegmentFirst: journalFirstBytes, Logger: log,
 	}
 }

@@ -1,0 +1,85 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// logGate stops a follower's log at the reserve of the disk. The engine asks it before each new file, because a
+// follower that catches up would fill the reserve sooner than anybody could look. health/aside_log.go has the rules.
+type logGate struct {
+	asked  atomic.Bool   // the log has needed a permit in this shortage
+	closed atomic.Bool   // the last answer was no
+	permit atomic.Uint64 // a result of health.Permits, which the part "aside" sets
+	// afterRestart is a permit for the leader's snapshot that waits until the replica has been closed: its engine
+	// may be waiting to store entries from before that snapshot, and they would take its room.
+	afterRestart atomic.Uint64
+	restart      chan struct{} // buffers one signal that afterRestart was set
+}
+
+var errWayBack = errors.New("it has stood aside, and starts anew in order to take its leader's snapshot")
+
+// grant sets the permit, at once or by way of a restart.
+func (g *logGate) grant(permit engine.Position) {
+	if permit == 0 || permit == health.Unlimited || g.permit.Load() != 0 || !g.closed.Load() {
+		g.afterRestart.Store(0)
+		g.permit.Store(uint64(permit))
+		return
+	}
+	g.afterRestart.Store(uint64(permit))
+	select {
+	case g.restart <- struct{}{}:
+	default:
+	}
+}
+
+// noteClosed is called between two runs of the replica.
+func (g *logGate) noteClosed() { g.permit.CompareAndSwap(0, g.afterRestart.Swap(0)) }
+
+// mayGrow implements GroupConfig.MayGrow.
+func (r *hosted) mayGrow(size, more int64) bool {
+	gate, disk, may := &r.logGate, r.room.diskNow(), true
+	if health.NeedsPermit(disk, size, more) {
+		gate.asked.Store(true)
+		var s engine.Status
+		if g := r.live.Load(); g != nil {
+			s = g.EngineStatus()
+		}
+		may = health.MayGrow(r.cfg.ID, &s, engine.Position(gate.permit.Load()))
+	}
+	switch wasClosed := gate.closed.Swap(!may); {
+	case !may && !wasClosed:
+		disk.Resource = service.Disk
+		r.log.Warn("replica stands aside", "group", r.info().Name, "because", health.DescribeShortage(r.cfg.Name, disk))
+	case may && wasClosed:
+		r.log.Info("replica comes back", "group", r.info().Name)
+	}
+	return may
+}
+
+// permitLogs renews the permits of the logs that have asked for one. A permit ends with its shortage.
+func (a *aside) permitLogs(ctx context.Context, replicas []*asideReplica, disk service.Room) {
+	replicas = slices.DeleteFunc(replicas, func(r *asideReplica) bool {
+		if disk.Left() >= 0 {
+			r.logGate.asked.Store(false)
+			r.logGate.grant(0)
+			r.permits = health.Permits{}
+		}
+		return !r.logGate.asked.Load() || time.Now().Before(r.permitAt)
+	})
+	if len(replicas) == 0 {
+		return
+	}
+	answers := a.ask(ctx, replicas)
+	for _, r := range replicas {
+		r.logGate.grant(r.permits.Next(time.Now(), r.cfg.ID, r.id, answers, disk))
+		r.permitAt = time.Now().Add(r.cfg.Tick)
+	}
+}

@@ -1,0 +1,97 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+)
+
+// leftovers is the part of a node that deletes the files of replicas that have moved away. It does so only while
+// the node is short of disk, and health.IsReplaced says when it may. Only the reconciler's goroutine uses it, so
+// no replica starts meanwhile.
+type leftovers struct {
+	*replicaSet
+	survey *survey
+
+	// unmarked is true for the removed replicas whose records could not be told so, as on a full disk.
+	unmarked map[engine.UUID]bool
+	next     time.Time // of the next sweep; zero before the first
+}
+
+func newLeftovers(replicas *replicaSet, sv *survey) *leftovers {
+	return &leftovers{replicaSet: replicas, survey: sv, unmarked: map[engine.UUID]bool{}}
+}
+
+// sweepTicks is the pause between sweeps. Each may keep the reconciler waiting for a node that does not answer.
+const sweepTicks = 3
+
+// sweep deletes the replicas that may go. The first call also ends a deletion that a crash has interrupted.
+func (l *leftovers) sweep(ctx context.Context, v *catalogueView) {
+	short := l.room.disk().Left() < 0
+	if !l.next.IsZero() && (!short || time.Now().Before(l.next)) {
+		return
+	}
+	if short {
+		l.discardReplaced(ctx, v)
+	}
+	if err := l.dir.removeDiscarded(); err != nil {
+		l.log.Error("the data of a moved replica could not be deleted", "err", err)
+	}
+	l.next = time.Now().Add(sweepTicks * l.cfg.Tick)
+}
+
+func (l *leftovers) discardReplaced(ctx context.Context, v *catalogueView) {
+	var removed []*groupRecord
+	ask := map[engine.NodeID][]engine.UUID{}
+	for id, g := range v.byID {
+		if l.get(id) != nil || !l.dir.exists(l.dir.groupPath(id)) {
+			continue
+		}
+		if record, _ := l.dir.loadGroupRecord(id); record != nil && (record.Removed || l.unmarked[id]) {
+			removed = append(removed, record)
+			for _, node := range g.Placed {
+				ask[node] = append(ask[node], id)
+			}
+		}
+	}
+	answers := l.survey.askEach(ctx, ask)
+	for _, record := range removed {
+		g := v.byID[record.Group.ID]
+		if !health.IsReplaced(l.cfg.ID, record.Group.Incarnation, g, answers.On(g.ID)) {
+			continue
+		}
+		l.log.Warn("the data of a moved replica is deleted, because the node is short of disk", "group", g.Name)
+		if err := l.dir.discard(g.ID); err != nil {
+			l.log.Error("the data of a moved replica could not be deleted", "group", g.Name, "err", err)
+		}
+		delete(l.unmarked, g.ID)
+	}
+}
+
+const discardedSuffix = ".deleted"
+
+// discard takes a replica's directory away in one step. If the group came back to this node after a crash,
+// its replica must not start with a part of the files.
+func (d *dataDir) discard(id engine.UUID) error {
+	return d.fs.Rename(d.groupPath(id), d.groupPath(id)+discardedSuffix)
+}
+
+// removeDiscarded removes what the method "discard" has left.
+func (d *dataDir) removeDiscarded() (err error) {
+	entries, _ := d.fs.List(d.join(groupsDir)) // a new node has no such directory
+	for _, e := range entries {
+		name, discarded := strings.CutSuffix(e.Name(), discardedSuffix)
+		if _, notOurs := engine.ParseUUID(name); !discarded || notOurs != nil {
+			continue
+		}
+		if err := d.fs.SyncDir(d.join(groupsDir)); err != nil { // the new name must be durable first
+			return err
+		}
+		err = errors.Join(err, d.fs.RemoveAll(d.join(groupsDir, e.Name())))
+	}
+	return err
+}
