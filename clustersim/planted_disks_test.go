@@ -59,3 +59,20 @@ func TestChecksOfShortages(t *testing.T) {
 		expect(t, "an error is true", p, planted.Disks()...)
 	})
 }
+
+func TestChecksOfAnOutgrownDisk_long(t *testing.T) {
+	for _, c := range []struct {
+		check, fault string
+		nodes        int
+	}{
+		{operator.DiskIsSpared, "logs grow without asking", 3},
+		{operator.DiskComesBack, "logs never grow again", 3},
+		{operator.DiskIsFreed, "moved replicas stay", 4},
+	} {
+		t.Run(c.fault, func(t *testing.T) {
+			p := smallPlan("vsr", plan.Step{Kind: c.fault, At: plan.BeforeStart}, atSecond(1, "outgrown disk"))
+			p.Setup.Nodes = c.nodes
+			expect(t, c.check, p, planted.Disks()...)
+		})
+	}
+}

@@ -23,6 +23,9 @@ var excuses = map[string]string{
 	"a node that is gone is replaced": slow,
 	"a healthy group can switch":      slow,
 	"a replica catches up over a link that is faster than the writes": slow,
+	"a follower stops at the reserve of its disk":                     slow,
+	"a replica comes back when the state fits its disk":               slow,
+	"a moved replica leaves a disk that is short":                     slow,
 
 	`"ready" serves`:     advice,
 	`"can stop" is true`: advice,

@@ -173,7 +173,7 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 	}
 	l.entries, m.at.children = append(l.entries, e), append(m.at.children, e)
 	l.executions[string(e.Command)] = append(l.executions[string(e.Command)], e)
-	l.trace.Printf(trace.Input, m.group, "#%d follows #%d: number %d, time %d, command %q", e.serial, m.at.serial, e.Number, e.Time, e.Command)
+	l.trace.Printf(trace.Input, m.group, "#%d follows #%d: number %d, time %d, command %.2000q", e.serial, m.at.serial, e.Number, e.Time, e.Command)
 	switch {
 	case e.Number <= m.at.Number:
 		l.fail(Agree, "%s was given %s after %s", m, e, m.at)

@@ -43,6 +43,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("lost quorum whose names are reused", 12, 1, 0, 0, o.loseQuorum(namesReused)),
 		task("lost quorum after a switch", 12, 1, 0, 0, o.loseQuorum(afterASwitch)),
 		task("lost cluster", 25, 1, 0, 0, o.afterwards(o.loseCluster)),
+		task("outgrown disk", 15, 1, 0, 0, o.afterwards(o.outgrowDisk)),
 	}
 }
 
@@ -62,6 +63,7 @@ func Counters() []string {
 		"a node is added", "a node is drained", "a drain is refused", "a drained node is started again", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused", shortageTried, asideTried,
+		logAside, logBack, diskIsFree,
 		groupSaved, groupRestored, restoreUncertain, clusterRestored, groupReplayed,
 		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, FormerReturn, memoryCreated, memoryLost,
 		nameReused, switchMissed, survivorStarted,

@@ -6,8 +6,11 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"path"
 	"slices"
 	"strings"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
@@ -15,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // Disks returns the faults for the checks of disks, backups and recoveries. They concern group g1.
@@ -57,6 +61,11 @@ func Disks() []world.Kind {
 				c.BlindToMemory.Store(true)
 			}
 		}),
+		kind("logs grow without asking", func(w *world.World) {
+			wrapMayGrow(w, func(engine.Config) func(size, more int64) bool { return nil })
+		}),
+		kind("logs never grow again", stopLogsForGood),
+		kind("moved replicas stay", keepMovedReplicas),
 		kind("everything frees room", func(w *world.World) {
 			wrapKV(w, func(m *ledger.Machine, _ string) fsm.Machine { return fixedMark{m, true} })
 		}),
@@ -170,4 +179,39 @@ func (e forgetfulLog) Entries(from engine.Position, maxBytes int) ([]engine.Entr
 		entries = slices.Delete(entries, i, i+1)
 	}
 	return entries, through, err
+}
+
+// wrapMayGrow replaces engine.Config.MayGrow for the groups on vsr.
+func wrapMayGrow(w *world.World, replace func(engine.Config) func(size, more int64) bool) {
+	driver := w.Drivers["vsr"]
+	sound := driver.New
+	driver.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
+		c.MayGrow = replace(c)
+		return sound(ctx, c)
+	}
+	w.Drivers["vsr"] = driver
+}
+
+func stopLogsForGood(w *world.World) {
+	var stopped sync.Map // by node, so that a restart does not help
+	wrapMayGrow(w, func(c engine.Config) func(size, more int64) bool {
+		return func(size, more int64) bool {
+			if _, was := stopped.Load(c.Self); c.MayGrow(size, more) && !was {
+				return true
+			}
+			stopped.Store(c.Self, true)
+			return false
+		}
+	})
+}
+
+func keepMovedReplicas(w *world.World) {
+	for _, c := range w.Computers {
+		c.Disk.Add(func(op memfs.Op, _ <-chan struct{}) error {
+			if op.Kind == memfs.Rename && path.Dir(op.Name) == world.DataDir+"/groups" {
+				return syscall.EIO
+			}
+			return nil
+		})
+	}
 }

@@ -32,8 +32,9 @@ var (
 func (c *Computer) Judge(text string) {
 	switch w := c.w; {
 	case strings.Contains(text, "replica quarantined") && w.isRebuilt(groupOf(text)):
-	case strings.Contains(text, "/replica is gone") && w.Ledger.Expected(groupOf(text), ledger.Destroy):
-		// A full disk had no room for the catalogue that says so. The next one from another node ends this.
+	case strings.Contains(text, "/replica is gone") && (w.Ledger.Expected(groupOf(text), ledger.Destroy) || c.WasShort.Load()):
+		// It was destroyed, or has moved and was deleted. A full disk had no room for the catalogue that says so.
+		// The next one from another node ends this.
 	case misbehaviour.MatchString(text), contradiction.MatchString(text) && !slices.ContainsFunc(w.Computers, harmed):
 		w.Fail(StopsForCause, "%s says: %s", c.Name, text)
 	case quotation.MatchString(text) && slices.ContainsFunc(w.Computers, harmed):

@@ -1,6 +1,7 @@
 package world
 
 import (
+	"io/fs"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -102,6 +103,26 @@ func (d *Disk) Fill(free int64) (release func()) {
 			d.fs.Space(-1)
 		}
 	})
+}
+
+// Room returns the free bytes and the size of a disk for which Fill is in force.
+func (d *Disk) Room() (free, size int64) {
+	f, s, _ := d.FS().Free(DataDir)
+	return int64(f), int64(s)
+}
+
+// Used returns the size of all files.
+func (d *Disk) Used() (bytes int64) {
+	_ = storage.WalkDir(d.FS(), DataDir, func(_ string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return nil
+		}
+		if info, err := e.Info(); err == nil {
+			bytes += info.Size()
+		}
+		return nil
+	})
+	return bytes
 }
 
 // Harm notes that the disk may have lost data that was synced. Call it before the harm is done.
