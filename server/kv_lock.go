@@ -87,6 +87,8 @@ func (s *Server) writeEnd(w http.ResponseWriter, r *request, c service.Calls, en
 		return unanswered(pb.CodeSessionExpired, c, "was granted its lock, but its session has ended since, or has no timeout: open a new one with ?ttl, and ask again")
 	case err != nil:
 		return stillWaiting(w, r, c, "this node cannot confirm its session ("+r.who.errorFor(r.group, err).Error()+")")
+	case r.call != "" && r.Header.Get("Accept") == "application/octet-stream": // a client that decodes the machine's bytes
+		return writeCall(w, r, c, ends)
 	}
 	return s.answerWritten(w, service.Receipt{Token: ends[0].Token}, writeResult{Index: ends[0].Token.Number, Revision: ends[0].Number})
 }

@@ -319,6 +319,10 @@ func useKeys(a *describedAPI) {
 	for _, id := range []string{"awaitCall", "giveUpCall"} {
 		a.call(200, id, g, "session="+sessionB, "call="+path.Base(waiting.Header.Get("Location")))
 	}
+	const raw = "application/octet-stream"
+	if got := a.send("GET", waiting.Header.Get("Location"), http.Header{"Accept": {raw}}, "").Header.Get("Content-Type"); got != raw {
+		a.t.Errorf("a grant for a client that accepts only bytes has the type %q", got)
+	}
 	watch.Body.Close()
 }
 
