@@ -37,9 +37,6 @@ class Till(Machine):
 
     on_command = on_query = lambda self, _: self.digest()
 
-    def snapshot(self):
-        return self.digest()
-
 serve(Till)
 `)))
 	command := apply(t, m, fsm.Batch{Time: 1, Entries: []fsm.Entry{{Index: 1, Time: 1}}})[0].Value

@@ -63,7 +63,7 @@ def _serve_debugged(machine: Callable[[], Machine], path: str) -> NoReturn:
 
 
 def _inheritance() -> Callable[[], None]:
-    """Returns a function that gives a new thread the context variables of this one, such as the rounding of decimal.
+    """Returns a function that gives another thread the context variables of this one, such as the rounding of decimal.
 
     In a test, the machine runs in the thread that has imported its module. Here it must see the same.
     """
@@ -80,16 +80,17 @@ def _inheritance() -> Callable[[], None]:
 @contextlib.contextmanager
 def _listening(service: Service, path: str) -> Iterator[None]:
     """gRPC removes a socket that is at the path already."""
-    threads = ThreadPoolExecutor(16, initializer=_inheritance())
-    server = grpc.server(threads, _handlers(service), options=[("grpc.max_receive_message_length", _REQUEST_BYTES_MAX)])
+    server = grpc.server(
+        ThreadPoolExecutor(16), _handlers(service), options=[("grpc.max_receive_message_length", _REQUEST_BYTES_MAX)]
+    )
     server.add_insecure_port(f"unix:{path}")
     server.start()
     yield  # the server would stop if nothing referred to it
 
 
 def _handlers(service: Service) -> list[Any]:
-    described = pb.DESCRIPTOR.services_by_name["Machine"]
-    methods = {m.name: _handler(m, getattr(service, m.name)) for m in described.methods if hasattr(service, m.name)}
+    described, inherit = pb.DESCRIPTOR.services_by_name["Machine"], _inheritance()
+    methods = {m.name: _handler(m, getattr(service, m.name), inherit) for m in described.methods if hasattr(service, m.name)}
     services = {
         described.full_name: {**methods, "Attend": grpc.unary_stream_rpc_method_handler(_attend)},
         "grpc.health.v1.Health": {"Check": grpc.unary_unary_rpc_method_handler(lambda *_: b"\x08\x01")},  # SERVING
@@ -98,11 +99,12 @@ def _handlers(service: Service) -> list[Any]:
     return [grpc.method_handlers_generic_handler(*each) for each in services.items()]
 
 
-def _handler(method: Any, run: Callable[[Any], Any]) -> Any:
+def _handler(method: Any, run: Callable[[Any], Any], inherit: Callable[[], None]) -> Any:
     """An exception becomes the reply's failure, since a status of gRPC is only for errors of the transport."""
     request, reply = getattr(pb, method.input_type.name), getattr(pb, method.output_type.name)
 
     def unary(message: Any, _: Any) -> Any:
+        inherit()  # newer versions of grpcio give each call an empty context
         try:
             return run(message)
         except Exception as error:
@@ -110,6 +112,7 @@ def _handler(method: Any, run: Callable[[Any], Any]) -> Any:
             return reply() if method.name == "FreesRoom" else reply(failure=why)
 
     def stream(message: Any, _: Any) -> Iterator[Any]:
+        inherit()
         try:
             yield from run(message)
         except Exception as error:
