@@ -54,6 +54,9 @@ func (r *hosted) mayGrow(size, more int64) bool {
 		}
 		may = health.MayGrow(r.cfg.ID, &s, engine.Position(gate.permit.Load()))
 	}
+	if may {
+		r.room.temp.GiveWay(more)
+	}
 	switch wasClosed := gate.closed.Swap(!may); {
 	case !may && !wasClosed:
 		disk.Resource = service.Disk

@@ -210,7 +210,7 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.get().state.FeatureLevel() },
 		Engine: driver, Era: info.Era, Switching: info.Switch != nil, MembersFrozen: func() bool { return r.info().Switch != nil }, EngineOptions: info.Options,
 		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
-		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours,
+		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours, TempBudget: r.room.temp,
 		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
 		ClusterTime: func(now time.Time) (time.Time, bool) {
 			now, ok := r.rollCall.clusterTime(now, r.live.Load())

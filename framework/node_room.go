@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/notify"
 )
@@ -22,6 +23,7 @@ type room struct {
 	dir    *dataDir
 	polled *polled
 	short  *notify.Signal // raised while any node is known to be short
+	temp   *replica.TempBudget
 
 	all atomic.Pointer[[]service.Shortage] // replaced under mu
 
@@ -31,6 +33,7 @@ type room struct {
 
 func newRoom(env nodeEnv, dir *dataDir, p *polled) *room {
 	r := &room{nodeEnv: env, dir: dir, polled: p, short: notify.New(), own: map[service.Resource]service.Room{}}
+	r.temp = replica.NewTempBudget(r.diskNow)
 	r.all.Store(new([]service.Shortage))
 	return r
 }
@@ -125,7 +128,7 @@ func (r *room) watchMemory(ctx context.Context) {
 }
 
 func (r *room) watchDisk(ctx context.Context, replicas *replicaSet) {
-	g := &diskGauge{dir: r.dir, replicas: replicas}
+	g := &diskGauge{dir: r.dir, temp: r.temp, replicas: replicas}
 	for !r.dir.volatile && awaitDisk(ctx, g.measure) && ctx.Err() == nil {
 		r.note(service.Disk, g.now)
 		sleep(ctx, max(lookAfter(g.now), 10*g.took))
@@ -135,6 +138,7 @@ func (r *room) watchDisk(ctx context.Context, replicas *replicaSet) {
 // diskGauge compares the free space with what the replicas need.
 type diskGauge struct {
 	dir      *dataDir
+	temp     *replica.TempBudget
 	replicas *replicaSet
 
 	now     service.Room
@@ -151,7 +155,7 @@ func (g *diskGauge) measure() {
 // read counts the files only if the free space has changed enough to matter: a node may have
 // thousands of groups.
 func (g *diskGauge) read() {
-	if g.now = g.dir.room(g.replicas.cfg.DiskFaults); g.now.Size == 0 {
+	if g.now = g.dir.room(g.replicas.cfg.DiskFaults, g.temp.Borrowed()); g.now.Size == 0 {
 		return
 	}
 	g.now.Reserve = g.counted.Reserve
@@ -169,20 +173,20 @@ func (g *diskGauge) read() {
 
 // diskNow is the method "disk" with the free space of this moment. It may wait for the disk.
 func (r *room) diskNow() service.Room {
-	now := r.dir.room(r.cfg.DiskFaults)
+	now := r.dir.room(r.cfg.DiskFaults, r.temp.Borrowed())
 	if now.Size != 0 { // a replica may start before the files are counted
 		now.Reserve = cmp.Or(r.disk().Reserve, health.DiskReserve(now.Size, nil))
 	}
 	return now
 }
 
-// room returns the directory's disk, without a reserve.
-func (d *dataDir) room(faults *engine.DiskFaults) service.Room {
+// room returns the directory's disk, without a reserve. What downloads have borrowed counts as free.
+func (d *dataDir) room(faults *engine.DiskFaults, borrowed int64) service.Room {
 	free, size, known := d.space(faults)
 	if d.volatile || !known || size == 0 {
 		return service.Room{}
 	}
-	return service.Room{Limit: "the disk of data_dir", Size: int64(min(size, 1<<62)), Free: int64(min(free, 1<<62))}
+	return service.Room{Limit: "the disk of data_dir", Size: int64(min(size, 1<<62)), Free: int64(min(free, 1<<62)) + borrowed}
 }
 
 // giveUp makes the replicas get rid of what they can, while this node is short, and its leaders while

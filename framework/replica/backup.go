@@ -3,10 +3,10 @@ package replica
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -69,18 +69,17 @@ func (g *Group) BackupHere(ctx context.Context, w io.Writer) (rep service.Snapsh
 // archive writes the state. A backup leaves out the digests, so that it has the same
 // bytes on every engine. An archive for another replica includes them.
 func (g *Group) archive(ctx context.Context, w io.Writer, digests bool) (rep service.SnapshotReport, err error) {
-	return g.a.archiveOf(w, digests, func(write captureFunc) error { return g.a.captureNow(ctx, write) })
+	return g.a.archiveOf(w, tempBackup, digests, func(write captureFunc) error { return g.a.captureNow(ctx, write) })
 }
 
 // archiveOf writes the state that the function "capture" passes to its argument.
-func (s *shared) archiveOf(w io.Writer, digests bool, capture func(captureFunc) error) (rep service.SnapshotReport, err error) {
+func (s *shared) archiveOf(w io.Writer, kind tempKind, digests bool, capture func(captureFunc) error) (rep service.SnapshotReport, err error) {
 	// tar needs the size first, so write the payload to a temporary file.
-	spool, err := s.staged.temp()
+	spool, err := s.staged.temp(kind)
 	if err != nil {
 		return rep, fmt.Errorf("backup: %w", err)
 	}
-	defer s.staged.fs.Remove(spool.Name())
-	defer spool.Close()
+	defer spool.remove()
 	sum := sha256.New()
 	err = capture(func(_ context.Context, pw *payloadWriter, at engine.Position) error {
 		defer pw.machine.Release()
@@ -93,9 +92,9 @@ func (s *shared) archiveOf(w io.Writer, digests bool, capture func(captureFunc) 
 		return err
 	})
 	if err != nil {
-		return rep, err
+		return rep, spool.blame(err)
 	}
-	if _, err := spool.Seek(0, io.SeekStart); err != nil {
+	if err := spool.rewind(); err != nil {
 		return rep, fmt.Errorf("backup: %w", err)
 	}
 	return rep, s.writeArchive(w, rep, spool, sum.Sum(nil))
@@ -123,7 +122,7 @@ func (s *shared) writeArchive(w io.Writer, rep service.SnapshotReport, payload i
 		_, err := io.Copy(t, r)
 		return err
 	}
-	if err := errors.Join(
+	if err := cmp.Or(
 		put(metaFile, int64(len(meta)), bytes.NewReader(meta)),
 		put(payloadFile, rep.Bytes, payload),
 		put(sumsFile, int64(len(sums)), strings.NewReader(sums)),

@@ -12,7 +12,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/storage"
 )
 
 // An export is a stored snapshot and the entries after it, as the engine has them. It is made without the
@@ -39,11 +38,11 @@ func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotRe
 	if err != nil {
 		return rep, err
 	}
-	defer x.remove(file)
+	defer file.remove()
 	if err := pass.check(); err != nil {
 		return rep, err
 	}
-	rep.Bytes, err = io.CopyBuffer(ctxWriter{ctx, w}, struct{ io.Reader }{file}, make([]byte, chunkBytes))
+	rep.Bytes, err = io.CopyBuffer(ctxWriter{ctx, w}, file, make([]byte, chunkBytes))
 	return rep, err
 }
 
@@ -57,7 +56,7 @@ type exporter struct {
 type openState func() (engine.Position, io.ReadCloser, error)
 
 // copyOldest tries the states that this replica may have, the oldest first.
-func (x *exporter) copyOldest(ctx context.Context) (_ *storage.Stream, rep service.SnapshotReport, failure error) {
+func (x *exporter) copyOldest(ctx context.Context) (_ *tempFile, rep service.SnapshotReport, failure error) {
 	select {
 	case x.exportSlot <- struct{}{}:
 		defer func() { <-x.exportSlot }()
@@ -69,7 +68,7 @@ func (x *exporter) copyOldest(ctx context.Context) (_ *storage.Stream, rep servi
 	// A new snapshot may take the log away during a copy. The state that is then the oldest still has a long one.
 	for _, open := range []openState{emptyState, oldest, oldest, newest} {
 		switch file, rep, err := x.copyFrom(ctx, open); {
-		case err == nil, errors.Is(err, engine.ErrNoRoom), errors.Is(err, engine.ErrStopped):
+		case err == nil, errors.Is(err, engine.ErrNoRoom), errors.Is(err, engine.ErrBusy), errors.Is(err, engine.ErrStopped):
 			return file, rep, err
 		case ctx.Err() != nil:
 			return nil, rep, engine.ErrDeadline.Because("the export was not ready in time: %v", ctx.Err())
@@ -83,7 +82,7 @@ func (x *exporter) copyOldest(ctx context.Context) (_ *storage.Stream, rep servi
 	return nil, rep, engine.ErrConflict.Because("the leader cannot read or copy its log (%s): 'diarchy group transfer' makes another replica the leader", failure)
 }
 
-func (x *exporter) copyFrom(ctx context.Context, open openState) (file *storage.Stream, rep service.SnapshotReport, err error) {
+func (x *exporter) copyFrom(ctx context.Context, open openState) (file *tempFile, rep service.SnapshotReport, err error) {
 	at, snapshot, err := open()
 	if err != nil {
 		return nil, rep, err
@@ -94,23 +93,17 @@ func (x *exporter) copyFrom(ctx context.Context, open openState) (file *storage.
 	if _, _, err := x.consensus.entries(at+1, 1); err != nil { // before the snapshot is copied in vain
 		return nil, rep, err
 	}
-	if file, err = x.staged.temp(); err != nil {
+	if file, err = x.staged.temp(tempExport); err != nil {
 		return nil, rep, err
 	}
 	if rep, err = x.write(ctx, at, snapshot, file); err == nil {
-		_, err = file.Seek(0, io.SeekStart)
+		err = file.rewind()
 	}
 	if err != nil {
-		x.remove(file)
+		file.remove()
 		return nil, rep, err
 	}
 	return file, rep, nil
-}
-
-// remove leaves what it cannot remove to the replica's next start.
-func (x *exporter) remove(file *storage.Stream) {
-	_ = file.Close()
-	_ = x.staged.fs.Remove(file.Name())
 }
 
 func (x *exporter) write(ctx context.Context, at engine.Position, snapshot io.Reader, w io.Writer) (rep service.SnapshotReport, err error) {
@@ -125,7 +118,7 @@ func (x *exporter) write(ctx context.Context, at engine.Position, snapshot io.Re
 		first, snapshot = p.info, io.MultiReader(&begun, snapshot)
 	}
 	head := x.describe(at, &first)
-	out := newExportWriter(&pacedWriter{ctx: ctx, w: whileRoom{x.cfg, ctxWriter{ctx, w}}, perSec: x.cfg.Snapshots.BytesPerSec, start: time.Now()})
+	out := newExportWriter(&pacedWriter{ctx: ctx, w: ctxWriter{ctx, w}, perSec: x.cfg.Snapshots.BytesPerSec, start: time.Now()})
 	defer out.close()
 	if err := out.begin(head, snapshot); err != nil {
 		return rep, err
@@ -189,17 +182,4 @@ func (x *exporter) writeEntry(out *exportWriter, e *engine.Entry) error {
 	}
 	defer backup.Close()
 	return out.entry(e, backup)
-}
-
-// whileRoom fails once the node is short of disk, because the groups need that room for their commands.
-type whileRoom struct {
-	cfg *GroupConfig
-	w   io.Writer
-}
-
-func (r whileRoom) Write(b []byte) (int, error) {
-	if r.cfg.shortOf(service.Disk)() {
-		return 0, engine.ErrNoRoom.Because("the leader of group %q is short of disk, and an export needs room there: free some, or see 'diarchy group transfer'", r.cfg.Identity.Name)
-	}
-	return r.w.Write(b)
 }

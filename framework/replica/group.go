@@ -73,6 +73,8 @@ type GroupConfig struct {
 	// Neighbours is shared by the replicas of a node, so that a heavy group leaves time to the others.
 	// nil means that the replica is alone.
 	Neighbours *Neighbours
+	// TempBudget is shared by the replicas of a node, and limits their temporary files. nil limits nothing.
+	TempBudget *TempBudget
 	// StallAfter is how long a storage call may last before a leader hands leadership over.
 	// Zero means 2 s. MachineStallAfter is how long one call into the machine may last before
 	// the machine counts as slow and a leader hands leadership over. Zero means 1 s.
@@ -193,7 +195,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	if err := removeMachineDirs(h, trialDirPrefix); err != nil { // left by a crash
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
-	staged, err := newStaging(h)
+	staged, err := newStaging(h, c.TempBudget)
 	if err != nil {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}

@@ -165,7 +165,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 	}
 	cfg.WithDefaults()
 	h := newHome(&GroupConfig{Dir: c.Dir}) // without cfg.Dir, an upgrade keeps no backup
-	staged, err := newStaging(h)
+	staged, err := newStaging(h, nil)
 	if err == nil {
 		cfg.Machine, err = c.Machines(head.FirstMachine)
 	}
@@ -221,7 +221,7 @@ func (p *Playback) Next() (note string, err error) {
 	a, at := p.a, p.next.Position
 	var unstaged error // it does not matter if the group has refused the restore
 	if hash, restores := restoredBy(&p.next); restores {
-		_, unstaged = a.staged.put(checked(a.ctx, &p.file.payload, hash), func(io.Reader) error { return nil })
+		_, unstaged = a.staged.put(tempAccepted, checked(a.ctx, &p.file.payload, hash), func(io.Reader) error { return nil })
 		defer a.staged.fs.Remove(a.staged.path(hash))
 	}
 	number, history, active, judged := a.st.number, a.st.history, a.st.active, a.st.digests.Judged
@@ -268,7 +268,7 @@ func (p *Playback) Agreement() (agreed, differs uint64) { return p.agreed, p.dif
 
 // Backup writes the present state as Group.Backup does.
 func (p *Playback) Backup(w io.Writer) (service.SnapshotReport, error) {
-	return p.a.archiveOf(w, false, func(write captureFunc) error {
+	return p.a.archiveOf(w, tempBackup, false, func(write captureFunc) error {
 		state, at, err := p.a.capture(p.a.ctx)
 		if err != nil {
 			return err

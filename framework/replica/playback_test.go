@@ -10,7 +10,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -262,18 +261,6 @@ func TestASnapshotDuringAnExportCostsItOnlyTheOldest(t *testing.T) {
 	file, rep := r.export()
 	if _, sum := r.playedSum(file); sum != 3 || rep.Export.AfterNumber != 2 {
 		t.Errorf("the sum is %d: %+v", sum, rep.Export)
-	}
-}
-
-func TestExportSparesAShortDisk(t *testing.T) {
-	var short atomic.Pointer[[]service.Shortage]
-	short.Store(new([]service.Shortage))
-	r := newRig(t, func(r *rig) { r.cfg.Shortages = func() []service.Shortage { return *short.Load() } })
-	r.export()
-	short.Store(&[]service.Shortage{{Node: "self", Room: service.Room{Resource: service.Disk}}})
-	var file bytes.Buffer
-	if _, err := r.g.Export(t.Context(), &file); !errors.Is(err, engine.ErrNoRoom) || file.Len() > 0 || len(r.staged()) > 0 {
-		t.Errorf("%v; %d bytes were sent, and %v are left", err, file.Len(), r.staged())
 	}
 }
 

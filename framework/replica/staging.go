@@ -20,18 +20,19 @@ import (
 	"github.com/diarchy/diarchy/storage"
 )
 
-// staging stores the payloads of restores, by their hash.
+// staging stores the payloads of restores, by their hash. The replica's temporary files are there too.
 type staging struct {
-	fs   storage.FS
-	dir  string
-	mu   sync.Mutex
-	used map[[32]byte]engine.Position // position of the newest restore entry with this payload
+	budget *TempBudget
+	fs     storage.FS
+	dir    string
+	mu     sync.Mutex
+	used   map[[32]byte]engine.Position // position of the newest restore entry with this payload
 }
 
 const stagingTemp = "tmp-"
 
-func newStaging(h home) (*staging, error) {
-	s := &staging{fs: h.fs, dir: h.path("staged"), used: map[[32]byte]engine.Position{}}
+func newStaging(h home, budget *TempBudget) (*staging, error) {
+	s := &staging{budget: budget, fs: h.fs, dir: h.path("staged"), used: map[[32]byte]engine.Position{}}
 	if err := storage.MkdirAll(s.fs, s.dir, 0o700); err != nil {
 		return s, err
 	}
@@ -48,8 +49,12 @@ func (s *staging) path(hash [32]byte) string {
 	return filepath.Join(s.dir, hex.EncodeToString(hash[:]))
 }
 
-func (s *staging) temp() (*storage.Stream, error) {
-	return storage.CreateTemp(s.fs, s.dir, stagingTemp)
+func (s *staging) temp(kind tempKind) (*tempFile, error) {
+	stream, err := storage.CreateTemp(s.fs, s.dir, stagingTemp)
+	if err != nil {
+		return nil, err
+	}
+	return &tempFile{budget: s.budget, kind: kind, fs: s.fs, stream: stream}, nil
 }
 
 func (s *staging) open(hash [32]byte) (*storage.Stream, error) {
@@ -80,33 +85,25 @@ func (s *staging) openWhole(hash [32]byte) (*storage.Stream, error) {
 // put stores a payload durably. The first function writes the payload and returns its hash,
 // which becomes the file's name. The second function tests the payload: if it returns an
 // error, nothing is stored.
-func (s *staging) put(fill func(io.Writer) ([32]byte, error), try func(io.Reader) error) (hash [32]byte, err error) {
-	f, err := s.temp()
+func (s *staging) put(kind tempKind, fill func(io.Writer) ([32]byte, error), try func(io.Reader) error) (hash [32]byte, err error) {
+	f, err := s.temp(kind)
 	if err != nil {
 		return hash, err
 	}
-	defer s.fs.Remove(f.Name())
-	defer f.Close()
-	disk := &diskWriter{w: f}
-	if hash, err = fill(disk); err != nil {
-		return hash, cmp.Or(disk.err, err)
+	defer f.remove()
+	if hash, err = fill(f); err != nil {
+		return hash, f.blame(err)
 	}
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
+	if err := f.rewind(); err != nil {
 		return hash, err
 	}
 	if err := try(f); err != nil {
 		return hash, err
 	}
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return hash, err
-	}
-	if err := s.fs.Rename(f.Name(), s.path(hash)); err != nil {
-		return hash, err
-	}
-	return hash, s.fs.SyncDir(s.dir)
+	return hash, f.keepAs(s.path(hash))
 }
 
-// checked returns a function that can be the first argument of method put. The returned
+// checked returns a function that can fill a payload in the method put. The returned
 // function copies a payload from r and checks the payload's hash.
 func checked(ctx context.Context, r io.Reader, want [32]byte) func(io.Writer) ([32]byte, error) {
 	return func(w io.Writer) (got [32]byte, err error) {
@@ -200,7 +197,11 @@ const (
 
 func (g *Group) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byte, rep service.SnapshotReport, err error) {
 	var meta backupMeta
-	hash, err = g.staged.put(func(w io.Writer) (h [32]byte, err error) {
+	kind := tempRestore
+	if how == onItsOwnMachine {
+		kind = tempAccepted
+	}
+	hash, err = g.staged.put(kind, func(w io.Writer) (h [32]byte, err error) {
 		meta, h, err = readArchive(r, ctxWriter{ctx, w})
 		return h, err
 	}, func(r io.Reader) error { return g.a.tryPayload(ctx, r, how) })
@@ -210,7 +211,7 @@ func (g *Group) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byt
 // StagePayload stores a payload fetched from another node, after checking it against
 // hash. The leader has already accepted the payload's version.
 func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) error {
-	_, err := g.staged.put(checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, afterTheLeader) })
+	_, err := g.staged.put(tempAccepted, checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, afterTheLeader) })
 	return stagingError(err)
 }
 
@@ -330,21 +331,8 @@ func (s *shared) fetch(from engine.NodeID, hash [32]byte) error {
 		return err
 	}
 	defer r.Close()
-	_, err = s.staged.put(checked(s.ctx, r, hash), func(io.Reader) error { return nil })
+	_, err = s.staged.put(tempAccepted, checked(s.ctx, r, hash), func(io.Reader) error { return nil })
 	return err
-}
-
-// diskWriter keeps its first error, so that a full disk is not reported as damaged
-// input.
-type diskWriter struct {
-	w   io.Writer
-	err error
-}
-
-func (d *diskWriter) Write(b []byte) (int, error) {
-	n, err := d.w.Write(b)
-	d.err = cmp.Or(d.err, err)
-	return n, err
 }
 
 // source keeps its first error, so that a broken connection is not reported as damaged input.

@@ -46,12 +46,12 @@ func (c *snapshotCounts) newRig(t *testing.T, shortOfDisk func() bool) *rig {
 				return countingMachine{m, c}, err
 			}, nil
 		}
-		r.cfg.Shortages = func() []service.Shortage {
+		r.cfg.TempBudget = NewTempBudget(func() service.Room {
 			if !shortOfDisk() {
-				return nil
+				return service.Room{}
 			}
-			return []service.Shortage{{Node: r.cfg.Self, Room: service.Room{Resource: service.Disk}}}
-		}
+			return service.Room{Size: 1 << 30, Free: 1 << 20, Reserve: 2 << 20}
+		})
 	})
 	if err := r.upgradeTo("sum@2"); err != nil {
 		t.Fatal(err)

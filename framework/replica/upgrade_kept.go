@@ -1,15 +1,12 @@
 package replica
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
 
@@ -67,34 +64,23 @@ func (k *keptState) save(s *shared, old fsm.Machine, info payloadInfo) {
 	pruneKept(s.home)
 }
 
-// write gives up as soon as the node is short of disk, because the group needs that room for its commands.
 func (k *keptState) write(s *shared, path string, old fsm.Machine, info payloadInfo) error {
-	ctx, cancel := context.WithCancelCause(s.ctx)
-	defer cancel(nil)
-	checkRoom := func(int64) {
-		if s.cfg.shortOf(service.Disk)() {
-			cancel(errors.New("the node is short of disk"))
-		}
-	}
-	if checkRoom(0); ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	file, err := s.staged.temp()
+	file, err := s.staged.temp(tempKeptState)
 	if err != nil {
 		return err
 	}
-	defer s.home.fs.Remove(file.Name())
-	_, err = s.archiveOf(&progressWriter{ctx: ctx, w: file, progress: checkRoom}, false, func(write captureFunc) error {
+	defer file.remove()
+	_, err = s.archiveOf(ctxWriter{s.ctx, file}, tempKeptState, false, func(write captureFunc) error {
 		state, err := old.Snapshot(s.ctx)
 		if err != nil {
 			return err
 		}
-		return write(ctx, &payloadWriter{ctx: ctx, progress: checkRoom, info: info, machine: state, bytesPerSec: s.cfg.Snapshots.BytesPerSec}, k.since-1)
+		return write(s.ctx, &payloadWriter{ctx: s.ctx, info: info, machine: state, bytesPerSec: s.cfg.Snapshots.BytesPerSec}, k.since-1)
 	})
-	if err := cmp.Or(err, file.Sync(), file.Close()); err != nil {
-		return cmp.Or(context.Cause(ctx), err)
+	if err != nil {
+		return err
 	}
-	return cmp.Or(s.home.fs.Rename(file.Name(), path), s.home.fs.SyncDir(s.home.dir))
+	return file.keepAs(path)
 }
 
 // pruneKept removes the older backups. What it cannot remove stays until the next upgrade.
