@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -39,8 +38,8 @@ type Node struct {
 	watcher   *watcher         // node_watch.go
 	router    *router          // node_router.go
 	catalogue *catalogueClient // node_catalogue.go
-	// remoteWaits counts the waits for events and calls that this node has passed on (node_talk.go).
-	remoteWaits atomic.Int64
+	// remoteWaits counts the waits for events and calls that this node has passed on (node_waits.go).
+	remoteWaits remoteWaits
 
 	// What changes the cluster.
 	registration *registration // node_register.go

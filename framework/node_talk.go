@@ -25,7 +25,7 @@ func (n *Node) NextEvents(ctx context.Context, group string, q service.EventQuer
 	if err != nil {
 		return service.EventPage{}, err
 	}
-	page, err := waitOnReplica(ctx, n, t, remoteWaitsMax,
+	page, err := waitOnReplica(ctx, n, t, q.Client, remoteWaitsMax,
 		func(ctx context.Context, g *replica.Group) (service.EventPage, error) { return g.NextEvents(ctx, q) },
 		func(ctx context.Context, p *peer.Peer) (service.EventPage, error) {
 			return p.NextEvents(ctx, t.info.ID, q)
@@ -54,7 +54,7 @@ func (n *Node) AwaitCalls(ctx context.Context, group string, c service.Calls) ([
 	if c.NoWait {
 		places += remoteGlancesMax
 	}
-	ends, err := waitOnReplica(ctx, n, t, places,
+	ends, err := waitOnReplica(ctx, n, t, c.Client, places,
 		func(ctx context.Context, g *replica.Group) ([]service.CallEnd, error) {
 			return known(g.AwaitCalls(ctx, c))
 		},
@@ -86,16 +86,9 @@ func unknownToAll(earlier, next []service.CallEnd) []service.CallEnd {
 	return both
 }
 
-// remoteWaitsMax bounds the waits that a node passes on to other nodes. Each takes a stream of a
-// connection, which has 4,096 and is needed for everything else too.
-const remoteWaitsMax = 2048
-
-// remoteGlancesMax are further places for requests that do not wait, so that an answer that is ready gets through.
-const remoteGlancesMax = 256
-
 // waitOnReplica waits on this node's replica. If there is none, or it lacks what is asked for, it tries
 // the others in turn. The error is ErrCompacted if one has said so, and none knew better.
-func waitOnReplica[A any](ctx context.Context, n *Node, t target, places int,
+func waitOnReplica[A any](ctx context.Context, n *Node, t target, client string, places int,
 	local func(context.Context, *replica.Group) (A, error), remote func(context.Context, *peer.Peer) (A, error),
 ) (a A, err error) {
 	err = engine.ErrNoQuorum.Because("no node of group %q can be reached", t.info.Name)
@@ -104,10 +97,10 @@ func waitOnReplica[A any](ctx context.Context, n *Node, t target, places int,
 			return a, err
 		}
 	}
-	defer n.remoteWaits.Add(-1)
-	if int(n.remoteWaits.Add(1)) > places {
-		return a, engine.ErrBusy.Because("this node passes on %d waits already: use a node with a replica of group %q", remoteWaitsMax, t.info.Name)
+	if !n.remoteWaits.enter(client, places) {
+		return a, engine.ErrBusy.Because("this node passes on too many waits of this client: end some, or use a node with a replica of group %q", t.info.Name)
 	}
+	defer n.remoteWaits.leave(client)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()

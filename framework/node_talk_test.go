@@ -225,7 +225,7 @@ func TestAnotherReplicaKnowsBetter(t *testing.T) {
 	})
 }
 
-func TestPassedOnWaitsLeaveRoomForKeepAlives(t *testing.T) {
+func TestPassedOnWaitsLeaveRoomForOthers(t *testing.T) {
 	atTheDesk(t, []string{"vsr"}, func(t *testing.T, r *deskRig) {
 		n, q := r.node("n4"), service.EventQuery{Topic: "a", After: service.AfterCommand(r.say(""))}
 		var waits sync.WaitGroup
@@ -239,6 +239,14 @@ func TestPassedOnWaitsLeaveRoomForKeepAlives(t *testing.T) {
 		synctest.Wait()
 		if _, err := n.NextEvents(r.soon(), "desk", q); !errors.Is(err, engine.ErrBusy) {
 			t.Errorf("one more: %v", err)
+		}
+		other, call := q, deskCalls(r.say("wait"))
+		other.Client, call.Client = "another", "another"
+		if _, err := n.NextEvents(r.soon(), "desk", other); err != nil {
+			t.Errorf("another client's events: %v", err)
+		}
+		if _, err := n.AwaitCalls(r.soon(), "desk", call); err != nil {
+			t.Errorf("another client's call: %v", err)
 		}
 		if err := n.KeepAlive(r.soon(), "desk", deskSession, 0); err != nil {
 			t.Error(err)

@@ -64,6 +64,7 @@ func (s *Server) awaitCalls(ctx context.Context, group string, c service.Calls, 
 	}
 	var ends []service.CallEnd
 	t := tabOf(ctx)
+	c.Client = t.owner
 	err := t.park()
 	if err == nil {
 		ends, err = await(cmp.Or(wait, callWait))

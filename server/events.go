@@ -29,6 +29,7 @@ func (s *Server) followEvents(ctx context.Context, group string, q service.Event
 	if err := t.park(); err != nil {
 		return err
 	}
+	q.Client = t.owner
 	first := tailFirst
 	if q.After == (service.EventPosition{}) { // the answer needs no event
 		first = s.cfg.RequestTimeout

@@ -165,5 +165,5 @@ func (s *Server) firstEvent(ctx context.Context, group string, keys kv.Use, afte
 	if !ok {
 		return service.EventPage{}, engine.ErrUnsupported
 	}
-	return source.NextEvents(ctx, group, service.EventQuery{Topic: keys.Key, Prefix: keys.Prefix, After: after, First: true})
+	return source.NextEvents(ctx, group, service.EventQuery{Topic: keys.Key, Prefix: keys.Prefix, After: after, First: true, Client: tabOf(ctx).owner})
 }

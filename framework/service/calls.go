@@ -48,6 +48,8 @@ type Calls struct {
 	// NoWait lets AwaitCalls return at once, even if none of the calls has ended. A node of an earlier release
 	// that the request is passed on to waits all the same.
 	NoWait bool
+	// Client is as in EventQuery.
+	Client string
 }
 
 // A CallEnd says how a call has ended.

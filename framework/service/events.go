@@ -33,6 +33,8 @@ type EventQuery struct {
 	After EventPosition
 	// First asks only for the first event, without its data, for a caller that merely wants to be woken.
 	First bool
+	// Client names who waits. A node passes only so many waits on to other nodes, and each name gets a share.
+	Client string
 }
 
 // EventPageBytes is the size at which an EventPage ends. Its last event may exceed that.
