@@ -66,7 +66,7 @@ func TestChecksOfAnOutgrownDisk_long(t *testing.T) {
 		nodes        int
 	}{
 		{operator.DiskIsSpared, "logs grow without asking", 3},
-		{operator.DiskComesBack, "logs never grow again", 3},
+		{operator.DiskComesBack, "logs seem to keep everything", 3},
 		{operator.DiskIsFreed, "moved replicas stay", 4},
 	} {
 		t.Run(c.fault, func(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -61,10 +60,8 @@ func Disks() []world.Kind {
 				c.BlindToMemory.Store(true)
 			}
 		}),
-		kind("logs grow without asking", func(w *world.World) {
-			wrapMayGrow(w, func(engine.Config) func(size, more int64) bool { return nil })
-		}),
-		kind("logs never grow again", stopLogsForGood),
+		kind("logs grow without asking", growWithoutAsking),
+		wrappingVSR("logs seem to keep everything", func(e engine.Engine, _ engine.Host) engine.Engine { return seeminglyWhole{e} }),
 		kind("moved replicas stay", keepMovedReplicas),
 		kind("everything frees room", func(w *world.World) {
 			wrapKV(w, func(m *ledger.Machine, _ string) fsm.Machine { return fixedMark{m, true} })
@@ -181,28 +178,23 @@ func (e forgetfulLog) Entries(from engine.Position, maxBytes int) ([]engine.Entr
 	return entries, through, err
 }
 
-// wrapMayGrow replaces engine.Config.MayGrow for the groups on vsr.
-func wrapMayGrow(w *world.World, replace func(engine.Config) func(size, more int64) bool) {
+func growWithoutAsking(w *world.World) {
 	driver := w.Drivers["vsr"]
 	sound := driver.New
 	driver.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
-		c.MayGrow = replace(c)
+		c.MayGrow = nil
 		return sound(ctx, c)
 	}
 	w.Drivers["vsr"] = driver
 }
 
-func stopLogsForGood(w *world.World) {
-	var stopped sync.Map // by node, so that a restart does not help
-	wrapMayGrow(w, func(c engine.Config) func(size, more int64) bool {
-		return func(size, more int64) bool {
-			if _, was := stopped.Load(c.Self); c.MayGrow(size, more) && !was {
-				return true
-			}
-			stopped.Store(c.Self, true)
-			return false
-		}
-	})
+// seeminglyWhole does not tell that it has dropped entries, so a follower that stands aside expects no snapshot.
+type seeminglyWhole struct{ engine.Engine }
+
+func (e seeminglyWhole) Status() engine.Status {
+	s := e.Engine.Status()
+	s.First = min(s.First, 1)
+	return s
 }
 
 func keepMovedReplicas(w *world.World) {
