@@ -94,6 +94,9 @@ func (j *Job) runInGroup(ctx context.Context, cmd *exec.Cmd, grace time.Duration
 // Finish is for a program that is about to exit with code. If that stands for a signal that the job has caught,
 // Finish ends the process by this signal instead: only then does a shell stop its script after Ctrl-C.
 func (j *Job) Finish(code int) {
+	if j.front != 0 { // the front does it, and would take a keeper that ends by a signal for killed
+		return
+	}
 	j.interrupted()
 	s := syscall.Signal(code - 128)
 	// Go would answer SIGQUIT with its stacks. The first process of a container is immune to its own signals.

@@ -70,7 +70,7 @@ func (j *Job) runKeeper() (End, error) {
 			if !keeper.ProcessState.Exited() {
 				end.Survivors = killAll(func(p process) bool { return !foreign[p.id] })
 				j.interrupted()
-				end.Abandoned = !j.caught[syscall.Signal(end.Code-128)] // else it has ended as it was asked to: see Finish
+				end.Abandoned = !j.caught[syscall.Signal(end.Code-128)] // else the signal came before the keeper listened
 			}
 			return end, nil
 		}
