@@ -106,6 +106,8 @@ func TestLogComesBackWhenItsGroupNeedsIt(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := withSmallDisk(t, name)
 		shrink := c.fillUntil(func(int) bool { time.Sleep(100 * time.Millisecond); return c.logStandsAside() })
+		c.awaitPut(nil)
+		time.Sleep(5 * time.Second) // now it is behind
 		c.rig.Stop(c.rig.Running()[1])
 		eventually.NoError(t, "a delete", func() error { return c.propose(shrink) })
 	})

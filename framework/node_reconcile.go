@@ -221,6 +221,7 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *catalogueView, r 
 func (rc *reconciler) retire(ctx context.Context, r *hosted, record groupRecord) {
 	why := r.failure()
 	rc.replicas.stop(ctx, r)
+	delete(rc.leftovers.unmarked, r.id)
 	var err error
 	switch {
 	case engine.IsContradicted(why):
@@ -228,8 +229,9 @@ func (rc *reconciler) retire(ctx context.Context, r *hosted, record groupRecord)
 	case why != nil:
 		err = rc.dir.setAside(record.Group, "unfit", why)
 	default:
-		err = r.changeRecord(func(now *groupRecord) { now.Removed = true })
-		rc.leftovers.unmarked[r.id] = err != nil
+		if err = r.changeRecord(func(now *groupRecord) { now.Removed = true }); err != nil {
+			rc.leftovers.unmarked[r.id] = true
+		}
 	}
 	if err != nil {
 		rc.log.Error("a removed replica could not be marked", "group", record.Group.Name, "err", err)

@@ -144,6 +144,7 @@ func TestIsReplaced(t *testing.T) {
 		"the group has shrunk":   func(g *catalogue.Group, _ health.Reports) { g.Replicas = 4 },
 		"it was recovered":       func(g *catalogue.Group, _ health.Reports) { g.Incarnation++ },
 		"its log is in memory":   func(g *catalogue.Group, _ health.Reports) { g.Durability = "memory" },
+		"it is the system group": func(g *catalogue.Group, _ health.Reports) { g.System = true },
 		"it is switching":        func(g *catalogue.Group, _ health.Reports) { g.Switch = new(service.Switch) },
 		"no leader answers":      func(_ *catalogue.Group, rs health.Reports) { delete(rs, "a") },
 		"a voter is silent":      func(_ *catalogue.Group, rs health.Reports) { delete(rs, "d") },

@@ -20,6 +20,8 @@ func IsReplaced(node engine.NodeID, incarnation uint32, g *catalogue.Group, repo
 		return false
 	case g.Incarnation != incarnation, g.Durability == "memory", g.Switch != nil:
 		return false
+	case g.System: // its record keeps a founder that has lost its catalogue from founding the group again
+		return false
 	}
 	leader := reports.Best()
 	return !slices.ContainsFunc(members.Members, func(m engine.Member) bool {
