@@ -1,6 +1,7 @@
 package framework_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -109,7 +110,12 @@ func TestLogComesBackWhenItsGroupNeedsIt(t *testing.T) {
 		c.awaitPut(nil)
 		time.Sleep(5 * time.Second) // now it is behind
 		c.rig.Stop(c.rig.Running()[1])
-		eventually.NoError(t, "a delete", func() error { return c.propose(shrink) })
+		eventually.NoError(t, "a delete", func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			_, err := c.nodes[0].Propose(ctx, "kv", service.Command{Data: shrink})
+			return err
+		})
 	})
 }
 
