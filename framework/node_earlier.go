@@ -29,9 +29,7 @@ func (r *groupRecord) takesEras(e *service.Eras, applied engine.Position) bool {
 }
 
 // adopt copies a group from the catalogue into a record.
-func (r *groupRecord) adopt(g *catalogue.Group) { r.adoptAt(g, g.Unsealed) }
-
-func (r *groupRecord) adoptAt(g *catalogue.Group, applied engine.Position) {
+func (r *groupRecord) adopt(g *catalogue.Group, applied engine.Position) {
 	own, takes := r.Group, r.takesEras(&g.Eras, applied)
 	r.Group, r.Created = g.GroupInfo, g.Created
 	switch {

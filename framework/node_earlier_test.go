@@ -18,10 +18,10 @@ func groupInEra(number int, name string) *catalogue.Group {
 func TestRecordRemembersTheErasThatItLeaves(t *testing.T) {
 	r := groupRecord{Group: groupInEra(1, "one").GroupInfo, Started: true, Ran: []uint64{10}}
 	first := r
-	r.adoptAt(groupInEra(2, "two"), 0)
+	r.adopt(groupInEra(2, "two"), 0)
 	r.noteRan(20)
 	second := r
-	r.adoptAt(groupInEra(3, "three"), 0)
+	r.adopt(groupInEra(3, "three"), 0)
 	anchored := r
 	if r.rewind(); !reflect.DeepEqual(r, second) {
 		t.Errorf("one era back: %+v, want %+v", r, second)
@@ -41,7 +41,7 @@ func TestRecordKeepsASwitchWhileItsLogMayHaveTheSeal(t *testing.T) {
 	for applied, keeps := range map[engine.Position]bool{0: true, 49: true, 50: false} {
 		r := groupRecord{Group: groupInEra(1, "one").GroupInfo, Started: true, Ran: []uint64{10, 20}}
 		r.Group.Switch = &service.Switch{To: service.Era{Number: 2, ID: 20}}
-		if r.adoptAt(calledOff, applied); (r.Group.Switch != nil) != keeps {
+		if r.adopt(calledOff, applied); (r.Group.Switch != nil) != keeps {
 			t.Errorf("at position %d, the record has the switch %+v", applied, r.Group.Switch)
 		}
 	}

@@ -143,7 +143,7 @@ func (rc *reconciler) startPlaced(g *catalogue.Group) bool {
 		return true // the group was recovered on this node, and the catalogue will learn of the recovery soon
 	default:
 		record = *old
-		record.adopt(g)
+		record.adopt(g, 0)
 		record.Removed = false
 	}
 	return rc.createReplica(record)
@@ -199,8 +199,9 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *catalogueView, r 
 	case record.Group.Incarnation < g.Incarnation || !slices.Contains(g.Placed, rc.cfg.ID):
 		rc.log.Info("this node's replica is no longer a member: it is stopped and its data kept", "group", g.Name)
 		rc.retire(ctx, r, record)
-	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt || g.Supersedes(&record.Group.Eras):
-		if err := r.changeRecord(func(now *groupRecord) { now.adopt(g) }); err != nil {
+	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt ||
+		g.Supersedes(&record.Group.Eras) && record.takesEras(&g.Eras, r.applied()):
+		if err := r.changeRecord(func(now *groupRecord) { now.adopt(g, r.applied()) }); err != nil {
 			rc.log.Error("a change of a group could not be stored", "group", g.Name, "err", err)
 		}
 		if rc.replicas.all().byName[g.Name] != r { // this replica was added to the table before its group's name was known
