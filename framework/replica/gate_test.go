@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // appendControl commits a control entry, as if another replica had proposed it.
@@ -24,7 +25,12 @@ func (r *rig) appendControl(kind control, body ...byte) {
 	synctest.Wait()
 }
 
-func (r *rig) quarantine() { r.appendControl(controlQuarantine, []byte(r.cfg.Self)...) }
+// quarantine returns when the replica has applied its quarantine. An applier that gathers entries takes a moment.
+func (r *rig) quarantine() {
+	r.appendControl(controlQuarantine, []byte(r.cfg.Self)...)
+	eventually.True(r.t, "the replica is quarantined", r.g.a.quarantined.Load)
+	synctest.Wait()
+}
 
 // everyRequest returns the requests that pass the gate. They are for an event after a position, and for session 1's call.
 func (r *talkRig) everyRequest(after service.EventPosition, call uint64) map[string]func(context.Context) error {
