@@ -161,8 +161,8 @@ func (o *Operator) recoverQuorum(ctx context.Context, r *rand.Rand, how loss) {
 		}
 	}
 	o.strike(r, recoveries, lost, survivors)
-	if how == afterASwitch || r.IntN(3) == 0 {
-		o.startSurvivors(ctx, r, recoveries, survivors)
+	if own := plan.Rand(w.Plan.Seed, "start the survivors"); how == afterASwitch || own.IntN(3) == 0 {
+		o.startSurvivors(ctx, own, recoveries, survivors)
 	}
 	for _, rec := range recoveries {
 		rec.run(ctx, r)
