@@ -12,7 +12,8 @@ import (
 )
 
 func TestRun(t *testing.T) {
-	defer goleak.VerifyNone(t)
+	// A probe of memberlist that is under way ends by its own timeout, not with the node.
+	defer goleak.VerifyNone(t, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var out bytes.Buffer
