@@ -138,6 +138,7 @@ class LiveTest(unittest.IsolatedAsyncioTestCase):
             await self.until_waiting(0)
 
     async def test_lock_fences_and_knows_of_a_blocked_loop(self):
+        self.assertEqual(self.kv.lock("fence", ttl=None)._session.ttl, 15)
         async with self.kv.lock("fence", ttl=3600) as lock:
             self.assertTrue((await self.kv.transact([lock.condition], [])).ok)
             with self.assertRaises(TimeoutError):

@@ -128,7 +128,7 @@ class Lock:
 
     def __init__(self, group: Group, key: str, value: bytes, ttl: float, wait: float | None) -> None:
         self._group, self._key, self._value, self._wait = group, key, value, wait
-        self._session = group.session(ttl)
+        self._session = group.session(ttl if ttl is not None else 15)  # without one, a dead holder would keep the lock
         self._asked = self._released = False
         self._token = 0
         self._deleted: Conflict | None = None
