@@ -176,6 +176,9 @@ func (r *recovery) goOnSwitching(ctx context.Context, draft string, record *grou
 	}
 	// The engine has nothing to use, as in memory mode before its first snapshot. The replica founds the era again.
 	record.forgetRan(w.To.ID)
+	if w.Settings.Durability == "memory" && !errors.Is(err, errSealUncertain) { // its engine would advise to destroy the group
+		err = errors.New("they were in memory, and the new engine has no snapshot to go on from")
+	}
 	outcome += fmt.Sprintf("; later commands are lost (%v)", err)
 	return held, outcome, r.dir.fs.RemoveAll(replica.EraDir(filepath.Join(draft, replicaDir), w.To.ID))
 }

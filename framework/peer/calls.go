@@ -31,7 +31,7 @@ func (c *ArchiveWriter) BrokeOff(err error) error {
 	if err == nil || c.n == 0 {
 		return err
 	}
-	return engine.ErrNoQuorum.Because("the backup broke off after %d bytes (%s): discard it and take another", c.n, err)
+	return engine.ErrNoQuorum.Because("the download broke off after %d bytes (%s): discard it and take another", c.n, err)
 }
 
 // FetchBackup asks the peer, which leads the group, for the group's archive, and writes the
