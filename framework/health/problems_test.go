@@ -210,3 +210,12 @@ func TestNoChangeIsAdvisedWithoutTheLeadersThatItNeeds(t *testing.T) {
 		}
 	}
 }
+
+func TestRiskSaysWhetherTheMajorityIsGone(t *testing.T) {
+	for picture, want := range map[string]string{"Lfb": "2 of 3 voters work; one more lost", "L-b": "only 1 of 3 voters work, and 2 are needed"} {
+		s := state(3)
+		if got := Group(s, &s.Groups[0], reports(picture)).Problems; !strings.Contains(strings.Join(got, "\n"), want) {
+			t.Errorf("%s: %q", picture, got)
+		}
+	}
+}

@@ -156,6 +156,9 @@ var atRisk = service.Symptom{Name: quorumAtRisk, Severity: service.Warning}
 
 func (e *examination) addRisk() {
 	text := fmt.Sprintf("quorum is at risk: %d of %d voters work; one more lost and the group stops", e.Health.Working, e.Health.Voters)
+	if need := quorum(e.Health.Voters); e.Health.Working < need {
+		text = fmt.Sprintf("quorum is at risk: only %d of %d voters work, and %d are needed; commands may wait or fail until more do", e.Health.Working, e.Health.Voters, need)
+	}
 	for i := range e.Replicas {
 		r := &e.Replicas[i]
 		if p := e.causeOf(r); p != nil && isVoter(r) && !r.Condition.Works() {
