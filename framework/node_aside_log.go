@@ -22,6 +22,7 @@ type logGate struct {
 	// may be waiting to store entries from before that snapshot, and they would take its room.
 	afterRestart atomic.Uint64
 	restart      chan struct{} // buffers one signal that afterRestart was set
+	refused      atomic.Int64  // the size of the last snapshot that did not fit
 }
 
 var errWayBack = errors.New("it has stood aside, and starts anew in order to take its leader's snapshot")
@@ -65,6 +66,31 @@ func (r *hosted) mayGrow(size, more int64) bool {
 		r.log.Info("replica comes back", "group", r.info().Name)
 	}
 	return may
+}
+
+// snapshotFits implements GroupConfig.SnapshotFits. Each node decides for its own disk. Another replica is only spared
+// the transfer once it has said that it stands aside: it may turn out to have the snapshot's entries.
+func (r *hosted) snapshotFits(receiver engine.NodeID, bytes int64) bool {
+	if receiver != r.cfg.ID {
+		s, _ := r.room.polled.get(r.id, receiver)
+		return s.Warning != health.WarningLogAside || !slices.ContainsFunc(r.room.shortages(), func(short service.Shortage) bool {
+			return short.Node == receiver && short.Resource == service.Disk && !health.SnapshotFits(short.Room, bytes)
+		})
+	}
+	fits := health.SnapshotFits(r.room.disk(), bytes)
+	if !fits {
+		r.logGate.refused.Store(bytes)
+	}
+	return fits
+}
+
+// lacksRoomFor returns the size of the snapshot that the replica needs and has no room for, or 0.
+func (r *hosted) lacksRoomFor() int64 {
+	bytes := r.logGate.refused.Load()
+	if g := r.live.Load(); bytes == 0 || g == nil || g.EngineStatus().Warning != engine.WarningNoRoomForSnapshot {
+		return 0
+	}
+	return bytes
 }
 
 // permitLogs renews the permits of the logs that have asked for one. A permit ends with its shortage.

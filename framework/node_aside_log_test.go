@@ -153,3 +153,52 @@ func TestMovedReplicaIsDeletedInAShortage(t *testing.T) {
 		eventually.NoError(t, "the move back", func() error { return n.Replace(ctx, "moved", "n4", "n3", false) })
 	})
 }
+
+// expectNoSnapshotIsFetched watches n3, which needs a snapshot that cannot fit.
+func (c *tightCluster) expectNoSnapshotIsFetched() {
+	c.t.Helper()
+	time.Sleep(15 * time.Second)
+	before := c.freeDisk(2)
+	for range 600 {
+		if time.Sleep(50 * time.Millisecond); !c.logStandsAside() || c.freeDisk(2) < before/2 {
+			c.t.Fatalf("%d of %d bytes are still free: %+v", c.freeDisk(2), before, c.status(2))
+		}
+	}
+}
+
+// dropLog makes the given nodes take snapshots until a replica that is behind needs one.
+func (c *tightCluster) dropLog(nodes ...int) {
+	c.t.Helper()
+	for range 2 {
+		for range 130 {
+			c.awaitPut(nil)
+		}
+		for _, i := range nodes {
+			_, err := c.nodes[i].TakeSnapshot(c.t.Context(), "kv")
+			c.must(err)
+		}
+	}
+}
+
+func TestSnapshotThatCannotFitIsNotFetched(t *testing.T) {
+	for cause, letLogGoOn := range map[string]func(*tightCluster){
+		"the group needs the replica for a while": func(c *tightCluster) {
+			c.rig.Stop(c.rig.Running()[1])
+			time.Sleep(10 * time.Second)
+			c.nodes[1] = c.rig.Serve(c.confs[1], server.Config{}).Node
+		},
+		"the disk grows, but too little": func(c *tightCluster) { c.disks[2].Space(7 * smallDisk / 4) },
+	} {
+		t.Run(cause, func(t *testing.T) {
+			onEngines(t, func(t *testing.T, name string) {
+				c := withSmallDisk(t, name)
+				shrink := c.fillUntil(func(bytes int) bool { return bytes > 5*smallDisk/2 })
+				c.dropLog(0, 1)
+				letLogGoOn(c)
+				c.expectNoSnapshotIsFetched()
+				c.must(c.propose(shrink))
+				c.awaitWell()
+			})
+		})
+	}
+}

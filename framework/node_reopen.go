@@ -244,7 +244,7 @@ func (r *hosted) reportOf(g *replica.Group) health.Report {
 	tries, group, halted := r.tries, r.record.Group.Name, r.halted
 	r.mu.Unlock()
 	rep, es := g.Report(), g.EngineStatus()
-	if r.logGate.closed.Load() && health.IsFull(&rep.Status) {
+	if r.logGate.closed.Load() && health.IsFull(&rep.Status) || rep.Status.Warning == engine.WarningNoRoomForSnapshot {
 		rep.Status.Warning = health.WarningLogAside
 	}
 	if node := r.leftBehindBy(); node != "" {

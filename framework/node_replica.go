@@ -199,12 +199,12 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 			bootstrap = append(bootstrap, engine.Member{ID: id, Suffrage: engine.Voter})
 		}
 	}
-	id, shortages, mayGrow := r.id, r.room.shortages, r.mayGrow
+	id, shortages, mayGrow, snapshotFits := r.id, r.room.shortages, r.mayGrow, r.snapshotFits
 	if info.System { // it is small, and the operator needs it to end a shortage
-		shortages, mayGrow = nil, nil
+		shortages, mayGrow, snapshotFits = nil, nil, nil
 	}
 	return replica.GroupConfig{
-		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone, Disk: r.disk.status, Shortages: shortages, MayGrow: mayGrow,
+		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone, Disk: r.disk.status, Shortages: shortages, MayGrow: mayGrow, SnapshotFits: snapshotFits,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
 		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap,
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.get().state.FeatureLevel() },

@@ -149,6 +149,12 @@ type diskGauge struct {
 func (g *diskGauge) measure() {
 	began := time.Now()
 	g.read()
+	// A node that has no room for a replica's snapshot is short. That makes the leader take one as soon as the state fits.
+	for _, r := range g.replicas.all().byID {
+		if bytes := r.lacksRoomFor(); bytes > 0 && g.now.Size != 0 {
+			g.now.Reserve = max(g.now.Reserve, bytes+health.DiskReserve(g.now.Size, nil))
+		}
+	}
 	g.took = min(time.Since(began), time.Second)
 }
 

@@ -3,12 +3,13 @@ package raftengine
 import (
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/hashicorp/raft"
 )
 
-// Every request but a heartbeat passes the method "admit" on its way to raft, for three reasons.
+// Every request but a heartbeat passes the method "admit" on its way to raft, for four reasons.
 //
 // raft's follower looks in its log for the entry that precedes a request, and for entries that it
 // gets again. It rejects the request if a snapshot has replaced them, and a leader cannot get past
@@ -21,6 +22,8 @@ import (
 // copy, so it stops (commitnote.go).
 //
 // A replica that has lost the end of its log refuses some votes (repair.go).
+//
+// raft would fill the disk with a snapshot that cannot fit.
 
 // admit runs until the replica stops. Requests that are open then get no answer, and end when the
 // transport closes. After an answer the transport would read the connection's next request, while
@@ -48,7 +51,7 @@ func (e *replica) admitOne(rpc raft.RPC) {
 		}
 	case *raft.InstallSnapshotRequest:
 		last := entryID{Term: req.LastLogTerm, Index: req.LastLogIndex}
-		if !e.stopIfContradicted(req.Term, func(uint64) entryID { return last }) {
+		if !e.stopIfContradicted(req.Term, func(uint64) entryID { return last }) && !e.refuseForRoom(rpc, req, last) {
 			e.admitSnapshot(rpc, last)
 		}
 		return
@@ -77,6 +80,24 @@ func skipCovered(req *raft.AppendEntriesRequest, covered uint64) {
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+count)
 	req.Entries = req.Entries[min(covered-req.PrevLogEntry, count):]
 	req.PrevLogEntry, req.PrevLogTerm = 0, 0
+}
+
+var errNoRoom = errors.New("raftengine: the follower's disk has no room for the snapshot")
+
+// refuseForRoom answers a request whose snapshot does not fit on the disk, and reports whether it did.
+func (e *replica) refuseForRoom(rpc raft.RPC, req *raft.InstallSnapshotRequest, last entryID) bool {
+	if req.Term < e.store.term.Load() || e.checkSnapshotNeeded(last) != nil { // raft stores nothing of these
+		return false
+	}
+	defer e.wake()
+	if fits := e.trans.snapshotFits; fits == nil || fits(engine.NodeID(e.id), req.Size) {
+		e.refused.Store(0)
+		return false
+	}
+	e.refused.Store(last.Index)
+	_, _ = io.Copy(io.Discard, rpc.Reader) // the connection's next request follows it
+	rpc.Respond(&raft.InstallSnapshotResponse{Term: e.store.term.Load()}, errNoRoom)
+	return true
 }
 
 // admitSnapshot waits for raft's answer, so that later requests meet the installed snapshot.

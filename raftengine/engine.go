@@ -48,7 +48,8 @@ type replica struct {
 
 	committed *commitNote
 
-	shortForLog func() bool // the node is short of what the log is stored in; may be nil
+	shortForLog func() bool   // the node is short of what the log is stored in; may be nil
+	refused     atomic.Uint64 // the index of the snapshot that was last sent here, if the disk had no room for it
 
 	raft atomic.Pointer[raft.Raft] // restart.go replaces it
 

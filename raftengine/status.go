@@ -28,6 +28,9 @@ func (e *replica) Status() engine.Status {
 	}
 	s.Err = e.Failure()
 	s.Warning = cmp.Or(e.warning(s.Membership), e.healer.LostEnd.Warning())
+	if e.refused.Load() > through {
+		s.Warning = engine.WarningNoRoomForSnapshot
+	}
 	age, hangs := e.store.watch.stalledFor()
 	if hangs {
 		s.Warning = fmt.Sprintf(engine.WarningDiskHangs+" for %s", age.Round(100*time.Millisecond))

@@ -62,6 +62,8 @@ type transport struct {
 	// withhold returns true while this replica must not send its snapshots, because its machine's
 	// state is known to be wrong.
 	withhold func() bool
+	// snapshotFits is engine.Config.SnapshotFits.
+	snapshotFits func(receiver engine.NodeID, bytes int64) bool
 	// handed is the newest term in which this replica campaigned because the previous leader
 	// transferred leadership to it.
 	handed atomic.Uint64
@@ -83,7 +85,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	log := e.log
 	t := &transport{
 		admitted: make(chan raft.RPC), lostEnd: &e.healer.LostEnd, stock: e.set.stock, raft: &e.raft, terms: e.store.terms,
-		withhold: c.Withhold, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(),
+		withhold: c.Withhold, snapshotFits: c.SnapshotFits, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(),
 		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		onStart: func() { e.store.scanning.Store(false) },
 	}
@@ -218,6 +220,9 @@ func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req
 	}
 	if t.withhold != nil && t.withhold() {
 		return errWithheld
+	}
+	if t.snapshotFits != nil && !t.snapshotFits(engine.NodeID(id), req.Size) {
+		return errNoRoom
 	}
 	if d := t.peers.installPause(id, req.LastLogIndex, req.LastLogTerm); d > 0 && !t.stock {
 		t.log.Warn("a follower asks again for a snapshot that it has already installed", "peer", id, "index", req.LastLogIndex, "sent again in", d)

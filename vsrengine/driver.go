@@ -112,6 +112,9 @@ func (e *replica) step(a *arrival) {
 	if e.conf.Withhold != nil && asksForSnapshot(a.message.Kind) && e.conf.Withhold() {
 		return // the peer will ask another replica
 	}
+	if a.message.Kind == vsr.SnapshotOffer && !e.hasRoomFor(a.message.Snapshot) {
+		return // to the core the offer is lost, so it asks again
+	}
 	if a.message.From == e.where.Primary && onlyFromPrimary(a.message.Kind) {
 		e.primaryContact = e.now
 	}

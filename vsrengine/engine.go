@@ -68,6 +68,7 @@ type replica struct {
 	primaryContact time.Time    // when the current primary last sent anything
 	handedOver     vsr.View     // the view to which the latest HandOver message has asked this replica to move
 	appliedThrough vsr.Position // the last command in the core's Output.Apply so far
+	refused        vsr.Position // the last command of the snapshot that was last offered, if the disk had no room for it
 	announced      engine.Position
 	peers          map[vsr.ID]*peer
 	nodes          map[vsr.ID]engine.NodeID

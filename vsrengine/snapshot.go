@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"slices"
 	"time"
 
@@ -107,6 +108,22 @@ func (c abortableWriter) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	return c.w.Write(b)
+}
+
+// hasRoomFor decides whether the core may see the offer of a snapshot, and sets the field "refused".
+func (e *replica) hasRoomFor(s *vsr.Snapshot) bool {
+	if e.conf.SnapshotFits == nil || s == nil || e.full { // the core drops these
+		return true
+	}
+	was := e.refused
+	fits := s.Next <= e.appliedThrough+1 || e.conf.SnapshotFits(e.conf.Self, int64(min(s.Size, math.MaxInt64))-e.journal.Staged())
+	if e.refused = 0; !fits {
+		e.refused = s.Next - 1
+	}
+	if e.refused != was {
+		e.refreshStatus()
+	}
+	return fits
 }
 
 // trimSnapshots forgets the snapshots that the core no longer keeps.

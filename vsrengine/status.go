@@ -123,6 +123,8 @@ func (e *replica) warning(st *vsr.Status) string {
 		return fmt.Sprintf(engine.WarningDiskHangs+" for %s", e.stalled.Round(100*time.Millisecond))
 	case e.full:
 		return engine.WarningDiskFull + ": nothing more is stored here until there is room"
+	case e.refused > e.appliedThrough:
+		return engine.WarningNoRoomForSnapshot
 	case st.Phase == vsr.Retired:
 		return "this replica is not a member of the group: it was removed, was not added yet, or has lost what it kept on disk"
 	case st.Trouble == "" && st.Damaged && len(st.Members.Members) == 1:

@@ -311,6 +311,9 @@ const (
 	WarningDiskFull  = "the disk is full"
 )
 
+// WarningNoRoomForSnapshot is the whole warning of a replica that has refused a snapshot because of Config.SnapshotFits.
+const WarningNoRoomForSnapshot = WarningDiskFull + ": it has no room for the snapshot that this replica needs"
+
 // WarningNoQuorum is how Status.Warning ends if the replica lacks only its peers.
 const WarningNoQuorum = "out of contact with a quorum"
 
@@ -395,7 +398,12 @@ type Config struct {
 	// it wants. While the answer is no, the engine should act as on a full disk, and ask again about once
 	// a second. Snapshots need no permission. It may call Status and wait for the disk, and may be nil.
 	MayGrow func(size, more int64) bool
-	Logger  *slog.Logger
+	// SnapshotFits is to be asked before this replica receives a snapshot, with Self and the bytes that it has yet
+	// to store. If the answer is no, the engine should store nothing of it, and report WarningNoRoomForSnapshot until
+	// it takes another or needs none. An engine that sends snapshots unasked also asks for their receiver.
+	// It is quick, and may be nil.
+	SnapshotFits func(receiver NodeID, bytes int64) bool
+	Logger       *slog.Logger
 	// LogSynced is called after each write that made log entries durable, with the time
 	// that the write took. It is quick, and may be nil.
 	LogSynced func(took time.Duration)

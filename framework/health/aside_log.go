@@ -71,6 +71,13 @@ func (p *Permits) Next(now time.Time, self engine.NodeID, group engine.UUID, ans
 	return 0
 }
 
+// SnapshotFits reports whether it is worth sending a snapshot to a disk. One that does not fit would only fill the disk,
+// however much the group needs the replica. It allows more than RoomForSnapshot, so that a snapshot which was taken
+// for that disk still fits a moment later.
+func SnapshotFits(disk service.Room, bytes int64) bool {
+	return disk.Size == 0 || bytes <= disk.Free-min(disk.Free/64, 2<<20)
+}
+
 // NeedsSnapshot reports whether a follower whose log ends at "last" cannot go on with a log that begins at "first".
 func NeedsSnapshot(last, first engine.Position) bool { return last+1 < first }
 

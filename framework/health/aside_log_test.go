@@ -166,3 +166,16 @@ func TestIsReplaced(t *testing.T) {
 		}
 	}
 }
+
+func TestSnapshotFits(t *testing.T) {
+	disk := withFree(64 << 20)
+	if !health.SnapshotFits(disk, health.RoomForSnapshot(disk.Free+1<<20)) {
+		t.Error("a snapshot that was taken for a disk does not fit after one more file of the log")
+	}
+	if health.SnapshotFits(disk, disk.Free) {
+		t.Error("a snapshot may take the last byte")
+	}
+	if !health.SnapshotFits(service.Room{}, 1) {
+		t.Error("a disk of unknown size gets no snapshot")
+	}
+}

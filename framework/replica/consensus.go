@@ -45,6 +45,10 @@ func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
 
 func (c *consensus) era(e EraConfig) eras.Era {
 	s, cfg := c.shared, c.shared.cfg
+	snapshotFits := cfg.SnapshotFits
+	if e.Durability == "memory" {
+		snapshotFits = nil
+	}
 	return eras.Era{Era: e.Era, InMemory: e.Durability == "memory", Start: func(ctx context.Context, h engine.Host, metrics prometheus.Registerer) (engine.Engine, error) {
 		if err := storage.MkdirAll(s.home.fs, EraDir(s.home.dir, e.ID), 0o700); err != nil {
 			return nil, err
@@ -52,7 +56,7 @@ func (c *consensus) era(e EraConfig) eras.Era {
 		return e.Driver.New(ctx, engine.Config{
 			Cluster: cfg.Cluster, Group: EraIdentity(cfg.Identity, e.ID), Self: cfg.Self, Dir: EraDir(cfg.Dir, e.ID), FS: cfg.FS, Bootstrap: e.Bootstrap, Streams: cfg.Streams, Host: h,
 			Durability: e.Durability, Gone: cfg.Gone, Withhold: s.quarantined.Load, Level: max(cfg.NodeLevel, e.Level), CreatedLevel: cmp.Or(e.Level, cfg.CreatedLevel), Options: e.Options,
-			ShortOfMemory: cfg.shortOf(service.Memory), ShortOfDisk: cfg.keepsLogShort, MayGrow: cfg.MayGrow,
+			ShortOfMemory: cfg.shortOf(service.Memory), ShortOfDisk: cfg.keepsLogShort, MayGrow: cfg.MayGrow, SnapshotFits: snapshotFits,
 			Heartbeat: cfg.Heartbeat, Election: cfg.Election, StallAfter: cfg.StallAfter, DiskFaults: cfg.DiskFaults, ClusterLevel: cfg.ClusterLevel,
 			EntryBytesMax: cfg.Limits.EntryBytesMax(), QueueBytesMax: cfg.Queues.ProposalBytes, QueueMax: cfg.Queues.Proposals,
 			Logger: cfg.Logger, Metrics: metrics, LogSynced: func(took time.Duration) { s.metrics.syncs.Observe(took.Seconds()) },

@@ -96,8 +96,9 @@ type GroupConfig struct {
 	// Shortages returns what this node and others are short of. It is called for every batch of
 	// commands, and the result is not modified. May be nil.
 	Shortages func() []service.Shortage
-	// MayGrow is passed to the engine.
-	MayGrow func(size, more int64) bool
+	// MayGrow and SnapshotFits are passed to the engine.
+	MayGrow      func(size, more int64) bool
+	SnapshotFits func(receiver engine.NodeID, bytes int64) bool
 	// MayLead reports whether the group's leader may be on a node. The operator can limit the
 	// leader to one node or zone. nil allows every node.
 	MayLead func(engine.NodeID) bool

@@ -4,20 +4,25 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
-// staging is a snapshot that is being received. Only the journal's writer goroutine uses it.
+// staging is a snapshot that is being received. Only the journal's writer goroutine changes it.
 // No other replica relies on the chunks before the snapshot is complete. So if the disk is full,
 // only the last step (vsr.WriteSeal) fails, and the replica continues.
 type staging struct {
 	w       *snapWriter
-	failure error      // why the received bytes cannot become a snapshot
-	dirty   uint64     // bytes since the last sync began
-	syncing chan error // result of a sync in the background; nil if there is none
+	failure error        // why the received bytes cannot become a snapshot
+	dirty   uint64       // bytes since the last sync began
+	syncing chan error   // result of a sync in the background; nil if there is none
+	bytes   atomic.Int64 // in the file of w
 }
+
+// Staged returns the size of an unfinished snapshot that is or was being received. The next one takes its place.
+func (j *Journal) Staged() int64 { return j.staging.bytes.Load() }
 
 // chunk writes the next chunk. A chunk at offset 0 starts a new snapshot.
 func (g *staging) chunk(j *Journal, w *vsr.Write) error {
@@ -38,6 +43,7 @@ func (g *staging) chunk(j *Journal, w *vsr.Write) error {
 	if err := g.w.write(w.Data); err != nil {
 		return g.giveUp(j, fmt.Errorf("write a received chunk: %w", err))
 	}
+	g.bytes.Add(int64(len(w.Data)))
 	g.dirty += uint64(len(w.Data))
 	return g.syncBehind(j)
 }
@@ -121,6 +127,7 @@ func (g *staging) install(j *Journal, s *vsr.Snapshot) error {
 		return err
 	}
 	g.w = nil
+	g.bytes.Store(0)
 	return nil
 }
 
@@ -142,6 +149,7 @@ func (g *staging) discard(j *Journal) {
 		g.w = nil
 	}
 	g.dirty = 0
+	g.bytes.Store(0)
 }
 
 // close closes the file and removes it. If the journal has failed, the file stays, because
