@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,10 +25,14 @@ const lockLong = `Wait for the lock NAME, run COMMAND, and release the lock. Wai
 which they came. The lock is the key NAME of a key-value group: 'diarchy kv get NAME' shows
 its holder, and 'diarchy kv delete NAME' takes it away.
 
-COMMAND gets the fencing token in DIARCHY_LOCK_TOKEN. The token rises with every grant.
-Signals are passed on to COMMAND and its children. They are ended if the lock may be lost or
-this program is killed. Children that outlive COMMAND, except daemons, are killed before the
-lock is released. On Linux the lock stays held while the job is stopped, as by Ctrl-Z.
+COMMAND gets the fencing token in DIARCHY_LOCK_TOKEN. It rises with every grant of this lock.
+Signals are passed on to COMMAND and its children. They are ended if the lock may be lost, or
+if one of this program's two processes is killed. If both are killed together, as by
+'pkill -9 diarchy', the children run on beside the next holder.
+
+Children that outlive COMMAND, except daemons, are killed before the lock is released. On
+Linux they first get 3 s to finish, unless a signal has killed COMMAND, and the lock stays
+held while the job is stopped, as by Ctrl-Z.
 
 The exit code is that of COMMAND, or:
    75  the lock was not free within --wait
@@ -43,6 +50,9 @@ const (
 )
 
 const lockGuard = "lock-guard"
+
+// lockAnswerWithin is how long the group has to say whether a lock is free, if --wait is shorter.
+const lockAnswerWithin = 5 * time.Second
 
 // lockRun is one run of 'diarchy lock'.
 type lockRun struct {
@@ -106,6 +116,26 @@ func (r *lockRun) prepare(cmd *cobra.Command, args []string, io stdio) error {
 	return nil
 }
 
+// isText tells a script from a program for another system as shells do: its first line has no zero byte.
+func isText(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }()
+	head := make([]byte, 128)
+	n, _ := f.Read(head)
+	line, _, _ := bytes.Cut(head[:n], []byte("\n"))
+	return bytes.IndexByte(line, 0) < 0
+}
+
+// throughShell returns the command that execvp(3) runs for a script without "#!".
+func throughShell(script *exec.Cmd) *exec.Cmd {
+	sh := exec.Command("/bin/sh", append([]string{"--", script.Path}, script.Args[1:]...)...)
+	sh.Env, sh.Stdin, sh.Stdout, sh.Stderr = script.Env, script.Stdin, script.Stdout, script.Stderr
+	return sh
+}
+
 func notRun(err error) error {
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
 		return &exitError{exitNotFound, err}
@@ -122,7 +152,11 @@ func exitWith(code int) error {
 }
 
 func (r *lockRun) run(cmd *cobra.Command) error {
-	switch end, done, err := r.job.Split(); {
+	end, done, err := r.job.Split()
+	if end.Code == exitLockLost || end.Code > 128 {
+		r.job.RestoreTerminal()
+	}
+	switch {
 	case err != nil:
 		return &exitError{exitCannotRun, err}
 	case end.Abandoned:
@@ -143,7 +177,7 @@ func (r *lockRun) run(cmd *cobra.Command) error {
 	signalled := r.job.Await(cmd.Context(), func(ctx context.Context) { lock, err = r.acquire(ctx, cmd, t) })
 	switch {
 	case err == nil:
-		return r.hold(lock, t)
+		return r.hold(cmd, lock, t)
 	case signalled != 0:
 		return exitWith(signalled)
 	}
@@ -171,9 +205,16 @@ func (r *lockRun) acquire(ctx context.Context, cmd *cobra.Command, t *target) (*
 	case r.wait == 0:
 		lock, err = store.TryLock(short, r.name, o)
 	default:
-		limited, cancel := context.WithTimeout(ctx, r.wait)
+		answer, cancel := context.WithTimeout(short, lockAnswerWithin)
+		defer cancel()
+		limit := time.Now().Add(r.wait)
+		limited, cancel := context.WithDeadline(ctx, limit)
 		defer cancel()
 		lock, err = store.Lock(limited, r.name, o)
+		// A wait that is over before the group has answered must do no worse than --wait 0.
+		if err != nil && !errors.Is(err, client.ErrConflict) && !time.Now().Before(limit) && answer.Err() == nil {
+			lock, err = store.TryLock(answer, r.name, o)
+		}
 	}
 	if errors.Is(err, client.ErrConflict) {
 		err = &exitError{exitLockBusy, fmt.Errorf("%w; 'diarchy kv get' shows the holder", err)}
@@ -182,17 +223,25 @@ func (r *lockRun) acquire(ctx context.Context, cmd *cobra.Command, t *target) (*
 }
 
 // hold runs the command, and releases the lock.
-func (r *lockRun) hold(lock *client.Lock, t *target) error {
+func (r *lockRun) hold(cmd *cobra.Command, lock *client.Lock, t *target) error {
 	r.child.Env = append(os.Environ(), "DIARCHY_LOCK_TOKEN="+strconv.FormatUint(lock.Token(), 10))
 	// The lock's context ends a tenth of the timeout early. The command gets half of that to end.
-	held := lock.Context()
-	end, notStarted := r.job.Run(held, r.child, r.timeout/20)
+	held, grace := lock.Context(), r.timeout/20
+	end, notStarted := r.job.Run(held, r.child, grace)
+	if errors.Is(notStarted, syscall.ENOEXEC) && isText(r.child.Path) {
+		r.child = throughShell(r.child)
+		end, notStarted = r.job.Run(held, r.child, grace)
+	}
 	lost := context.Cause(held)
 	// A session that is confirmed up to now lasts longer than this. So if it has ended, the group's
 	// silence after the command's end is not the reason.
 	ctx, cancel := context.WithTimeout(context.Background(), min(t.timeout, r.timeout/2))
 	defer cancel()
 	err := lock.Unlock(ctx)
+	if len(end.Overdue) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: killed what still ran %s after the command's end: %s; let the command wait for its processes\n",
+			tether.Linger, strings.Join(end.Overdue, ", "))
+	}
 	switch {
 	case lost != nil && r.child.Process == nil:
 		return &exitError{exitLockLost, fmt.Errorf("%v; the command was not started", lost)}

@@ -56,10 +56,15 @@ func TestLock(t *testing.T) {
 	n := lockNode(a[2])
 	t.Run("exit codes", n.exitCodes)
 	t.Run("no process outlives the lock", n.noProcessOutlives)
+	t.Run("processes linger", n.lingering)
+	t.Run("both processes are killed", n.bothKilled)
+	t.Run("a wait shorter than an answer", n.shortWait)
+	t.Run("a script without #!", n.plainScript)
 	t.Run("a process that cannot be killed", n.survivor)
 	t.Run("a daemon outlives its command", n.daemon)
 	t.Run("a signal ends a waiter", n.signalledWaiter)
 	t.Run("terminal", n.terminal)
+	t.Run("the terminal after a loss", n.terminalAfterLoss)
 }
 
 func (n lockNode) exitCodes(t *testing.T) {
@@ -73,8 +78,52 @@ func (n lockNode) exitCodes(t *testing.T) {
 	child := printedPID(t, p, "child")
 	endsWith(t, n.lock(t, "a --wait 0 -- true"), exitLockBusy, "is held")
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	endsWith(t, p, 3, "")
+	endsWith(t, p, 3, fmt.Sprintf(`after the command's end: %d "sleep";`, child))
 	awaitState(t, child, "")
+}
+
+func (n lockNode) lingering(t *testing.T) {
+	// The child goes on when the command has been reaped.
+	const afterEnd = `(while kill -0 $$ 2>&-; do sleep 0.01; done; %s) &`
+	p := n.lock(t, "l --value mine -- sh -c", fmt.Sprintf(afterEnd, `"$0" kv get l`), binary)
+	if endsWith(t, p, 0, "mine"); strings.Contains(p.output(), "Warning") {
+		t.Errorf("it says %s", p.output())
+	}
+
+	p = n.lock(t, "l -- sh -c", fmt.Sprintf(afterEnd, `trap "" TERM; "$0" kv delete l; exec sleep 1000`)+" echo child $!", binary)
+	endsWith(t, p, exitLockLost, "the command was ended")
+	awaitState(t, printedPID(t, p, "child"), "")
+}
+
+// Only the command's first process is then ended.
+func (n lockNode) bothKilled(t *testing.T) {
+	p := n.lock(t, "b -- sh -c", "echo keeper $PPID; exec "+stubborn)
+	child := printedPID(t, p, "child")
+	_ = p.cmd.Process.Signal(syscall.SIGSTOP)
+	awaitState(t, p.cmd.Process.Pid, "T")
+	_, _ = offspring.Signal(printedPID(t, p, "keeper"), os.Kill), p.cmd.Process.Kill()
+	awaitState(t, child, "")
+}
+
+func (n lockNode) shortWait(t *testing.T) {
+	for _, wait := range []string{"1ns", "1ms"} {
+		line := "brief --wait " + wait + " -- "
+		endsWith(t, n.lock(t, line+binary+" lock "+line+"true"), exitLockBusy, "is held")
+		endsWith(t, n.lock(t, line+"echo ran"), 0, "ran")
+	}
+}
+
+func (n lockNode) plainScript(t *testing.T) {
+	// A shell writes the file. A process that another test forks would keep it open, and so busy.
+	run := func(content string) *started {
+		path := filepath.Join(t.TempDir(), "script")
+		if err := exec.Command("sh", "-c", `printf "$1" >"$0" && chmod +x "$0"`, path, content).Run(); err != nil {
+			t.Fatal(err)
+		}
+		return n.lock(t, "p --", path, "a b")
+	}
+	endsWith(t, run(`echo "$1,${DIARCHY_LOCK_TOKEN:+token}"; exit 4`), 4, "a b,token")
+	endsWith(t, run(`\177ELF\0\nexit 4`), exitCannotRun, "exec format error")
 }
 
 func (n lockNode) noProcessOutlives(t *testing.T) {
@@ -258,4 +307,25 @@ func (n lockNode) terminal(t *testing.T) {
 	awaitState(t, command, "T")
 	awaitState(t, keeper, "S")
 	term.enter(t, "fg; echo job-$?\nthree\n", `(?s)three-4.*job-0`)
+}
+
+func (n lockNode) terminalAfterLoss(t *testing.T) {
+	term := n.openTerminal(t)
+	// An interactive shell takes the terminal for a process group of its own. The other command only sets modes.
+	for i, shell := range []string{"bash --norc -i", "sh"} {
+		script := filepath.Join(t.TempDir(), "script")
+		text := fmt.Sprintf(`before=$(stty -g)
+			diarchy lock u --session-timeout 5s -- %s -c 'stty -echo -icanon; diarchy kv delete u; read a'
+			code=$?; test "$(stty -g)" = "$before"; echo ended-%d-$code-$?; read a; echo $a-%[2]d`, shell, i)
+		if err := os.WriteFile(script, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintln(term.keyboard, "sh", script)
+		if got := term.await(t, fmt.Sprintf(`ended-%d-(\d+-\d)`, i))[1]; got != "76-0" {
+			t.Fatalf("%s: the exit code, and whether the modes differ: %s", shell, got)
+		}
+		term.enter(t, "typed\n", fmt.Sprintf(`(?s)typed-%d.*ready> `, i))
+	}
+	// What a command sets on purpose stays.
+	term.enter(t, "diarchy lock u -- stty -echo; stty\n", `(?s)speed.*-echo\s`)
 }

@@ -19,6 +19,7 @@ type Job struct {
 	caught  map[syscall.Signal]bool
 	ending  syscall.Signal // the first signal that asks for the job's end; 0 if none has come
 	front   int            // in a keeper, the process that the shell has started; else 0
+	restore func()         // in a front, puts the terminal back; may be nil
 }
 
 // NewJob begins to catch signals. guard is as for [Run].
@@ -34,12 +35,26 @@ func (j *Job) PID() int {
 	return os.Getpid()
 }
 
+// RestoreTerminal is for after Split has done the work, if the command was cut short and could not tidy up. It
+// gives the terminal back to the job, with the modes that it had at the start.
+func (j *Job) RestoreTerminal() {
+	if j.restore != nil {
+		j.restore()
+	}
+}
+
+// Linger is how long a Job on Linux lets processes run on after their command has come to its own end. A filter
+// for the command's output needs that, since its input ends only with the command.
+const Linger = 3 * time.Second
+
 // An End says how a command has ended.
 type End struct {
 	// Code is the exit code, which is 128 + N after signal N.
 	Code int
 	// Survivors are processes of the command that could not be killed, such as those of another user.
 	Survivors []int
+	// Overdue has the id and name of each process that was killed because Linger was over.
+	Overdue []string
 	// Abandoned says that the keeper was killed, and the command for that reason.
 	Abandoned bool
 }

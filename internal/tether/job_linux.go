@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -20,6 +21,8 @@ const (
 	frontKey = "DIARCHY_TETHER_FRONT"
 	// frontCheck is what the kernel sends to a keeper whose front has ended. It also wakes one that is stopped.
 	frontCheck = syscall.SIGCONT
+	// lingerPoll is how often a keeper looks for processes that linger. No signal tells that one has become a daemon.
+	lingerPoll = 25 * time.Millisecond
 )
 
 // Split runs this program a second time with the same arguments, as the keeper, and returns when that has ended.
@@ -28,6 +31,7 @@ const (
 // The first process, the front, stays in the shell's job together with the command, so the terminal treats both as
 // it treats any pipeline. The keeper leaves the job once it has started the command. So it goes on while the job is
 // stopped, and outlives a SIGKILL for the whole job. If one of the two is killed, the other kills the command.
+// If both are, the kernel kills the command's first process, and nobody its children.
 func (j *Job) Split() (_ End, done bool, _ error) {
 	if !adoptOrphans() {
 		return End{}, false, nil
@@ -52,6 +56,7 @@ func (j *Job) runKeeper() (End, error) {
 		return End{}, err
 	}
 	foreign := inherited()
+	j.restore = saveTerminal()
 	keeper := &exec.Cmd{
 		Path: exe, Args: os.Args, Env: append(os.Environ(), frontKey+"="+strconv.Itoa(os.Getpid())),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, SysProcAttr: &syscall.SysProcAttr{Pdeathsig: frontCheck},
@@ -102,7 +107,12 @@ func (j *Job) run(ctx context.Context, cmd *exec.Cmd, grace time.Duration) (End,
 		return End{}, err
 	}
 	defer func() { _ = cmd.Process.Release() }()
-	var kill <-chan time.Time
+	var (
+		kill, poll <-chan time.Time
+		status     syscall.WaitStatus
+		due        time.Time // the end of Linger; zero while the command runs
+	)
+	noDaemon := func(p process) bool { return p.session == job.session }
 	for stop := ctx.Done(); ; {
 		select {
 		case s := <-j.signals:
@@ -113,14 +123,26 @@ func (j *Job) run(ctx context.Context, cmd *exec.Cmd, grace time.Duration) (End,
 		case <-kill:
 			return End{Code: 128 + int(syscall.SIGKILL), Survivors: killAll(everyone)}, nil
 		case <-children:
-			status, ended := reap(cmd.Process.Pid)
-			if !ended {
+			if s, ended := reap(cmd.Process.Pid); ended && due.IsZero() {
+				status, due, poll = s, time.Now().Add(Linger), time.After(0)
+			}
+		case <-poll:
+			// Only a command that has come to its own end may be outlived: by a daemon, and briefly by others.
+			if status.Signaled() || ctx.Err() != nil || j.caught[syscall.SIGKILL] {
+				return End{Code: codeOf(status), Survivors: killAll(everyone)}, nil
+			}
+			left := remaining(noDaemon)
+			if len(left) > 0 && time.Now().Before(due) {
+				poll = time.After(lingerPoll)
 				continue
 			}
-			// A daemon may outlive only a command that has come to its own end.
-			cutShort := status.Signaled() || ctx.Err() != nil || j.caught[syscall.SIGKILL]
-			left := killAll(func(p process) bool { return cutShort || p.session == job.session })
-			return End{Code: codeOf(status), Survivors: left}, nil
+			end := End{Code: codeOf(status), Survivors: killAll(noDaemon)}
+			for _, p := range left {
+				if !slices.Contains(end.Survivors, p.pid) {
+					end.Overdue = append(end.Overdue, fmt.Sprintf("%d %q", p.pid, p.name))
+				}
+			}
+			return end, nil
 		}
 	}
 }

@@ -1,4 +1,5 @@
-// Package tether runs a command whose processes cannot outlive this process, even if this one is killed.
+// Package tether runs a command whose processes end with this process, even if this one is killed. A second process
+// sees to that, so it does not hold if both are killed together.
 // 'diarchy lock' needs that: a command must not run on when its lock has passed to another.
 //
 // [Run] gives the command a process group and the terminal, as a debugger needs. A guard process kills the group

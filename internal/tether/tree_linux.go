@@ -17,6 +17,7 @@ const killWithin = 5 * time.Second
 // A process is what /proc/PID/stat says.
 type process struct {
 	id
+	name                   string
 	parent, group, session int
 	foreground             int    // the process group that has its terminal; -1 without one
 	ignored                uint64 // a bit for each signal
@@ -33,18 +34,20 @@ func (p process) ignores(s syscall.Signal) bool { return p.ignored>>(s-1)&1 != 0
 
 func inspect(pid int) (_ process, found bool) {
 	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // the name before it may have any characters
-	const first, last = 3, 33                                       // fields are numbered as in proc(5)
+	nameEnd := bytes.LastIndexByte(stat, ')') // the name may have any characters
+	fields := bytes.Fields(stat[nameEnd+1:])
+	const first, last = 3, 33 // fields are numbered as in proc(5)
 	if len(fields) <= last-first {
 		return process{}, false
 	}
+	_, name, _ := bytes.Cut(stat[:nameEnd], []byte("("))
 	field := func(n int) int64 {
 		v, _ := strconv.ParseInt(string(fields[n-first]), 10, 64)
 		return v
 	}
 	return process{
 		id: id{pid, uint64(field(22))}, parent: int(field(4)), group: int(field(5)), session: int(field(6)),
-		foreground: int(field(8)), ignored: uint64(field(last)),
+		foreground: int(field(8)), ignored: uint64(field(last)), name: string(name),
 		ended: bytes.ContainsAny(fields[0], "ZX") && field(20) <= 1, // the state is that of the first thread
 	}, true
 }
@@ -90,6 +93,14 @@ func descendants(match func(process) bool, deep bool) (found []process) {
 	}
 	visit(os.Getpid())
 	return found
+}
+
+// remaining returns the descendants that killAll would kill. Like that, it believes only the second empty reading.
+func remaining(match func(process) bool) []process {
+	if found := descendants(match, false); len(found) > 0 {
+		return found
+	}
+	return descendants(match, false)
 }
 
 // inherited returns the descendants that a shell has left to this process, as for "> >(tee log)".
