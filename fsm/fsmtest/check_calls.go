@@ -68,78 +68,116 @@ func checkWaitingCalls(r *rig) error {
 	return nil
 }
 
-// checkLateGiveUps lets a give-up cross each answer, also those that come at once: with some examples no
-// command ever waits, and a client may name any call. A twin gets a give-up for a call that was never made, so that
-// both have the same ticks and the same number of notices.
+// A giveUp chooses what is given up after a call was answered.
+type giveUp func(answered fsm.Call) fsm.Call
+
+// checkLateGiveUps compares a machine that gets late give-ups with a twin whose give-ups cannot concern it, so
+// that both have the same ticks and the same number of notices. The twin's are a stranger's, for a call that was
+// never made. A machine that tells two such give-ups apart records their numbers, so a difference proves
+// nothing. Then the twin's come from the same caller, which still shows a reaction to the call.
 func checkLateGiveUps(r *rig) error {
-	two, err := r.startMany(2)
-	if err != nil {
-		return err
+	const unknown = 1 << 52 // the number of no command
+	late := func(c fsm.Call) fsm.Call { return c }
+	ofStranger := func(n uint64) giveUp {
+		return func(fsm.Call) fsm.Call { return fsm.Call{Index: n, Caller: n} }
 	}
-	s, twin := two[0], two[1]
-	if !s.opened.Capabilities.Callers {
-		return notApplicable("the machine has no callers")
+	ofCaller := func(n uint64) giveUp {
+		return func(c fsm.Call) fsm.Call { return fsm.Call{Index: n, Caller: c.Caller} }
 	}
-	waiting, crossed := map[uint64]fsm.Call{}, 0
-	for _, e := range r.load() {
-		e.Time = max(e.Time, s.time)
-		one := []fsm.Entry{e}
-		got, err := s.apply(one)
+	for _, idle := range []func(uint64) giveUp{ofStranger, ofCaller} {
+		reaction, err := r.crossAnswers(late, idle(unknown))
+		if err != nil || reaction == nil {
+			return err
+		}
+		recorded, err := r.crossAnswers(idle(unknown), idle(unknown+1))
 		if err != nil {
 			return err
 		}
-		want, err := twin.apply(one)
-		if err == nil {
-			err = sameAnswers(one, got, want, nil)
-		}
-		if err != nil {
-			return fmt.Errorf("after %d give-ups of calls that were answered, which only one of two machines got: %w", crossed, err)
-		}
-		var answered []fsm.Call
-		if call := (fsm.Call{Index: e.Index, Caller: got[0].caller.ID}); got[0].err == fsm.Later {
-			waiting[e.Index] = call
-		} else if call.Caller != 0 {
-			answered = append(answered, call)
-		}
-		for _, o := range slices.Concat(got[0].noticed, got[0].out) {
-			if call, ok := waiting[o.Call]; ok {
-				answered = append(answered, call)
-				delete(waiting, o.Call)
-			}
-		}
-		for _, call := range answered {
-			crossed++
-			if err := r.giveUpLate(call, s, twin, crossed); err != nil {
-				return fmt.Errorf("command %d was answered, so its client gets the answer, but the machine reacts to a give-up that crosses it; "+
-					"take back what an answer has given only when its caller ends: %w", call.Index, err)
-			}
+		if recorded == nil {
+			return fmt.Errorf("the machine reacts to a give-up that crosses an answer, although the client gets that answer; "+
+				"take back what an answer has given only when its caller ends: %w", reaction)
 		}
 	}
-	return r.compareStates(s, twin)
+	return notApplicable("the machine records even give-ups of calls that were never made, which hides any other reaction")
 }
 
-// giveUpLate plays the n-th late give-up. A state is costly to compare, so that is done only for the first few.
-func (r *rig) giveUpLate(call fsm.Call, s, twin *subject, n int) error {
-	const neverMade, statesMax = 1 << 52, 8
-	giveUp := func(s *subject, index uint64) (answer, error) {
-		results, err := s.applyBatch(fsm.Batch{Time: s.time + 1, Notices: []fsm.Notice{{Kind: fsm.CallGivenUp, Caller: call.Caller, Call: index}}})
+// crossAnswers gives two new machines a give-up after each answer, and returns their first difference. Answers
+// that come at once count too: with some examples no command ever waits, and a client may name any call.
+func (r *rig) crossAnswers(one, other giveUp) (difference, err error) {
+	const statesMax = 8 // a state is costly to compare, so that is done only for the first few give-ups, and at the end
+	two, err := r.startMany(2)
+	if err != nil {
+		return nil, err
+	}
+	s, twin := two[0], two[1]
+	defer func() { err = cmp.Or(err, s.close(), twin.close()) }()
+	if !s.opened.Capabilities.Callers {
+		return nil, notApplicable("the machine has no callers")
+	}
+	waiting, crossed := waitingCalls{}, 0
+	for _, e := range r.load() {
+		e.Time = max(e.Time, s.time)
+		entries := []fsm.Entry{e}
+		got, err := s.apply(entries)
 		if err != nil {
-			return answer{}, err
+			return nil, err
 		}
-		return copied(results)[0], nil
+		want, err := twin.apply(entries)
+		if err != nil {
+			return nil, err
+		}
+		if difference = sameAnswers(entries, got, want, nil); difference != nil {
+			return fmt.Errorf("after %d such give-ups: %w", crossed, difference), nil
+		}
+		for _, call := range waiting.answered(e.Index, got[0]) {
+			got, err := s.giveUp(one(call))
+			if err != nil {
+				return nil, err
+			}
+			want, err := twin.giveUp(other(call))
+			if err != nil {
+				return nil, err
+			}
+			crossed++
+			if difference = sameTick(got, want); difference == nil && crossed <= statesMax {
+				if difference, err = r.stateDifference(s, twin); err != nil {
+					return nil, err
+				}
+			}
+			if difference != nil {
+				return fmt.Errorf("at the give-up of command %d: %w", call.Index, difference), nil
+			}
+		}
 	}
-	got, err := giveUp(s, call.Index)
+	return r.stateDifference(s, twin)
+}
+
+// waitingCalls has the calls that wait, by their index.
+type waitingCalls map[uint64]fsm.Call
+
+// answered takes note of a command's result, and returns the calls that it and the notices before it have answered.
+func (w waitingCalls) answered(index uint64, a answer) (calls []fsm.Call) {
+	if call := (fsm.Call{Index: index, Caller: a.caller.ID}); a.err == fsm.Later {
+		w[index] = call
+	} else if call.Caller != 0 {
+		calls = append(calls, call)
+	}
+	for _, o := range slices.Concat(a.noticed, a.out) {
+		if call, ok := w[o.Call]; ok {
+			calls = append(calls, call)
+			delete(w, o.Call)
+		}
+	}
+	return calls
+}
+
+// giveUp sends the notice for a call in a tick of its own.
+func (s *subject) giveUp(c fsm.Call) (answer, error) {
+	results, err := s.applyBatch(fsm.Batch{Time: s.time + 1, Notices: []fsm.Notice{{Kind: fsm.CallGivenUp, Caller: c.Caller, Call: c.Index}}})
 	if err != nil {
-		return err
+		return answer{}, err
 	}
-	want, err := giveUp(twin, neverMade)
-	if err != nil {
-		return err
-	}
-	if err := sameTick(got, want); err != nil || n > statesMax {
-		return err
-	}
-	return r.compareStates(s, twin)
+	return copied(results)[0], nil
 }
 
 // continueRestored restores a new machine from s. Both then execute the entries, and must not differ.

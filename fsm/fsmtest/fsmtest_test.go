@@ -48,7 +48,7 @@ var plantedInLock = map[string][]string{
 	"ticks":         {"tick-random"},
 	"outputs":       slices.Sorted(maps.Keys(mistakes)),
 	"waiting-calls": {"forgets-calls"},
-	"late-give-ups": {"takes-back", "takes-back-silently"},
+	"late-give-ups": {"takes-back", "takes-back-silently", "ignores-kind"},
 }
 
 func TestFaultsOfOutputsAreFound(t *testing.T) {
@@ -59,6 +59,37 @@ func TestFaultsOfOutputsAreFound(t *testing.T) {
 				t.Errorf("%s does not find %s: %v", c.Name, fault, err)
 			}
 			t.Logf("%s: %v", fault, err)
+		}
+	}
+}
+
+func TestLateGiveUpsMayBeNoted(t *testing.T) {
+	check := Checks()[slices.IndexFunc(Checks(), func(c Check) bool { return c.Name == "late-give-ups" })]
+	notes := map[string]func(fsm.Notice) uint64{
+		"count":  func(fsm.Notice) uint64 { return 1 },
+		"kind":   func(n fsm.Notice) uint64 { return uint64(n.Kind) },
+		"caller": func(n fsm.Notice) uint64 { return n.Caller },
+		"call":   func(n fsm.Notice) uint64 { return n.Call },
+	}
+	for _, c := range []struct {
+		note, fault string
+		want        string // in the error
+	}{
+		{"count", "", ""},
+		{"kind", "", ""},
+		{"caller", "", ""},
+		{"call", "", "records even"},
+		{"count", "ignores-kind", "crosses an answer"},
+		{"caller", "takes-back", "crosses an answer"},
+	} {
+		err := check.Run(t.Context(), InProcess(func() fsm.Machine {
+			m := newLock(c.fault)
+			m.note = notes[c.note]
+			return m
+		}), Options{})
+		failed := err != nil && !errors.Is(err, ErrNotApplicable)
+		if failed != (c.fault != "") || (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

@@ -17,6 +17,7 @@ type lock struct {
 	fsm.Base
 	fsm.Typed[string, uint64]
 	fault string
+	note  func(fsm.Notice) uint64 // if set, what it returns for each notice is kept and emitted
 
 	mu     sync.RWMutex
 	state  lockState
@@ -26,6 +27,7 @@ type lock struct {
 type lockState struct {
 	Holder  uint64
 	Granted uint64 // the last call that was answered
+	Noted   uint64
 	Waiting fsm.Calls
 	Lease   fsm.Timers[int]
 }
@@ -70,6 +72,13 @@ func (m *lock) handle(e fsm.Entry, command string) (uint64, error) {
 
 func (m *lock) notice(n fsm.Notice) {
 	m.state.Waiting.Drop(n)
+	if m.note != nil {
+		m.state.Noted += m.note(n)
+		m.Emit("noted", m.state.Noted)
+	}
+	if t, held := m.state.Lease.Get(""); held && m.fault == "ignores-kind" && n.Caller == m.state.Holder {
+		m.passOn(t.At, "ended")
+	}
 	late := n.Kind == fsm.CallGivenUp && n.Call == m.state.Granted
 	if t, held := m.state.Lease.Get(""); held && (n.EndsCaller(m.state.Holder) || late && m.fault == "takes-back") {
 		m.passOn(t.At, "ended")

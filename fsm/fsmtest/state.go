@@ -2,6 +2,7 @@ package fsmtest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,15 +82,21 @@ func (r *rig) sameState(a, b state) error {
 }
 
 func (r *rig) compareStates(a, b *subject) error {
+	difference, err := r.stateDifference(a, b)
+	return cmp.Or(err, difference)
+}
+
+// stateDifference tells a difference between two machines from a failure of one.
+func (r *rig) stateDifference(a, b *subject) (difference, err error) {
 	stateA, err := a.observe()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	stateB, err := b.observe()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return r.sameState(stateA, stateB)
+	return r.sameState(stateA, stateB), nil
 }
 
 func firstDifference(a, b []byte) int {

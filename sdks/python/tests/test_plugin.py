@@ -208,9 +208,23 @@ def waiting(on_notice):
 
 class ReplicaTest(unittest.TestCase):
     def test_finds_a_reaction_to_a_late_give_up(self):
-        replica = Replica(waiting(lambda m, notice: notice.call == 1 and m.emit("taken back", None)))
-        replica.send("")
-        self.assertRaisesRegex(AssertionError, "crosses the answer", replica.send, "answer")
+        for fault, on_notice in {
+            "to the call": lambda m, notice: notice.call == 1 and m.emit("taken back", None),
+            "to the caller": lambda m, notice: notice.caller == 1 and m.emit("taken back", None),
+            "beside a record of callers": lambda m, notice: m.emit("taken back" if notice.call == 1 else "noted", notice.caller),
+        }.items():
+            with self.subTest(fault):
+                replica = Replica(waiting(on_notice))
+                replica.send("")
+                self.assertRaisesRegex(AssertionError, "crosses the answer", replica.send, "answer")
+
+    def test_a_late_give_up_may_be_noted(self):
+        for part in ("kind", "caller", "call"):
+            with self.subTest(part):
+                replica = Replica(waiting(lambda m, n, part=part: m.emit("noted", [m.entry.time, getattr(n, part)])))
+                call = replica.send("")
+                replica.send("answer")
+                self.assertEqual(call.result(), 0)
 
     def test_finds_faults(self):
         outside = itertools.count()

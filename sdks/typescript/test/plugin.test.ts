@@ -339,15 +339,25 @@ test("only calls that wait are withdrawn", () => {
   assert.equal(replica.events.map((event) => event.data.toString()).join(), "0,1");
 });
 
-test("Replica finds a reaction to a late give-up", () => {
-  class TakesBack extends Waiting {
+/** Answers a call of a machine that emits something at each notice. */
+function serveWith(event: (notice: Notice) => unknown): void {
+  class Noting extends Waiting {
     override onNotice(notice: Notice): void {
-      if (notice.call === 1) this.emit("taken back", 0);
+      this.emit("noted", event(notice));
     }
   }
-  const replica = new Replica(TakesBack);
+  const replica = new Replica(Noting);
   replica.send({ wait: {} });
-  assert.throws(() => replica.send({ serve: {} }), /crosses the answer/);
+  replica.send({ serve: {} });
+}
+
+test("Replica finds a reaction to a late give-up", () => {
+  const faults: ((notice: Notice) => unknown)[] = [(n) => n.call === 1, (n) => n.caller === 1, (n) => [n.caller, n.call === 1]];
+  for (const fault of faults) assert.throws(() => serveWith(fault), /crosses the answer/);
+});
+
+test("a late give-up may be noted", () => {
+  for (const part of ["kind", "caller", "call"] as const) assert.doesNotThrow(() => serveWith((notice) => notice[part]));
 });
 
 test("the outputs of timers leave as they are made, and queries wait meanwhile", async () => {

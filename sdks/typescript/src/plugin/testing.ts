@@ -22,6 +22,8 @@ type Request<M, N extends keyof M> = { [Name in N]: M[Name] extends Handler<Kind
 type Answer<H> = H extends Handler<Kind, unknown, infer T> ? (T extends Uint8Array ? unknown : Json<T>) : never;
 type Raw = string | Uint8Array;
 
+const NEVER_SENT = 2 ** 52; // the index of no command
+
 /** A command, and its answer so far. */
 export class Sent<T = unknown> {
   value = NO_BYTES;
@@ -171,14 +173,18 @@ export class Replica<M extends Machine> {
     }
   }
 
-  /** Gives a restored machine a give-up that has crossed the answer, and another one that of a command which was never sent. */
+  /**
+   * Compares a give-up that has crossed the answer with a stranger's, for a command that was never sent. A machine that
+   * tells two of those apart records their numbers, so a difference proves nothing. Then they come from the same caller,
+   * which still shows a reaction to the call.
+   */
   #giveUpLate({ index, caller }: Entry): void {
     const state = stateOf(this.#runner);
-    const reaction = (call: number): unknown => {
+    const reaction = (from: number, call: number): unknown => {
       const twin = this.#open();
       try {
         twin.machine.restore([state], this.machine.version);
-        const step = twin.execute(new Entry(this.time), [new Notice("callGivenUp", caller, call)]);
+        const step = twin.execute(new Entry(this.time), [new Notice("callGivenUp", from, call)]);
         return [outcome(step), stateOf(twin).toString("latin1")];
       } finally {
         twin.machine.onClose?.();
@@ -186,7 +192,13 @@ export class Replica<M extends Machine> {
     };
     const advice = "take back what an answer has given only on Notice.endsCaller";
     const what = `command ${index} was answered, but the machine reacts to a give-up that crosses the answer; ${advice}`;
-    expectSame(what, reaction(index), reaction(Number.MAX_SAFE_INTEGER));
+    const late = reaction(caller, index);
+    for (const from of [undefined, caller]) {
+      const neverSent = (call: number): unknown => reaction(from ?? call, call);
+      const idle = neverSent(NEVER_SENT);
+      if (isDeepStrictEqual(late, idle)) return;
+      if (isDeepStrictEqual(idle, neverSent(NEVER_SENT + 1))) expectSame(what, late, idle);
+    }
   }
 
   #settle(index: number, value: Buffer, error: string): Sent {

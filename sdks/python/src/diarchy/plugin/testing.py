@@ -141,19 +141,29 @@ class Replica(Generic[M]):
         return step
 
     def _give_up_late(self, call: Entry) -> None:
+        """Compares the give-up with a stranger's, for a command that was never sent.
+
+        A machine that tells two of those apart records their numbers, so a difference proves nothing. Then they come
+        from the same caller, which still shows a reaction to the call.
+        """
         state = _state(self._runner)
 
-        def reaction(index: int) -> tuple[list[Output], bytes]:
+        def reaction(caller: int, index: int) -> tuple[list[Output], bytes]:
             twin = Runner(self._open())
             try:
                 twin.machine.restore(io.BytesIO(state), self.machine.version)
-                return twin.execute(Entry(time=self.time), (Notice(CALL_GIVEN_UP, call.caller, index),)).outputs, _state(twin)
+                return twin.execute(Entry(time=self.time), (Notice(CALL_GIVEN_UP, caller, index),)).outputs, _state(twin)
             finally:
                 twin.machine.on_close()
 
         advice = "take back what an answer has given only on Notice.ends_caller"
         what = f"command {call.index} was answered, but the machine reacts to a give-up that crosses the answer; {advice}"
-        _same(what, reaction(call.index), reaction(_NEVER_SENT))
+        late = reaction(call.caller, call.index)
+        for one, other in ((_NEVER_SENT, _NEVER_SENT + 1), (call.caller, call.caller)):
+            idle = reaction(one, _NEVER_SENT)
+            if late == idle or idle == reaction(other, _NEVER_SENT + 1):
+                _same(what, late, idle)
+                return
 
     def _settle(self, index: int, value: bytes, error: str) -> Sent:
         if (sent := self._waiting.pop(index, None)) is None:
