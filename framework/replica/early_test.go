@@ -127,6 +127,11 @@ func TestFloodLeavesItsNewestEvents(t *testing.T) {
 			if _, err := r.page(service.EventQuery{After: from, Prefix: true}); !errors.Is(err, engine.ErrCompacted) {
 				t.Errorf("a follower from before the flood gets %v", err)
 			}
+			within := service.EventPosition{History: last.History, Number: last.Number, Count: 1}
+			if _, err := r.page(service.EventQuery{After: within, Prefix: true}); !errors.Is(err, engine.ErrCompacted) ||
+				!strings.Contains(err.Error(), fmt.Sprint("some events of command ", last.Number)) {
+				t.Errorf("a follower within the flood gets %v", err)
+			}
 			if got := fmt.Sprint(r.topics(service.EventQuery{After: last, Prefix: true})); got != "[997 998 999]" {
 				t.Errorf("the last events are %s", got)
 			}

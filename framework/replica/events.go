@@ -218,10 +218,7 @@ func (r *eventRing) read(q *service.EventQuery, present service.EventPosition) (
 	case q.After.History != r.last.History:
 		return service.EventPage{}, nil, engine.ErrOtherHistory
 	case q.After.Compare(r.floor) < 0:
-		err := engine.ErrCompacted.Because("the events after command %d are no longer kept, only those after command %d: read the state anew, and follow from there",
-			q.After.Number, r.floor.Number)
-		err.Index = r.floor.Number
-		return service.EventPage{}, nil, err
+		return service.EventPage{}, nil, eventsGone(q.After, r.floor)
 	}
 	events, all := r.collect(q)
 	if len(events) == 0 {
@@ -232,6 +229,18 @@ func (r *eventRing) read(q *service.EventQuery, present service.EventPosition) (
 		page.Position = later(r.last, present)
 	}
 	return page, nil, nil
+}
+
+// eventsGone is the error for a follower whose position is before the ring's floor.
+func eventsGone(after, floor service.EventPosition) error {
+	err := engine.ErrCompacted.Because("the events after command %d are no longer kept, only those after command %d: read the state anew, and follow from there",
+		after.Number, floor.Number)
+	if after.Number == floor.Number { // a new read may well have this number too, so following from there would fail again
+		err = engine.ErrCompacted.Because("some events of command %d, or of the timers and notices after it, are no longer kept: follow from the present, and then read the state anew",
+			floor.Number)
+	}
+	err.Index = floor.Number
+	return err
 }
 
 // collect returns a page's events, and whether no further one matches.
