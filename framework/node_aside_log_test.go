@@ -202,3 +202,27 @@ func TestSnapshotThatCannotFitIsNotFetched(t *testing.T) {
 		})
 	}
 }
+
+func TestOlderSnapshotMakesRoomForANewOne(t *testing.T) {
+	onEngines(t, func(t *testing.T, name string) {
+		c := newTightCluster(t, name, 3, newKV)
+		c.lead(0)
+		c.putRandom(1, 20)
+		var shrink []byte
+		for range 2 {
+			shrink = c.fillUntil(func(bytes int) bool { return bytes > smallDisk })
+			_, err := c.nodes[2].TakeSnapshot(t.Context(), "kv")
+			c.must(err)
+		}
+		c.must(c.propose(shrink))
+		time.Sleep(time.Minute) // the log's unused files go
+		state := c.status(2).Usage.Size
+		c.disks[2].Space(state / 2)
+		eventually.True(t, "the old snapshots are gone", func() bool { time.Sleep(time.Second); return c.freeDisk(2) > 2*smallDisk })
+
+		c.rig.Stop(c.rig.Running()[2])
+		c.nodes[2] = c.rig.Serve(c.confs[2], server.Config{}).Node
+		c.awaitPut(nil)
+		c.awaitWell()
+	})
+}

@@ -166,6 +166,24 @@ func (e *replica) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
 	return e.set.numbering.through(meta.Index), r, nil
 }
 
+// OlderSnapshotBytes implements engine.SnapshotDropper.
+func (e *replica) OlderSnapshotBytes() (bytes int64) {
+	for i, m := range e.snaps.Intact() {
+		if i > 0 {
+			bytes += m.Size
+		}
+	}
+	return bytes
+}
+
+// DropOlderSnapshots implements engine.SnapshotDropper.
+func (e *replica) DropOlderSnapshots() error {
+	if err := e.CheckRunning(); err != nil {
+		return err
+	}
+	return e.snaps.RemoveOlder()
+}
+
 // Entries implements engine.Engine. It returns only entries that were already announced
 // to the host (see committedFSM.announce).
 func (e *replica) Entries(from engine.Position, maxBytes int) ([]engine.Entry, engine.Position, error) {

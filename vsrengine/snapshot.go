@@ -212,6 +212,33 @@ func (e *replica) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
 	return engine.Position(oldest.Next - 1), r, err
 }
 
+// OlderSnapshotBytes implements engine.SnapshotDropper.
+func (e *replica) OlderSnapshotBytes() int64 {
+	var bytes int64
+	if e.runInLoop(func() error {
+		for i := 0; i+1 < len(e.keptSnapshots); i++ {
+			bytes += int64(e.keptSnapshots[i].Size)
+		}
+		return nil
+	}) != nil {
+		return 0
+	}
+	return bytes
+}
+
+// DropOlderSnapshots implements engine.SnapshotDropper. It keeps them if the newest turns out to be damaged.
+func (e *replica) DropOlderSnapshots() error {
+	_, newest, err := e.OpenSnapshot()
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, newest)
+	if err := errors.Join(err, newest.Close()); err != nil {
+		return err
+	}
+	return e.runInLoop(func() error { e.core.DropOlderSnapshots(); return nil })
+}
+
 // snapshotReader tells the core if the snapshot turns out to be damaged while it is
 // read.
 type snapshotReader struct {

@@ -156,6 +156,15 @@ type SnapshotKeeper interface {
 	OpenOldestSnapshot() (at Position, payload io.ReadCloser, err error)
 }
 
+// SnapshotDropper is an optional interface of an Engine that keeps more than its newest snapshot. With it, a
+// follower whose disk has no room for another snapshot can still take one, and so shorten its log.
+type SnapshotDropper interface {
+	// OlderSnapshotBytes returns the size of all snapshots but the newest.
+	OlderSnapshotBytes() int64
+	// DropOlderSnapshots deletes them, and leaves the log as it is. Their room may become free a moment later.
+	DropOlderSnapshots() error
+}
+
 // Host receives the reports of an engine. The framework's applier implements it, and so
 // do the hosts of package enginetest. No method blocks, and none calls the engine.
 type Host interface {

@@ -243,6 +243,17 @@ func (l *Log) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
 	})
 }
 
+// SnapshotDropper returns that of the present era's engine. It returns nil if there is none, and while
+// the engine of the era before still runs.
+func (l *Log) SnapshotDropper() engine.SnapshotDropper {
+	r := l.row.Load()
+	if r.before != nil {
+		return nil
+	}
+	d, _ := r.now.engine.(engine.SnapshotDropper)
+	return d
+}
+
 func (l *Log) openSnapshot(open func(engine.Engine) (engine.Position, io.ReadCloser, error)) (engine.Position, io.ReadCloser, error) {
 	r := l.row.Load()
 	e := r.now

@@ -169,6 +169,8 @@ func (c *consensus) openOldestSnapshot() (engine.Position, io.ReadCloser, error)
 	return c.log.OpenOldestSnapshot()
 }
 
+func (c *consensus) snapshotDropper() engine.SnapshotDropper { return c.log.SnapshotDropper() }
+
 func (c *consensus) change(ctx context.Context, change engine.Change, basedOn uint64) error {
 	if frozen := c.shared.cfg.MembersFrozen; frozen != nil && frozen() {
 		return eras.ErrFrozen

@@ -269,10 +269,34 @@ func (g *Group) GiveUpRoom(ctx context.Context, free int64) {
 	}
 	if err == nil {
 		_, err = g.Snapshot(ctx)
+	} else if errors.Is(err, errDoesNotFit) {
+		err = g.makeRoomForSnapshot(ctx, free)
 	}
 	if err != nil {
 		g.cfg.Logger.Debug("no snapshot to free room", "err", err)
 	}
+}
+
+// makeRoomForSnapshot deletes the older snapshots if a new one fits in their place, and lets the next call of GiveUpRoom take
+// it. They are kept in case the newest is damaged, so only a replica that could get its leader's state does without them.
+func (g *Group) makeRoomForSnapshot(ctx context.Context, free int64) error {
+	d, s := g.consensus.snapshotDropper(), g.consensus.status()
+	if d == nil || s.Leader == "" || s.Leader == g.cfg.Self {
+		return errDoesNotFit
+	}
+	older := d.OlderSnapshotBytes()
+	if older == 0 {
+		return errDoesNotFit
+	}
+	if err := g.checkSnapshotFits(ctx, min(older, health.RoomForSnapshot(free+older))); err != nil {
+		return err
+	}
+	if err := d.DropOlderSnapshots(); err != nil {
+		return err
+	}
+	g.cfg.Logger.Info("the older snapshot is deleted, to make room for a new one", "bytes", older)
+	g.gaveUp = lastTry{}
+	return nil
 }
 
 var errDoesNotFit = errors.New("it does not fit on the disk")

@@ -67,6 +67,19 @@ func (r *Replica) SnapshotLost(op Op) {
 	r.check()
 }
 
+// DropOlderSnapshots deletes all snapshots but the newest, to make room for another. The log stays.
+func (r *Replica) DropOlderSnapshots() {
+	r.Wake()
+	n := len(r.snapshots)
+	if n < 2 || r.phase != Normal {
+		return
+	}
+	newest := r.snapshots[n-1]
+	r.snapshots = []Snapshot{newest}
+	r.write(Write{Kind: WriteTrim, Op: r.log.first, Snapshot: &newest})
+	r.check()
+}
+
 // trim deletes all snapshots but the two newest, and the log below the older of those. It keeps at
 // least the last 2*PipelineMax ops, and what is pinned for peers.
 func (r *Replica) trim() {

@@ -198,6 +198,25 @@ func (s *Store) RemoveDamaged() (int, error) {
 	return len(damaged), s.remove(damaged)
 }
 
+// RemoveOlder removes all snapshots but the newest, unless that one turns out to be damaged.
+func (s *Store) RemoveOlder() error {
+	all := s.Intact()
+	if len(all) < 2 {
+		return nil
+	}
+	if err := s.Verify(all[0].ID); err != nil {
+		return err
+	}
+	var old []string
+	s.mu.Lock()
+	for len(s.intact) > 1 && s.intact[0].ID == all[0].ID {
+		last := len(s.intact) - 1
+		old, s.intact = append(old, s.intact[last].ID), s.intact[:last]
+	}
+	s.mu.Unlock()
+	return s.remove(old)
+}
+
 // publish lists a snapshot that has become durable. It removes the snapshots that are too
 // old now, and the damaged ones that are not newer.
 func (s *Store) publish(m raft.SnapshotMeta) error {
