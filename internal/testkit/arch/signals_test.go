@@ -16,7 +16,8 @@ import (
 var signalsByID = []string{
 	"internal/offspring/offspring.go", "internal/offspring/group_unix.go",
 	"discovery/sources_exec_unix.go", "internal/tether/group_unix.go",
-	"internal/tether/tree_linux.go", // finds its descendants itself, and checks the time at which each has started
+	"internal/tether/tree_linux.go",     // finds its descendants itself, and checks the time at which each has started
+	"internal/tether/terminal_linux.go", // only asks whether the terminal's process group exists
 	"plugins/memory_linux.go", "plugins/system_unix.go", "plugins/system_windows.go",
 	"examples/ondisk/bank_test.go", // is meant to be copied, so it uses no internal package
 }
