@@ -20,7 +20,7 @@ import (
 	"github.com/diarchy/diarchy"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"go.uber.org/goleak"
 )

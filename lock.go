@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 )
 
 // NewKV makes the key-value machine, which has the [Locks]. It is for Config.Machines.

@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy"
 	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/lifeline"
-	"github.com/diarchy/diarchy/internal/window"
+	"github.com/diarchy/diarchy/internal/protocol/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/window"
 )
 
 // group is shared by all handles on one group. Its session makes it safe to send a

@@ -7,10 +7,14 @@ import "embed"
 // that do not use Source do not contain it.
 //
 //go:embed go.mod go.sum LICENSE
-//go:embed fsm/*.go fsm/fsmtest/*.go internal/census/*.go internal/script/*.go framework/*.go framework/nodetest/*.go framework/peerpb/*.go
-//go:embed framework/engine/*.go framework/enginekit/*.go framework/eras/*.go framework/streamnet/*.go framework/service/*.go framework/catalogue/*.go framework/health/*.go framework/plan/*.go framework/peer/*.go framework/replica/*.go
+//go:embed fsm/*.go fsm/fsmtest/*.go
+//go:embed framework/*.go framework/catalogue/*.go framework/engine/*.go framework/enginekit/*.go framework/eras/*.go framework/health/*.go
+//go:embed framework/nodetest/*.go framework/peer/*.go framework/peerpb/*.go framework/plan/*.go framework/service/*.go framework/streamnet/*.go
+//go:embed framework/replica/*.go
 //go:embed plugins/fsmpb/*.go plugins/internal/wire/*.go plugins/plugintest/*.go plugins/sdk/*.go
 //go:embed storage/*.go storage/internal/optional/*.go storage/journal/*.go storage/memfs/*.go
 //go:embed raftengine/*.go raftengine/internal/*/*.go vsrengine/*.go vsrengine/journal/*.go vsrengine/journal/memfs/*.go vsrengine/vsr/*.go vsrengine/wire/*.go
-//go:embed internal/callers/*.go internal/certs/*.go internal/crowd/*.go internal/files/diskspace/*.go internal/files/durable/*.go internal/files/filelock/*.go internal/finetimer/*.go internal/hlog/*.go internal/lab/inprocess/*.go internal/level/*.go internal/notify/*.go internal/memlimit/*.go internal/pipeline/*.go internal/portion/*.go internal/race/*.go internal/recent/*.go internal/files/textfile/*.go internal/bytesize/*.go
+//go:embed internal/base/certs/*.go internal/base/flow/*/*.go internal/base/hlog/*.go internal/base/text/bytesize/*.go
+//go:embed internal/base/files/diskspace/*.go internal/base/files/durable/*.go internal/base/files/filelock/*.go internal/base/files/textfile/*.go
+//go:embed internal/base/system/memlimit/*.go internal/base/system/race/*.go internal/lab/inprocess/*.go internal/level/*.go internal/machine/*/*.go
 var Source embed.FS

@@ -10,8 +10,8 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/lifeline"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
+	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 	"github.com/diarchy/diarchy/internal/testkit/desk"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )

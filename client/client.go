@@ -16,7 +16,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 )
 
 // Config configures a client. Zero fields take the defaults named below.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/frames"
+	"github.com/diarchy/diarchy/internal/protocol/frames"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 

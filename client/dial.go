@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/frames"
+	"github.com/diarchy/diarchy/internal/protocol/frames"
 )
 
 // The data path is a connection that carries only commands and queries. It starts as an

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/pipeline"
+	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
 )
 
 var errSilent = errors.New("the node is silent")

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/pipeline"
+	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
 )
 
 // cannedConn is a connection that returns the bytes of r and discards what is written to it.

@@ -8,7 +8,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/kvdelete"
+	"github.com/diarchy/diarchy/internal/protocol/kvdelete"
 )
 
 // DeleteOptions are the options of [KV.DeletePrefix].

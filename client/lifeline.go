@@ -7,7 +7,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 )
 
 // This file connects a session with its lifeline.Line, which keeps it alive and waits for its calls.

@@ -12,7 +12,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 )
 
 // DefaultLockTimeout is the timeout of a lock's own session. It is long enough for the election of a new leader.

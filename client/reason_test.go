@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/server"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/lifeline"
-	"github.com/diarchy/diarchy/internal/window"
+	"github.com/diarchy/diarchy/internal/protocol/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/window"
 )
 
 // SessionID is 128 random bits.

@@ -12,8 +12,8 @@ import (
 	"unicode/utf8"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/frames"
-	"github.com/diarchy/diarchy/internal/pipeline"
+	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
+	"github.com/diarchy/diarchy/internal/protocol/frames"
 )
 
 // stream is the data path to one node: one connection that all commands and queries share. Once it

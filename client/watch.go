@@ -8,7 +8,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/kvwatch"
+	"github.com/diarchy/diarchy/internal/protocol/kvwatch"
 )
 
 // WatchOptions configure WatchPrefix.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/streamnet"
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 

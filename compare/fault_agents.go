@@ -9,8 +9,8 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/lab/dev"
-	"github.com/diarchy/diarchy/internal/offspring"
 )
 
 // targets are the nodes that a fault is injected into: the leader and one follower.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/mark"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 )
 
 // groupClient uses the Go client as any program would: all callers share one connection to

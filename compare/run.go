@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/files/diskspace"
+	"github.com/diarchy/diarchy/internal/base/files/diskspace"
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 

@@ -8,7 +8,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/diarchy/diarchy/compare"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/finetimer"
+	"github.com/diarchy/diarchy/internal/base/flow/finetimer"
 )
 
 // Bounds of one sleep of a schedule. At high rates, a timer for every operation would take

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/diarchy/diarchy/internal/files/textfile"
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
 )
 
 // Keygen returns a new gossip key, 32 random bytes in base64.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/hlog"
+	"github.com/diarchy/diarchy/internal/base/hlog"
 	"github.com/diarchy/diarchy/storage"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/files/textfile"
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
 )
 
 // Limits of one source.

@@ -21,7 +21,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"

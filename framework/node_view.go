@@ -8,7 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/notify"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // catalogueView is the catalogue as this node knows it. It may be out of date, and it is

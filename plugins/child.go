@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/memlimit"
+	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 	"github.com/hashicorp/go-plugin"
 )
 

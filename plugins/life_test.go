@@ -18,7 +18,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/offspring"
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/fsmpb"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/diarchy/diarchy/internal/memlimit"
+	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 	"golang.org/x/sys/unix"
 )
 

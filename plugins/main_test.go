@@ -26,7 +26,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/offspring"
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 	"github.com/diarchy/diarchy/plugins/sdk"

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/memlimit"
+	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 	"golang.org/x/sys/unix"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/portion"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 	"github.com/diarchy/diarchy/plugins/internal/wire"
 )
 

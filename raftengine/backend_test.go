@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/files/durable"
+	"github.com/diarchy/diarchy/internal/base/files/durable"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/diarchy/diarchy/storage"

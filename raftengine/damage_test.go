@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/enginetest"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/raftengine"
 )
 

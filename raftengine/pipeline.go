@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/recent"
+	"github.com/diarchy/diarchy/internal/base/flow/recent"
 	"github.com/hashicorp/raft"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/callers"
+	"github.com/diarchy/diarchy/internal/base/flow/callers"
 	"github.com/hashicorp/raft"
 )
 

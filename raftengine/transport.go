@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/hlog"
+	"github.com/diarchy/diarchy/internal/base/hlog"
 	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/hashicorp/raft"

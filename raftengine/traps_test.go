@@ -15,7 +15,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/hashicorp/go-hclog"

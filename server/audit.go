@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"

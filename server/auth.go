@@ -10,7 +10,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/loopback"
+	"github.com/diarchy/diarchy/internal/base/system/loopback"
 )
 
 // tokenOf returns a request's token. If fromBrowser is true, the token came as a password

@@ -11,7 +11,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/budget"
+	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
 // pipe is the server's end of one Stream, over the connect library or frames (frames.go). Before it

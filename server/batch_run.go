@@ -7,7 +7,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/budget"
+	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
 // A stream's message has runs, one for each group and session. A run's calls start in parts, as many

@@ -9,8 +9,8 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/budget"
-	"github.com/diarchy/diarchy/internal/memlimit"
+	"github.com/diarchy/diarchy/internal/base/system/memlimit"
+	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
 // pools divide Config.BudgetBytes, the memory for all requests and answers (docs/limits.md). A

@@ -7,7 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/budget"
+	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
 // Nobody knows the size of an answer before it is made, and room for limits.result_bytes each would

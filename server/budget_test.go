@@ -23,7 +23,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/frames"
+	"github.com/diarchy/diarchy/internal/protocol/frames"
 	"github.com/diarchy/diarchy/internal/testkit/noderig"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/server"

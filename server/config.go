@@ -14,7 +14,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/loopback"
+	"github.com/diarchy/diarchy/internal/base/system/loopback"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

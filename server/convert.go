@@ -7,7 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/specpb"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
 
 // The function "each" converts every element of a list.

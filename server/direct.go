@@ -11,7 +11,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/frames"
+	"github.com/diarchy/diarchy/internal/protocol/frames"
 )
 
 // The Go client sends commands and queries over a separate connection, because that takes less

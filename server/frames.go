@@ -11,7 +11,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/frames"
+	"github.com/diarchy/diarchy/internal/protocol/frames"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 	sentPart     = 256 << 10
 )
 
-// framesServer runs the streams that use frames (see internal/frames) instead of gRPC.
+// framesServer runs the streams that use frames (see internal/protocol/frames) instead of gRPC.
 type framesServer struct {
 	life context.Context // ends when open streams must end at once
 	end  context.CancelFunc

@@ -6,7 +6,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/kvdelete"
+	"github.com/diarchy/diarchy/internal/protocol/kvdelete"
 )
 
 type deletedKeys struct {

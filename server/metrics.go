@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/diarchy/diarchy/internal/budget"
+	"github.com/diarchy/diarchy/server/internal/budget"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

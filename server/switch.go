@@ -12,7 +12,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/specpb"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
 
 // switchEngine serves gRPC and the routes. A server that stops does not wait for the switch.

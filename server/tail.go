@@ -13,7 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/budget"
+	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
 // tailBytesMax limits the entries buffered for one subscriber. While the buffer is full,

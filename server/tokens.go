@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 )
 
 // credential identifies a caller: by the SHA-256 of a token, or by a certificate.

@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/kvwatch"
+	"github.com/diarchy/diarchy/internal/protocol/kvwatch"
 )
 
 // watchLine is one line of watchKeys' response. A line that has only a position keeps the

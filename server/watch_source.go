@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/kvwatch"
+	"github.com/diarchy/diarchy/internal/protocol/kvwatch"
 )
 
 // watchSource lets a watch read from this node's replica, or from any other replica if this

@@ -14,8 +14,8 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/budget"
-	"github.com/diarchy/diarchy/internal/kvwatch"
+	"github.com/diarchy/diarchy/internal/protocol/kvwatch"
+	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
 // watchStream is one call of the method WatchKeys. One goroutine receives, one sends, and each watch has

@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/diarchy/diarchy/internal/files/diskspace"
-	"github.com/diarchy/diarchy/internal/files/durable"
-	"github.com/diarchy/diarchy/internal/files/filelock"
+	"github.com/diarchy/diarchy/internal/base/files/diskspace"
+	"github.com/diarchy/diarchy/internal/base/files/durable"
+	"github.com/diarchy/diarchy/internal/base/files/filelock"
 )
 
 // OS is the real file system.

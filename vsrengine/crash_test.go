@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 

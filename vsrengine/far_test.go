@@ -11,8 +11,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
-	"github.com/diarchy/diarchy/internal/certs"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/certs"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/internal/testkit/testnet"
 )

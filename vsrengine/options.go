@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/bytesize"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )

@@ -3,7 +3,7 @@ package vsrengine
 import (
 	"time"
 
-	"github.com/diarchy/diarchy/internal/recent"
+	"github.com/diarchy/diarchy/internal/base/flow/recent"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 

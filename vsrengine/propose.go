@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/callers"
+	"github.com/diarchy/diarchy/internal/base/flow/callers"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 

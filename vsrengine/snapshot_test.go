@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/storage/memfs"

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/spf13/cobra"
 )
 

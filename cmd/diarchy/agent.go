@@ -11,9 +11,9 @@ import (
 	"syscall"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/agent"
-	"github.com/diarchy/diarchy/internal/config"
-	"github.com/diarchy/diarchy/internal/memlimit"
+	"github.com/diarchy/diarchy/internal/app/agent"
+	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/spf13/cobra"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
-	"github.com/diarchy/diarchy/internal/agent"
+	"github.com/diarchy/diarchy/internal/app/agent"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 

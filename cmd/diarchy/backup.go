@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/diarchy/diarchy/internal/agent"
-	"github.com/diarchy/diarchy/internal/backup"
-	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/app/agent"
+	"github.com/diarchy/diarchy/internal/app/backup"
+	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/release"
 )
 

@@ -9,8 +9,8 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/backup"
-	"github.com/diarchy/diarchy/internal/specpb"
+	"github.com/diarchy/diarchy/internal/app/backup"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
 
 // clusterClient lets package backup access the cluster through a client. Only the

@@ -12,7 +12,7 @@ import (
 
 	agekey "filippo.io/age"
 
-	"github.com/diarchy/diarchy/internal/backup"
+	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )

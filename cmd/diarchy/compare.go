@@ -7,7 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/compare/command"
-	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/spf13/cobra"
 )
 

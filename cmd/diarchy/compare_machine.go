@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/verify"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/files/textfile"
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
 )
 
 // kvMachine is the name of the bundled key-value machine.

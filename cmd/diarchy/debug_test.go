@@ -15,7 +15,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )

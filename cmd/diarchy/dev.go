@@ -13,7 +13,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/lab/dev/watch"
 	"github.com/diarchy/diarchy/internal/release"

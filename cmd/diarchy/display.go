@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/spf13/cobra"
 )
 

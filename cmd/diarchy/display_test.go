@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/server/servertest"
 )
 

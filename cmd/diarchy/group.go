@@ -14,7 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/specpb"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
 	"github.com/spf13/cobra"
 )
 

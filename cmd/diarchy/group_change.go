@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/bytesize"
-	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 )
 
 func groupCreateCommand() *cobra.Command {

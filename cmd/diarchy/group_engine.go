@@ -13,8 +13,8 @@ import (
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/config"
-	"github.com/diarchy/diarchy/internal/specpb"
+	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
 
 const groupEngineLong = `Move a group to another engine, another durability or other options of its engine, while

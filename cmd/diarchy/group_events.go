@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/spf13/cobra"
 )
 

@@ -9,7 +9,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/bytesize"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 )
 
 func groupQuotaCommand() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/backup"
+	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/spf13/cobra"
 )
 

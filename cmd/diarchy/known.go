@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/agent"
+	"github.com/diarchy/diarchy/internal/app/agent"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/vsrengine"

@@ -17,8 +17,8 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/display"
-	"github.com/diarchy/diarchy/internal/tether"
+	"github.com/diarchy/diarchy/internal/base/system/tether"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
 const lockLong = `Wait for the lock NAME, run COMMAND, and release the lock. Waiters get it in the order in

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/diarchy/diarchy/internal/offspring"
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 

@@ -2,7 +2,7 @@
 // flags, configuration, signals, and the names of engines and machines.
 //
 // Start with root.go (the command tree, exit codes), then agent.go (the flags and signals of a
-// node; the node itself is internal/agent) and target.go (how the other commands reach a node).
+// node; the node itself is internal/app/agent) and target.go (how the other commands reach a node).
 package main
 
 import (

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/diarchy/diarchy/internal/display"
-	"github.com/diarchy/diarchy/internal/tether"
+	"github.com/diarchy/diarchy/internal/base/system/tether"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/replica"
-	"github.com/diarchy/diarchy/internal/replay"
+	"github.com/diarchy/diarchy/internal/app/replay"
 	"github.com/spf13/cobra"
 )
 

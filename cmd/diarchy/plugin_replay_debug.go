@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/replay"
+	"github.com/diarchy/diarchy/internal/app/replay"
 )
 
 // debugged is like the method "choice", but one machine runs under a debugger: the last one that the

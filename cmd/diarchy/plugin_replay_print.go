@@ -8,8 +8,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/replay"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/app/replay"
+	"github.com/diarchy/diarchy/internal/machine/script"
 	"github.com/spf13/cobra"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/replay"
+	"github.com/diarchy/diarchy/internal/app/replay"
 	"github.com/diarchy/diarchy/plugins"
 )
 

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/display"
-	"github.com/diarchy/diarchy/internal/files/textfile"
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/verify"
 	"github.com/spf13/cobra"

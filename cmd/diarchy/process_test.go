@@ -17,9 +17,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/lab/dev"
-	"github.com/diarchy/diarchy/internal/mark"
-	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 )

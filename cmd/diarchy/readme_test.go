@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/discovery"
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 )
 
 func readme(t *testing.T) string {

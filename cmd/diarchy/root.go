@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/config"
-	"github.com/diarchy/diarchy/internal/display"
+	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
 )
 
 // TestSchemaChange_long follows docs/schema-change.md, and must see each line of output that the page has.

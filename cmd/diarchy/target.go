@@ -15,9 +15,9 @@ import (
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/certs"
-	"github.com/diarchy/diarchy/internal/config"
-	"github.com/diarchy/diarchy/internal/files/textfile"
+	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/certs"
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
 	"github.com/spf13/cobra"
 )
 

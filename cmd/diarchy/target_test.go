@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 )
 
 // makeCertificates writes a certificate authority and one certificate: ca.pem, NAME.pem,

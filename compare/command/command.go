@@ -16,7 +16,7 @@ import (
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/compare/report"
-	"github.com/diarchy/diarchy/internal/bytesize"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 	"github.com/spf13/pflag"
 )
 

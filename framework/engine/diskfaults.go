@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/finetimer"
+	"github.com/diarchy/diarchy/internal/base/flow/finetimer"
 )
 
 // DiskFaults injects disk faults below the engines of a node. An engine calls Store

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // record holds everything that the hosts of a group received, also from engines that have

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // caseElectionSafety provokes competing elections by cutting different links each time.

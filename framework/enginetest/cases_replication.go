@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 func put(i int) []byte { return kv.Put(fmt.Sprintf("key%d", i), fmt.Appendf(nil, "value%d", i), 0) }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // caseFiveTwoDown: two of five replicas, the leader and a follower, crash under load. The group

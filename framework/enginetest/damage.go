@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 )
 
 // Damage damages the files of an engine's replicas. Afterwards each acknowledged command

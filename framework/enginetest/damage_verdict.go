@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // damageRun is a group with damaged replicas.

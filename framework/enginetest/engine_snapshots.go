@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // engineSnapshots checks which snapshots are stored, ignored or refused.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/notify"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"github.com/prometheus/client_golang/prometheus"
 )

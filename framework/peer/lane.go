@@ -10,8 +10,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/notify"
-	"github.com/diarchy/diarchy/internal/pipeline"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
 )
 
 // Limits are the largest numbers of commands, and of their bytes, that may wait to be forwarded to

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/pipeline"
+	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
 	"google.golang.org/grpc"
 )
 

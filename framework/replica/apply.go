@@ -11,7 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
-	"github.com/diarchy/diarchy/internal/portion"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
 // batch is the applier's working memory for one call of Apply, reused for the next.

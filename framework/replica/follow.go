@@ -7,7 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/notify"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // strandedAfter is how long a replica may lack a leader or a machine before its subscribers

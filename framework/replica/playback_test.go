@@ -18,12 +18,12 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/level"
-	"github.com/diarchy/diarchy/internal/race"
 	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
 )
 
-// Package internal/replay has the tests on real engines.
+// Package internal/app/replay has the tests on real engines.
 
 func (r *rig) must(err error) {
 	r.t.Helper()

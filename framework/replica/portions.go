@@ -6,7 +6,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/portion"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
 // A short command can have a long result, and every replica makes it, also in a replay. This file

@@ -12,7 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/portion"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
 // sized answers a command with as many bytes as the command says.

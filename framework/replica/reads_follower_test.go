@@ -11,7 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/notify"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // askingEngine is a follower whose leader answers as the test says.

@@ -12,8 +12,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/census"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/census"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // A Trial gives a copy of a replica's state to another version of its machine, checks that version's

@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // A group switches to another machine at one place of its log, in two steps.

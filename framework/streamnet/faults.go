@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/finetimer"
+	"github.com/diarchy/diarchy/internal/base/flow/finetimer"
 )
 
 // Direction is a direction of traffic between this node and another.

@@ -14,7 +14,7 @@ import (
 	"unicode"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/certs"
+	"github.com/diarchy/diarchy/internal/base/certs"
 )
 
 // The handshake of a connection between nodes: the dialing side sends a hello,
@@ -230,7 +230,7 @@ func checkFit(id engine.NodeID, name string) error {
 // TLS authenticates both ends of a connection between nodes. Server must require and verify
 // the caller's certificate. Client must verify that a trusted authority has signed the
 // other side's certificate. Net itself checks that the certificate is a node's certificate
-// and has the right node's name (see internal/certs for the names).
+// and has the right node's name (see internal/base/certs for the names).
 type TLS struct {
 	Server, Client *tls.Config
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // An answer is a copy of the result of a command or tick, or of a query's answer.

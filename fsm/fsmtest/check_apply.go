@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 func checkOpen(r *rig) error {

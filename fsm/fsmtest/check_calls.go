@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/crowd"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/crowd"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // checkOutputs lets a ledger read the results of commands, notices and ticks.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 const invariants = "invariants"

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // limited claims that it never counts beyond a limit.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 var errNoQueries = notApplicable("the machine does not support queries")

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // checkQuota gives each command to two machines. The first gets a quota that allows no growth, and gets

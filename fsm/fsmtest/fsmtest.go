@@ -31,7 +31,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // Options set the commands and queries for the checks. With zero Options, the commands

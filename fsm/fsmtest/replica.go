@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // A Replica runs one machine as a host would. It is for the tests that the machine's author

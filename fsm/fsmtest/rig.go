@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/crowd"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/crowd"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // A rig holds the machines and the commands of one check.

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // A state is everything that can be observed of a machine from outside. A field is nil

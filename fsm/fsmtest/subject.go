@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/crowd"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/crowd"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // A subject is one machine under test. Its methods call the machine as a host would.

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/offspring"
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 	"github.com/diarchy/diarchy/plugins/internal/wire"

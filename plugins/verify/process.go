@@ -14,7 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
-	"github.com/diarchy/diarchy/internal/crowd"
+	"github.com/diarchy/diarchy/internal/machine/crowd"
 	"github.com/diarchy/diarchy/plugins"
 )
 

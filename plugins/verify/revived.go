@@ -12,8 +12,8 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
-	"github.com/diarchy/diarchy/internal/offspring"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // A revived machine is killed while it executes batches. Each time, it recovers in the same way

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/diarchy/diarchy/fsm/fsmtest"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // shrink searches for a short list of commands on which a check fails, and returns the

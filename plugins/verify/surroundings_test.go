@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 	"github.com/diarchy/diarchy/internal/testkit/planted/served"
 	"github.com/diarchy/diarchy/plugins"

@@ -17,8 +17,8 @@ import (
 	"github.com/diarchy/diarchy/examples/queue/jobs"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
-	"github.com/diarchy/diarchy/internal/portion"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/portion"
+	"github.com/diarchy/diarchy/internal/machine/script"
 	"github.com/diarchy/diarchy/plugins"
 )
 

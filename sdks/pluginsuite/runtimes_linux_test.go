@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/memlimit"
+	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 )
 
 // fromSource returns the program of a project with the given machine.

@@ -17,7 +17,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/callers"
+	"github.com/diarchy/diarchy/internal/base/flow/callers"
 	"github.com/diarchy/diarchy/internal/lab/bench"
 	"github.com/diarchy/diarchy/internal/lab/bench/limit"
 	"github.com/diarchy/diarchy/vsrengine/vsr"

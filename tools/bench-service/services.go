@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 	clientv3 "go.etcd.io/etcd/client/v3"

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 )
 
 // seeds returns the number of seeds with which a lane is tested. VSRSIM_SEEDS sets this number.

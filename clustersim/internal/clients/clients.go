@@ -17,7 +17,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
-	"github.com/diarchy/diarchy/internal/notify"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // patience is how long clients may need after the cluster has come back. They may first have to

@@ -15,7 +15,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/examples/queue/jobs"
-	"github.com/diarchy/diarchy/internal/notify"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // The checks of the queue, and their counters.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // Why a check is not one of safety.

@@ -88,8 +88,8 @@ net/http.(*conn).serve(0x1)
 	/go/src/net/http/server.go:1 +0x1
 example.com/library.Get(...)
 	/library/get.go:1
-github.com/diarchy/diarchy/internal/hlog.Logger.Panicf({0x1}, {0x2, 0x3})
-	/diarchy/internal/hlog/hlog.go:1 +0x1
+github.com/diarchy/diarchy/internal/base/hlog.Logger.Panicf({0x1}, {0x2, 0x3})
+	/diarchy/internal/base/hlog/hlog.go:1 +0x1
 github.com/diarchy/diarchy/framework.(*Node).route(0xc000)
 	/diarchy/framework/node.go:1 +0x1
 

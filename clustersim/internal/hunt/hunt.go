@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
-	"github.com/diarchy/diarchy/internal/files/filelock"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/files/filelock"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // Simulator is what is hunted with.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 var fakeSimulator = Simulator{

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/clustersim/internal/mutexwait"
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 )
 
 // packageDir is where 'go test' starts a test program. A test may leave it later.

@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // The names of the machines that groups can run. They differ only in their versions, "1" and "2".

@@ -16,7 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/backup"
+	"github.com/diarchy/diarchy/internal/app/backup"
 )
 
 // The checks of backups.

@@ -12,8 +12,8 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/replay"
-	"github.com/diarchy/diarchy/internal/script"
+	"github.com/diarchy/diarchy/internal/app/replay"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // ReplayIsExact is the check of exports.

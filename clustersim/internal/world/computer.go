@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
-	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/app/config"
 )
 
 // DataDir is the data directory on every computer.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/agent"
-	"github.com/diarchy/diarchy/internal/member"
+	"github.com/diarchy/diarchy/internal/app/agent"
+	"github.com/diarchy/diarchy/internal/app/member"
 )
 
 // Process is one life of an agent.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/config"
+	"github.com/diarchy/diarchy/internal/app/config"
 )
 
 func newCluster(t *testing.T, c ClusterConfig) *Cluster {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/diarchy/diarchy/internal/files/filelock"
+	"github.com/diarchy/diarchy/internal/base/files/filelock"
 )
 
 // homePattern is the name pattern of temporary directories.

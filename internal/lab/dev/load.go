@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // RPC returns a client that sends all requests to this node, and never to another node.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/mark"
-	"github.com/diarchy/diarchy/internal/offspring"
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // subject is one group under test.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 // This file checks what a group tells its clients later: it must survive the death of the leader.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 const patience = time.Minute

@@ -21,8 +21,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
-	"github.com/diarchy/diarchy/internal/notify"
 )
 
 // Config configures a Cluster.

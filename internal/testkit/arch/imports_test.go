@@ -172,9 +172,9 @@ func TestForbids(t *testing.T) {
 func TestRoomsOfInternal(t *testing.T) {
 	all, _ := tree(t)
 	for from, rooms := range map[string][]string{
-		"cmd/diarchy":    {"internal/testkit/"},
-		"internal/agent": {"internal/testkit/", "internal/lab/"},
-		".":              {"internal/testkit/", "internal/lab/"},
+		"cmd/diarchy":        {"internal/testkit/"},
+		"internal/app/agent": {"internal/testkit/", "internal/lab/"},
+		".":                  {"internal/testkit/", "internal/lab/"},
 	} {
 		for path, way := range reach(all, from) {
 			if slices.ContainsFunc(rooms, func(room string) bool { return forbids(room, path) }) {

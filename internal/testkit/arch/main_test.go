@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 )
 
 // TestMain skips the tests under the race detector. These tests only read source code:

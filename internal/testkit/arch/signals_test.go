@@ -14,10 +14,10 @@ import (
 // signalsByID has the files that may turn a number into the target of a signal. Apart from package offspring,
 // they signal their own group or their own running children, or only ask whether a process exists.
 var signalsByID = []string{
-	"internal/offspring/offspring.go", "internal/offspring/group_unix.go",
-	"discovery/sources_exec_unix.go", "internal/tether/group_unix.go",
-	"internal/tether/tree_linux.go",     // finds its descendants itself, and checks the time at which each has started
-	"internal/tether/terminal_linux.go", // only asks whether the terminal's process group exists
+	"internal/base/system/offspring/offspring.go", "internal/base/system/offspring/group_unix.go",
+	"discovery/sources_exec_unix.go", "internal/base/system/tether/group_unix.go",
+	"internal/base/system/tether/tree_linux.go",     // finds its descendants itself, and checks the time at which each has started
+	"internal/base/system/tether/terminal_linux.go", // only asks whether the terminal's process group exists
 	"plugins/memory_linux.go", "plugins/system_unix.go", "plugins/system_windows.go",
 	"examples/ondisk/bank_test.go", // is meant to be copied, so it uses no internal package
 }
@@ -35,7 +35,7 @@ func TestOnlyOwnProcessesGetSignals(t *testing.T) {
 		text, err := fs.ReadFile(root, path)
 		for i, line := range strings.Split(string(text), "\n") {
 			if byID.MatchString(line) && !strings.Contains(line, "(os.Getpid())") {
-				t.Errorf("%s:%d may signal a stranger: use the os.Process of a command, or package internal/offspring", path, i+1)
+				t.Errorf("%s:%d may signal a stranger: use the os.Process of a command, or package internal/base/system/offspring", path, i+1)
 			}
 		}
 		return err

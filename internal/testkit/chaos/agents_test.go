@@ -18,9 +18,9 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/lab/dev"
-	"github.com/diarchy/diarchy/internal/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/lab/dev"
-	"github.com/diarchy/diarchy/internal/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 

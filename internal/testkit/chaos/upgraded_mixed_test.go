@@ -17,7 +17,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 

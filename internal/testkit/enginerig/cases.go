@@ -4,7 +4,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 )
 
 // Cases of framework/enginetest, by name.

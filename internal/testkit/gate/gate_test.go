@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 const fickle = "github.com/diarchy/diarchy/internal/testkit/gate/testdata/fickle"

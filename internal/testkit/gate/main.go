@@ -20,7 +20,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 const (

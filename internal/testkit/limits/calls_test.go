@@ -20,7 +20,7 @@ import (
 	"connectrpc.com/connect"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/frames"
+	"github.com/diarchy/diarchy/internal/protocol/frames"
 	"google.golang.org/protobuf/proto"
 )
 

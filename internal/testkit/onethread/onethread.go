@@ -12,7 +12,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 )
 
 func init() {

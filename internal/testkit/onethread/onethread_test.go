@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 )
 
 func TestOneThreadUnderTheRaceDetector(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/race"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 )
 
 // TestMain skips these tests under the race detector, which would find nothing: they

@@ -27,8 +27,8 @@ var laterPrograms = []string{"examples/queue", "examples/queue/jobs", "examples/
 // sdk are the packages of Diarchy that a plugin needs.
 var sdk = []string{"fsm", "plugins/fsmpb", "plugins/internal/wire", "plugins/sdk"}
 
-// sdkParts are the packages that the SDK imports, unless its release is older than they are.
-var sdkParts = []string{"internal/pipeline", "internal/portion"}
+// sdkParts are the internal packages that the SDK of some release imports.
+var sdkParts = []string{"internal/pipeline", "internal/portion", "internal/base/flow/pipeline", "internal/machine/portion"}
 
 // TestReleasedProgramsCompile_long compiles the examples and the plugin project of each
 // release, with their tests, against today's packages.
@@ -95,7 +95,7 @@ func releasedOverlay(t *testing.T, release string, dirs []string, optional ...st
 	for _, dir := range dirs {
 		for _, from := range []string{root, old} {
 			files, err := filepath.Glob(filepath.Join(from, dir, "*.go"))
-			if err != nil || len(files) == 0 {
+			if err != nil || len(files) == 0 && !slices.Contains(optional, dir) {
 				t.Fatalf("no Go files in %s (%v)", filepath.Join(from, dir), err)
 			}
 			for _, f := range files {

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/portion"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/portion"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/portion"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/portion"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/pipeline"
+	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/pipeline"
+	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/diarchy/diarchy/internal/hlog"
+	"github.com/diarchy/diarchy/internal/base/hlog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/storage"
 	wal "github.com/hashicorp/raft-wal"

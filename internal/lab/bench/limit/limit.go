@@ -13,7 +13,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/diarchy/diarchy/internal/callers"
+	"github.com/diarchy/diarchy/internal/base/flow/callers"
 )
 
 // Cluster is a leader and its followers, all in this process.

@@ -11,7 +11,7 @@ import type { Session } from "./session.js";
 import type { RequestOptions, Token } from "./values.js";
 import { Limit, milliseconds, onAbort, sleep, within } from "./waiting.js";
 
-// The rules of locks, as in internal/lifeline/locks.go.
+// The rules of locks, as in internal/protocol/lifeline/locks.go.
 const PLACE_LOST = new Set(["session_expired", "result_gone", "other_history"]);
 const GUARD_ROUND_MS = 15_000;
 const PAUSE_MS = 500;

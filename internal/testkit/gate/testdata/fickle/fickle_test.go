@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/internal/mark"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 func TestSteady(t *testing.T) {

@@ -19,7 +19,7 @@ from ._session import Session
 
 _WATCH_CREDIT = 256 << 10
 
-# The rules of locks, as in internal/lifeline/locks.go.
+# The rules of locks, as in internal/protocol/lifeline/locks.go.
 _PLACE_LOST = {"session_expired", "result_gone", "other_history"}
 _GUARD_ROUND = 15.0
 _PAUSE = 0.5

@@ -1,0 +1,86 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/app/config"
+)
+
+// openGroups starts to create the configured groups. It does not wait for them.
+func (a *Agent) openGroups(context.Context) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	go func() { defer close(ended); a.ensureGroups(ctx) }()
+	a.onClose(func(context.Context) error { cancel(); <-ended; return nil })
+	return nil
+}
+
+// The method "missing" lists the reasons why /readyz reports that the node is not ready yet.
+func (a *Agent) missing() []string {
+	if missing := a.member.Missing(); missing != nil {
+		return missing
+	}
+	return a.missingGroups()
+}
+
+func (a *Agent) missingGroups() []string {
+	out := []string{}
+	a.pendingGroups.Range(func(name, why any) bool {
+		out = append(out, fmt.Sprintf("group %s: %s", name, why))
+		return true
+	})
+	slices.Sort(out)
+	return out
+}
+
+// ensureGroups waits for the cluster, then creates the configured groups that do not exist.
+// If a group exists with other settings, the node stops.
+func (a *Agent) ensureGroups(ctx context.Context) {
+	select {
+	case <-a.member.Formed():
+	case <-ctx.Done():
+		return
+	}
+	for _, g := range a.c.Groups {
+		if err := a.ensureGroup(ctx, groupSpecOf(g)); err != nil {
+			if ctx.Err() == nil {
+				a.end(fmt.Errorf("group %q of the configuration: %w", g.Name, err))
+			}
+			return
+		}
+		a.pendingGroups.Delete(g.Name)
+	}
+}
+
+// ensureGroup retries until the group exists or its creation fails for good.
+func (a *Agent) ensureGroup(ctx context.Context, spec service.GroupSpec) error {
+	for {
+		try, cancel := context.WithTimeout(ctx, ensureTry)
+		_, err := a.member.Node().Ensure(try, spec)
+		late := try.Err() != nil
+		cancel()
+		if err == nil || ctx.Err() != nil || !late {
+			return err
+		}
+		a.pendingGroups.Store(spec.Name, err.Error())
+	}
+}
+
+// ensureTry is the time limit of one attempt to create a group. It is short, because
+// /readyz shows an error only after the attempt has ended.
+const ensureTry = 2 * time.Second
+
+func groupSpecOf(g config.Group) service.GroupSpec {
+	return service.GroupSpec{
+		Name: g.Name, Engine: g.Engine, Machine: g.Machine, Replicas: g.Replicas, Durability: g.Durability, Options: g.Options, Quota: g.Quota,
+		Limits: service.Limits{
+			CommandBytes: g.Limits.CommandBytes, ResultBytes: g.Limits.ResultBytes, Sessions: g.Limits.Sessions,
+			SessionWindow: g.Limits.SessionWindow, SessionResultBytes: g.Limits.SessionResultBytes,
+			CompareSeconds: g.Limits.CompareSeconds,
+		},
+	}
+}

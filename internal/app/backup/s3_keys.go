@@ -1,0 +1,109 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
+	"github.com/diarchy/diarchy/internal/base/text/display"
+)
+
+// KeysError means that the keys for S3 cannot be read. Another attempt may succeed later.
+type KeysError struct {
+	From string // the file or the environment variables
+	Err  error
+}
+
+func (e *KeysError) Error() string {
+	var secrets display.Secrets
+	if errors.As(e.Err, new(*fs.PathError)) {
+		secrets.AddFileName(e.From)
+	}
+	return secrets.Hide(fmt.Sprintf("the keys for S3 in %s: %s", e.From, e.Err))
+}
+
+func (e *KeysError) Unwrap() error { return e.Err }
+
+// s3Credentials reads keys from a file or the environment only. It never asks the metadata
+// service of a cloud.
+func s3Credentials(o S3Options) (*credentials.Credentials, error) {
+	source := &keySource{from: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", keys: credentials.NewEnvAWS()}
+	if file := cmp.Or(o.CredentialsFile, os.Getenv("AWS_SHARED_CREDENTIALS_FILE")); o.CredentialsFile != "" || os.Getenv("AWS_ACCESS_KEY_ID") == "" && file != "" {
+		source = &keySource{from: file, isFile: true}
+	}
+	if _, err := source.Retrieve(); err != nil {
+		return nil, err
+	}
+	return credentials.New(source), nil
+}
+
+// keySource is a credentials.Provider that reads its file for each request, so that keys can change
+// even during an upload. The S3 library makes one call at a time.
+type keySource struct {
+	from   string // see KeysError
+	isFile bool
+	text   string // of the file, when keys was made
+	keys   *credentials.Credentials
+}
+
+func (*keySource) IsExpired() bool { return true }
+
+func (s *keySource) Retrieve() (credentials.Value, error) { return s.RetrieveWithCredContext(nil) }
+
+func (s *keySource) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	if s.isFile {
+		text, err := textfile.Read(s.from, 1<<20)
+		if err != nil {
+			return credentials.Value{}, &KeysError{s.from, err}
+		}
+		if s.keys == nil || text != s.text { // the profile may name a program that prints the keys
+			s.text, s.keys = text, cmp.Or(keysIn(text), credentials.NewFileAWSCredentials(s.from, ""))
+		}
+	}
+	v, err := s.keys.GetWithContext(cc)
+	var unreadable *fs.PathError
+	if err != nil && !errors.As(err, &unreadable) { // the error's text could contain a key
+		err = errors.New("expected the format of ~/.aws/credentials, with aws_access_key_id and aws_secret_access_key under [default]")
+	}
+	if err == nil && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
+		err = errors.New("not set")
+	}
+	if err != nil {
+		return credentials.Value{}, &KeysError{s.from, err}
+	}
+	return v, nil
+}
+
+// keysIn returns the keys in the text of a credentials file, or nil. The S3 library reads such
+// files only in UTF-8 and with names in small letters, and changes values with # ; ` or \.
+func keysIn(text string) *credentials.Credentials {
+	wanted, section, values := cmp.Or(os.Getenv("AWS_PROFILE"), "default"), "", map[string]string{}
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if header, ok := strings.CutPrefix(line, "["); ok {
+			section, _, _ = strings.Cut(header, "]")
+		} else if at := strings.IndexAny(line, "=:"); at > 0 && strings.TrimSpace(section) == wanted {
+			values[strings.ToLower(strings.TrimSpace(line[:at]))] = valueIn(line[at+1:])
+		}
+	}
+	id, secret := values["aws_access_key_id"], values["aws_secret_access_key"]
+	if id == "" || secret == "" {
+		return nil
+	}
+	return credentials.NewStaticV4(id, secret, values["aws_session_token"])
+}
+
+// valueForm is a value, in quotes or without, and perhaps a comment. A comment needs a space before or after its # or ;.
+var valueForm = regexp.MustCompile(`^(?:[#;]\s.*|"([^"]*)"|'([^']*)'|(.*?))(?:\s+[#;].*)?$`)
+
+func valueIn(rest string) string {
+	parts := valueForm.FindStringSubmatch(strings.TrimSpace(rest)) // any line matches
+	return parts[1] + parts[2] + parts[3]
+}

@@ -1,0 +1,234 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/system/loopback"
+)
+
+// Known describes the program's engines and state machines, and has further checks of the
+// configuration.
+type Known struct {
+	// Engines has a function for each engine, which checks a group's settings for that
+	// engine.
+	Engines map[string]func(durability string, options map[string]string) error
+	// DefaultEngine is the engine of groups without the setting "engine". If DefaultEngine
+	// is "", every group needs that setting.
+	DefaultEngine string
+	// Builtins are the built-in state machines. ReservedGroups are the names of groups that
+	// the program creates itself.
+	Builtins, ReservedGroups []string
+	// CheckPlugin and CheckGroup do further checks, if they are not nil. CheckPlugin must
+	// also compare the executable's checksum.
+	CheckPlugin func(Plugin) error
+	CheckGroup  func(*Config, Group) error
+	// Checks are further checks, for example that files can be read. Each returns the first
+	// error and the name of the setting that caused it. If the error is a Warning, the node
+	// can still start.
+	Checks []func(*Config) (setting string, err error)
+	// CheckJoin checks one entry of gossip.join; nil accepts everything.
+	CheckJoin func(string) error
+	// Addrs lists this computer's addresses, Resolve looks up a host name, and Hostname
+	// returns this computer's name. nil means the operating system's functions.
+	Addrs    func() ([]net.IP, error)
+	Resolve  func(host string) error
+	Hostname func() (string, error)
+}
+
+// Warning is a result of [Known.Checks].
+type Warning string
+
+func (w Warning) Error() string { return string(w) }
+
+// checker collects the problems of one configuration.
+type checker struct {
+	c     *Config
+	known Known
+	ps    Problems
+	// refused has the settings for which an error has been reported already.
+	refused map[string]bool
+}
+
+// Check returns all problems that would keep the node from working as configured. It also
+// sets the node's name and the advertised addresses, if the configuration leaves them out.
+func (c *Config) Check(known Known) Problems {
+	k := &checker{c: c, known: known, refused: map[string]bool{}}
+	k.node()
+	k.addresses()
+	k.security()
+	k.choices()
+	for i := range c.Plugins {
+		k.plugin(&c.Plugins[i])
+	}
+	for i := range c.Groups {
+		k.group(&c.Groups[i])
+	}
+	for _, check := range known.Checks {
+		setting, err := check(c)
+		if w := Warning(""); errors.As(err, &w) {
+			k.ps.warn(k.at(setting), "%s: %s", setting, w)
+		} else if err != nil && !k.refused[setting] {
+			k.ps.add(k.at(setting), "%s: %s", setting, err)
+		}
+	}
+	return c.withoutSecrets(k.ps)
+}
+
+// at returns the place where a node setting was set, or the zero Place if it has its
+// default.
+func (k *checker) at(path string) Place { return k.c.where[path] }
+
+func (k *checker) refuse(path, format string, args ...any) {
+	k.refused[path] = true
+	k.ps.add(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
+}
+
+func (k *checker) warn(path, format string, args ...any) {
+	k.ps.warn(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
+}
+
+// isName is the catalogue's own check of the names of nodes, zones and groups.
+func isName(s string) bool { return service.ValidName(s) == nil }
+
+const nameFormWords = "1 to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit"
+
+func (k *checker) node() {
+	c := k.c
+	if c.Name == "" {
+		c.Name = k.hostName()
+	}
+	switch {
+	case c.Name == "":
+		k.refuse("name", "is not set, and this machine's name cannot be used: expected this node's name, unique in the pool (%s)", nameFormWords)
+	case !isName(c.Name):
+		k.refuse("name", "= %q: expected %s", c.Name, nameFormWords)
+	}
+	if c.DataDir == "" {
+		k.refuse("data_dir", "is not set: expected a directory for the node's data (it is created if it does not exist)")
+	} else if info, err := os.Stat(c.DataDir); err == nil && !info.IsDir() {
+		k.refuse("data_dir", "= %q is not a directory", c.DataDir)
+	}
+	switch {
+	case c.Zone == "" || isName(c.Zone):
+	case holdsNode(c.DataDir): // a node that the catalogue has already works without its zone
+		k.warn("zone", "= %q is refused by the cluster: expected %s", c.Zone, nameFormWords)
+	default:
+		k.refuse("zone", "= %q: expected %s", c.Zone, nameFormWords)
+	}
+	if t := c.Timing; t.Heartbeat > 0 && t.Election > 0 && t.Election < t.Heartbeat {
+		k.refuse("timing.election", "= %s is less than timing.heartbeat = %s: expected at least as much", t.Election, t.Heartbeat)
+	}
+	expect := c.Gossip.BootstrapExpect
+	if expect > 0 && expect%2 == 0 {
+		k.ps.warn(k.at("gossip.bootstrap_expect"), "gossip.bootstrap_expect = %d: an even number of nodes survives no more failures than %d", expect, expect-1)
+	}
+	if expect == 0 && len(c.Gossip.Join) == 0 {
+		k.ps.warn(k.at("gossip.bootstrap_expect"), "neither gossip.join nor gossip.bootstrap_expect is set: the node waits until another one joins it; bootstrap_expect = 1 forms a cluster of one")
+	}
+	for _, j := range c.Gossip.Join {
+		if k.known.CheckJoin == nil {
+			continue
+		}
+		if err := k.known.CheckJoin(j); err != nil {
+			k.refuse("gossip.join", "%q: %s", j, err)
+		}
+	}
+}
+
+// hostName returns this computer's name, or "" if it is not valid as the name of a node.
+func (k *checker) hostName() string {
+	hostname := k.known.Hostname
+	if hostname == nil {
+		hostname = os.Hostname
+	}
+	name, err := hostname()
+	if err != nil || !isName(name) {
+		return ""
+	}
+	return name
+}
+
+func (k *checker) security() {
+	c := k.c
+	for _, f := range []struct{ path, file, what string }{
+		{"tls.ca_file", c.TLS.CAFile, "a certificate authority ('diarchy tls ca create' makes one)"},
+		{"tls.cert_file", c.TLS.CertFile, "this node's certificate ('diarchy tls cert create' makes one)"},
+		{"tls.key_file", c.TLS.KeyFile, "the key of this node's certificate"},
+	} {
+		switch {
+		case f.file != "":
+			k.readable(f.path, f.file, f.what)
+		case c.TLS.Enabled():
+			k.ps.add(k.tlsPlace(), "%s is not set: TLS needs ca_file, cert_file and key_file", f.path)
+		}
+	}
+	if file := c.Gossip.EncryptFile; file != "" {
+		k.readable("gossip.encrypt_file", file, "the pool's key ('diarchy keygen' makes one)")
+	}
+	k.tokenFile("client.token_file", c.Client.TokenFile, "the administrator's token ('diarchy keygen' makes one)")
+	k.tokenFile("client.readonly_token_file", c.Client.ReadonlyTokenFile, "the read-only token ('diarchy keygen' makes one)")
+	if c.Client.ReadonlyTokenFile != "" && c.Client.TokenFile == "" {
+		k.refuse("client.readonly_token_file", "is set but client.token_file is not: without it everyone is an administrator")
+	}
+	k.exposed()
+	k.unwise()
+}
+
+// exposed adds an error for each port that anyone on the network could use.
+func (k *checker) exposed() {
+	c := k.c
+	if c.Insecure {
+		return
+	}
+	if !loopback.Addr(c.Peer.Bind) && !c.TLS.Enabled() {
+		k.refuse("peer.bind", "= %q is beyond loopback without TLS: set tls { ca_file, cert_file, key_file }, or insecure = true on a network where everyone may write", c.Peer.Bind)
+	}
+	if loopback.Addr(c.Client.Bind) {
+		return
+	}
+	if !c.TLS.Enabled() || c.Client.TokenFile == "" {
+		k.refuse("client.bind", "= %q is beyond loopback without TLS and a token: set tls { … } and client.token_file, or insecure = true on a network where everyone may write", c.Client.Bind)
+	}
+}
+
+// tlsPlace returns the place of any setting in the tls block.
+func (k *checker) tlsPlace() Place {
+	for _, p := range []string{"tls.ca_file", "tls.cert_file", "tls.key_file"} {
+		if at, ok := k.c.where[p]; ok {
+			return at
+		}
+	}
+	return Place{}
+}
+
+func (k *checker) readable(path, file, what string) {
+	info, err := os.Stat(file)
+	switch {
+	case err != nil:
+		k.refuse(path, "= %q: %s; expected %s", file, reason(err), what)
+	case info.IsDir():
+		k.refuse(path, "= %q is a directory; expected %s", file, what)
+	}
+}
+
+// choices checks the settings that accept only a few values.
+func (k *checker) choices() {
+	for _, s := range []struct {
+		path, value string
+		of          []string
+	}{
+		{"gossip.timing", k.c.Gossip.Timing, []string{"lan", "wan", "local"}},
+		{"log.level", k.c.Log.Level, []string{"debug", "info", "warn", "error"}},
+		{"log.format", k.c.Log.Format, []string{"text", "json"}},
+	} {
+		if !slices.Contains(s.of, s.value) {
+			k.refuse(s.path, "= %q: expected %s", s.value, strings.Join(s.of, ", "))
+		}
+	}
+}

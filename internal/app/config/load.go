@@ -1,0 +1,318 @@
+package config
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/hashicorp/hcl/v2/json"
+
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
+)
+
+// Sources are the sources of a configuration. Flags override environment variables, and these
+// override files.
+type Sources struct {
+	// Paths are files or directories. In a directory, all *.hcl and *.json files are read in
+	// lexical order. Hidden files are skipped, because editors and file managers create them.
+	Paths []string
+	// Environ holds NAME=value pairs. Known has the names of DIARCHY_ variables that are
+	// valid but not settings.
+	Environ, Known []string
+	// Flags maps flag names, without dashes, to values.
+	Flags map[string]string
+}
+
+// fileBytesMax limits the size of a configuration file. nestingMax limits the depth of its
+// brackets, because the parsers are recursive and use several kilobytes of stack for each level.
+const (
+	fileBytesMax = 128 << 10
+	nestingMax   = 100
+)
+
+// Load reads and merges all sources. The returned problems are only those of reading and
+// parsing; call Check for all others. The configuration is usable only if there are no
+// errors.
+func Load(src Sources) (*Config, Problems) {
+	c := New()
+	var ps Problems
+	c.Secrets.Add(strings.Join(src.Paths, "\n"))
+	for _, path := range expand(src.Paths, &ps) {
+		text, err := textfile.Read(path, fileBytesMax)
+		if err != nil {
+			ps.add(Place{File: path}, "cannot be read: %s", reason(err))
+			continue
+		}
+		c.merge(path, []byte(text), &ps)
+	}
+	ofFiles := c.DataDir
+	c.environment(src, &ps)
+	root := c.DataDir
+	c.DataDir = dataDirIn(root, ofFiles)
+	c.flags(src.Flags, &ps)
+	c.expandHomes(&ps)
+	if c.DataDir == root && isIn(root, ofFiles) && holdsNode(root) && holdsNode(ofFiles) {
+		ps.warn(c.where["data_dir"], "both %s and %s hold a node's data, and this node uses the first: remove the data that is out of date", root, ofFiles)
+	}
+	return c, c.withoutSecrets(ps)
+}
+
+// Parse parses the text of one file, like Load.
+func Parse(name string, text []byte) (*Config, Problems) {
+	c := New()
+	var ps Problems
+	c.merge(name, text, &ps)
+	return c, c.withoutSecrets(ps)
+}
+
+// expand lists the files that the paths refer to.
+func expand(paths []string, ps *Problems) []string {
+	var out []string
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		switch {
+		case err != nil:
+			ps.add(Place{File: path}, "cannot be read: %s; expected an HCL or JSON file, or a directory of them", reason(err))
+		case info.IsDir():
+			out = append(out, directory(path, ps)...)
+		default:
+			out = append(out, path)
+		}
+	}
+	return out
+}
+
+func directory(path string, ps *Problems) []string {
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		ps.add(Place{File: path}, "cannot be read: %s", reason(err))
+		return nil
+	}
+	var out []string
+	for _, e := range entries {
+		hidden := strings.HasPrefix(e.Name(), ".")
+		if ext := extension(e.Name()); !e.IsDir() && !hidden && (ext == ".hcl" || ext == ".json") {
+			out = append(out, filepath.Join(path, e.Name()))
+		}
+	}
+	if len(out) == 0 {
+		ps.add(Place{File: path}, "holds no *.hcl or *.json file")
+	}
+	slices.Sort(out)
+	return out
+}
+
+func extension(name string) string { return strings.ToLower(filepath.Ext(name)) }
+
+// reason returns an error's text without the path, which the message already names.
+func reason(err error) string {
+	var pe *fs.PathError
+	if errors.As(err, &pe) {
+		return pe.Err.Error()
+	}
+	return err.Error()
+}
+
+// merge applies the settings of a file. They override the settings of earlier files.
+func (c *Config) merge(name string, text []byte, ps *Problems) {
+	c.Secrets.Add(strings.ReplaceAll(string(text), `\n`, "\n"))
+	if line, deep := tooDeep(text); deep {
+		ps.add(Place{File: name, Line: line}, "brackets are nested more than %d deep", nestingMax)
+		return
+	}
+	if line, ok := notUTF8(text); ok {
+		ps.add(Place{File: name, Line: line}, "is not UTF-8: save the file as UTF-8")
+		return
+	}
+	var file *hcl.File
+	var diags hcl.Diagnostics
+	if extension(name) == ".json" || bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) { // HCL never starts with a brace
+		file, diags = json.Parse(text, name)
+	} else {
+		file, diags = hclsyntax.ParseConfig(text, name, hcl.InitialPos)
+	}
+	ps.addDiags(diags, "")
+	if diags.HasErrors() {
+		return
+	}
+	blocks := decode(file.Body, "", nodeSettings, c, c.where, ps, "plugin", "group")
+	for _, b := range blocks {
+		switch b.Type {
+		case "plugin":
+			c.addPlugin(b, ps)
+		case "group":
+			c.addGroup(b, ps)
+		}
+	}
+}
+
+// notUTF8 finds the first line that is not valid UTF-8.
+func notUTF8(text []byte) (line int, found bool) {
+	for l := range bytes.Lines(text) {
+		if line++; !utf8.Valid(l) {
+			return line, true
+		}
+	}
+	return 0, false
+}
+
+// tooDeep finds the first line at which more than nestingMax brackets are open. It also
+// counts brackets in strings and comments. That is harmless, because real files have only a few
+// unclosed brackets there.
+func tooDeep(text []byte) (line int, deep bool) {
+	line = 1
+	open := 0
+	for _, b := range text {
+		switch b {
+		case '\n':
+			line++
+		case '[', '{', '(':
+			if open++; open > nestingMax {
+				return line, true
+			}
+		case ']', '}', ')':
+			open = max(0, open-1)
+		}
+	}
+	return 0, false
+}
+
+func (c *Config) addPlugin(b *hcl.Block, ps *Problems) {
+	p := Plugin{at: placeOf(b.DefRange), where: map[string]Place{}}
+	var version string
+	p.Name, version, p.Exact = strings.Cut(b.Labels[0], "@")
+	p.Version = version
+	decode(b.Body, "", pluginSettings, &p, p.where, ps)
+	if p.Exact && (version == "" || p.Version != version) {
+		ps.add(p.at, "plugin %q: version = %q: expected the one in the block's name, or none", b.Labels[0], p.Version)
+		return
+	}
+	old, ok := c.Plugin(p.label())
+	if !ok && p.Version != "" {
+		old, ok = c.Plugin(p.Name + "@" + p.Version)
+	}
+	if ok {
+		ps.add(p.at, "plugin %q already exists at %s: give each its own name, or a version: plugin \"%s@VERSION\"", p.label(), old.at, p.Name)
+		return
+	}
+	c.Plugins = append(c.Plugins, p)
+}
+
+func (c *Config) addGroup(b *hcl.Block, ps *Problems) {
+	g := Group{Name: b.Labels[0], Replicas: 3, Durability: "disk", at: placeOf(b.DefRange), where: map[string]Place{}}
+	decode(b.Body, "", groupSettings, &g, g.where, ps)
+	if old, ok := c.Group(g.Name); ok {
+		ps.add(g.at, "group %q already exists at %s: give each its own name", g.Name, old.at)
+		return
+	}
+	c.Groups = append(c.Groups, g)
+}
+
+// decode applies the settings of a body, and of the unlabelled blocks in it. prefix is the path of
+// the block that has this body, with a dot at the end. It is "" for a file and for a labelled
+// block. decode returns the labelled blocks, such as groups.
+func decode[T any](body hcl.Body, prefix string, all []setting[T], to *T, where map[string]Place, ps *Problems, labelled ...string) hcl.Blocks {
+	schema, expected := schemaOf(prefix, all, labelled)
+	content, diags := body.Content(schema)
+	ps.addDiags(diags, expected)
+	for _, s := range all {
+		attr, ok := content.Attributes[strings.TrimPrefix(s.path, prefix)]
+		if !ok || !strings.HasPrefix(s.path, prefix) {
+			continue
+		}
+		where[s.path] = placeOf(attr.Expr.Range())
+		v, diags := attr.Expr.Value(nil)
+		ps.addDiags(diags, "")
+		if diags.HasErrors() {
+			continue
+		}
+		if err := setValue(s.into(to), v); err != nil {
+			ps.add(where[s.path], "%s %s", s.path, err)
+		}
+	}
+	var out hcl.Blocks
+	seen := map[string]hcl.Range{}
+	for _, b := range content.Blocks {
+		if slices.Contains(labelled, b.Type) {
+			out = append(out, b)
+			continue
+		}
+		if first, twice := seen[b.Type]; twice {
+			ps.add(placeOf(b.DefRange), "block %s already exists at %s: merge the two", b.Type, placeOf(first))
+			continue
+		}
+		seen[b.Type] = b.DefRange
+		decode(b.Body, prefix+b.Type+".", all, to, where, ps)
+	}
+	return out
+}
+
+// schemaOf returns the keys and blocks that are valid in a block, as a schema and as text for
+// error messages. prefix is the same as in decode.
+func schemaOf[T any](prefix string, all []setting[T], labelled []string) (*hcl.BodySchema, string) {
+	schema := &hcl.BodySchema{}
+	var words []string
+	for _, s := range all {
+		rest, ok := strings.CutPrefix(s.path, prefix)
+		if !ok {
+			continue
+		}
+		block, _, inBlock := strings.Cut(rest, ".")
+		switch word := block + " {…}"; {
+		case !inBlock:
+			schema.Attributes = append(schema.Attributes, hcl.AttributeSchema{Name: rest})
+			words = append(words, rest)
+		case !slices.Contains(words, word):
+			schema.Blocks = append(schema.Blocks, hcl.BlockHeaderSchema{Type: block})
+			words = append(words, word)
+		}
+	}
+	for _, l := range labelled {
+		schema.Blocks = append(schema.Blocks, hcl.BlockHeaderSchema{Type: l, LabelNames: []string{"name"}})
+		words = append(words, l+` "NAME" {…}`)
+	}
+	return schema, strings.Join(words, ", ")
+}
+
+// environment applies the DIARCHY_ variables. They override the settings of the files.
+func (c *Config) environment(src Sources, ps *Problems) {
+	values := map[string]string{}
+	for _, pair := range src.Environ {
+		if name, value, ok := strings.Cut(pair, "="); ok && strings.HasPrefix(name, "DIARCHY_") && !slices.Contains(src.Known, name) {
+			values[name] = value
+		}
+	}
+	for _, s := range nodeSettings {
+		name := variableName(s.path)
+		if value, ok := values[name]; ok {
+			c.override(s, value, Place{File: "environment", Name: name}, ps)
+			delete(values, name)
+		}
+	}
+	for name := range values {
+		ps.warn(Place{File: "environment", Name: name}, "no setting has this name; it is ignored")
+	}
+}
+
+func (c *Config) flags(flags map[string]string, ps *Problems) {
+	for _, s := range nodeSettings {
+		if value, ok := flags[flagName(s.path)]; ok {
+			c.override(s, value, Place{File: "flag", Name: "--" + flagName(s.path)}, ps)
+		}
+	}
+}
+
+func (c *Config) override(s setting[Config], value string, at Place, ps *Problems) {
+	c.where[s.path] = at
+	c.Secrets.Add(value)
+	if err := setText(s.into(c), value); err != nil {
+		ps.add(at, "%s", err)
+	}
+}

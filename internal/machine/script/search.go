@@ -1,0 +1,171 @@
+package script
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/crowd"
+)
+
+// Search runs scripts that a seed decides, with so many commands in all, until one fails. With Old, each
+// script has an upgrade, and no twin: versions may answer differently.
+func (r Runner) Search(ctx context.Context, seed uint64, commands int) error {
+	return eachScript(seed, commands, func(w *writer) error {
+		return r.perform(ctx, r.Old == nil, func(x *run) error { return w.write(ctx, x) })
+	})
+}
+
+// SearchDifference is like Search, but looks for an answer that an upgrade changes. All commands come
+// from the old version, like those of today's clients.
+func (r Runner) SearchDifference(ctx context.Context, seed uint64, commands int) error {
+	old := Runner{Old: r.Old, Commands: r.Commands, New: func(ctx context.Context) (Player, error) { return r.start(ctx, true) }}
+	return eachScript(^seed, commands, func(w *writer) error {
+		err := old.perform(ctx, false, func(x *run) error { return w.write(ctx, x) })
+		if f, ok := errors.AsType[*Failure](err); ok {
+			return fmt.Errorf("%w: %w", ErrOld, f.Err)
+		} else if err != nil {
+			return err
+		}
+		return r.Play(ctx, w.done)
+	})
+}
+
+// eachScript passes over the scripts on which the old version fails, unless these are all: an upgrade is
+// often meant to mend that.
+func eachScript(seed uint64, commands int, try func(*writer) error) (err error) {
+	lengths := [...]int{20, 50, 100, 100, 300} // a short script is the quickest to shrink
+	passed := false
+	for i := 0; commands > 0; i++ {
+		w := &writer{random: rand.New(rand.NewPCG(seed, uint64(i))), commands: min(commands, lengths[i%len(lengths)])}
+		if err = try(w); err != nil && !errors.Is(err, ErrOld) {
+			return err
+		}
+		commands, passed = commands-w.commands, passed || err == nil
+	}
+	if passed {
+		return nil
+	}
+	return err
+}
+
+// A writer makes one script while it runs, so that its steps can depend on the state.
+type writer struct {
+	*run
+	random   *rand.Rand
+	commands int
+	sent     [][]byte
+	// The chances of each kind of step, in percent. Each script has its own, because one kind can keep
+	// another from ever getting far: no attempt times out if workers end all the time.
+	fromState, again, wait, end int
+}
+
+func (w *writer) happens(percent int) bool { return w.random.IntN(100) < percent }
+func (w *writer) oneOf(all ...int) int     { return all[w.random.IntN(len(all))] }
+
+func (w *writer) write(ctx context.Context, x *run) error {
+	w.run, w.fromState, w.again, w.wait, w.end = x, w.oneOf(20, 60, 90), w.oneOf(0, 10, 30), w.oneOf(2, 15, 40), w.oneOf(0, 30, 100)
+	callers := crowd.New(x.player.Opened.Capabilities, w.random.Uint64())
+	upgradeAt, restores := w.random.IntN(w.commands), w.oneOf(0, 2, 4)
+	for i := range w.commands {
+		err := w.command(ctx, &callers)
+		switch had := x.player.Opened.Capabilities; {
+		case err != nil:
+		case x.isOld && i == upgradeAt:
+			err = x.do(ctx, Step{Kind: Upgrade})
+			if has := x.player.Opened.Capabilities; has.Callers != had.Callers {
+				callers = crowd.New(has, w.random.Uint64())
+			}
+		case !x.isOld && w.random.IntN(w.commands) < restores:
+			err = x.do(ctx, Step{Kind: Restore})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// command adds a command, and perhaps a tick and notices before it.
+func (w *writer) command(ctx context.Context, callers *crowd.Crowd) error {
+	s := Step{Kind: Command, Entry: fsm.Entry{Index: w.index + 1, Time: w.nextTime()}}
+	if w.happens(60) {
+		s.Kind = Joined
+	}
+	// The client chooses first, so its command can cross a deadline or a notice.
+	if err := w.choose(ctx, &s); err != nil {
+		return err
+	}
+	w.sent = append(w.sent, s.Data)
+	if w.player.Opened.Capabilities.Ticks && w.due != 0 && w.due <= s.Time && w.happens(70) {
+		if err := w.do(ctx, Step{Kind: Tick, Entry: fsm.Entry{Time: max(w.due, w.time)}}); err != nil {
+			return err
+		}
+	}
+	before := w.time
+	if !w.happens(w.end) {
+		before = s.Time // a crowd gives notices only if time has passed
+	}
+	return callers.Run([]fsm.Entry{s.Entry}, before, func(b fsm.Batch) ([]fsm.Result, error) {
+		step := Step{Kind: Tick, Entry: fsm.Entry{Time: b.Time}, Notices: b.Notices}
+		if len(b.Entries) > 0 {
+			step, step.Caller = s, b.Entries[0].Caller
+		}
+		if err := w.do(ctx, step); err != nil {
+			return nil, err
+		}
+		return []fsm.Result{*w.results[len(w.results)-1]}, nil
+	})
+}
+
+// nextTime mostly lets little time pass. Otherwise it aims at the machine's deadline, or makes an outage.
+func (w *writer) nextTime() int64 {
+	const deadlineMax = int64(100 * 24 * time.Hour) // so that the time of a script cannot overflow
+	switch {
+	case !w.happens(w.wait):
+		return w.time + int64(w.oneOf(0, 1, 10, 100))*int64(time.Millisecond)
+	case w.due > w.time && w.due-w.time < deadlineMax && w.happens(80):
+		return w.due + int64(w.oneOf(-1, 0, 0, int(time.Millisecond)))
+	}
+	return w.time + int64(w.oneOf(1, 60, 3600, 24*3600))*int64(time.Second)
+}
+
+func (w *writer) choose(ctx context.Context, s *Step) (err error) {
+	const recent = 12
+	switch o := w.player.Opened; {
+	case len(w.sent) > 0 && w.happens(w.again): // a retry that no session can recognize
+		s.Data = w.sent[len(w.sent)-1-w.random.IntN(min(len(w.sent), recent))]
+	case o.Next != nil && (w.happens(w.fromState) || o.Commands == nil && len(w.Commands) == 0):
+		s.drawn = w.random.Uint64() | 1
+		s.Data, err = w.draw(ctx, o.Next, s.drawn)
+	case len(w.Commands) > 0:
+		s.Data = w.Commands[w.random.IntN(len(w.Commands))]
+	case o.Commands != nil:
+		s.Data, err = w.draw(ctx, o.Commands, w.random.Uint64())
+	default:
+		err = ErrNoCommands
+	}
+	return err
+}
+
+// ErrNoCommands is the error of a search for which neither the Runner nor the machine has commands.
+var ErrNoCommands = errors.New("there are no commands for scripts: the machine needs examples, or a corpus")
+
+var errExamples = errors.New("the machine cannot make a command")
+
+func (x *run) draw(ctx context.Context, from fsm.Examples, seed uint64) ([]byte, error) {
+	var one [][]byte
+	err := x.player.call(ctx, "it", func(ctx context.Context) (err error) {
+		if one, err = from(ctx, seed, 1); err == nil && len(one) != 1 {
+			err = fmt.Errorf("1 requested, %d returned", len(one))
+		}
+		return err
+	})
+	if err != nil {
+		return nil, x.fail(fmt.Errorf("%w: %w", errExamples, err))
+	}
+	return one[0], nil
+}
