@@ -47,5 +47,5 @@
 //   - [github.com/diarchy/diarchy/framework/enginetest]: tests that any engine must pass
 //   - [github.com/diarchy/diarchy/compare]: compares engines under load and faults
 //
-// docs/architecture.md lists all packages and which may import which.
+// docs/architecture.md shows how the packages build on each other.
 package diarchy

@@ -7,55 +7,45 @@ import (
 	"testing"
 )
 
-// rule is one row of the table in docs/architecture.md.
+// rule is one line of imports.txt, for one package.
 type rule struct {
 	pkg       string
 	forbidden []string // patterns, see forbids
 }
 
-// rules reads the table of docs/architecture.md. A row has three cells. The first has
-// package names in backticks, the third the forbidden imports in backticks.
+// rules reads imports.txt. A line for a folder gives a rule for each package in it.
 func rules(t *testing.T) []rule {
 	t.Helper()
-	b, err := os.ReadFile("../../../docs/architecture.md")
+	b, err := os.ReadFile("imports.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
+	all, _ := tree(t)
 	var out []rule
 	for line := range strings.Lines(string(b)) {
-		cells := strings.Split(strings.Trim(strings.TrimSpace(line), "|"), "|")
-		if len(cells) != 3 || !strings.Contains(cells[0], "`") {
+		name, patterns, _ := strings.Cut(line, " ")
+		if patterns == "" || name == "#" {
 			continue
 		}
-		for _, name := range inBackticks(cells[0]) {
-			out = append(out, rule{name, inBackticks(cells[2])})
+		forbidden, before := strings.Split(strings.TrimSpace(patterns), "; "), len(out)
+		folder, many := strings.CutSuffix(name, "...")
+		for dir := range all {
+			if dir == name || many && strings.HasPrefix(dir, folder) {
+				out = append(out, rule{dir, forbidden})
+			}
 		}
-	}
-	if len(out) < 15 {
-		t.Fatalf("only %d rows read from the table", len(out))
-	}
-	return out
-}
-
-// inBackticks returns the parts of s that are in backticks.
-func inBackticks(s string) []string {
-	var out []string
-	for i, part := range strings.Split(s, "`") {
-		if i%2 == 1 {
-			out = append(out, part)
+		if len(out) == before {
+			t.Errorf("imports.txt has a line for %s, which does not exist", name)
 		}
 	}
 	return out
 }
 
-// forbids reports whether a pattern forbids an import. "all but std" forbids everything except
-// the standard library. "here" forbids every package of this module. "here but fsm server"
-// forbids every package of this module except fsm and server. A pattern that ends in / forbids
-// all packages whose path begins with it.
+// forbids reports whether a pattern forbids an import. imports.txt explains the patterns.
 func forbids(pattern, path string) bool {
 	dir, ours := own(path)
 	if rest, ok := strings.CutPrefix(pattern, "here but "); ok {
-		return ours && !slices.Contains(strings.Fields(rest), dir)
+		return ours && !slices.ContainsFunc(strings.Fields(rest), func(p string) bool { return forbids(p, path) })
 	}
 	switch {
 	case pattern == "all but std":
@@ -95,16 +85,12 @@ func reach(all map[string]*pkg, from string) map[string][]string {
 	return way
 }
 
-func TestImportsFollowTheTable(t *testing.T) {
+func TestImportsFollowTheRules(t *testing.T) {
 	all, _ := tree(t)
 	for _, r := range rules(t) {
-		if all[r.pkg] == nil {
-			t.Errorf("docs/architecture.md lists %s, which does not exist", r.pkg)
-			continue
-		}
 		for path, way := range reach(all, r.pkg) {
 			for _, m := range r.forbidden {
-				// A package that "here but" allows may bring what its own row allows.
+				// A package that "here but" allows may bring what its own line allows.
 				if forbids(m, path) && (len(way) == 1 || !strings.HasPrefix(m, "here but ")) {
 					t.Errorf("%s must not import %s (%s): %s", r.pkg, path, m, strings.Join(way, " -> "))
 				}
@@ -113,7 +99,7 @@ func TestImportsFollowTheTable(t *testing.T) {
 	}
 }
 
-func TestEveryPackageIsInTheTable(t *testing.T) {
+func TestEveryPackageHasARule(t *testing.T) {
 	all, _ := tree(t)
 	named := map[string]bool{}
 	for _, r := range rules(t) {
@@ -122,7 +108,7 @@ func TestEveryPackageIsInTheTable(t *testing.T) {
 	for dir := range all {
 		inside := strings.Contains("/"+dir+"/", "/internal/") && !strings.HasPrefix(dir, "internal/")
 		if !named[dir] && !inside && !strings.HasPrefix(dir, "examples/") {
-			t.Errorf("package %s has no row in docs/architecture.md", dir)
+			t.Errorf("package %s has no line in imports.txt", dir)
 		}
 	}
 }
@@ -152,6 +138,7 @@ func TestForbids(t *testing.T) {
 		{"here", "github.com/hashicorp/raft", false},
 		{"here but fsm", module + "/fsm", false},
 		{"here but fsm", module + "/framework", true},
+		{"here but fsm/", module + "/fsm/kv", false},
 		{"outer", module + "/vsrengine/vsr", true},
 		{"outer", module + "/framework", false},
 		{"outer but discovery", module + "/discovery", false},
@@ -167,17 +154,21 @@ func TestForbids(t *testing.T) {
 	}
 }
 
-// The rooms of internal/ say who uses a package. No program links what is for tests, and no node
-// what is for the laboratory.
-func TestRoomsOfInternal(t *testing.T) {
+// The floors of internal/ say who uses a package. No program links what is for tests, no node what
+// is for the laboratory, and nothing that a node is made of imports what assembles one.
+func TestFloorsOfInternal(t *testing.T) {
 	all, _ := tree(t)
-	for from, rooms := range map[string][]string{
+	above := map[string][]string{
 		"cmd/diarchy":        {"internal/testkit/"},
 		"internal/app/agent": {"internal/testkit/", "internal/lab/"},
 		".":                  {"internal/testkit/", "internal/lab/"},
-	} {
+	}
+	for _, part := range []string{"framework", "raftengine", "vsrengine", "discovery", "server", "plugins", "client"} {
+		above[part] = []string{"internal/app/"}
+	}
+	for from, floors := range above {
 		for path, way := range reach(all, from) {
-			if slices.ContainsFunc(rooms, func(room string) bool { return forbids(room, path) }) {
+			if slices.ContainsFunc(floors, func(floor string) bool { return forbids(floor, path) }) {
 				t.Errorf("%s must not import %s: %s", from, path, strings.Join(way, " -> "))
 			}
 		}
