@@ -18,19 +18,37 @@ type Clocks struct {
 	Agreed *time.Duration
 }
 
+// medians returns all clocks in order, with the node's own, and the one that counts as right. An even
+// number of clocks has two in the middle.
+func (c Clocks) medians() (all []time.Duration, earlier, later time.Duration) {
+	all = append([]time.Duration{0}, c.Others...)
+	slices.Sort(all)
+	return all, all[(len(all)-1)/2], all[len(all)/2]
+}
+
+// Skew is for a leader, whose clock must be much nearer to the others' than ClockFar. It returns how far the right
+// clock is ahead of the node's. All leaders find the same one, so they do not pass leadership round in a circle.
+// Of two clocks nobody can tell which is right: Skew then returns the other, and false.
+func (c Clocks) Skew() (ahead time.Duration, known bool) {
+	if len(c.Others) == 1 {
+		return c.Others[0], false
+	}
+	_, _, median := c.medians()
+	return median, len(c.Others) > 1
+}
+
 // Correction returns what the node adds to its clock to get the cluster's time, and whether a majority
 // of the nodes agrees on that time. It is 0 unless the clock is more than ClockFar off.
 //
 // Without a majority, the last agreement counts. Without that too, the earliest clock counts, because a
 // group cannot take a late time back.
 func (c Clocks) Correction() (add time.Duration, agreed bool) {
-	all := append([]time.Duration{0}, c.Others...)
-	slices.Sort(all)
+	all, median, _ := c.medians()
 	hasMajority := func(clock time.Duration) bool {
 		near := slices.DeleteFunc(slices.Clone(all), func(d time.Duration) bool { return (d - clock).Abs() > ClockFar })
 		return len(near) > 1 && 2*len(near) > c.Nodes
 	}
-	switch median := all[(len(all)-1)/2]; {
+	switch {
 	case hasMajority(median):
 		add, agreed = median, true
 	case c.Agreed != nil && c.Nodes > 1:

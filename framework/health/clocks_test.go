@@ -40,3 +40,22 @@ func TestReadClock(t *testing.T) {
 		}
 	}
 }
+
+func TestSkew(t *testing.T) {
+	for name, c := range map[string]struct {
+		others []time.Duration
+		ahead  time.Duration
+		known  bool
+	}{
+		"alone":                  {nil, 0, false},
+		"the other of two":       {[]time.Duration{-3}, -3, false},
+		"another clock is wrong": {[]time.Duration{9, -1}, 0, true},
+		"this clock is wrong":    {[]time.Duration{-9, -8}, -8, true},
+		"two against two":        {[]time.Duration{9, 0, 9}, 9, true},
+		"seen from the others":   {[]time.Duration{-9, 0, -9}, 0, true},
+	} {
+		if ahead, known := (Clocks{Others: c.others}).Skew(); ahead != c.ahead || known != c.known {
+			t.Errorf("%s: %d, %v", name, ahead, known)
+		}
+	}
+}
