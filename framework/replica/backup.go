@@ -49,7 +49,7 @@ func (g *Group) GiveState(ctx context.Context, w io.Writer) (rep service.Snapsho
 
 func (g *Group) backup(ctx context.Context, w io.Writer, digests bool) (rep service.SnapshotReport, err error) {
 	if g.consensus.status().Role == engine.RoleLeader {
-		if err := g.awaitReadIndex(ctx); err != nil {
+		if err := g.barrier.awaitReadIndex(ctx); err != nil {
 			return rep, err
 		}
 	}

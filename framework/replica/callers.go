@@ -31,28 +31,26 @@ func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service
 		return engine.ErrInvalid.Because("a session's timeout must be between %s and %s, not %s", service.SessionTimeoutMin, service.SessionTimeoutMax, o.Timeout)
 	case len(o.Name) > callerNameBytesMax:
 		return engine.ErrInvalid.Because("a caller's name has up to %d bytes, not %d", callerNameBytesMax, len(o.Name))
-	case o.Timeout != 0 && !g.knowsCallers():
+	case o.Timeout != 0 && !g.a.allRead(level.Callers):
 		return needsCallers("a session with a timeout")
 	}
-	if err := g.checkRenumbered(); err != nil {
+	if err := g.proposer.checkRenumbered(); err != nil {
 		return err
 	}
 	// A new or quiet group follows the cluster's level late, and the session would have no owner and no number.
-	if g.a.level.Load() < level.Callers && g.namesOwners() {
-		if raise := g.nextLevel(); raise != nil {
-			if _, err := g.control(ctx, raise); err != nil {
-				return err
-			}
+	if g.a.level.Load() < level.Callers && g.a.allRead(level.SessionOwners) {
+		if err := g.proposer.followLevel(ctx); err != nil {
+			return err
 		}
 	}
 	body := append([]byte{byte(controlOpenSession)}, id[:]...)
-	if flags := boolByte(o.Ordered) * openOrdered; o.Timeout == 0 && o.Name == "" || !g.knowsCallers() {
+	if flags := boolByte(o.Ordered) * openOrdered; o.Timeout == 0 && o.Name == "" || !g.a.allRead(level.Callers) {
 		body = appendOwner(append(body, flags), o.Owner)
 	} else {
 		body = binary.LittleEndian.AppendUint64(append(body, flags|openExtended), uint64(o.Owner))
 		body = appendBytes(binary.AppendUvarint(body, uint64(o.Timeout)), []byte(o.Name))
 	}
-	_, err := g.control(ctx, body)
+	_, err := g.proposer.control(ctx, body)
 	return err
 }
 
@@ -63,15 +61,13 @@ func (g *Group) CloseSession(ctx context.Context, id service.SessionID) error {
 
 // CloseSessionAs removes a session, unless it belongs to another owner.
 func (g *Group) CloseSessionAs(ctx context.Context, id service.SessionID, owner service.Owner) error {
-	_, err := g.control(ctx, encodeClose(id, owner))
+	_, err := g.proposer.control(ctx, encodeClose(id, owner))
 	return err
 }
 
 func encodeClose(id service.SessionID, owner service.Owner) []byte {
 	return appendOwner(append([]byte{byte(controlCloseSession)}, id[:]...), owner)
 }
-
-func (g *Group) knowsCallers() bool { return g.allRead(level.Callers) }
 
 func needsCallers(what string) error {
 	return engine.ErrUnsupported.Because("%s needs feature level %d, which the cluster has not reached: see 'diarchy upgrade status'", what, level.Callers)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // AwaitCalls waits on this replica until some of the calls have ended (see service.Callers).
@@ -66,7 +67,7 @@ func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, e
 	if len(c.Numbers) != 1 {
 		return service.CallEnd{}, engine.ErrInvalid.Because("%d calls: give up one at a time", len(c.Numbers))
 	}
-	if !g.knowsCallers() {
+	if !g.a.allRead(level.Callers) {
 		return service.CallEnd{}, needsCallers("a call")
 	}
 	pass := g.a.passFor(forFollower)
@@ -79,7 +80,7 @@ func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, e
 		return ends[0], nil
 	}
 	body := binary.AppendUvarint(append([]byte{byte(controlGiveUp)}, c.Session[:]...), c.Numbers[0])
-	r, err := g.control(ctx, appendOwner(body, c.Owner))
+	r, err := g.proposer.control(ctx, appendOwner(body, c.Owner))
 	if err != nil {
 		return service.CallEnd{}, err
 	}

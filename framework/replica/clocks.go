@@ -2,10 +2,10 @@ package replica
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -36,13 +36,12 @@ type clockView struct {
 }
 
 // ownClock compares this node's clock with the group's time.
-func (g *Group) ownClock() clockView {
-	_, _, groupTime, _ := g.a.progress.get()
-	lag := time.Duration(groupTime - g.cfg.Now().UnixNano())
-	if lag <= ClockBound || g.cfg.Identity.Name == service.SystemGroup { // the catalogue uses no time
+func (c *GroupConfig) ownClock(groupTime time.Time) clockView {
+	lag := groupTime.Sub(c.Now())
+	if lag <= ClockBound || c.Identity.Name == service.SystemGroup { // the catalogue uses no time
 		return clockView{}
 	}
-	if now, ok := g.cfg.now(); !ok || time.Duration(groupTime-now.UnixNano()) <= ClockBound { // the node reports its clock itself
+	if now, ok := c.now(); !ok || groupTime.Sub(now) <= ClockBound { // the node reports its clock itself
 		return clockView{}
 	}
 	return clockView{
@@ -51,35 +50,33 @@ func (g *Group) ownClock() clockView {
 	}
 }
 
-// clockAmongPeers compares a leader's clock with those of the other voters. With three or
-// more clocks, the median counts as correct. All replicas use the same rule, so that they
-// do not pass leadership round in a circle. The second result says whether there are so many.
-func (g *Group) clockAmongPeers(s engine.Status) (view clockView, majority bool) {
-	if g.cfg.PeerState == nil {
-		return clockView{}, false
-	}
-	ahead := []time.Duration{0} // this node's clock
+// clockAmongPeers compares a leader's clock with those of the other voters. The second result says whether
+// there are enough to tell which is right.
+func (c *GroupConfig) clockAmongPeers(s *engine.Status) (view clockView, majority bool) {
+	var clocks health.Clocks
 	for _, m := range s.Membership.Members {
-		if m.ID == g.cfg.Self || m.Suffrage != engine.Voter {
+		if m.ID == c.Self || m.Suffrage != engine.Voter {
 			continue
 		}
-		if p, ok := g.cfg.PeerState(m.ID); ok && p.ClockAhead != nil {
-			ahead = append(ahead, *p.ClockAhead)
+		if p, ok := c.peer(m.ID); ok && p.ClockAhead != nil {
+			clocks.Others = append(clocks.Others, *p.ClockAhead)
 		}
 	}
-	slices.Sort(ahead)
-	apart := ahead[len(ahead)-1] - ahead[0]
-	middle := ahead[len(ahead)/2]
-	switch {
-	case len(ahead) == 2 && apart > ClockBound:
-		view = clockView{warning: fmt.Sprintf("this node's clock and the other's differ by %s; check their time services", apart.Round(time.Millisecond))}
-	case len(ahead) > 2 && middle.Abs() > ClockBound:
-		view = clockView{
-			warning: fmt.Sprintf("this node's clock differs from its peers' by %s; check its time service", middle.Abs().Round(time.Millisecond)),
-			accepts: func(p service.ReplicaStatus) bool {
-				return p.ClockAhead != nil && (*p.ClockAhead-middle).Abs() <= ClockBound
-			},
+	skew, majority := clocks.Skew()
+	switch by := skew.Abs().Round(time.Millisecond); {
+	case skew.Abs() <= ClockBound:
+	case majority:
+		view.warning = fmt.Sprintf("this node's clock differs from its peers' by %s; check its time service", by)
+		view.accepts = func(p service.ReplicaStatus) bool {
+			return p.ClockAhead != nil && (*p.ClockAhead-skew).Abs() <= ClockBound
 		}
+	default:
+		view.warning = fmt.Sprintf("this node's clock and the other's differ by %s; check their time services", by)
 	}
-	return view, len(ahead) > 2
+	return view, majority
+}
+
+// clockAgrees reports whether another replica's clock is not known to differ from this node's.
+func clockAgrees(p service.ReplicaStatus) bool {
+	return p.ClockAhead == nil || p.ClockAhead.Abs() <= ClockBound
 }

@@ -1,7 +1,9 @@
 package replica
 
 import (
+	"context"
 	"slices"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -20,14 +22,24 @@ type memberReport struct {
 	expected bool                  // the member's machine runs, so a digest will follow
 }
 
+// compareReplicas proposes a comparison if one is due.
+func (l *leader) compareReplicas(ctx context.Context, s *engine.Status) {
+	if time.Since(l.timers.comparedAt) >= l.limits.CompareEvery() {
+		if c := l.nextComparison(s); c != nil {
+			l.timers.comparedAt = time.Now()
+			l.propose(ctx, c.encode())
+		}
+	}
+}
+
 // nextComparison collects the members' digests and returns the comparison to propose,
 // nil if there is none.
-func (g *Group) nextComparison(s engine.Status) *comparison {
-	own := g.a.compared.Load()
-	if own == nil || g.cfg.PeerState == nil || len(s.Membership.Members) < 2 || g.a.quarantined.Load() {
+func (l *leader) nextComparison(s *engine.Status) *comparison {
+	own := l.compared.Load()
+	if own == nil || l.cfg.PeerState == nil || len(s.Membership.Members) < 2 || l.quarantined.Load() {
 		return nil
 	}
-	members := g.collectDigests(s.Membership, own)
+	members := l.collectDigests(s.Membership, own)
 	c := &comparison{epoch: own.Epoch}
 	disputed := own.Disputed() > 0
 	for _, m := range members {
@@ -39,24 +51,23 @@ func (g *Group) nextComparison(s engine.Status) *comparison {
 	if c.number == 0 && own.Right != 0 {
 		c.addLateDigests(own, members)
 	}
-	_, number, _, _ := g.a.progress.get()
+	_, number, _, _ := l.progress.get()
 	if c.number == 0 && !c.restart && number == own.Marked {
 		return nil
 	}
 	return c
 }
 
-func (g *Group) collectDigests(ms engine.Membership, own *service.DigestReport) []memberReport {
+func (l *leader) collectDigests(ms engine.Membership, own *service.DigestReport) []memberReport {
 	var members []memberReport
 	for _, m := range ms.Members[:min(len(ms.Members), comparedMax)] {
 		h := memberReport{memberDigest: memberDigest{node: m.ID, voter: m.Suffrage == engine.Voter, word: digestMissing}}
-		if m.ID == g.cfg.Self {
+		if m.ID == l.cfg.Self {
 			h.report = own
-		} else if p, ok := g.cfg.PeerState(m.ID); ok && p.Reachable {
-			switch p.Machine.State {
-			case phaseStarting.String(), phaseReplaying.String(), phaseRunning.String(), machineSlow:
-				h.report, h.expected = p.Digests, true
-			default:
+		} else if p, ok := l.cfg.PeerState(m.ID); ok && p.Reachable {
+			if h.expected = makesProgress(&p.Machine); h.expected {
+				h.report = p.Digests
+			} else {
 				h.word = digestNoMachine
 			}
 		}

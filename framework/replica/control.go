@@ -111,23 +111,23 @@ func (a *applier) executeControl(h *header, data []byte, at engine.Position) (re
 
 // allRead reports whether all replicas can read the formats of a level. The cluster's level counts too,
 // because a new leader may not have executed its log yet.
-func (g *Group) allRead(l int) bool {
-	return int(g.a.level.Load()) >= l || g.cfg.ClusterLevel != nil && g.cfg.ClusterLevel() >= l
+func (s *shared) allRead(l int) bool {
+	return int(s.level.Load()) >= l || s.cfg.ClusterLevel != nil && s.cfg.ClusterLevel() >= l
 }
 
 // nextLevel returns the controlRaiseLevel that raises the group to the cluster's feature level, or
 // nil if the group has that level.
-func (g *Group) nextLevel() []byte {
-	if g.cfg.ClusterLevel == nil {
+func (s *shared) nextLevel() []byte {
+	if s.cfg.ClusterLevel == nil {
 		return nil
 	}
-	to := g.cfg.ClusterLevel()
-	if to <= int(g.a.level.Load()) {
+	to := s.cfg.ClusterLevel()
+	if to <= int(s.level.Load()) {
 		return nil
 	}
 	body := binary.AppendUvarint([]byte{byte(controlRaiseLevel)}, uint64(to))
 	if to >= level.NumbersJump {
-		body = binary.AppendUvarint(body, uint64(g.cfg.Identity.Incarnation))
+		body = binary.AppendUvarint(body, uint64(s.cfg.Identity.Incarnation))
 	}
 	return body
 }

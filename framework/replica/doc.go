@@ -6,7 +6,7 @@
 // calls the engine and gets its reports. Every write takes one path, whether it comes in a
 // batch (ProposeAsync), alone (Propose), or from the framework itself:
 //
-//	propose.go    submit checks the commands and adds a header to each (command.go)
+//	propose.go    the proposer checks the commands and adds a header to each (command.go)
 //	pending.go    the caller's function is registered here
 //	turns.go      the entries of a heavy group wait here while the node's other groups have their turn
 //	consensus.go  the engine replicates the entries, and announces them once they are committed
@@ -19,20 +19,35 @@
 //
 //	reads.go       start checks what the batch's consistency demands
 //	consensus.go   for linearizable reads, a quorum confirms the leader and names the read index
-//	group_read.go  a read waits here if the machine is behind the read index or the read's token
+//	group_read.go  a read waits at the barrier if the machine is behind the read index or the read's token
 //	reads.go       the machine answers; a plugin may have been asked while the quorum was
 //
 // The other files: session.go recognises retries, payload.go and snapshots.go save the state,
 // reload.go restarts a lost machine, poison.go finds a command that crashes every machine,
 // halt.go stops the machine before that command, upgrade.go switches to another version of the
-// machine, ticks.go moves the time on, room.go refuses commands while memory or disk is short,
-// aside.go closes the machine to spare memory, and
+// machine, ticks.go moves the time on, room.go refuses commands while memory or disk is short, room_maker.go
+// takes the snapshots that then free room, aside.go closes the machine to spare memory, and
 // compare.go, diverge.go and quarantine.go find replicas that diverge. outputs.go passes a machine's
 // events and later answers to events.go and calls.go, where clients wait for them, and early.go holds
 // those that arrive before their command or tick has ended. callers.go tells the
 // machine when a session ends, and leases.go ends those that time out. retained.go owns all of that, which
 // outlives a machine. gate.go decides whether the replica may answer. export.go saves the stored log in a file
 // (export_file.go), and playback.go runs an applier over that file.
+//
+// # The leader
+//
+// [Group] is the package's door, and its parts do the work. One part exists only while the replica leads: the
+// office makes a leader for each term, and drops it when the term ends. So nothing that a leader has found out
+// about the members can outlive its term. Only the timers do, which limit how often the replica acts.
+// Read leader.go first. Its method round lists the duties, and these files have them:
+//
+//	group_health.go  measures the followers, and makes the survey from which the next two decide
+//	handover.go      gives the leadership to a fitter replica; clocks.go says whether its clock is a reason
+//	group_change.go  refuses a change of members that would cost the quorum
+//	upgrade_lead.go  decides the outcome of an upgrade
+//	compare.go       proposes comparisons of the replicas
+//	room.go          notes who stands aside, and proposes ticks so that engines can shrink
+//	numbers.go, control.go, quota.go  propose the jump after a recovery, the feature level, and the quota
 //
 // # What the log decides
 //

@@ -24,7 +24,7 @@ const exportPatience = time.Second
 // Export, called on the leader, writes the oldest state from which this replica has the whole log, and that log.
 func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
 	pass := g.a.passFor(forExport)
-	committed, err := g.confirmLeader(ctx)
+	committed, err := g.a.confirmLeader(ctx)
 	if err = cmp.Or(err, pass.check()); err != nil {
 		return rep, err
 	}

@@ -8,7 +8,7 @@ import (
 
 // This file is the gate: it alone decides whether this replica may answer. There are two questions. Can what the
 // replica has executed be trusted (condition.refusal)? And, if an answer must include all that the group has
-// acknowledged, does the replica speak for the group (Group.confirmLeader)?
+// acknowledged, does the replica speak for the group (confirmLeader)?
 
 // A request is a way in which something that a replica has executed leaves it. A watch consists of queries
 // and a follower of events.
@@ -112,18 +112,18 @@ func (p pass) check() error {
 // confirmLeader returns a position that includes every command that was answered before the call. It needs no machine.
 // A quorum confirms this leader. But the members that a recovery has left behind may be a quorum too, so the node
 // must vouch for the replica first.
-func (g *Group) confirmLeader(ctx context.Context) (engine.Position, error) {
-	if _, ok := g.cfg.now(); !ok {
-		return 0, g.notYet()
+func (s *shared) confirmLeader(ctx context.Context) (engine.Position, error) {
+	if _, ok := s.cfg.now(); !ok {
+		return 0, s.notYet()
 	}
-	return g.consensus.awaitReadIndex(ctx)
+	return s.consensus.awaitReadIndex(ctx)
 }
 
 // notYet is the refusal while GroupConfig.ClusterTime forbids requests.
-func (g *Group) notYet() error {
-	if err := g.MustLead(); err != nil {
+func (s *shared) notYet() error {
+	if err := s.consensus.mustLead(); err != nil {
 		return err
 	}
 	return engine.ErrNotLeader.Because("this node must first hear from the others that its clock is right and that the group was not recovered without it; "+
-		"retry, and if this lasts see 'diarchy group status %s'", g.cfg.Identity.Name)
+		"retry, and if this lasts see 'diarchy group status %s'", s.cfg.Identity.Name)
 }

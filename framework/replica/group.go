@@ -136,25 +136,18 @@ type Group struct {
 	cfg       GroupConfig
 	a         *shared // the part of the applier that is safe for concurrent use
 	consensus *consensus
-	staged    *staging
+	proposer  proposer
+	barrier   barrier
+	office    office
+	roomMaker roomMaker
 	changes   *notify.Signal
-	quiet     atomic.Bool   // this replica does not lead, or has had no requests for a while
-	leadWake  chan struct{} // wakes the method "lead" when a request ends a quiet time
 	leaders   leaderships
-	catchUps  catchUps
-	screening screening
-	gaveUp    lastTry
-	wayBack   wayBack
-	// peersAside has the other members that stand aside, or is nil. The method "lead" sets it.
-	peersAside atomic.Pointer[[]service.Shortage]
+	catchUp   machineRounds
 	// earlyPause counts down batches of reads. While it is above 0, the machine is not queried before
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64
 	following  followerReads
 	lookout    lookout
-	// peerClocks is the warning to show if this leader's clock differs from the clocks of the
-	// other voters. The method "lead" sets it.
-	peerClocks atomic.Pointer[string]
 	unregister func()
 	closing    atomic.Bool
 	closed     chan struct{} // closed when Close has finished
@@ -200,14 +193,18 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	if err != nil {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
-	g := &Group{cfg: c, staged: staged, changes: notify.New(), closed: make(chan struct{}), ended: make(chan struct{}), leadWake: make(chan struct{}, 1)}
+	g := &Group{cfg: c, changes: notify.New(), closed: make(chan struct{}), ended: make(chan struct{})}
 	g.a = newShared(&g.cfg, drawOrigin(), h, staged, g.changes.Raise)
 	g.consensus, err = startConsensus(ctx, g.a)
 	if err != nil {
 		return nil, fmt.Errorf("group %s: start engine: %w", c.Identity.Name, err)
 	}
-	g.a.consensus, g.a.timekeeper.leader = g.consensus, g
-	g.lookout = lookout{replica: g.a, leaders: &g.leaders, changes: g.changes, checkEnded: g.checkEnded}
+	g.office = office{shared: g.a, group: g, woken: make(chan struct{}, 1)}
+	g.proposer = proposer{shared: g.a, office: &g.office, stopping: &g.closing}
+	g.barrier = barrier{shared: g.a, office: &g.office}
+	g.roomMaker = roomMaker{shared: g.a, group: g}
+	g.a.consensus, g.a.timekeeper.proposer = g.consensus, &g.proposer
+	g.lookout = lookout{replica: g.a, leaders: &g.leaders, changes: g.changes, checkEnded: g.barrier.checkEnded}
 	a := newApplier(g.a)
 	if g.unregister, err = g.registerMetrics(); err != nil {
 		return nil, errors.Join(fmt.Errorf("group %s: %w", c.Identity.Name, err), g.consensus.close(ctx))
@@ -216,9 +213,8 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.stop = stop
 	go a.run()
 	g.a.ring.notify()
-	g.loops.Add(2)
-	go func() { defer g.loops.Done(); g.relayChanges(loopCtx) }()
-	go func() { defer g.loops.Done(); g.lead(loopCtx) }()
+	g.loops.Go(func() { g.relayChanges(loopCtx) })
+	g.loops.Go(func() { g.office.run(loopCtx) })
 	g.loops.Go(func() { g.a.timekeeper.run(loopCtx, g.changes) })
 	return g, nil
 }
@@ -250,6 +246,21 @@ func (g *Group) relayChanges(ctx context.Context) {
 		case <-c:
 		case <-ctx.Done():
 			return
+		}
+	}
+}
+
+// awaitChange waits until a condition holds, which it checks at each change of the group. The error is that of ctx.
+func (g *Group) awaitChange(ctx context.Context, holds func() bool) error {
+	for {
+		changed := g.changes.Wait()
+		if holds() {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 }

@@ -19,8 +19,8 @@ import (
 //   - If the leader itself is to be removed or demoted, Change transfers leadership and
 //     returns ErrNotLeader: the caller then asks the new leader.
 func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, force bool) error {
-	s := g.consensus.status()
-	if s.Role != engine.RoleLeader {
+	s, l := g.office.look()
+	if l == nil {
 		return NotLeader(s)
 	}
 	if basedOn == 0 {
@@ -33,17 +33,21 @@ func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, for
 		return err
 	}
 	if !force && c.Op != engine.AddLearner {
-		if err := cmp.Or(g.keepsQuorum(g.freshReport(ctx), c), g.keepsATrustedVoter(s, c)); err != nil {
+		v, err := l.freshSurvey(ctx)
+		if err == nil {
+			err = cmp.Or(v.keepsQuorum(c), l.keepsATrustedVoter(s.Membership, c))
+		}
+		if err != nil {
 			return err
 		}
 	}
 	switch {
 	case c.Op == engine.Promote && !force:
-		if err := g.awaitCaughtUp(ctx, c.Node); err != nil {
+		if err := l.awaitCaughtUp(ctx, c.Node); err != nil {
 			return err
 		}
 	case (c.Op == engine.Remove || c.Op == engine.Demote) && c.Node == g.cfg.Self:
-		if err := g.stepDown(ctx); err != nil {
+		if err := l.stepDown(ctx); err != nil {
 			return err
 		}
 		return NotLeader(g.consensus.status())
@@ -71,25 +75,19 @@ func checkChange(m engine.Membership, c engine.Change) error {
 	return nil
 }
 
-// ContactBound is the longest silence after which a voter still counts as live.
-const ContactBound = health.SilenceMax
-
 // keepsQuorum refuses a step after which fewer than a majority of the voters would be live. It also
 // refuses one that costs the group its majority of voters that keep up.
-func (g *Group) keepsQuorum(own *health.Report, c engine.Change) error {
-	if !own.Leads() {
-		return NotLeader(g.consensus.status())
-	}
+func (v *survey) keepsQuorum(c engine.Change) error {
 	var voters, live, keepUp, keptUp int
-	for _, m := range own.Membership.Members {
-		stores := health.Stores(g.judged(own, m.ID).Condition)
+	for _, m := range v.Membership.Members {
+		stores := health.Stores(v.judged(m.ID).Condition)
 		if m.Suffrage == engine.Voter && stores {
 			keptUp++
 		}
 		if m.ID == c.Node && c.Op != engine.Promote || m.ID != c.Node && m.Suffrage != engine.Voter {
 			continue
 		}
-		if voters++; m.ID == g.cfg.Self || contactedRecently(own.Peers, m.ID) {
+		if voters++; v.cfg.hears(v.Peers, m.ID) {
 			live++
 		}
 		if stores || m.ID == c.Node { // a promotion waits for that
@@ -100,7 +98,7 @@ func (g *Group) keepsQuorum(own *health.Report, c engine.Change) error {
 	switch {
 	case live <= voters/2:
 		return engine.ErrWouldLoseQuorum.Because(refusal, live, voters, "be live")
-	case keepUp <= voters/2 && keptUp > own.Membership.Voters()/2:
+	case keepUp <= voters/2 && keptUp > v.Membership.Voters()/2:
 		return engine.ErrWouldLoseQuorum.Because(refusal, keepUp, voters, "keep up")
 	}
 	return nil
@@ -108,13 +106,13 @@ func (g *Group) keepsQuorum(own *health.Report, c engine.Change) error {
 
 // keepsATrustedVoter refuses to take the vote from the last live voter that is not quarantined. The
 // others would serve nobody, and could not be rebuilt.
-func (g *Group) keepsATrustedVoter(s engine.Status, c engine.Change) error {
-	d := g.a.compared.Load()
-	gone := g.cfg.Gone != nil && g.cfg.Gone(c.Node)
+func (l *leader) keepsATrustedVoter(ms engine.Membership, c engine.Change) error {
+	d := l.compared.Load()
+	gone := l.cfg.Gone != nil && l.cfg.Gone(c.Node)
 	if d == nil || c.Op != engine.Remove && c.Op != engine.Demote || d.Quarantined(c.Node) || gone {
 		return nil
 	}
-	for _, m := range s.Membership.Members {
+	for _, m := range ms.Members {
 		if m.Suffrage == engine.Voter && m.ID != c.Node && !d.Quarantined(m.ID) {
 			return nil
 		}
@@ -122,38 +120,29 @@ func (g *Group) keepsATrustedVoter(s engine.Status, c engine.Change) error {
 	return engine.ErrConflict.Because("after this step every voter would be quarantined: run 'diarchy group rebuild' first; --force does it anyway")
 }
 
-func contactedRecently(peers []engine.PeerProgress, id engine.NodeID) bool {
-	for _, p := range peers {
-		if p.Node == id {
-			return !p.Contact.IsZero() && time.Since(p.Contact) < ContactBound
-		}
-	}
-	return false
-}
-
 // keptUpFor is how long a learner must have kept up before it is promoted.
 const keptUpFor = 2 * time.Second
 
 // awaitCaughtUp waits until a learner has worked for the time keptUpFor.
-func (g *Group) awaitCaughtUp(ctx context.Context, id engine.NodeID) error {
+func (l *leader) awaitCaughtUp(ctx context.Context, id engine.NodeID) error {
 	ticker := time.NewTicker(leadEvery)
 	defer ticker.Stop()
 	var since time.Time
 	var begun engine.Position // the learner must get at least this far
 	for {
-		own := g.freshReport(ctx)
-		if !own.Leads() {
-			return NotLeader(g.consensus.status())
+		v, err := l.freshSurvey(ctx)
+		if err != nil {
+			return err
 		}
-		p := g.judged(own, id)
+		p := v.judged(id)
 		why := "it has not kept up for " + keptUpFor.String() + " yet"
 		switch {
 		case !p.Condition.Works():
 			since, why = time.Time{}, health.Describe(&p)
 		case since.IsZero():
-			since, begun = time.Now(), own.Status.Commit
+			since, begun = time.Now(), v.Status.Commit
 		case time.Since(since) < keptUpFor:
-		case g.cfg.PeerState != nil && p.Applied < begun:
+		case l.cfg.PeerState != nil && p.Applied < begun:
 			why = fmt.Sprintf("its machine has applied %d of %d", p.Applied, begun)
 		default:
 			return nil

@@ -63,23 +63,17 @@ func (g *Group) drain(ctx context.Context) {
 	}
 }
 
-// transferBeforeClose hands leadership over, if possible to a replica that works.
-// Otherwise the engine chooses, as it would in an election.
+// transferBeforeClose hands leadership over, if there is another voter.
 func (g *Group) transferBeforeClose(ctx context.Context) {
-	s := g.consensus.status()
-	if s.Role != engine.RoleLeader || s.Membership.Voters() < 2 {
+	s, l := g.office.look()
+	if l == nil || s.Membership.Voters() < 2 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(closeTransfer, g.cfg.Election))
 	defer cancel()
-	if err := g.stepDown(ctx); err != nil {
+	if err := l.stepDown(ctx); err != nil {
 		g.cfg.Logger.Warn("leadership was not handed over before closing", "err", err)
 	}
-}
-
-func (g *Group) stepDown(ctx context.Context) error {
-	own := g.Report()
-	return g.consensus.transfer(ctx, g.bestVoter(&own, works))
 }
 
 // endApplier waits for the applier and the goroutines it started. If a call into the

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,62 +13,72 @@ import (
 
 // This file measures what package health needs to know of a replica and its followers.
 
-// catchUps has the times that this replica's machine and its followers take to catch up.
-type catchUps struct {
-	mu        sync.Mutex
-	machine   health.Rounds
-	term      engine.Term // of the leadership that "followers" belongs to
-	followers map[engine.NodeID]health.Rounds
+// machineRounds measures the time that this replica's machine takes to catch up.
+type machineRounds struct {
+	mu     sync.Mutex
+	rounds health.Rounds
 }
 
-func (c *catchUps) ofMachine(applied, committed engine.Position) time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.machine.Observe(time.Now(), applied, committed)
+func (m *machineRounds) observe(applied, committed engine.Position) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.rounds.Observe(time.Now(), applied, committed)
 }
 
-// ofFollowers takes a leader's status. The method "lead" calls it often enough while the log grows.
-func (c *catchUps) ofFollowers(s *engine.Status) map[engine.NodeID]health.Follower {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.term != s.Term {
-		c.term, c.followers = s.Term, nil
-	}
+// followerRounds measures the times that the followers of a leader take to catch up.
+type followerRounds struct {
+	mu     sync.Mutex
+	rounds map[engine.NodeID]health.Rounds
+}
+
+// observe takes the leader's status. Its rounds call it often enough while the log grows.
+func (f *followerRounds) observe(s *engine.Status) map[engine.NodeID]health.Follower {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	now, rounds, out := time.Now(), map[engine.NodeID]health.Rounds{}, map[engine.NodeID]health.Follower{}
 	for _, p := range s.Peers {
-		r := c.followers[p.Node]
+		r := f.rounds[p.Node]
 		took := r.Observe(now, p.Match, s.Commit)
 		rounds[p.Node], out[p.Node] = r, health.Follower{CatchUp: took, New: !r.HasCaughtUp(), Silence: max(0, now.Sub(p.Contact))}
 	}
-	c.followers = rounds
+	f.rounds = rounds
 	return out
 }
 
 // Report is what this replica tells others about itself.
 func (g *Group) Report() health.Report {
-	s := g.consensus.status()
-	r := health.Report{Status: g.statusWith(s), Incarnation: g.cfg.Identity.Incarnation, Membership: s.Membership, Peers: s.Peers}
+	s, l := g.office.look()
+	r := health.Report{Status: g.statusWith(s, l), Incarnation: g.cfg.Identity.Incarnation, Membership: s.Membership, Peers: s.Peers}
 	opened, _ := g.a.state.openedAs()
 	r.Durable = opened.Capabilities.Durable
-	if s.Role == engine.RoleLeader {
-		r.Followers, r.NoRoom, r.SnapshotBytes = g.catchUps.ofFollowers(&s), g.noRoom(), g.wayBack.snapshotBytes()
+	if l != nil {
+		r.Followers, r.NoRoom, r.SnapshotBytes = l.followers.observe(&s), g.office.noRoom(), g.roomMaker.snapshotBytes()
 	}
 	return r
 }
 
+// A survey is what a leader knows of the members at one moment. Who may take over (handover.go) and which
+// member may go (group_change.go) is decided from it.
+type survey struct {
+	health.Report
+	cfg *GroupConfig
+}
+
+func (g *Group) survey() *survey { return &survey{g.Report(), &g.cfg} }
+
 // judged returns what this leader knows of a member, with its condition. Without PeerState, only
 // what the leader sees itself can count against the member.
-func (g *Group) judged(own *health.Report, id engine.NodeID) (s service.ReplicaStatus) {
+func (v *survey) judged(id engine.NodeID) (s service.ReplicaStatus) {
 	switch {
-	case id == g.cfg.Self:
-		s = own.Status
-	case g.cfg.PeerState == nil:
+	case id == v.cfg.Self:
+		s = v.Status
+	case v.cfg.PeerState == nil:
 		s = service.ReplicaStatus{Reachable: true, Machine: service.MachineStatus{State: phaseRunning.String()}}
 	default:
-		s, _ = g.cfg.PeerState(id)
+		s, _ = v.cfg.PeerState(id)
 	}
 	s.Node, s.Name = id, string(id)
-	s.Condition, s.CatchUp = health.Replica(&s, own)
+	s.Condition, s.CatchUp = health.Replica(&s, &v.Report)
 	return s
 }
 
@@ -75,15 +86,41 @@ func (g *Group) judged(own *health.Report, id engine.NodeID) (s service.ReplicaS
 func (g *Group) AskPeers(ctx context.Context) {
 	var asking sync.WaitGroup
 	for _, p := range g.consensus.status().Peers {
-		if g.cfg.AskPeer != nil && time.Since(p.Contact) < ContactBound {
+		if g.cfg.AskPeer != nil && isLive(p) {
 			asking.Go(func() { g.cfg.AskPeer(ctx, p.Node) })
 		}
 	}
 	asking.Wait()
 }
 
-func (g *Group) freshReport(ctx context.Context) *health.Report {
-	g.AskPeers(ctx)
-	own := g.Report()
-	return &own
+// freshSurvey asks the members first. It returns ErrNotLeader if this replica no longer leads.
+func (l *leader) freshSurvey(ctx context.Context) (*survey, error) {
+	l.group.AskPeers(ctx)
+	if v := l.group.survey(); v.Leads() {
+		return v, nil
+	}
+	return nil, NotLeader(l.consensus.status())
+}
+
+// ContactBound is the longest silence after which a voter still counts as live.
+const ContactBound = health.SilenceMax
+
+func isLive(p engine.PeerProgress) bool { return time.Since(p.Contact) < ContactBound }
+
+// hears reports whether a member is this replica, or one of the given peers that is live.
+func (c *GroupConfig) hears(peers []engine.PeerProgress, id engine.NodeID) bool {
+	return id == c.Self || slices.ContainsFunc(peers, func(p engine.PeerProgress) bool { return p.Node == id && isLive(p) })
+}
+
+// peer is PeerState, or knows nothing if that is nil.
+func (c *GroupConfig) peer(id engine.NodeID) (service.ReplicaStatus, bool) {
+	if c.PeerState == nil {
+		return service.ReplicaStatus{}, false
+	}
+	return c.PeerState(id)
+}
+
+// makesProgress reports whether another replica's machine executes the log, or will by itself.
+func makesProgress(m *service.MachineStatus) bool {
+	return slices.Contains([]string{phaseStarting.String(), phaseReplaying.String(), phaseRunning.String(), machineSlow}, m.State)
 }

@@ -107,7 +107,7 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("machine_restarts", "Deprecated: use diarchy_machine_lost_total. Machines lost since this replica started.", func(s *service.ReplicaStatus) float64 { return float64(s.Machine.Restarts) })
 	gauge("state_bytes", "Size of the state, as the machine counts it; 0 if it does not.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Size) })
 	gauge("quota_bytes", "The group's limit on diarchy_state_bytes; 0 for none.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Quota) })
-	gauge("group_no_room", "1 on a leader that takes only commands that free memory or disk.", func(*service.ReplicaStatus) float64 { return oneIf(g.noRoom() != "") })
+	gauge("group_no_room", "1 on a leader that takes only commands that free memory or disk.", func(*service.ReplicaStatus) float64 { return oneIf(g.office.noRoom() != "") })
 	gauge("proposals_waiting", "Commands proposed here that have no result yet.", func(*service.ReplicaStatus) float64 { return float64(g.a.pending.waiting()) })
 	return m
 }

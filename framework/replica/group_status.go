@@ -16,7 +16,7 @@ func (g *Group) EngineChanged() <-chan struct{} { return g.consensus.changed() }
 
 // Quiet reports whether this replica needs no frequent attention: it does not lead, or
 // has had no requests for a while.
-func (g *Group) Quiet() bool { return g.quiet.Load() }
+func (g *Group) Quiet() bool { return g.office.quiet.Load() }
 
 // Latency is the distribution of the latency of commands proposed on this replica; nil if
 // there were none.
@@ -27,9 +27,10 @@ func (g *Group) Latency() *service.Latency { return g.a.metrics.latency.read() }
 func (g *Group) Changed() <-chan struct{} { return g.changes.Wait() }
 
 // Status is this replica's status.
-func (g *Group) Status() service.ReplicaStatus { return g.statusWith(g.consensus.status()) }
+func (g *Group) Status() service.ReplicaStatus { return g.statusWith(g.office.look()) }
 
-func (g *Group) statusWith(es engine.Status) service.ReplicaStatus {
+// statusWith gets the results of office.look.
+func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 	at, number, now, history := g.a.progress.get()
 	s := service.ReplicaStatus{
 		Node: g.cfg.Self, Reachable: true, Role: es.Role.String(), Term: es.Term, Leader: es.Leader,
@@ -51,8 +52,8 @@ func (g *Group) statusWith(es engine.Status) service.ReplicaStatus {
 		s.Suffrage = m.Suffrage.String()
 	}
 	committed := g.a.ring.committed()
-	s.Machine.Backlog, s.Machine.CatchUp = s.Between(at, committed), g.catchUps.ofMachine(at, committed)
-	if es.Role == engine.RoleLeader {
+	s.Machine.Backlog, s.Machine.CatchUp = s.Between(at, committed), g.catchUp.observe(at, committed)
+	if l != nil {
 		s.Lag = 0
 	} else if !es.LeaderContact.IsZero() {
 		s.LagAge = time.Since(es.LeaderContact)
@@ -65,10 +66,10 @@ func (g *Group) statusWith(es engine.Status) service.ReplicaStatus {
 		s.Warning = engine.WarningDiskHangs + " for " + s.Disk.Hangs.Round(100*time.Millisecond).String()
 	}
 	if s.Warning == "" {
-		s.Warning = g.ownClock().warning
+		s.Warning = g.cfg.ownClock(g.Time()).warning
 	}
-	if w := g.peerClocks.Load(); s.Warning == "" && w != nil {
-		s.Warning = *w
+	if s.Warning == "" && l != nil {
+		s.Warning, _ = l.clockWarning.Load().(string)
 	}
 	return s
 }

@@ -216,6 +216,41 @@ func TestClockSkew(t *testing.T) {
 	}
 }
 
+// What a leader has found out does not show in the next term, even if that begins while a round still runs.
+func TestNewTermStartsWithFreshState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		aside := ahead(down(), time.Minute)
+		aside.Machine.Aside = true
+		inRound := make(chan struct{})
+		defer close(inRound)
+		r := newLeader(t, map[engine.NodeID]service.ReplicaStatus{"b": ahead(running(5), time.Minute), "c": aside}, func(r *rig) {
+			r.engine.OnTransfer = func(int) error { <-inRound; return nil }
+			r.engine.Peers = []engine.PeerProgress{{Node: "c", Contact: time.Now()}}
+		})
+		synctest.Wait()
+		_, first := r.g.office.look()
+		if _, again := r.g.office.look(); first == nil || again != first {
+			t.Fatal("the term has no leader, or two")
+		}
+		if r.g.Status().Warning == "" || first.peersAside.Load() == nil {
+			t.Fatal("the leader has not noticed its clock, or the member that stands aside")
+		}
+
+		r.engine.Lead(true)
+		if w := r.g.Status().Warning; w != "" {
+			t.Errorf("the new term begins with the warning %q", w)
+		}
+		if _, second := r.g.office.look(); second.peersAside.Load() != nil || second.followers.rounds != nil {
+			t.Error("the new term begins with what the old one knew of the members")
+		}
+
+		r.engine.Lead(false)
+		if _, l := r.g.office.look(); l != nil || r.g.office.holder.Load() != nil {
+			t.Error("a follower keeps its leader")
+		}
+	})
+}
+
 // A deadline may have passed before the leader learns of it: a command can set one in
 // the past, and the previous leader may have had no time for a tick.
 func TestTickForADeadlineInThePast(t *testing.T) {

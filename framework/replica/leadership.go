@@ -63,8 +63,17 @@ func (l *leaderships) observe(s *engine.Status, termBase engine.Term, now time.T
 	l.list = append(l.list, e)
 }
 
-// noteHandOver records why this replica hands over leadership. After a failed hand-over,
-// noteHandOver must be called with "", which removes the reason.
+// handOver calls a function that ends this replica's term. Unless that fails, the next change of leader
+// is recorded with the given reason.
+func (l *leaderships) handOver(term engine.Term, why string, end func() error) error {
+	l.noteHandOver(term, why)
+	err := end()
+	if err != nil {
+		l.noteHandOver(term, "")
+	}
+	return err
+}
+
 func (l *leaderships) noteHandOver(term engine.Term, why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -29,12 +29,12 @@ func (g *Group) KeepAlive(ctx context.Context, id service.SessionID, owner servi
 	if s.Role != engine.RoleLeader {
 		return NotLeader(s)
 	}
-	g.wakeLead()
+	g.office.wake()
 	// If the session is unknown here, its timeout starts when this replica executes its opening.
 	g.a.leases.extend(uint64(s.Term), id, owner)
-	readIndex, err := g.confirmLeader(ctx)
+	readIndex, err := g.a.confirmLeader(ctx)
 	if err == nil {
-		err = g.awaitLease(ctx, id, readIndex)
+		err = g.barrier.awaitLease(ctx, id, readIndex)
 	}
 	if err != nil {
 		return err
@@ -46,20 +46,20 @@ func (g *Group) KeepAlive(ctx context.Context, id service.SessionID, owner servi
 }
 
 // awaitLease waits until no entry up to the read index can still begin or end a session's lease.
-func (g *Group) awaitLease(ctx context.Context, id service.SessionID, readIndex engine.Position) error {
+func (b *barrier) awaitLease(ctx context.Context, id service.SessionID, readIndex engine.Position) error {
 	for {
 		needed := readIndex
-		if g.a.ring.committed() >= readIndex { // first, because an entry is noted before it counts as committed
-			needed = min(readIndex, max(g.a.ring.installed(), g.a.leases.settledAt(id)))
+		if b.ring.committed() >= readIndex { // first, because an entry is noted before it counts as committed
+			needed = min(readIndex, max(b.ring.installed(), b.leases.settledAt(id)))
 		}
-		if g.a.progress.position() >= needed {
+		if b.progress.position() >= needed {
 			return nil
 		}
-		if err := g.checkHalted(); err != nil {
+		if err := b.office.checkHalted(); err != nil {
 			return err // the machine would never get there
 		}
 		brief, cancel := context.WithTimeout(ctx, leaseRecheck)
-		err := g.a.progress.waitAt(brief, needed)
+		err := b.progress.waitAt(brief, needed)
 		cancel()
 		switch {
 		case isEndOf(ctx, err):
@@ -77,7 +77,7 @@ var errNotAlive = &engine.Error{Code: engine.CodeSessionExpired,
 // the next may, and false if there is no session with a timeout.
 func (k *timekeeper) expireSessions(ctx context.Context, term uint64) (next time.Duration, some bool) {
 	expired, next, some := k.replica.leases.expire(term)
-	if len(expired) == 0 || k.leader.canPropose(ctx) != nil {
+	if len(expired) == 0 || k.proposer.canPropose(ctx) != nil {
 		return next, some
 	}
 	closes := make([]service.Command, len(expired))
@@ -86,7 +86,7 @@ func (k *timekeeper) expireSessions(ctx context.Context, term uint64) (next time
 	}
 	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
 	time.AfterFunc(patienceOfLeader, cancel)
-	k.leader.submit(ctx, engine.KindControl, closes, map[int]error{}, func(int, service.Receipt, error) {})
+	k.proposer.submit(ctx, engine.KindControl, closes, map[int]error{}, func(int, service.Receipt, error) {})
 	return next, some
 }
 

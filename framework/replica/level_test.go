@@ -112,7 +112,7 @@ func TestLaterLevelStopsTheMachine(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
-		_, _ = r.g.control(ctx, binary.AppendUvarint([]byte{byte(controlRaiseLevel)}, level.Max+1))
+		_, _ = r.g.proposer.control(ctx, binary.AppendUvarint([]byte{byte(controlRaiseLevel)}, level.Max+1))
 	}()
 	r.until("the machine has stopped", func() bool { return r.g.Status().Machine.State == phaseDown.String() })
 	s := r.g.Status()

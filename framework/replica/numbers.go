@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"time"
@@ -36,30 +37,27 @@ func numberAfterLoss(known uint64, clock int64) uint64 {
 var errRenumbering = engine.ErrNotLeader.Because("the group was recovered, and this replica takes commands only when a leader has executed its log; retry")
 
 // checkRenumbered returns an error while a recovered group takes no commands and opens no sessions.
-func (g *Group) checkRenumbered() error {
-	if !g.a.renumbering.Load() {
+func (p *proposer) checkRenumbered() error {
+	if !p.renumbering.Load() {
 		return nil
 	}
-	if s := g.consensus.status(); s.Role != engine.RoleLeader {
-		return NotLeader(s)
-	}
-	return errRenumbering
+	return cmp.Or(p.consensus.mustLead(), error(errRenumbering))
 }
 
-// renumber lets the leader of a recovered group take commands. After a failure, the method
-// "lead" calls it again.
-func (g *Group) renumber(ctx context.Context) {
-	if !g.a.renumbering.Load() || !g.a.state.healthy(patienceOfLeader) {
+// renumber lets the leader of a recovered group take commands. After a failure, its next round
+// calls it again.
+func (l *leader) renumber(ctx context.Context) {
+	if !l.renumbering.Load() || !l.state.healthy(patienceOfLeader) {
 		return
 	}
 	wait, cancel := context.WithTimeout(ctx, patienceOfLeader)
 	defer cancel()
 	switch {
-	case g.awaitReadIndex(wait) != nil: // only the whole log tells the group's level
-	case g.a.level.Load() < level.NumbersJump:
-		g.a.renumbering.Store(false)
-	case g.a.renumbering.Load():
-		g.proposeControl(ctx, binary.AppendUvarint([]byte{byte(controlRecovered)}, uint64(g.cfg.Identity.Incarnation)))
+	case l.group.barrier.awaitReadIndex(wait) != nil: // only the whole log tells the group's level
+	case l.level.Load() < level.NumbersJump:
+		l.renumbering.Store(false)
+	case l.renumbering.Load():
+		l.propose(ctx, binary.AppendUvarint([]byte{byte(controlRecovered)}, uint64(l.cfg.Identity.Incarnation)))
 	}
 }
 

@@ -24,9 +24,6 @@ var (
 	errOwnerUnknown = engine.ErrBusy.Because("the leader had not yet learned the group's feature level; retry")
 )
 
-// namesOwners reports whether all replicas can read commands that name their owner.
-func (g *Group) namesOwners() bool { return g.allRead(level.SessionOwners) }
-
 func appendOwner(b []byte, o service.Owner) []byte {
 	if o == 0 {
 		return b

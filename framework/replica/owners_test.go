@@ -29,7 +29,7 @@ func as(owner service.Owner, s service.Session) service.Session {
 
 func TestSessionsOverTheRiseOfTheLevel(t *testing.T) {
 	c := newClockedRig(t, level.SessionOwners-1)
-	if c.g.namesOwners() {
+	if c.g.a.allRead(level.SessionOwners) {
 		t.Fatal("commands have a form that earlier releases cannot read")
 	}
 	older := c.openAs(ann, 1)

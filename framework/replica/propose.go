@@ -8,18 +8,27 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
 )
+
+// A proposer is the way into the log, for commands and for the framework's own entries. It is safe for concurrent use.
+type proposer struct {
+	*shared
+	office    *office
+	stopping  *atomic.Bool // Group.closing
+	screening screening
+}
 
 // ProposeAsync proposes many commands. It calls the given function once for each command,
 // from any goroutine. The function must not block. If the queue is full for one command,
 // the later commands are refused too, so that no command overtakes another. The errors are
 // those of Propose.
 func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done func(i int, r service.Receipt, err error)) {
-	if why := g.noRoom(); why != "" || g.screening.commands.Load() > 0 {
-		g.screen(ctx, why, cs, done)
+	if why := g.office.noRoom(); why != "" || g.proposer.screening.commands.Load() > 0 {
+		g.proposer.screen(ctx, why, cs, done)
 		return
 	}
-	g.submit(ctx, engine.KindCommand, cs, map[int]error{}, done)
+	g.proposer.submit(ctx, engine.KindCommand, cs, map[int]error{}, done)
 }
 
 // Propose executes a command and returns its result. Errors:
@@ -35,36 +44,57 @@ func (g *Group) Propose(ctx context.Context, c service.Command) (service.Receipt
 }
 
 // control proposes one of the framework's own entries and waits for the answer.
-func (g *Group) control(ctx context.Context, body []byte) (service.Receipt, error) {
-	if err := g.canPropose(ctx); err != nil {
+func (p *proposer) control(ctx context.Context, body []byte) (service.Receipt, error) {
+	if err := p.canPropose(ctx); err != nil {
 		return service.Receipt{}, err
 	}
-	return g.controlUnchecked(ctx, body)
+	return p.controlUnchecked(ctx, body)
 }
 
 // controlUnchecked is like control, but also proposes while the machine is halted.
-func (g *Group) controlUnchecked(ctx context.Context, body []byte) (service.Receipt, error) {
+func (p *proposer) controlUnchecked(ctx context.Context, body []byte) (service.Receipt, error) {
 	return notify.Await(service.Command{Data: body}, func(cs []service.Command, done func(int, service.Receipt, error)) {
-		g.submit(ctx, engine.KindControl, cs, map[int]error{}, done)
+		p.submit(ctx, engine.KindControl, cs, map[int]error{}, done)
 	})
+}
+
+// controlBriefly is for the leader's own entries, for which it has little patience.
+func (p *proposer) controlBriefly(ctx context.Context, body []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
+	defer cancel()
+	_, err := p.control(ctx, body)
+	return err
+}
+
+// tick returns when an entry that has nothing but the time has been applied.
+func (p *proposer) tick(ctx context.Context) error {
+	return p.controlBriefly(ctx, []byte{byte(controlTick)})
+}
+
+// followLevel raises the group to the cluster's feature level now. A quiet leader would do it seconds later.
+func (p *proposer) followLevel(ctx context.Context) (err error) {
+	if raise := p.nextLevel(); raise != nil {
+		_, err = p.control(ctx, raise)
+	}
+	return err
 }
 
 // submit is the only way into the log. Each entry gets exactly one answer: its refusal, the
 // engine's error, the applier's result, or ErrMaybe when ctx ends. The map "refused" has the
 // commands that the caller has refused already.
-func (g *Group) submit(ctx context.Context, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error)) {
+func (p *proposer) submit(ctx context.Context, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error)) {
 	w := &call{done: done}
 	w.open.Store(int64(len(cs)) + 1)
 	defer w.finish() // only after w.stop is set, because the last answer calls w.stop
 	if kind == engine.KindCommand {
-		w.metrics = g.a.metrics
+		w.metrics = p.metrics
 		for i := range cs {
-			if err := g.checkCommand(ctx, &cs[i]); err != nil {
+			if err := p.checkCommand(ctx, &cs[i]); err != nil {
 				refused[i] = err
 			}
 		}
 	}
-	batch := g.enqueue(w, kind, cs, refused)
+	batch := p.enqueue(w, kind, cs, refused)
 	for i, err := range refused {
 		w.complete(i, service.Receipt{}, err)
 	}
@@ -76,34 +106,34 @@ func (g *Group) submit(ctx context.Context, kind engine.Kind, cs []service.Comma
 		for i := range batch {
 			refs[i] = batch[i].Ref
 		}
-		w.stop = context.AfterFunc(ctx, func() { g.abandon(refs, ctx.Err()) })
+		w.stop = context.AfterFunc(ctx, func() { p.abandon(refs, ctx.Err()) })
 	}
-	g.consensus.propose(batch)
+	p.consensus.propose(batch)
 }
 
 // canPropose returns an error if this replica cannot propose anything now.
-func (g *Group) canPropose(ctx context.Context) error {
-	if g.closing.Load() {
+func (p *proposer) canPropose(ctx context.Context) error {
+	if p.stopping.Load() {
 		return engine.ErrStopped
 	}
 	if ctx.Err() != nil {
 		return engine.ErrDeadline
 	}
-	return g.checkHalted()
+	return p.office.checkHalted()
 }
 
-func (g *Group) checkCommand(ctx context.Context, c *service.Command) error {
-	if err := g.canPropose(ctx); err != nil {
+func (p *proposer) checkCommand(ctx context.Context, c *service.Command) error {
+	if err := p.canPropose(ctx); err != nil {
 		return err
 	}
-	if g.a.quarantined.Load() {
+	if p.quarantined.Load() {
 		return errHandingOver
 	}
-	if err := g.checkRenumbered(); err != nil {
+	if err := p.checkRenumbered(); err != nil {
 		return err
 	}
-	if len(c.Data) > g.cfg.Limits.CommandBytes {
-		return engine.ErrTooLarge.Because("command of %d bytes; this group takes up to %d (limits.command_bytes)", len(c.Data), g.cfg.Limits.CommandBytes)
+	if len(c.Data) > p.cfg.Limits.CommandBytes {
+		return engine.ErrTooLarge.Because("command of %d bytes; this group takes up to %d (limits.command_bytes)", len(c.Data), p.cfg.Limits.CommandBytes)
 	}
 	if c.Session.ID != (service.SessionID{}) && c.Session.Seq == 0 {
 		return engine.ErrInvalid.Because("sequence numbers of a session start at 1")
@@ -113,13 +143,13 @@ func (g *Group) checkCommand(ctx context.Context, c *service.Command) error {
 
 // enqueue registers the caller for all commands that are not refused, and encodes them. It adds
 // the commands that it cannot take now to the map "refused".
-func (g *Group) enqueue(w *call, kind engine.Kind, cs []service.Command, refused map[int]error) []engine.Proposal {
-	now := g.cfg.Now()
-	began := now.Sub(g.a.openedAt)
-	now, ok := g.cfg.ClusterTime(now)
+func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refused map[int]error) []engine.Proposal {
+	now := p.cfg.Now()
+	began := now.Sub(p.openedAt)
+	now, ok := p.cfg.ClusterTime(now)
 	if !ok {
 		for i := range cs {
-			refused[i] = cmp.Or(refused[i], g.notYet())
+			refused[i] = cmp.Or(refused[i], p.notYet())
 		}
 		return nil
 	}
@@ -128,10 +158,9 @@ func (g *Group) enqueue(w *call, kind engine.Kind, cs []service.Command, refused
 		batch = make([]engine.Proposal, 0, len(cs))
 	}
 	var room entryRoom
-	withOwner := g.namesOwners()
-	p := g.a.pending
+	withOwner := p.allRead(level.SessionOwners)
 	full := false
-	p.mu.Lock()
+	p.pending.mu.Lock()
 	for i := range cs {
 		if refused[i] != nil {
 			continue
@@ -139,21 +168,21 @@ func (g *Group) enqueue(w *call, kind engine.Kind, cs []service.Command, refused
 		n := encodedBytes(&cs[i], withOwner)
 		var ref uint64
 		if !full {
-			ref = p.addLocked(w, i, n, began, timesOf(&cs[i]))
+			ref = p.pending.addLocked(w, i, n, began, timesOf(&cs[i]))
 		}
 		if full = ref == 0; full {
-			g.a.metrics.full.Inc()
+			p.metrics.full.Inc()
 			refused[i] = engine.ErrBusy
 			continue
 		}
 		room.left += n
 		batch = append(batch, engine.Proposal{Kind: kind, Ref: ref})
 	}
-	p.mu.Unlock()
+	p.pending.mu.Unlock()
 	rest := batch
 	for i := range cs {
 		if refused[i] == nil {
-			rest[0].Data = appendEntry(room.take(encodedBytes(&cs[i], withOwner)), g.a.origin, rest[0].Ref, now.UnixNano(), &cs[i], withOwner)
+			rest[0].Data = appendEntry(room.take(encodedBytes(&cs[i], withOwner)), p.origin, rest[0].Ref, now.UnixNano(), &cs[i], withOwner)
 			rest = rest[1:]
 		}
 	}
@@ -161,9 +190,9 @@ func (g *Group) enqueue(w *call, kind engine.Kind, cs []service.Command, refused
 }
 
 // abandon answers the commands whose context has ended, unless they have their answers already.
-func (g *Group) abandon(refs []uint64, why error) {
+func (p *proposer) abandon(refs []uint64, why error) {
 	for _, ref := range refs {
-		if w, ok := g.a.pending.take(ref); ok {
+		if w, ok := p.pending.take(ref); ok {
 			w.caller.complete(w.index, service.Receipt{}, engine.ErrMaybe.Because("no answer in time (%v): the command may have happened, or may yet", why))
 		}
 	}

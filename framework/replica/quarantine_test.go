@@ -152,7 +152,7 @@ func (all trio) compareOutdated(t *testing.T, c comparison) {
 	t.Helper()
 	ctx, cancel := waitContext()
 	defer cancel()
-	if _, err := all[0].g.control(ctx, c.encode()); err != nil {
+	if _, err := all[0].g.proposer.control(ctx, c.encode()); err != nil {
 		t.Fatal(err)
 	}
 	awaitFollowers()

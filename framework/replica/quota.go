@@ -52,16 +52,16 @@ func (g *Group) WantQuota(bytes int64, at uint64) {
 	}
 	u.mu.Unlock()
 	if isNew {
-		g.wakeLead()
+		g.office.wake()
 	}
 }
 
 // nextQuota returns the controlQuota that is due, or nil.
-func (g *Group) nextQuota() []byte {
-	u := &g.a.usage
+func (s *shared) nextQuota() []byte {
+	u := &s.usage
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.wanted.at <= u.now.QuotaAt || g.a.level.Load() < level.Quotas {
+	if u.wanted.at <= u.now.QuotaAt || s.level.Load() < level.Quotas {
 		return nil
 	}
 	return u.wanted.append([]byte{byte(controlQuota)})

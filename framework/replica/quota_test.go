@@ -34,7 +34,7 @@ func (r *rig) setQuota(bytes int64, at uint64) {
 	r.t.Helper()
 	ctx, cancel := waitContext()
 	defer cancel()
-	if _, err := r.g.control(ctx, quota{bytes, at}.append([]byte{byte(controlQuota)})); err != nil {
+	if _, err := r.g.proposer.control(ctx, quota{bytes, at}.append([]byte{byte(controlQuota)})); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -91,7 +91,7 @@ func TestQuotaWaitsForItsLevel(t *testing.T) {
 		r := newQuotaRig(t, created, 0)
 		r.fits(900)
 		r.g.WantQuota(1000, 1)
-		if got := r.g.nextQuota() != nil || r.g.Usage().Quota == 1000; got != due {
+		if got := r.g.a.nextQuota() != nil || r.g.Usage().Quota == 1000; got != due {
 			t.Errorf("level %d: the quota is proposed: %v", created, got)
 		}
 	}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"runtime/debug"
@@ -89,7 +90,7 @@ func (b *readBatch) fail(err error) {
 func (b *readBatch) confirmWithFreshTime() {
 	now, ok := b.g.cfg.now()
 	if !ok {
-		b.fail(b.g.notYet())
+		b.fail(b.g.a.notYet())
 		return
 	}
 	fresh := b.g.a.timekeeper.freshenTime(now)
@@ -112,7 +113,7 @@ func (b *readBatch) confirmWithFreshTime() {
 // quorum and the machine at the same time, because both answers take about equally long.
 func (b *readBatch) confirm() {
 	g := b.g
-	if err := g.checkHalted(); err != nil { // the machine would never reach the read index
+	if err := g.office.checkHalted(); err != nil { // the machine would never reach the read index
 		b.fail(err)
 		return
 	}
@@ -137,9 +138,7 @@ func (b *readBatch) confirmed(early *question, at engine.Position, err error) {
 		g.earlyPause.Store(earlyPause)
 	}
 	if err == nil && (g.a.progress.position() < at || g.a.state.loading() != nil) {
-		go func() {
-			b.askUnless(g.awaitApplied(b.ctx, func() error { return g.a.progress.waitAt(b.ctx, at) }))
-		}()
+		go func() { b.askUnless(g.barrier.awaitPosition(b.ctx, at)) }()
 		return
 	}
 	b.askUnless(err)
@@ -201,7 +200,7 @@ func (b *readBatch) withoutMachine(err error) {
 func (b *readBatch) askAfterToken(i int) {
 	alone := &readBatch{g: b.g, ctx: b.ctx, reads: b.reads[i : i+1], mayBlock: true,
 		done: func(_ int, a service.Answer, err error) { b.done(i, a, err) }}
-	alone.askUnless(b.g.awaitToken(b.ctx, b.reads[i].After))
+	alone.askUnless(b.g.barrier.awaitToken(b.ctx, b.reads[i].After))
 }
 
 // indexes returns the numbers 0 to n-1 in a slice with capacity "room".
@@ -265,8 +264,8 @@ type heldAnswer struct {
 }
 
 func (b *readBatch) newQuestion() (*question, error) {
-	q := &question{b: b, age: b.g.leaderAge()}
-	m, number, now, history, err := b.g.acquire()
+	q := &question{b: b, age: leaderAge(b.g.consensus.status())}
+	m, number, now, history, err := b.acquire()
 	if err != nil {
 		return nil, err
 	}
@@ -275,6 +274,32 @@ func (b *readBatch) newQuestion() (*question, error) {
 	}
 	q.machine, q.token, q.time = m, service.Token{History: history, Number: number}, time.Unix(0, now)
 	return q, nil
+}
+
+// acquire returns the machine to query, with a command number, time and history. The
+// machine has executed at least the commands of that history up to that number.
+func (b *readBatch) acquire() (m *heldMachine, number uint64, now int64, history engine.UUID, err error) {
+	for {
+		_, number, now, history = b.g.a.progress.get()
+		if m, err = b.g.a.state.acquire(); err != nil {
+			return nil, 0, 0, engine.UUID{}, err
+		}
+		if _, _, _, h := b.g.a.progress.get(); h == history {
+			return m, number, now, history, nil
+		}
+		b.g.a.state.release(m)
+	}
+}
+
+// leaderAge is how long ago this replica last heard from the leader, -1 if never.
+func leaderAge(s engine.Status) time.Duration {
+	switch {
+	case s.Role == engine.RoleLeader:
+		return 0
+	case s.LeaderContact.IsZero():
+		return -1
+	}
+	return time.Since(s.LeaderContact)
 }
 
 // includes reports whether a state includes the state that a token identifies.
@@ -323,7 +348,7 @@ func (q *question) close() {
 
 // answer handles the machine's answer to the k-th query.
 func (q *question) answer(k int, value []byte, err error) {
-	if err = q.b.g.checkAnswer(q.b.ctx, value, err, q.b.reads[q.read(k)].AnswerBytes); err != nil {
+	if err = q.b.checkAnswer(value, err, q.b.reads[q.read(k)].AnswerBytes); err != nil {
 		value = nil
 	}
 	if !q.released.Load() && q.hold(heldAnswer{k, value, err}) {
@@ -332,6 +357,26 @@ func (q *question) answer(k int, value []byte, err error) {
 	}
 	q.pass(k, value, err)
 	q.close()
+}
+
+// checkAnswer returns the error for the caller of a query, or nil if the machine's answer can be
+// returned. The argument "room" is ReadQuery.AnswerBytes.
+func (b *readBatch) checkAnswer(value []byte, err error, room int) error {
+	switch {
+	case err == nil && len(value) > b.g.cfg.Limits.ResultBytes:
+		return engine.ErrTooLarge.Because("the answer has %d bytes; this group gives up to %d (limits.result_bytes)", len(value), b.g.cfg.Limits.ResultBytes)
+	case err == nil && room > 0 && len(value) > room:
+		return engine.ErrTooLarge.Because("the answer has %d bytes, and its caller has room for %d", len(value), room)
+	case err == nil:
+		return nil
+	case errors.Is(err, fsm.ErrUnsupported):
+		return engine.ErrUnsupported.Because("this group's machine answers no queries")
+	case errors.Is(err, fsm.ErrLost):
+		return engine.ErrMachineDown.Because("the machine was lost during the query: %v", err)
+	case b.ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return engine.ErrDeadline.Because("the query did not end in time: %v", err)
+	}
+	return engine.ErrInvalid.Because("query: %v", err)
 }
 
 // hold keeps an answer until release is called. It returns false if release was already called.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // Rebuild, called on the leader, replaces another replica's state with the leader's. The
@@ -22,28 +23,30 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 	switch _, member := s.Membership.Find(id); {
 	case s.Role != engine.RoleLeader:
 		return NotLeader(s)
-	case id == g.cfg.Self && g.allAreQuarantined(s.Membership):
-		_, err := g.controlUnchecked(ctx, append([]byte{byte(controlReadmit)}, id...))
+	case id == g.cfg.Self && allAreQuarantined(g.a.compared.Load(), s.Membership):
+		_, err := g.proposer.controlUnchecked(ctx, append([]byte{byte(controlReadmit)}, id...))
 		return err
 	case id == g.cfg.Self:
 		return engine.ErrConflict.Because("the leader cannot be rebuilt from itself: hand leadership over first, see 'diarchy group transfer'")
 	case !member:
 		return engine.ErrNoSuchNode.Because("node %s is no member of this group", id)
 	}
-	if _, err := g.control(ctx, append([]byte{byte(controlQuarantine)}, id...)); err != nil {
+	if _, err := g.proposer.control(ctx, append([]byte{byte(controlQuarantine)}, id...)); err != nil {
 		return err
 	}
 	if err := take(ctx); err != nil {
 		return fmt.Errorf("rebuild the replica of node %s: %w", id, err)
 	}
-	_, err := g.control(ctx, append([]byte{byte(controlReadmit)}, id...))
+	_, err := g.proposer.control(ctx, append([]byte{byte(controlReadmit)}, id...))
 	return err
 }
 
-func (g *Group) allAreQuarantined(ms engine.Membership) bool {
-	d := g.a.compared.Load()
+func allAreQuarantined(d *service.DigestReport, ms engine.Membership) bool {
 	return d != nil && !slices.ContainsFunc(ms.Members, func(m engine.Member) bool { return !d.Quarantined(m.ID) })
 }
+
+// LacksState reports whether the machine cannot start until TakeState has been called.
+func (g *Group) LacksState() bool { return g.a.lacksState.Load() }
 
 // TakeState replaces this replica's state with another replica's. The given function must
 // write the archive that GiveState makes on the other replica. The archive must be of this
@@ -55,44 +58,57 @@ func (g *Group) TakeState(ctx context.Context, fetch func(context.Context, io.Wr
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.a.ctx, cancel)() // end ctx when the replica is closed
-	if err := g.takeState(ctx, fetch); err != nil || g.StandsAside() {
+	if err := (stateTaker{g.a}).take(ctx, fetch); err != nil || g.StandsAside() {
 		return err
 	}
-	return g.awaitMachine(ctx)
+	var now phase
+	if err := g.awaitChange(ctx, func() bool {
+		now = g.a.state.phase()
+		return now == phaseRunning || now == phaseDown || now == phaseStopped
+	}); err != nil {
+		return engine.ErrDeadline.Because("the machine has not caught up yet: %v", err)
+	}
+	if now != phaseRunning {
+		return engine.ErrMachineDown.Because("the machine does not come up with the new state: %s", g.a.state.status(g.cfg.MachineStallAfter).Err)
+	}
+	return nil
 }
 
-// takeState returns when the new machine starts. Until then it prevents snapshots. It does
+// A stateTaker makes another replica's state the newest snapshot of this one.
+type stateTaker struct{ *shared }
+
+// take returns when the new machine starts. Until then it prevents snapshots. It does
 // not wait for the replay, because a snapshot may be needed during the replay.
-func (g *Group) takeState(ctx context.Context, fetch func(context.Context, io.Writer) error) error {
+func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Writer) error) error {
 	select {
-	case g.a.snapshotSlot <- struct{}{}: // no snapshot of the old state from here on
+	case t.snapshotSlot <- struct{}{}: // no snapshot of the old state from here on
 	case <-ctx.Done():
 		return engine.ErrDeadline.Because("a snapshot is being written: %v", ctx.Err())
 	}
-	defer func() { <-g.a.snapshotSlot }()
-	hash, at, err := g.fetchState(ctx, fetch)
+	defer func() { <-t.snapshotSlot }()
+	hash, at, err := t.download(ctx, fetch)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		g.staged.discard(hash)
-		if s := g.consensus.status(); g.StandsAside() { // it takes no snapshot, which would prune
-			g.staged.prune(s.Snapshot, s.First)
+		t.staged.discard(hash)
+		if s := t.consensus.status(); t.aside.Load() { // it takes no snapshot, which would prune
+			t.staged.prune(s.Snapshot, s.First)
 		}
 	}()
-	if err := g.awaitCommitted(ctx, at); err != nil {
+	if err := t.awaitCommitted(ctx, at); err != nil {
 		return err
 	}
-	f, err := g.staged.openWhole(hash)
+	f, err := t.staged.openWhole(hash)
 	if err != nil {
 		return fmt.Errorf("open the state fetched: %w", err)
 	}
 	defer f.Close()
-	if err := g.consensus.storeSnapshot(ctx, at, bufio.NewReaderSize(f, 32<<10)); err != nil {
+	if err := t.consensus.storeSnapshot(ctx, at, bufio.NewReaderSize(f, 32<<10)); err != nil {
 		return fmt.Errorf("keep the state fetched: %w", err)
 	}
 	renewed := make(chan struct{})
-	g.a.ring.do(func(a *applier) {
+	t.ring.do(func(a *applier) {
 		if a != nil {
 			a.restartMachine()
 		}
@@ -106,7 +122,7 @@ func (g *Group) takeState(ctx context.Context, fetch func(context.Context, io.Wr
 	}
 }
 
-func (g *Group) fetchState(ctx context.Context, fetch func(context.Context, io.Writer) error) (hash [32]byte, at engine.Position, err error) {
+func (t stateTaker) download(ctx context.Context, fetch func(context.Context, io.Writer) error) (hash [32]byte, at engine.Position, err error) {
 	in, out := io.Pipe()
 	fetched := make(chan error, 1)
 	go func() {
@@ -114,7 +130,7 @@ func (g *Group) fetchState(ctx context.Context, fetch func(context.Context, io.W
 		out.CloseWithError(err)
 		fetched <- err
 	}()
-	hash, rep, err := g.stage(ctx, in, onItsOwnMachine)
+	hash, rep, err := t.stage(ctx, in, onItsOwnMachine)
 	if err == nil {
 		_, err = io.Copy(io.Discard, in) // read the archive's padding too
 	}
@@ -127,10 +143,10 @@ func (g *Group) fetchState(ctx context.Context, fetch func(context.Context, io.W
 
 // awaitCommitted waits until this replica knows that the log is committed up to a
 // position.
-func (g *Group) awaitCommitted(ctx context.Context, at engine.Position) error {
+func (t stateTaker) awaitCommitted(ctx context.Context, at engine.Position) error {
 	ticker := time.NewTicker(leadEvery)
 	defer ticker.Stop()
-	for g.a.ring.committed() < at {
+	for t.ring.committed() < at {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -138,25 +154,6 @@ func (g *Group) awaitCommitted(ctx context.Context, at engine.Position) error {
 		}
 	}
 	return nil
-}
-
-// awaitMachine waits until the machine has caught up. It returns an error if the
-// machine is lost.
-func (g *Group) awaitMachine(ctx context.Context) error {
-	for {
-		changed := g.changes.Wait()
-		switch m := g.a.state.status(g.cfg.MachineStallAfter); g.a.state.phase() {
-		case phaseRunning:
-			return nil
-		case phaseDown, phaseStopped:
-			return engine.ErrMachineDown.Because("the machine does not come up with the new state: %s", m.Err)
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return engine.ErrDeadline.Because("the machine has not caught up yet: %v", ctx.Err())
-		}
-	}
 }
 
 // restartMachine closes the machine, so that the applier starts a new machine. The new

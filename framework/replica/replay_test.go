@@ -170,7 +170,7 @@ func TestDurableMachineGetsNoTickOrRestoreTwice(t *testing.T) {
 	if err := r.g.CommitRestore(ctx, hash); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.g.control(ctx, []byte{byte(controlTick)}); err != nil {
+	if _, err := r.g.proposer.control(ctx, []byte{byte(controlTick)}); err != nil {
 		t.Fatal(err)
 	}
 	rec := r.mustAdd(100, service.Session{})

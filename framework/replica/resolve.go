@@ -14,23 +14,19 @@ import (
 // checkHalted returns an error if this replica leads and its machine is halted, or if it stands aside. It is
 // called before a command is proposed, so its error means that the command has not
 // happened.
-func (g *Group) checkHalted() error {
-	g.wakeLead()
-	if g.StandsAside() {
-		return cmp.Or(g.MustLead(), error(errAskAnother))
+func (o *office) checkHalted() error {
+	o.wake()
+	if o.aside.Load() {
+		return cmp.Or(o.consensus.mustLead(), error(errAskAnother))
 	}
-	h := g.a.halted.Load()
-	if h == nil {
+	h := o.halted.Load()
+	if h == nil || o.consensus.status().Role != engine.RoleLeader {
 		return nil
 	}
-	s := g.consensus.status()
-	if s.Role != engine.RoleLeader {
-		return nil
-	}
-	if to, ok := g.betterLeader(h.PassedBy); ok {
+	if to, ok := o.group.survey().betterLeader(h.PassedBy); ok {
 		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), to)
 	}
-	name := g.cfg.Identity.Name
+	name := o.cfg.Identity.Name
 	return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s; see 'diarchy group status %s', then 'diarchy group resolve %s --at %d --skip' or '--upgrade NAME@VERSION'",
 		name, h.What(), name, name, h.Number)
 }
@@ -38,34 +34,22 @@ func (g *Group) checkHalted() error {
 // Resolve, called on the leader, decides about the command at which the group's machine
 // is halted: skip it, or execute it with another machine. It returns when the decision is
 // committed and this replica's machine has passed the command. The caller should first
-// let every replica try the other machine (TryMachine). Errors: ErrNotLeader, ErrConflict
+// let every replica try the other machine ([Trial]). Errors: ErrNotLeader, ErrConflict
 // (nothing changed), ErrMaybe.
 func (g *Group) Resolve(ctx context.Context, r service.Resolution) error {
 	h, err := g.CheckResolution(r)
 	if err != nil {
 		return err
 	}
-	_, err = g.controlUnchecked(ctx, decision{number: r.At, tick: h.Tick, at: h.Position, overrules: h.Tried, machine: r.Upgrade}.body())
+	_, err = g.proposer.controlUnchecked(ctx, decision{number: r.At, tick: h.Tick, at: h.Position, overrules: h.Tried, machine: r.Upgrade}.body())
 	if err != nil {
 		return err
 	}
-	return g.awaitRelease(ctx, h)
-}
-
-// awaitRelease waits until this replica's machine has passed the command. Otherwise the
-// caller's next command could still be refused.
-func (g *Group) awaitRelease(ctx context.Context, h *halt) error {
-	for {
-		changed := g.changes.Wait()
-		if g.a.halted.Load() != h {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return engine.ErrMaybe.Because("the decision is committed, but the machine has not got past the command yet: %v", ctx.Err())
-		}
+	// Until this replica's machine has passed the command, the caller's next one could still be refused.
+	if err := g.awaitChange(ctx, func() bool { return g.a.halted.Load() != h }); err != nil {
+		return engine.ErrMaybe.Because("the decision is committed, but the machine has not got past the command yet: %v", err)
 	}
+	return nil
 }
 
 // CheckResolution returns the command at which the machine is halted, or an error if the
@@ -89,8 +73,10 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 	case h.Tried != 0 && r.Upgrade != "":
 		return nil, engine.ErrConflict.Because("group %q: the machine chosen to execute %s dies on it too: it can only be skipped now", name, h.What())
 	}
-	if who := g.executedBy(s, h); who != "" {
-		return nil, engine.ErrConflict.Because("node %s has executed %s: the group cannot decide on it; rebuild the replicas that are halted", who, h.What())
+	for _, m := range s.Membership.Members {
+		if p, ok := g.cfg.peer(m.ID); ok && m.ID != g.cfg.Self && h.PassedBy(p) {
+			return nil, engine.ErrConflict.Because("node %s has executed %s: the group cannot decide on it; rebuild the replicas that are halted", m.ID, h.What())
+		}
 	}
 	return h, nil
 }
@@ -118,14 +104,14 @@ func (a *applier) switchMachine(d decision) error {
 }
 
 // tryHalted tests whether the new machine m can execute the command at which the group's
-// machine is halted. A Trial has started m and loaded it with w, a copy of the group's
-// state. There is nothing to test if the machine is not halted at the command with number at.
-func (g *Group) tryHalted(ctx context.Context, m fsm.Machine, w *payloadWriter, at uint64) error {
-	stop := g.a.halted.Load()
-	if stop == nil || stop.Number != at || w.info.number+1 != at {
+// machine is halted. The trial has started m and loaded it with w, a copy of the group's
+// state. There is nothing to test if the machine is not halted at the command t.At.
+func (t Trial) tryHalted(ctx context.Context, s *shared, m fsm.Machine, w *payloadWriter) error {
+	stop := s.halted.Load()
+	if stop == nil || stop.Number != t.At || w.info.number+1 != t.At {
 		return nil
 	}
-	entries, _, err := g.consensus.entries(stop.Position, 1)
+	entries, _, err := s.consensus.entries(stop.Position, 1)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", stop.What(), err)
 	}
@@ -149,18 +135,4 @@ func (g *Group) tryHalted(ctx context.Context, m fsm.Machine, w *payloadWriter, 
 		return fmt.Errorf("it dies on %s as well: %w", stop.What(), err)
 	}
 	return nil
-}
-
-// executedBy returns another member whose machine has executed the command at which this
-// replica's machine is halted. It returns "" if there is none.
-func (g *Group) executedBy(s engine.Status, h *halt) engine.NodeID {
-	if g.cfg.PeerState == nil {
-		return ""
-	}
-	for _, m := range s.Membership.Members {
-		if p, ok := g.cfg.PeerState(m.ID); ok && m.ID != g.cfg.Self && h.PassedBy(p) {
-			return m.ID
-		}
-	}
-	return ""
 }

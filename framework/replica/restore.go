@@ -39,29 +39,22 @@ func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool
 	if onlyEmpty && g.a.level.Load() >= level.RestoreEmpty { // members with an older release do not know controlRestoreEmpty
 		kind = controlRestoreEmpty
 	}
-	if err := g.prepareRestore(ctx, hash); err != nil {
+	// The level decides which backups the group takes, and whether its numbers jump.
+	if err := g.proposer.followLevel(ctx); err != nil {
+		return service.Token{}, engine.ErrNoQuorum.Because("the group has not reached the cluster's feature level (%s); nothing was restored", err)
+	}
+	if err := g.checkStagedLevel(hash); err != nil {
 		return service.Token{}, err
 	}
 	body := append([]byte{byte(kind)}, hash[:]...)
 	var history engine.UUID
 	_, _ = rand.Read(history[:]) // never fails
-	r, err := g.control(ctx, append(body, history[:]...))
+	r, err := g.proposer.control(ctx, append(body, history[:]...))
 	return r.Token, err
 }
 
 func hasData(number uint64) error {
 	return engine.ErrConflict.Because("the group has data, up to command %d; nothing was changed", number)
-}
-
-func (g *Group) prepareRestore(ctx context.Context, hash [32]byte) error {
-	// A quiet group follows the cluster's level seconds late. The level decides which backups it
-	// takes, and whether its numbers jump.
-	if raise := g.nextLevel(); raise != nil {
-		if _, err := g.control(ctx, raise); err != nil {
-			return engine.ErrNoQuorum.Because("the group has not reached the cluster's feature level (%s); nothing was restored", err)
-		}
-	}
-	return g.checkStagedLevel(hash)
 }
 
 // checkStagedLevel refuses a payload that members with an older release could not read.

@@ -175,12 +175,12 @@ func (s *staging) prune(snapshot, first engine.Position) {
 // describes it. The group does not change. It returns ErrUnsupported if the group's machine might
 // misread the version that wrote the archive (see service.RestoreOptions).
 func (g *Group) StageRestore(ctx context.Context, r io.Reader) (hash [32]byte, rep service.SnapshotReport, err error) {
-	return g.stage(ctx, r, onGroupsMachine)
+	return g.a.stage(ctx, r, onGroupsMachine)
 }
 
 // StageAnyVersion works like StageRestore, but takes an archive of any version of the machine.
 func (g *Group) StageAnyVersion(ctx context.Context, r io.Reader) (hash [32]byte, rep service.SnapshotReport, err error) {
-	return g.stage(ctx, r, whateverItsVersion)
+	return g.a.stage(ctx, r, whateverItsVersion)
 }
 
 // trial says on which machine a payload is tried.
@@ -195,23 +195,23 @@ const (
 	onItsOwnMachine
 )
 
-func (g *Group) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byte, rep service.SnapshotReport, err error) {
+func (s *shared) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byte, rep service.SnapshotReport, err error) {
 	var meta backupMeta
 	kind := tempRestore
 	if how == onItsOwnMachine {
 		kind = tempAccepted
 	}
-	hash, err = g.staged.put(kind, func(w io.Writer) (h [32]byte, err error) {
+	hash, err = s.staged.put(kind, func(w io.Writer) (h [32]byte, err error) {
 		meta, h, err = readArchive(r, ctxWriter{ctx, w})
 		return h, err
-	}, func(r io.Reader) error { return g.a.tryPayload(ctx, r, how) })
+	}, func(r io.Reader) error { return s.tryPayload(ctx, r, how) })
 	return hash, meta.SnapshotReport, stagingError(err)
 }
 
 // StagePayload stores a payload fetched from another node, after checking it against
 // hash. The leader has already accepted the payload's version.
 func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) error {
-	_, err := g.staged.put(tempAccepted, checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, afterTheLeader) })
+	_, err := g.a.staged.put(tempAccepted, checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, afterTheLeader) })
 	return stagingError(err)
 }
 
@@ -231,7 +231,7 @@ func stagingError(err error) error {
 
 // OpenStaged opens a staged payload for another node to fetch.
 func (g *Group) OpenStaged(hash [32]byte) (io.ReadCloser, error) {
-	f, err := g.staged.open(hash)
+	f, err := g.a.staged.open(hash)
 	if err != nil {
 		return nil, engine.ErrInvalid.Because("payload %x is not here", hash[:4])
 	}

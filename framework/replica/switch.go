@@ -79,7 +79,7 @@ func (g *Group) ConfirmLead(ctx context.Context, term engine.Term) error {
 // CommitUnsealed, called on the leader, commits an entry in the given era. It returns a committed position at or
 // after that entry. No seal that was proposed before the call can be committed any more.
 func (g *Group) CommitUnsealed(ctx context.Context, era service.Era) (engine.Position, error) {
-	if _, err := g.control(ctx, []byte{byte(controlTick)}); err != nil {
+	if _, err := g.proposer.control(ctx, []byte{byte(controlTick)}); err != nil {
 		return 0, err
 	}
 	at, err := g.consensus.awaitReadIndex(ctx)
@@ -91,22 +91,13 @@ func (g *Group) CommitUnsealed(ctx context.Context, era service.Era) (engine.Pos
 
 // SealEra, called on the leader, ends the present era.
 func (g *Group) SealEra(ctx context.Context) error {
-	term := g.consensus.status().Term
-	g.leaders.noteHandOver(term, "the group has switched its engine")
-	err := g.consensus.log.Seal(ctx)
-	if err != nil {
-		g.leaders.noteHandOver(term, "")
-	}
-	return err
+	return g.leaders.handOver(g.consensus.status().Term, "the group has switched its engine", func() error { return g.consensus.log.Seal(ctx) })
 }
 
 // FinishEra closes the engines of all other eras.
 func (g *Group) FinishEra(ctx context.Context, in service.Era) error {
 	return g.consensus.log.Finish(ctx, in)
 }
-
-// LacksState reports whether the machine cannot start until TakeState has been called.
-func (g *Group) LacksState() bool { return g.a.lacksState.Load() }
 
 // CheckSnapshots returns ErrUnsupported if the machine has no snapshots.
 func (g *Group) CheckSnapshots(ctx context.Context) error {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -28,19 +27,10 @@ const (
 // a read finds the time too old. It also ends the sessions that time out (leases.go).
 type timekeeper struct {
 	replica    *shared
-	leader     proposer // set once, before run starts
+	proposer   *proposer // set once, before run starts
 	due        deadline
 	timeless   atomic.Bool // the machine has Capabilities.QueriesIgnoreTime
 	freshening freshening
-}
-
-// proposer is a timekeeper's way into the log. Group implements it.
-type proposer interface {
-	MustLead() error
-	noRoom() string
-	canPropose(context.Context) error
-	control(ctx context.Context, body []byte) (service.Receipt, error)
-	submit(ctx context.Context, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error))
 }
 
 func newTimekeeper(of *shared) *timekeeper {
@@ -122,7 +112,7 @@ func (k *timekeeper) untilDue(due int64) time.Duration {
 // tickFor proposes a tick, and returns when the next may follow. It gets and returns the gap between them.
 func (k *timekeeper) tickFor(ctx context.Context, due int64, gap time.Duration) time.Duration {
 	began := time.Now()
-	if err := k.tick(ctx); err != nil {
+	if err := k.proposer.tick(ctx); err != nil {
 		k.replica.log.Debug("a tick has failed", "err", err)
 	}
 	gap = min(2*gap, tickGapMax)
@@ -135,14 +125,6 @@ func (k *timekeeper) tickFor(ctx context.Context, due int64, gap time.Duration) 
 	case <-ctx.Done():
 	}
 	return gap
-}
-
-// tick returns when a tick has been applied.
-func (k *timekeeper) tick(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
-	defer cancel()
-	_, err := k.leader.control(ctx, []byte{byte(controlTick)})
-	return err
 }
 
 // freshening lets the reads that find the group's time too old share one tick.
@@ -164,7 +146,7 @@ func (k *timekeeper) timeIsOld(now time.Time) bool {
 // freshenTime returns nil if a linearizable read can begin. Otherwise it returns a channel that is closed when
 // a tick has been applied, or has failed. Reads go on with the old time while nothing can be stored.
 func (k *timekeeper) freshenTime(now time.Time) <-chan struct{} {
-	if !k.timeIsOld(now) || k.leader.noRoom() != "" || !k.replica.state.healthy(patienceOfLeader) || k.leader.MustLead() != nil {
+	if !k.timeIsOld(now) || k.proposer.office.noRoom() != "" || !k.replica.state.healthy(patienceOfLeader) || k.replica.consensus.mustLead() != nil {
 		return nil
 	}
 	f := &k.freshening
@@ -178,7 +160,7 @@ func (k *timekeeper) freshenTime(now time.Time) <-chan struct{} {
 }
 
 func (k *timekeeper) tickForReads() {
-	err := k.tick(k.replica.ctx)
+	err := k.proposer.tick(k.replica.ctx)
 	f := &k.freshening
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -25,7 +25,7 @@ func TestTicksComeAtTheDeadline(t *testing.T) {
 			due = time.Now().Add(after).UnixNano()
 			r.mustAdd(1, service.Session{})
 			time.Sleep(after - time.Microsecond)
-			if wantQuiet := after > quietAfter; wantQuiet && !r.g.quiet.Load() {
+			if wantQuiet := after > quietAfter; wantQuiet && !r.g.Quiet() {
 				t.Error("a distant deadline keeps the leader busy")
 			}
 			time.Sleep(tickGap + time.Microsecond)

@@ -94,7 +94,7 @@ func (r *trialRun) run(ctx context.Context) (err error) {
 	if r.goesOn("with the group's state", r.next.Check(ctx, fsm.Step{})) && r.DryRun {
 		r.rehearse(ctx)
 	}
-	return r.g.tryHalted(ctx, r.next.Machine, &r.state, r.At)
+	return r.tryHalted(ctx, r.g.a, r.next.Machine, &r.state)
 }
 
 // start starts a machine with the state, and releases the snapshot: an Apply of its machine may wait for that.

@@ -22,73 +22,65 @@ const (
 // position of the log. It returns when this replica has switched, with the number of the
 // last command that the old machine executed. ErrNotUpgraded means that too few replicas
 // were ready in time and the group keeps its machine. The caller should first let every
-// replica try the machine (TryMachine).
+// replica try the machine ([Trial]).
 func (g *Group) CommitUpgrade(ctx context.Context, machine string, timeout time.Duration) (uint64, error) {
 	if machine == "" || len(machine) > service.MachineBytesMax {
 		return 0, engine.ErrInvalid.Because("a machine's name has 1 to %d bytes", service.MachineBytesMax)
 	}
-	r, err := g.control(ctx, encodeUpgrade(machine, timeout))
+	r, err := g.proposer.control(ctx, encodeUpgrade(machine, timeout))
 	return r.Token.Number, err
 }
 
-// upgradeAttempt is the leader's state about an upgrade that has no outcome yet.
+// upgradeAttempt is what a replica that has led remembers of an upgrade that has no outcome yet.
 type upgradeAttempt struct {
 	at    engine.Position
 	since time.Time
 	asked map[engine.NodeID]*atomic.Bool // true while the node is being asked
 }
 
-// decideUpgrade proposes the outcome of a pending upgrade once it is known. It returns
+// decide proposes the outcome of a pending upgrade once it is known. It returns
 // false if no upgrade is pending.
-func (g *Group) decideUpgrade(ctx context.Context, s engine.Status, j *upgradeAttempt) bool {
-	up := g.a.state.pendingUpgrade()
+func (j *upgradeAttempt) decide(ctx context.Context, l *leader, s *engine.Status) bool {
+	up := l.state.pendingUpgrade()
 	if up == nil {
 		return false
 	}
 	if j.at != up.At {
 		*j = upgradeAttempt{at: up.At, since: time.Now(), asked: map[engine.NodeID]*atomic.Bool{}}
 	}
-	ready, failed := g.countReady(s, &up.UpgradeStatus, time.Since(j.since) > ContactBound)
+	ready, failed := l.countReady(s, &up.UpgradeStatus, time.Since(j.since) > ContactBound)
 	voters := s.Membership.Voters()
-	if g.cfg.PeerState == nil {
+	if l.cfg.PeerState == nil {
 		voters = 1 // the state of the other voters is not known: this replica decides alone
 	}
 	need := voters/2 + 1
 	late := time.Since(j.since) > max(up.timeout, upgradeTimeoutMin)
 	if ready < need && voters-failed >= need && !late {
-		g.askPeers(ctx, s, j)
+		j.askPeers(ctx, l, s)
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
-	defer cancel()
-	if _, err := g.control(ctx, encodeUpgradeOutcome(up.At, ready >= need)); err != nil {
-		g.cfg.Logger.Debug("outcome of an upgrade", "err", err)
+	if err := l.group.proposer.controlBriefly(ctx, encodeUpgradeOutcome(up.At, ready >= need)); err != nil {
+		l.cfg.Logger.Debug("outcome of an upgrade", "err", err)
 	}
 	return true
-}
-
-// recoveringStates are the states of a machine whose replica may still become ready for the
-// upgrade.
-var recoveringStates = map[string]bool{
-	phaseStarting.String(): true, phaseReplaying.String(): true, phaseRunning.String(): true, "slow": true,
 }
 
 // countReady counts the voters whose new machine is ready, and those whose new machine
 // has failed. The parameter "heard" is true when every voter has had time to report: a
 // voter without a running machine then counts as failed.
-func (g *Group) countReady(s engine.Status, own *service.UpgradeStatus, heard bool) (ready, failed int) {
+func (l *leader) countReady(s *engine.Status, own *service.UpgradeStatus, heard bool) (ready, failed int) {
 	for _, m := range s.Membership.Members {
 		if m.Suffrage != engine.Voter {
 			continue
 		}
 		up := own
-		if m.ID != g.cfg.Self {
-			if g.cfg.PeerState == nil {
+		if m.ID != l.cfg.Self {
+			if l.cfg.PeerState == nil {
 				continue
 			}
-			r, ok := g.cfg.PeerState(m.ID)
+			r, ok := l.cfg.PeerState(m.ID)
 			if up = r.Machine.Upgrade; up == nil || up.At != own.At {
-				if heard && (!ok || !recoveringStates[r.Machine.State]) {
+				if heard && (!ok || !makesProgress(&r.Machine)) {
 					failed++
 				}
 				continue
@@ -105,12 +97,12 @@ func (g *Group) countReady(s engine.Status, own *service.UpgradeStatus, heard bo
 }
 
 // askPeers refreshes PeerState for all other members, without waiting for slow ones.
-func (g *Group) askPeers(ctx context.Context, s engine.Status, j *upgradeAttempt) {
-	if g.cfg.AskPeer == nil {
+func (j *upgradeAttempt) askPeers(ctx context.Context, l *leader, s *engine.Status) {
+	if l.cfg.AskPeer == nil {
 		return
 	}
 	for _, m := range s.Membership.Members {
-		if m.ID == g.cfg.Self {
+		if m.ID == l.cfg.Self {
 			continue
 		}
 		busy := j.asked[m.ID]
@@ -119,9 +111,9 @@ func (g *Group) askPeers(ctx context.Context, s engine.Status, j *upgradeAttempt
 			j.asked[m.ID] = busy
 		}
 		if busy.CompareAndSwap(false, true) {
-			g.loops.Go(func() {
+			l.group.loops.Go(func() {
 				defer busy.Store(false)
-				g.cfg.AskPeer(ctx, m.ID)
+				l.cfg.AskPeer(ctx, m.ID)
 			})
 		}
 	}

@@ -37,7 +37,7 @@ type Engine struct {
 	KeepLog    bool // if true, snapshots do not truncate the log
 	transfers  []engine.NodeID
 	OnTransfer func(n int) error // called by Transfer; n counts the calls from 1; without this function, Transfer does nothing and reports success
-	peers      []engine.PeerProgress
+	Peers      []engine.PeerProgress
 	Followers  []*Engine     // engines that get every committed entry too
 	Self       engine.NodeID // "" means "self"
 }
@@ -278,7 +278,7 @@ func (f *Engine) Status() engine.Status {
 	defer f.Mu.Unlock()
 	self := cmp.Or(f.Self, "self")
 	s := engine.Status{Role: engine.RoleLeader, Term: 1 + f.term, Leader: self, Last: f.Last, Commit: f.Last, First: f.oldest, Snapshot: f.snapAt,
-		Membership: engine.Membership{ID: 1, Members: append([]engine.Member{{ID: self}}, f.Members...), Committed: true}, Peers: f.peers}
+		Membership: engine.Membership{ID: 1, Members: append([]engine.Member{{ID: self}}, f.Members...), Committed: true}, Peers: f.Peers}
 	if f.NotLeader {
 		s.Role, s.Leader = engine.RoleFollower, "other"
 	}

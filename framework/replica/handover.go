@@ -1,0 +1,191 @@
+package replica
+
+import (
+	"context"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file moves the leadership to another replica: when this one should not lead, or when it is asked to.
+
+// handOvers limits how often this replica tries to hand leadership over. The first attempt is
+// immediate. As long as this replica should not lead, the pause grows with each attempt. So a
+// group in which no replica is fit to lead changes its leader slowly.
+type handOvers struct {
+	after time.Time
+	pause time.Duration
+}
+
+const (
+	handOverPauseMin = 2 * time.Second
+	handOverPauseMax = 30 * time.Second
+)
+
+// consider hands leadership over if this replica should not lead, and another can.
+func (h *handOvers) consider(ctx context.Context, l *leader, s *engine.Status) {
+	why, accepts := l.whyNotLead(s)
+	if why == "" {
+		if time.Since(h.after) > handOverPauseMax {
+			h.pause = 0
+		}
+		return
+	}
+	if time.Now().Before(h.after) {
+		return
+	}
+	to, ok := l.group.survey().betterLeader(accepts)
+	if ok { // the status of a quiet group's replica is seconds old
+		l.group.AskPeers(ctx)
+		to, ok = l.group.survey().betterLeader(accepts)
+	}
+	if !ok {
+		return
+	}
+	h.pause = min(max(2*h.pause, handOverPauseMin), handOverPauseMax)
+	l.group.HandOver(ctx, to, why)
+	h.after = time.Now().Add(h.pause)
+}
+
+// whyNotLead returns why this replica should not lead, "" if it may. The function "accepts"
+// reports whether another replica may lead in its place. If "accepts" is nil, every replica
+// that is fit may lead.
+func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.ReplicaStatus) bool) {
+	if h := l.halted.Load(); h != nil {
+		return "its machine is halted at " + h.What(), h.PassedBy
+	}
+	if !l.state.healthy(l.cfg.MachineStallAfter) {
+		return "its machine is " + l.state.status(l.cfg.MachineStallAfter).State, nil
+	}
+	c, majority := l.cfg.clockAmongPeers(s)
+	l.clockWarning.Store(c.warning)
+	// The majority of the clocks outranks the group's time, which a wrong clock may have set. A replica
+	// that fits only that time would hand leadership back.
+	if own := l.cfg.ownClock(l.group.Time()); !majority && own.warning != "" {
+		c = own
+	}
+	switch may, disk := l.cfg.MayLead, l.group.disk(); {
+	case disk.Hangs > 0:
+		return "its disk hangs", nil
+	case c.accepts != nil:
+		return c.warning, c.accepts
+	case l.group.office.shouldMakeWay():
+		return "its node is short of memory or disk", func(r service.ReplicaStatus) bool { return !l.cfg.isShort(r.Node) && clockAgrees(r) }
+	case disk.Sync >= health.SlowSync: // between similar disks, leadership would move to and fro
+		return "its disk is slow", func(r service.ReplicaStatus) bool { return r.Disk.Sync <= disk.Sync/2 && clockAgrees(r) }
+	case may == nil || may(l.cfg.Self):
+		return "", nil
+	default:
+		return "another node should lead the group", func(r service.ReplicaStatus) bool { return may(r.Node) && r.Condition == service.Fit }
+	}
+}
+
+// betterLeader returns the voter to hand leadership to, or false if there is none. The given function,
+// if not nil, must accept that voter. The result "" and true lets the engine choose.
+func (v *survey) betterLeader(accepts func(service.ReplicaStatus) bool) (engine.NodeID, bool) {
+	if v.Membership.Voters() < 2 {
+		return "", false
+	}
+	if v.cfg.PeerState == nil {
+		return "", accepts == nil
+	}
+	mine := v.judged(v.cfg.Self).Condition
+	to := v.bestVoter(func(p service.ReplicaStatus) bool {
+		if v.cfg.isShort(p.Node) && mine.Works() && !v.cfg.isShort(v.cfg.Self) {
+			return false // it would hand leadership back
+		}
+		return health.MayTakeOver(p.Condition, mine) && (accepts == nil || accepts(p))
+	})
+	return to, to != ""
+}
+
+// bestVoter returns another voter that the given function accepts, or "". It prefers one that is
+// fit, and then the one that has applied most.
+func (v *survey) bestVoter(accepts func(service.ReplicaStatus) bool) engine.NodeID {
+	var best service.ReplicaStatus
+	for _, m := range v.Membership.Members {
+		if m.ID == v.cfg.Self || m.Suffrage != engine.Voter {
+			continue
+		}
+		p := v.judged(m.ID)
+		fit, bestIsFit := p.Condition == service.Fit, best.Condition == service.Fit
+		if accepts(p) && (best.Node == "" || fit && !bestIsFit || fit == bestIsFit && p.Applied > best.Applied) {
+			best = p
+		}
+	}
+	return best.Node
+}
+
+// stepDown hands leadership over, if possible to a replica that works. Otherwise the engine chooses, as it
+// would in an election.
+func (l *leader) stepDown(ctx context.Context) error {
+	return l.consensus.transfer(ctx, l.group.survey().bestVoter(func(r service.ReplicaStatus) bool { return r.Condition.Works() }))
+}
+
+// awaitSuccessor waits briefly until the given voter may take over, or any if that is "".
+func (l *leader) awaitSuccessor(ctx context.Context, to engine.NodeID) (engine.NodeID, error) {
+	for began := time.Now(); l.cfg.PeerState != nil; {
+		v, err := l.freshSurvey(ctx)
+		if err != nil {
+			return "", err
+		}
+		mine := v.judged(l.cfg.Self).Condition
+		if best := v.bestVoter(func(p service.ReplicaStatus) bool {
+			return (to == "" || p.Node == to) && health.MayTakeOver(p.Condition, mine)
+		}); best != "" {
+			return best, nil
+		}
+		select {
+		case <-time.After(leadEvery / 5):
+			if time.Since(began) < ContactBound {
+				continue
+			}
+		case <-ctx.Done():
+		}
+		if p := v.judged(to); to != "" {
+			return "", engine.ErrNotCaughtUp.Because("only a replica that is fit gets the leadership, and %s", health.Describe(&p))
+		}
+		return "", engine.ErrNotCaughtUp.Because("no other voter is fit to lead: see 'diarchy group status %s'", l.cfg.Identity.Name)
+	}
+	return to, nil
+}
+
+// HandOver hands leadership to another node. The given reason appears in the log and in
+// the group's status.
+func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) {
+	g.cfg.Logger.Warn("handing leadership over", "to", to, "because", why)
+	ctx, cancel := context.WithTimeout(ctx, closeDrain)
+	defer cancel()
+	if err := g.leaders.handOver(g.consensus.status().Term, why, func() error { return g.consensus.transfer(ctx, to) }); err != nil {
+		g.cfg.Logger.Warn("leadership was not handed over", "err", err)
+		return
+	}
+	if g.a.state.failing(g.cfg.MachineStallAfter) && g.consensus.status().Role != engine.RoleLeader {
+		// This machine may never answer the callers, so they get an error now. The new
+		// leader's machine may still execute their commands.
+		g.a.pending.failAll(engine.ErrMaybe.Because("leadership moved to another replica (%s): the command may have happened, or may yet", why))
+	}
+}
+
+// Transfer hands leadership over to a voter that is fit; with "", to any.
+func (g *Group) Transfer(ctx context.Context, to engine.NodeID) error {
+	s, l := g.office.look()
+	switch m, ok := s.Membership.Find(to); {
+	case l == nil:
+		return NotLeader(s)
+	case to == g.cfg.Self:
+		return nil
+	case to == "":
+	case !ok:
+		return engine.ErrNoSuchNode.Because("node %s is no member of this group", to)
+	case m.Suffrage != engine.Voter:
+		return engine.ErrInvalid.Because("node %s is a learner: promote it first", to)
+	}
+	to, err := l.awaitSuccessor(ctx, to)
+	if err != nil {
+		return err
+	}
+	return g.leaders.handOver(s.Term, "an operator asked for it", func() error { return g.consensus.transfer(ctx, to) })
+}

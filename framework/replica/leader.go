@@ -1,0 +1,162 @@
+package replica
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// leadEvery is how often a leader checks its duties even if nothing has changed.
+const leadEvery = 250 * time.Millisecond
+
+// A group is quiet when its log has not grown for quietAfter. Its leader then checks its
+// duties only every quietEvery, until the next command.
+const (
+	quietAfter = 3 * time.Second
+	quietEvery = 5 * time.Second
+)
+
+// patienceOfLeader is how long a leader waits for one of its own entries, or for a call into its machine.
+const patienceOfLeader = time.Second
+
+// A leader is this replica while it leads one term. It has what the replica has found out in that term, so
+// none of that can mislead it in a later one. The office makes and drops it.
+//
+// A new duty is a call in the method round. Its state is a field here, whose zero value is the start of a term.
+type leader struct {
+	*shared
+	group  *Group
+	timers *timers
+	term   engine.Term
+
+	followers    followerRounds
+	peersAside   atomic.Pointer[[]service.Shortage] // the other members that stand aside, or nil
+	clockWarning atomic.Value                       // a string; "" unless this node's clock differs from the other voters'
+
+	// Only the office's goroutine uses these.
+	last   engine.Position // the end of the log
+	busyAt time.Time       // when the log last grew, or a member was short
+}
+
+// timers limit how often a replica acts as leader, and how long it waits. They outlive a term, or each change
+// of leader would lift the limits. Only the office's goroutine uses them.
+type timers struct {
+	comparedAt time.Time
+	handOvers  handOvers
+	nudges     nudges
+	upgrade    upgradeAttempt
+}
+
+// round does each duty once, and returns how soon they are due again. Ticks and the timeouts of sessions must
+// not wait for a round, so they have their own goroutine (ticks.go).
+func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
+	l.followers.observe(s)
+	l.renumber(ctx)
+	upgrading := l.timers.upgrade.decide(ctx, l, s)
+	l.compareReplicas(ctx, s)
+	l.proposeIfHealthy(ctx, l.nextLevel())
+	l.proposeIfHealthy(ctx, l.nextQuota())
+	aside := l.notePeersAside(s)
+	l.timers.handOvers.consider(ctx, l, s)
+	short := l.timers.nudges.nudge(ctx, l, s)
+	if short || aside || s.Last != l.last { // only a group that is not quiet learns soon that a shortage is over
+		l.last, l.busyAt = s.Last, time.Now()
+	}
+	switch {
+	case upgrading:
+		return upgradePollEvery
+	case time.Since(l.busyAt) > quietAfter && !l.renumbering.Load() && l.state.healthy(patienceOfLeader):
+		return quietEvery
+	}
+	return leadEvery
+}
+
+// propose proposes a control entry. An error is only logged, because a later round proposes the entry again.
+func (l *leader) propose(ctx context.Context, body []byte) {
+	if err := l.group.proposer.controlBriefly(ctx, body); err != nil {
+		l.log.Debug("control entry", "kind", body[0], "err", err)
+	}
+}
+
+// proposeIfHealthy is for an entry that can wait for the machine. The body is nil if none is due.
+func (l *leader) proposeIfHealthy(ctx context.Context, body []byte) {
+	if body != nil && l.state.healthy(patienceOfLeader) {
+		l.propose(ctx, body)
+	}
+}
+
+// An office holds the leader while this replica leads, and runs its rounds. It lives as long as the replica.
+type office struct {
+	*shared
+	group  *Group
+	holder atomic.Pointer[leader] // its term may have ended: see look
+	timers timers
+	quiet  atomic.Bool   // this replica does not lead, or has had no requests for a while
+	woken  chan struct{} // buffers one signal that a request has ended a quiet time
+}
+
+// look returns the engine's status with the leader of its term, which is nil unless this replica leads. Whoever
+// first sees a term begin or end makes or drops the leader, because a round may last for seconds.
+func (o *office) look() (engine.Status, *leader) {
+	for {
+		held := o.holder.Load() // first, so that an old status cannot replace a later leader
+		s, l := o.consensus.status(), held
+		if s.Role != engine.RoleLeader {
+			l = nil
+		} else if l == nil || l.term != s.Term {
+			l = &leader{shared: o.shared, group: o.group, timers: &o.timers, term: s.Term, busyAt: time.Now()}
+		}
+		if l == held || o.holder.CompareAndSwap(held, l) {
+			return s, l
+		}
+	}
+}
+
+// run is the office's goroutine. It begins a round at each change of the replica, and when one is due.
+func (o *office) run(ctx context.Context) {
+	timer := time.NewTimer(leadEvery)
+	defer timer.Stop()
+	for {
+		changed := o.group.changes.Wait()
+		var again <-chan time.Time
+		if s, l := o.look(); l == nil {
+			o.quiet.Store(true)
+		} else {
+			pause := l.round(ctx, &s)
+			o.quiet.Store(pause == quietEvery)
+			timer.Reset(untilNext(pause))
+			again = timer.C
+		}
+		for waiting := true; waiting; {
+			select {
+			case <-changed:
+				waiting = false
+			case <-again:
+				waiting = false
+			case <-o.woken:
+				timer.Reset(untilNext(leadEvery)) // check soon, but only after the request has had its effect
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// wake ends a quiet time. It is called for every request to this replica.
+func (o *office) wake() {
+	if o.quiet.Load() && o.quiet.Swap(false) {
+		select {
+		case o.woken <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// untilNext is the time until the clock reaches the next multiple of d. So the leaders of
+// all idle groups on a node wake up together, which costs less.
+func untilNext(d time.Duration) time.Duration {
+	return d - time.Duration(time.Now().UnixNano()%int64(d))
+}
