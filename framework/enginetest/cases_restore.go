@@ -121,7 +121,7 @@ func (r *restoring) whileProposed() {
 	r.leader.isolate()
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
-	if err := r.leader.g.CommitRestore(ctx, hash); engine.HappenedOf(err) == engine.Yes {
+	if _, err := r.leader.g.RestoreStaged(ctx, hash, false); engine.HappenedOf(err) == engine.Yes {
 		r.c.t.Errorf("a restore without a quorum: %v", err)
 	}
 }
@@ -157,7 +157,7 @@ func (r *restoring) allKnow(p engine.Position) bool {
 // commit proposes the restore and does not wait for the result.
 func (r *restoring) commit(hash [32]byte) {
 	g := r.leader.g
-	go func() { r.result <- g.CommitRestore(context.Background(), hash) }()
+	go func() { _, err := g.RestoreStaged(context.Background(), hash, false); r.result <- err }()
 }
 
 // duringRestore waits until every machine has read half of the backup.

@@ -142,7 +142,7 @@ func caseRestoreBackup(c *cluster) {
 	late.crash()
 	l = c.leader()
 	hash := c.stage(l, archive.Bytes(), c.live()...)
-	if err := l.g.CommitRestore(ctx, hash); err != nil {
+	if _, err := l.g.RestoreStaged(ctx, hash, false); err != nil {
 		c.t.Fatal(err)
 	}
 	late.start() // the node fetches the payload when it reaches the restore entry, or gets a snapshot

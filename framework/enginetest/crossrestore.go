@@ -103,7 +103,7 @@ func (c *cluster) restoreSaved(x savedGroup, commands int) {
 	hash := c.stage(l, x.archive, c.live()...)
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	if err := l.g.CommitRestore(ctx, hash); err != nil {
+	if _, err := l.g.RestoreStaged(ctx, hash, false); err != nil {
 		c.t.Fatalf("restore: %v", err)
 	}
 	late.start()

@@ -292,7 +292,7 @@ func (x *script) closeSession() {
 	}
 	id := x.sessions[x.rng.IntN(len(x.sessions))].id // the script continues to use it
 	x.control(fmt.Sprintf("close %x", id[:1]), func(ctx context.Context, g *replica.Group) error {
-		return g.CloseSession(ctx, id)
+		return g.CloseSessionAs(ctx, id, 0)
 	})
 }
 

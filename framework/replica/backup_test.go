@@ -43,7 +43,7 @@ func TestRestoreBackup(t *testing.T) {
 	if got := r.sum(); got != 42 {
 		t.Fatalf("staging changed the group: %d", got)
 	}
-	if err := r.g.CommitRestore(context.Background(), hash); err != nil {
+	if err := r.restore(context.Background(), hash); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.sum(); got != 10 {
@@ -74,7 +74,7 @@ func TestRestoreOnlyIfEmpty(t *testing.T) {
 	hash := r.stagedFrom(archive)
 	ctx, cancel := waitContext()
 	defer cancel()
-	if err := r.g.CommitRestoreEmpty(ctx, hash); err != nil || r.sum() != 10 {
+	if _, err := r.g.RestoreStaged(ctx, hash, true); err != nil || r.sum() != 10 {
 		t.Fatalf("restore into a group without data: %v, the sum is %d", err, r.sum())
 	}
 	r = newRig(t, func(r *rig) { r.cfg.ClusterLevel = func() int { return level.RestoreEmpty } })
@@ -84,7 +84,7 @@ func TestRestoreOnlyIfEmpty(t *testing.T) {
 	r.g.ProposeAsync(ctx, []service.Command{{Data: num(5)}}, func(int, service.Receipt, error) {})
 	<-entered
 	refused := make(chan error, 1)
-	go func() { refused <- r.g.CommitRestoreEmpty(ctx, hash) }()
+	go func() { _, err := r.g.RestoreStaged(ctx, hash, true); refused <- err }()
 	eventually.True(t, "the restore is proposed", func() bool { return r.g.a.pending.waiting() == 2 })
 	unblock()
 	if err := <-refused; !errors.Is(err, engine.ErrConflict) || r.sum() != 5 {
@@ -182,7 +182,7 @@ func TestBackupRefusedByTheMachineIsNotCommitted(t *testing.T) {
 		if left := r.staged(); len(left) > 0 {
 			t.Errorf("%s: %v is left", what, left)
 		}
-		if err := r.g.CommitRestore(ctx, hash); !errors.Is(err, engine.ErrInvalid) || engine.HappenedOf(err) != engine.No {
+		if err := r.restore(ctx, hash); !errors.Is(err, engine.ErrInvalid) || engine.HappenedOf(err) != engine.No {
 			t.Fatalf("%s: %v", what, err)
 		}
 		if got := r.sum(); got != 1 {
@@ -302,7 +302,7 @@ func TestOldStagedPayloadsAreRemoved(t *testing.T) {
 	r.engine.Mu.Unlock()
 	for i := range 5 {
 		r.mustAdd(1, service.Session{})
-		if err := r.g.CommitRestore(ctx, r.stagedFrom(archiveOf(t, i+1))); err != nil {
+		if err := r.restore(ctx, r.stagedFrom(archiveOf(t, i+1))); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := r.g.Snapshot(ctx); err != nil {
@@ -336,7 +336,7 @@ func TestReplayOfARestore(t *testing.T) {
 	for range 3 {
 		r.mustAdd(1, service.Session{})
 	}
-	if err := r.g.CommitRestore(ctx, r.stagedFrom(archive)); err != nil {
+	if err := r.restore(ctx, r.stagedFrom(archive)); err != nil {
 		t.Fatal(err)
 	}
 	before := r.mustAdd(5, service.Session{})

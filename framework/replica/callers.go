@@ -54,12 +54,7 @@ func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service
 	return err
 }
 
-// CloseSession removes a session, whoever owns it.
-func (g *Group) CloseSession(ctx context.Context, id service.SessionID) error {
-	return g.CloseSessionAs(ctx, id, 0)
-}
-
-// CloseSessionAs removes a session, unless it belongs to another owner.
+// CloseSessionAs removes a session, unless it belongs to another owner. The owner 0 may remove any.
 func (g *Group) CloseSessionAs(ctx context.Context, id service.SessionID, owner service.Owner) error {
 	_, err := g.proposer.control(ctx, encodeClose(id, owner))
 	return err

@@ -80,11 +80,11 @@ func TestCloseEndsWaitingReads(t *testing.T) {
 			return err
 		},
 		"WaitIndex": func() error {
-			_, err := r.g.WaitIndex(context.Background(), 1000)
+			_, err := r.g.WaitAfter(context.Background(), service.Token{Number: 1000})
 			return err
 		},
 		"Tail": func() error {
-			return r.g.Tail(context.Background(), 0, func(service.TailEntry) error { return nil })
+			return r.g.TailFrom(context.Background(), service.Token{}, func(service.TailEntry) error { return nil })
 		},
 	}
 	var wg sync.WaitGroup

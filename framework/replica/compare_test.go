@@ -306,7 +306,7 @@ func (all trio) restore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := all[0].g.CommitRestore(ctx, hash); err != nil {
+	if err := all[0].restore(ctx, hash); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -89,7 +89,7 @@ var floodSteps = map[string]func(*talkRig){
 	"command": func(r *talkRig) { r.say(2, "wait flood") },
 	"tick": func(r *talkRig) {
 		r.say(2, "who")
-		_ = r.g.CloseSession(r.t.Context(), service.SessionID{2})
+		_ = r.g.CloseSessionAs(r.t.Context(), service.SessionID{2}, 0)
 	},
 }
 

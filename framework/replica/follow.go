@@ -19,12 +19,6 @@ func (c *GroupConfig) patience() time.Duration {
 	return max(strandedAfter, 3*c.Heartbeat, 3*c.Election)
 }
 
-// WaitIndex is WaitAfter for a caller that knows no history. It returns only the number.
-func (g *Group) WaitIndex(ctx context.Context, after uint64) (uint64, error) {
-	now, err := g.WaitAfter(ctx, service.Token{Number: after})
-	return now.Number, err
-}
-
 // WaitAfter waits until this replica has applied a command after the given state, or until ctx ends
 // (see service.Follower).
 func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Token, error) {

@@ -19,11 +19,11 @@ func subscribed(t *testing.T, r *rig) (outcome func() (tail, wait error)) {
 	tail, wait := errGoesOn, errGoesOn
 	ended := make(chan func(), 2)
 	go func() {
-		err := r.g.Tail(t.Context(), s.Number+1, func(service.TailEntry) error { return nil })
+		err := r.g.TailFrom(t.Context(), service.Token{Number: s.Number + 1}, func(service.TailEntry) error { return nil })
 		ended <- func() { tail = err }
 	}()
 	go func() {
-		_, err := r.g.WaitIndex(t.Context(), s.Number)
+		_, err := r.g.WaitAfter(t.Context(), service.Token{Number: s.Number})
 		ended <- func() { wait = err }
 	}()
 	synctest.Wait()
@@ -44,7 +44,7 @@ func restoredPayload(t *testing.T, commands int) ([]byte, service.Token) {
 	for range commands {
 		o.mustAdd(1, service.Session{})
 	}
-	if err := o.g.CommitRestore(t.Context(), o.stagedFrom(archiveOf(t, 1))); err != nil {
+	if err := o.restore(t.Context(), o.stagedFrom(archiveOf(t, 1))); err != nil {
 		t.Fatal(err)
 	}
 	rep, err := o.g.Snapshot(t.Context())

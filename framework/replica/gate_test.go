@@ -49,9 +49,12 @@ func (r *talkRig) everyRequest(after service.EventPosition, call uint64) map[str
 		},
 		"later answer": func(ctx context.Context) error { _, err := r.g.AwaitCalls(ctx, calls); return err },
 		"give up":      func(ctx context.Context) error { _, err := r.g.GiveUp(ctx, calls); return err },
-		"wait":         func(ctx context.Context) error { _, err := r.g.WaitIndex(ctx, after.Number); return err },
+		"wait": func(ctx context.Context) error {
+			_, err := r.g.WaitAfter(ctx, service.Token{Number: after.Number})
+			return err
+		},
 		"tail": func(ctx context.Context) error {
-			if err := r.g.Tail(ctx, after.Number+1, func(service.TailEntry) error { return enough }); err != enough {
+			if err := r.g.TailFrom(ctx, service.Token{Number: after.Number + 1}, func(service.TailEntry) error { return enough }); err != enough {
 				return err
 			}
 			return nil
@@ -182,7 +185,7 @@ func TestRebuildReplacesEventsAndCalls(t *testing.T) {
 		r.say(0, "emit b")
 		_, err = r.g.GiveUp(t.Context(), service.Calls{Session: service.SessionID{1}, Numbers: []uint64{givenUp}})
 		r.must(err)
-		r.must(r.g.CloseSession(t.Context(), service.SessionID{2}))
+		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{2}, 0))
 		lies.Store(false)
 		before := r.g.a.passFor(forFollower)
 		r.must(r.g.TakeState(t.Context(), func(_ context.Context, w io.Writer) error { _, err := good.WriteTo(w); return err }))
@@ -213,7 +216,7 @@ func TestRestoreEndsAQuarantineWithItsAnswers(t *testing.T) {
 		call := r.say(1, "wait").Token.Number
 		r.say(0, "answer", call, "right")
 		r.quarantine()
-		r.must(r.g.CommitRestore(t.Context(), r.stagedFrom(backup.Bytes())))
+		r.must(r.restore(t.Context(), r.stagedFrom(backup.Bytes())))
 		if end := r.await(1, call); end.How != service.Unknown {
 			t.Errorf("%+v", end)
 		}

@@ -97,7 +97,7 @@ func TestGatheringEndsForSubscriber(t *testing.T) {
 		start := time.Now()
 		ended := make(chan error, 1)
 		go func() {
-			ended <- r.g.Tail(t.Context(), 1, func(service.TailEntry) error {
+			ended <- r.g.TailFrom(t.Context(), service.Token{Number: 1}, func(service.TailEntry) error {
 				late = append(late, time.Since(start))
 				if len(late) == 2 {
 					return enough

@@ -154,7 +154,7 @@ func TestLeaderWithAHungMachineTransfersLeadership(t *testing.T) {
 				case "snapshot":
 					_, _ = r.g.Snapshot(ctx)
 				case "restore":
-					_ = r.g.CommitRestore(ctx, hash)
+					_ = r.restore(ctx, hash)
 				}
 				if got := r.engine.Transferred(); len(got) == 0 {
 					t.Errorf("leadership was not transferred: %+v", r.g.Status().Machine)

@@ -164,7 +164,7 @@ func TestBackupOfALaterLevelIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.g.CommitRestore(ctx, hash); engine.AsError(err).Code != engine.CodeInvalid || !strings.Contains(err.Error(), "upgrade status") {
+	if err := r.restore(ctx, hash); engine.AsError(err).Code != engine.CodeInvalid || !strings.Contains(err.Error(), "upgrade status") {
 		t.Fatalf("restore: %v", err)
 	}
 	if got := r.sum(); got != 7 {
@@ -198,7 +198,7 @@ func TestMachineLearnsTheLevelBeforeARestore(t *testing.T) {
 	}
 	hash, _, err := r.g.StageRestore(ctx, &archive)
 	if err == nil {
-		err = r.g.CommitRestore(ctx, hash)
+		err = r.restore(ctx, hash)
 	}
 	if err != nil || kept.Load() != level.InSnapshots {
 		t.Fatalf("restore: %v; the machine was told level %d", err, kept.Load())

@@ -154,7 +154,7 @@ func (r *rig) expectMachineDirs(want ...string) {
 func TestUpgradeOfADurableMachine(t *testing.T) {
 	r, all := onDiskVersions(t)
 	r.mustAdd(1, service.Session{})
-	if _, err := r.g.TryMachine(t.Context(), "sum@3", 0); err != nil {
+	if err := r.try("sum@3", 0); err != nil {
 		t.Fatal(err)
 	}
 	r.expectMachineDirs("machine-0-")

@@ -83,7 +83,7 @@ func (c *clockedRig) expectNext(when string, want uint64) {
 
 func (c *clockedRig) restore(archive []byte) {
 	c.t.Helper()
-	if err := c.g.CommitRestore(c.t.Context(), c.stagedFrom(archive)); err != nil {
+	if err := c.rig.restore(c.t.Context(), c.stagedFrom(archive)); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -202,7 +202,7 @@ func TestTailOverTheJump(t *testing.T) {
 	want := c.next()
 	enough := errors.New("enough")
 	first := func(from uint64) (number uint64, err error) {
-		err = c.g.Tail(t.Context(), from, func(e service.TailEntry) error {
+		err = c.g.TailFrom(t.Context(), service.Token{Number: from}, func(e service.TailEntry) error {
 			number = e.Number
 			return enough
 		})

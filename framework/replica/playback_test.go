@@ -55,7 +55,7 @@ func (r *rig) restoreOwnBackup() (hash [32]byte) {
 	r.mustAdd(1000, service.Session{})
 	hash, _, err = r.g.StageRestore(context.Background(), &backup)
 	r.must(err)
-	r.must(r.g.CommitRestore(context.Background(), hash))
+	r.must(r.restore(context.Background(), hash))
 	return hash
 }
 

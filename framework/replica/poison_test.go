@@ -119,7 +119,7 @@ func TestSkipPoisonCommand(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() {
-			_ = r.g.Tail(ctx, 1, func(e service.TailEntry) error { numbers = append(numbers, e.Number); return nil })
+			_ = r.g.TailFrom(ctx, service.Token{Number: 1}, func(e service.TailEntry) error { numbers = append(numbers, e.Number); return nil })
 		}()
 		if err := r.g.Resolve(t.Context(), service.Resolution{At: 3, Skip: true}); err != nil {
 			t.Fatal(err)

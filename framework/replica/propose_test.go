@@ -161,7 +161,7 @@ func TestControlEntriesIgnoreTheCommandLimit(t *testing.T) {
 	})
 	ctx, cancel := waitContext()
 	defer cancel()
-	if err := r.g.CommitRestore(ctx, r.stagedFrom(archiveOf(t, 2))); err != nil {
+	if err := r.restore(ctx, r.stagedFrom(archiveOf(t, 2))); err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range r.engine.Log {

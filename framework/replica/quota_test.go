@@ -79,7 +79,7 @@ func TestQuotaIsReplicatedState(t *testing.T) {
 	if !r.fits(1500) {
 		t.Fatal("no room below the new quota")
 	}
-	if err := r.g.CommitRestore(t.Context(), r.stagedFrom(archive.Bytes())); err != nil {
+	if err := r.restore(t.Context(), r.stagedFrom(archive.Bytes())); err != nil {
 		t.Fatal(err)
 	}
 	expect("after a restore", changed)

@@ -14,7 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// stagedFrom prepares the restore of a backup, and returns the backup's hash. CommitRestore then
+// stagedFrom prepares the restore of a backup, and returns the backup's hash. RestoreStaged then
 // restores the backup.
 func (r *rig) stagedFrom(archive []byte) [32]byte {
 	r.t.Helper()
@@ -68,7 +68,7 @@ func TestWaitingReadFailsAfterARestore(t *testing.T) {
 	})
 	ctx, cancel := waitContext()
 	defer cancel()
-	if err := r.g.CommitRestore(ctx, r.stagedFrom(archive)); err != nil {
+	if err := r.restore(ctx, r.stagedFrom(archive)); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-failed; !errors.Is(err, engine.ErrOtherHistory) {
@@ -174,7 +174,7 @@ func TestWaitIndexOfTheLargestNumber(t *testing.T) {
 	r.mustAdd(1, service.Session{})
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Millisecond)
 	defer cancel()
-	if n, err := r.g.WaitIndex(ctx, ^uint64(0)); n != 1 || err != nil || ctx.Err() == nil {
+	if n, err := r.g.WaitAfter(ctx, service.Token{Number: ^uint64(0)}); n.Number != 1 || err != nil || ctx.Err() == nil {
 		t.Errorf("%d %v, context %v", n, err, ctx.Err())
 	}
 }

@@ -167,7 +167,7 @@ func TestDurableMachineGetsNoTickOrRestoreTwice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.g.CommitRestore(ctx, hash); err != nil {
+	if err := r.restore(ctx, hash); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.g.proposer.control(ctx, []byte{byte(controlTick)}); err != nil {
@@ -360,7 +360,7 @@ func TestTailAfterAnInstalledSnapshot(t *testing.T) {
 		var got uint64
 		ctx, cancel := waitContext()
 		stop := errors.New("enough")
-		err := r.g.Tail(ctx, from, func(e service.TailEntry) error { got = e.Number; return stop })
+		err := r.g.TailFrom(ctx, service.Token{Number: from}, func(e service.TailEntry) error { got = e.Number; return stop })
 		cancel()
 		if want == "" {
 			if got != 51 {

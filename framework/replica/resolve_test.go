@@ -57,10 +57,10 @@ func TestResolveHaltByUpgrade(t *testing.T) {
 					t.Errorf("%s: %v", what, err)
 				}
 			}
-			if _, err := v.g.TryMachine(t.Context(), "sum@3", 3); !errors.Is(err, engine.ErrInvalid) {
+			if err := v.try("sum@3", 3); !errors.Is(err, engine.ErrInvalid) {
 				t.Errorf("an unknown version: %v", err)
 			}
-			if _, err := v.g.TryMachine(t.Context(), "sum@2", 3); err != nil {
+			if err := v.try("sum@2", 3); err != nil {
 				t.Error(err)
 			}
 			v.expectMachine("tried", 11, "", "halted")
@@ -93,7 +93,7 @@ func TestSkipAfterTheNewMachineDiesToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newHaltedWithUpgrade(t, nil)
 		v.second.dieAt[3] = always
-		if _, err := v.g.TryMachine(t.Context(), "sum@2", 3); !errors.Is(err, engine.ErrInvalid) || !strings.Contains(err.Error(), "dies on command 3 as well") {
+		if err := v.try("sum@2", 3); !errors.Is(err, engine.ErrInvalid) || !strings.Contains(err.Error(), "dies on command 3 as well") {
 			t.Errorf("tried: %v", err)
 		}
 		if err := v.g.Resolve(t.Context(), service.Resolution{At: 3, Upgrade: "sum@2"}); err != nil {

@@ -11,26 +11,17 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 )
 
-// CommitRestore, called on the leader, makes a staged payload the group's state. A payload is the
+// RestoreStaged, called on the leader, makes a staged payload the group's state. A payload is the
 // state in a backup. It is staged when StageRestore or StagePayload has stored it on this node.
-// CommitRestore commits a control entry and waits until this replica has restored the payload. A
+// RestoreStaged commits a control entry and waits until this replica has restored the payload. A
 // replica that has not staged the payload fetches it when it applies the entry.
-func (g *Group) CommitRestore(ctx context.Context, hash [32]byte) error {
-	_, err := g.RestoreStaged(ctx, hash, false)
-	return err
-}
-
-// CommitRestoreEmpty works like CommitRestore, but returns ErrConflict if the group has
-// executed a command. All replicas decide this at the restore's place in the log. So a
-// command is either committed before the restore, which is then refused, or executed
-// after it.
-func (g *Group) CommitRestoreEmpty(ctx context.Context, hash [32]byte) error {
-	_, err := g.RestoreStaged(ctx, hash, true)
-	return err
-}
-
-// RestoreStaged is CommitRestore or CommitRestoreEmpty. It also returns the state with which the restored
-// history begins. The group's status cannot tell that, because commands or another restore may have followed.
+//
+// With onlyEmpty, it returns ErrConflict if the group has executed a command. All replicas decide this
+// at the restore's place in the log. So a command is either committed before the restore, which is then
+// refused, or executed after it.
+//
+// The result is the state with which the restored history begins. The group's status cannot tell that,
+// because commands or another restore may have followed.
 func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool) (service.Token, error) {
 	if _, number, _, _ := g.a.progress.get(); onlyEmpty && number > 0 {
 		return service.Token{}, hasData(number)

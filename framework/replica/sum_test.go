@@ -343,6 +343,17 @@ func (r *rig) close() {
 	}
 }
 
+func (r *rig) restore(ctx context.Context, hash [32]byte) error {
+	_, err := r.g.RestoreStaged(ctx, hash, false)
+	return err
+}
+
+// try runs a Trial without options.
+func (r *rig) try(machine string, at uint64) error {
+	_, _, err := Trial{Machine: machine, At: at}.Run(r.t.Context(), r.g)
+	return err
+}
+
 func num(n uint64) []byte { return binary.LittleEndian.AppendUint64(nil, n) }
 
 // waitTimeout is the time limit for every wait.

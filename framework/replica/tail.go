@@ -213,11 +213,6 @@ func (t *tail) newest(n int) (all []fsm.Entry) {
 
 const tailBurst = 256
 
-// Tail is TailFrom for a caller that knows no history.
-func (g *Group) Tail(ctx context.Context, from uint64, each func(service.TailEntry) error) error {
-	return g.TailFrom(ctx, service.Token{Number: from}, each)
-}
-
 // TailFrom passes the applied commands to a function, beginning with the given one (see
 // service.Follower).
 func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(service.TailEntry) error) error {

@@ -23,7 +23,7 @@ func TestTailGivesEveryCommandInOrder(t *testing.T) {
 	done := make(chan error, 1)
 	reached := make(chan struct{})
 	go func() {
-		done <- r.g.Tail(ctx, 3, func(e service.TailEntry) error {
+		done <- r.g.TailFrom(ctx, service.Token{Number: 3}, func(e service.TailEntry) error {
 			if got = append(got, e.Number); e.Number == 20 {
 				close(reached)
 			}
@@ -65,7 +65,7 @@ func TestTailOfCompactedCommands(t *testing.T) {
 	for range 100 {
 		r.mustAdd(1, service.Session{})
 	}
-	err := r.g.Tail(context.Background(), 1, func(service.TailEntry) error { return nil })
+	err := r.g.TailFrom(context.Background(), service.Token{Number: 1}, func(service.TailEntry) error { return nil })
 	var e *engine.Error
 	if !errors.As(err, &e) || e.Code != engine.CodeCompacted || e.Index < 80 {
 		t.Fatalf("%v", err)
@@ -94,7 +94,7 @@ func TestTailFromTheNextCommandDuringStart(t *testing.T) {
 	begun := make(chan struct{})
 	go func() {
 		close(begun)
-		done <- r.g.Tail(ctx, 0, func(e service.TailEntry) error { first <- e.Number; return enough })
+		done <- r.g.TailFrom(ctx, service.Token{}, func(e service.TailEntry) error { first <- e.Number; return enough })
 	}()
 	<-begun
 	unblock()
@@ -126,10 +126,10 @@ func TestRestoreEndsATail(t *testing.T) {
 	failed := make(chan error, 1)
 	got := make(chan uint64, 10)
 	go func() {
-		failed <- r.g.Tail(ctx, 1, func(e service.TailEntry) error { got <- e.Number; return nil })
+		failed <- r.g.TailFrom(ctx, service.Token{Number: 1}, func(e service.TailEntry) error { got <- e.Number; return nil })
 	}()
 	<-got
-	if err := r.g.CommitRestore(ctx, hash); err != nil {
+	if err := r.restore(ctx, hash); err != nil {
 		t.Fatal(err)
 	}
 	// The subscriber must get the error even though no command follows.
@@ -148,7 +148,7 @@ func TestTailContinuesAfterAReplay(t *testing.T) {
 	}
 	ctx, cancel := waitContext()
 	defer cancel()
-	if err := r.g.CommitRestore(ctx, r.stagedFrom(archive)); err != nil {
+	if err := r.restore(ctx, r.stagedFrom(archive)); err != nil {
 		t.Fatal(err)
 	}
 	r.mustAdd(1, service.Session{}) // command 5
@@ -157,7 +157,7 @@ func TestTailContinuesAfterAReplay(t *testing.T) {
 	enough := errors.New("enough")
 	follows := make(chan struct{})
 	go func() {
-		done <- r.g.Tail(ctx, 5, func(e service.TailEntry) error {
+		done <- r.g.TailFrom(ctx, service.Token{Number: 5}, func(e service.TailEntry) error {
 			got = append(got, e.Number)
 			switch e.Number {
 			case 5:
@@ -190,7 +190,7 @@ func TestTailReportsACommandThatIsTooLarge(t *testing.T) {
 		r.mustAdd(1, service.Session{})
 		failed := make(chan error, 1)
 		go func() {
-			failed <- r.g.Tail(context.Background(), 1, func(service.TailEntry) error { return nil })
+			failed <- r.g.TailFrom(context.Background(), service.Token{Number: 1}, func(service.TailEntry) error { return nil })
 		}()
 		synctest.Wait()
 		if _, err := r.g.Propose(context.Background(), service.Command{Data: make([]byte, 1000)}); err != nil {
@@ -200,7 +200,7 @@ func TestTailReportsACommandThatIsTooLarge(t *testing.T) {
 		if err := <-failed; !errors.As(err, &e) || e.Code != engine.CodeBusy || e.Index != 2 {
 			t.Error(err)
 		}
-		err := r.g.Tail(context.Background(), 2, func(service.TailEntry) error { return nil })
+		err := r.g.TailFrom(context.Background(), service.Token{Number: 2}, func(service.TailEntry) error { return nil })
 		if !errors.As(err, &e) || e.Code != engine.CodeCompacted || e.Index != 3 {
 			t.Error(err)
 		}
@@ -214,7 +214,7 @@ func TestSlowTailSubscriberIsDisconnected(t *testing.T) {
 	failed := make(chan error, 1)
 	var last uint64
 	go func() {
-		failed <- r.g.Tail(context.Background(), 1, func(e service.TailEntry) error {
+		failed <- r.g.TailFrom(context.Background(), service.Token{Number: 1}, func(e service.TailEntry) error {
 			last = e.Number
 			select {
 			case entered <- struct{}{}:

@@ -18,7 +18,7 @@ func TestReplayBringsNoEndedCallBack(t *testing.T) {
 		r.session(1)
 		r.session(2)
 		old := r.say(1, "wait").Token.Number
-		r.must(r.g.CloseSession(t.Context(), service.SessionID{1}))
+		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0))
 		time.Sleep(endsKeptFor + time.Second)
 		r.say(0, "answer", r.say(2, "wait").Token.Number)
 		r.say(0, "die")
@@ -54,9 +54,9 @@ func TestTrialMachineGetsCallersAndNotices(t *testing.T) {
 			id := service.SessionID{1}
 			r.must(r.g.OpenSession(t.Context(), id, service.SessionOptions{Name: "ann"}))
 			_, _ = r.g.Propose(t.Context(), service.Command{Data: []byte("who"), Session: service.Session{ID: id, Seq: 1}})
-			_ = r.g.CloseSession(t.Context(), id)
+			_ = r.g.CloseSessionAs(t.Context(), id, 0)
 			r.until("the machine is halted", func() bool { return r.g.a.state.phase() == Halted })
-			if _, err := r.g.TryMachine(t.Context(), "talker@2", at); err == nil || !strings.Contains(err.Error(), "as well: "+want) {
+			if err := r.try("talker@2", at); err == nil || !strings.Contains(err.Error(), "as well: "+want) {
 				t.Errorf("%s: %v", want, err)
 			}
 		})

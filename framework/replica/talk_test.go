@@ -180,7 +180,7 @@ func TestEventsComeOnceAndInOrder(t *testing.T) {
 		for _, topic := range []string{"a", "ab", "b"} {
 			r.say(1, "emit", topic, 20<<10)
 		}
-		r.must(r.g.CloseSession(t.Context(), service.SessionID{1}))
+		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0))
 		r.say(0, "die") // the replay brings all events again
 		r.say(0, "emit a")
 		for _, c := range []struct {
@@ -301,7 +301,7 @@ func TestCallsEnd(t *testing.T) {
 		giveUp(1, calls[1], service.Answered)
 		giveUp(1, calls[2], service.GivenUp)
 		r.say(0, "answer", calls[2], "ignored")
-		r.must(r.g.CloseSession(t.Context(), service.SessionID{1}))
+		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0))
 		all.Wait()
 		for i, want := range []string{"1 early", "1 late", "2 ", "3 "} {
 			if got := fmt.Sprint(ends[i].How, " ", string(ends[i].Value)); got != want {
@@ -352,7 +352,7 @@ func TestRestoreEndsAllCallersDespiteACrash(t *testing.T) {
 		var backup bytes.Buffer
 		_, err := r.g.Backup(t.Context(), &backup)
 		r.must(err)
-		r.must(r.g.CommitRestore(t.Context(), r.stagedFrom(backup.Bytes())))
+		r.must(r.restore(t.Context(), r.stagedFrom(backup.Bytes())))
 		r.expectNotices(fsm.Notice{Kind: fsm.AllCallersEnded})
 		if end := r.await(1, call); end.How != service.SessionEnded {
 			t.Errorf("%+v", end)
@@ -364,7 +364,7 @@ func TestNoticeThatKillsCanBeSkipped(t *testing.T) {
 	talking(t, func(_ *rig, m *talker) { m.noticeKills = 1000 }, func(t *testing.T, r *talkRig) {
 		r.session(1)
 		r.say(1, "who")
-		_ = r.g.CloseSession(t.Context(), service.SessionID{1})
+		_ = r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0)
 		r.until("the machine is halted", func() bool { return r.g.a.halted.Load() != nil && r.g.a.state.phase() == Halted })
 		r.must(r.g.Resolve(t.Context(), service.Resolution{At: 2, Skip: true}))
 		if _, err := r.add(1, service.Session{ID: service.SessionID{1}, Seq: 2}); !errors.Is(err, engine.ErrSessionExpired) {
@@ -402,7 +402,7 @@ func TestForgottenCapabilitiesAreNamed(t *testing.T) {
 		if _, err := r.page(service.EventQuery{}); err == nil || !strings.Contains(err.Error(), "Capabilities.Events") {
 			t.Error(err)
 		}
-		r.must(r.g.CloseSession(t.Context(), service.SessionID{1}))
+		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0))
 		r.expectNotices()
 	})
 }

@@ -68,18 +68,18 @@ func TestResolveHaltAtATickByUpgrade(t *testing.T) {
 			t.Errorf("resolution for another command: %v", err)
 		}
 		v.second.dieAtTicks = true
-		if _, err := v.g.TryMachine(t.Context(), "sum@2", 3); err == nil || !strings.Contains(err.Error(), "dies on the tick before command 3 as well: time is up") {
+		if err := v.try("sum@2", 3); err == nil || !strings.Contains(err.Error(), "dies on the tick before command 3 as well: time is up") {
 			t.Errorf("a version that also dies: %v", err)
 		}
 		v.second.dieAtTicks = false
-		if _, err := v.g.TryMachine(t.Context(), "sum@2", 3); err != nil {
+		if err := v.try("sum@2", 3); err != nil {
 			t.Error(err)
 		}
 		if err := v.g.Resolve(t.Context(), service.Resolution{At: 3, Upgrade: "sum@2"}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		// It gets the tick in TryMachine and after Resolve. The leader may then propose a newer one.
+		// It gets the tick in the trial and after Resolve. The leader may then propose a newer one.
 		if ticks := v.second.ticked; len(ticks) < 2 || ticks[1] != ticks[0] || slices.Contains(ticks[2:], ticks[0]) {
 			t.Errorf("the new machine got ticks at %v", ticks)
 		}

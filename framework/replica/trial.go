@@ -27,12 +27,6 @@ type Trial struct {
 	service.UpgradeOptions
 }
 
-// TryMachine runs a [Trial] without options, and returns what the new machine reported from Open.
-func (g *Group) TryMachine(ctx context.Context, machine string, at uint64) (opened fsm.Opened, err error) {
-	opened, _, err = Trial{Machine: machine, At: at}.Run(ctx, g)
-	return opened, err
-}
-
 // Run returns ErrInvalid if the replica should not switch to the machine. A dry run returns that only if
 // the machine cannot load the state, and reports its other faults.
 func (t Trial) Run(ctx context.Context, g *Group) (opened fsm.Opened, rep service.TrialReport, err error) {

@@ -72,7 +72,7 @@ func TestUpgradeAndReplay(t *testing.T) {
 	for _, snapshot := range []bool{false, true} {
 		v := newTwoVersions(t, nil)
 		v.expectAdd(1, 1)
-		if _, err := v.g.TryMachine(t.Context(), "sum@2", 0); err != nil {
+		if err := v.try("sum@2", 0); err != nil {
 			t.Fatal(err)
 		}
 		v.expectAdd(1, 2)
@@ -124,7 +124,7 @@ func TestFailedUpgradeChangesNothing(t *testing.T) {
 				v.expectAdd(1, 1)
 				spoil(v)
 				if what != "hangs" {
-					if _, err := v.g.TryMachine(t.Context(), "sum@2", 0); !errors.Is(err, engine.ErrInvalid) || engine.HappenedOf(err) != engine.No {
+					if err := v.try("sum@2", 0); !errors.Is(err, engine.ErrInvalid) || engine.HappenedOf(err) != engine.No {
 						t.Errorf("tried: %v", err)
 					}
 				}

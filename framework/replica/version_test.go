@@ -34,7 +34,7 @@ func TestBackupOfNewerVersionIsRefused(t *testing.T) {
 	}
 	hash, _, err := r.g.StageAnyVersion(t.Context(), bytes.NewReader(archive))
 	if err == nil {
-		err = r.g.CommitRestore(t.Context(), hash)
+		err = r.restore(t.Context(), hash)
 	}
 	if err != nil || r.sum() != 10 {
 		t.Fatalf("with any version: %v, the sum is %d", err, r.sum())
