@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/gossip"
+	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
@@ -24,11 +27,6 @@ type Node struct {
 	nodeEnv
 
 	// What this node has, and what it knows.
-	dir      *dataDir    // node_dir.go
-	identity *identity   // node_identity.go
-	views    *views      // node_view.go
-	gossip   *gossip     // node_gossip.go
-	others   *others     // node_others.go
 	room     *room       // node_room.go
 	rollCall *rollCall   // node_rollcall.go
 	replicas *replicaSet // node_replicas.go
@@ -62,7 +60,7 @@ type Node struct {
 
 var _ service.Service = (*Node)(nil)
 
-// nodeEnv is what all parts of a node share. Its fields never change.
+// nodeEnv is what all parts of a node stand on. Its fields never change.
 type nodeEnv struct {
 	cfg     *NodeConfig
 	log     *slog.Logger
@@ -70,44 +68,41 @@ type nodeEnv struct {
 	changed *notify.Signal  // notifies of changes of this node's replicas, cluster and registration
 	// neighbours tells each replica how busy the others are.
 	neighbours *replica.Neighbours
+
+	dir      *dataDir         // the data directory
+	identity *identity        // the node's cluster and feature level: node_identity.go
+	views    *view.Latest     // the newest catalogue that the node knows
+	gossip   *gossip.Listener // which nodes are alive
+	others   *others.Nodes    // short calls to other nodes, and their answers
 }
 
 // newNode connects the parts of a node. It opens no file and starts nothing.
 func newNode(ctx context.Context, c *NodeConfig) *Node {
-	env := nodeEnv{cfg: c, log: c.Logger.With("node", c.Name), ctx: ctx, changed: notify.New(), neighbours: replica.NewNeighbours()}
 	limits := replica.GroupConfig{Queues: c.Queues}
 	limits.WithDefaults()
 	peers := peer.NewPool(c.Streams, peer.Limits{Ops: limits.Queues.Proposals, Bytes: limits.Queues.ProposalBytes})
 
-	n := &Node{nodeEnv: env, dir: dataDirOf(c, env.log), views: newViews(), gossip: newGossip(c), watcher: &watcher{nodeEnv: env}}
-	n.creating = make(chan struct{}, 1)
-	n.identity = &identity{nodeEnv: env, dir: n.dir}
-	n.others = &others{env, peers, n.gossip, newPolled()}
-	n.room = newRoom(env, n.dir, n.others.polled)
-	n.rollCall = &rollCall{
-		nodeEnv: env, identity: n.identity, views: n.views, gossip: n.gossip, peers: peers, leapt: make(chan struct{}, 1),
-		recovered: newRecoveries(), replicas: func() *replicaTable { return n.replicas.all() },
-	}
-	n.replicas = newReplicaSet(&replicaHost{
-		env, n.dir, n.identity, n.views, n.gossip, n.others, &diskWatch{cfg: c, dir: n.dir}, n.room, n.rollCall, func() *catalogueClient { return n.catalogue },
-	})
-	n.survey = &survey{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas}
-	n.router = &router{nodeEnv: env, identity: n.identity, views: n.views, others: n.others, replicas: n.replicas, survey: n.survey}
-	n.catalogue = &catalogueClient{
-		nodeEnv: env, identity: n.identity, views: n.views, gossip: n.gossip, others: n.others, replicas: n.replicas, router: n.router,
-	}
-	n.registration = &registration{
-		nodeEnv: env, identity: n.identity, views: n.views, gossip: n.gossip, others: n.others, catalogue: n.catalogue, registered: errNotRegistered,
-	}
-	n.levels = &levels{env, n.identity, n.views, n.others, n.replicas, n.survey, n.catalogue}
-	n.reconciler = &reconciler{env, n.dir, n.identity, n.views, n.gossip, n.replicas, n.catalogue, n.registration, n.levels, newLeftovers(n.replicas, n.survey)}
-	n.coordinator = &coordinator{env, n.views, n.others, n.survey, n.catalogue}
-	n.mover = &mover{env, n.views, n.others, n.replicas, n.survey, n.router, n.catalogue}
-	n.planner = &planner{env, n.views, n.gossip, n.others, n.replicas, n.survey, n.catalogue, n.registration, n.mover}
-	n.readiness = &readiness{
-		nodeEnv: env, identity: n.identity, views: n.views, replicas: n.replicas, survey: n.survey, registration: n.registration, started: time.Now(),
-	}
-	peers.Leads = n.router.currentLeader
+	env := nodeEnv{cfg: c, log: c.Logger.With("node", c.Name), ctx: ctx, changed: notify.New(), neighbours: replica.NewNeighbours(), views: view.NewLatest()}
+	env.dir = dataDirOf(c, env.log)
+	env.identity = &identity{cfg: c, log: env.log, changed: env.changed, dir: env.dir}
+	env.gossip = gossip.New(gossip.Config{ID: c.ID, Version: c.Version, Members: c.Members, MembersChanged: c.MembersChanged, Strangers: c.Strangers})
+	env.others = &others.Nodes{Peers: peers, Gossip: env.gossip, Heard: others.NewHeard(), Now: c.Now, CallTimeout: c.CallTimeout}
+
+	n := &Node{nodeEnv: env, watcher: &watcher{nodeEnv: env}, creating: make(chan struct{}, 1)}
+	n.room = newRoom(env)
+	n.rollCall = &rollCall{nodeEnv: env, leapt: make(chan struct{}, 1), recovered: newRecoveries(), replicas: func() *replicaTable { return n.replicas.all() }}
+	n.replicas = newReplicaSet(&replicaHost{nodeEnv: env, disk: &diskWatch{cfg: c, dir: n.dir}, room: n.room, rollCall: n.rollCall})
+	n.survey = &survey{nodeEnv: env, replicas: n.replicas}
+	n.router = &router{nodeEnv: env, replicas: n.replicas, survey: n.survey}
+	n.catalogue = &catalogueClient{nodeEnv: env, replicas: n.replicas, router: n.router}
+	n.registration = &registration{nodeEnv: env, catalogue: n.catalogue, registered: errNotRegistered}
+	n.levels = &levels{env, n.replicas, n.survey, n.catalogue}
+	n.reconciler = &reconciler{env, n.replicas, n.catalogue, n.registration, n.levels, newLeftovers(n.replicas, n.survey)}
+	n.coordinator = &coordinator{env, n.survey, n.catalogue}
+	n.mover = &mover{env, n.replicas, n.survey, n.router, n.catalogue}
+	n.planner = &planner{env, n.replicas, n.survey, n.catalogue, n.registration, n.mover}
+	n.readiness = &readiness{nodeEnv: env, replicas: n.replicas, survey: n.survey, registration: n.registration, started: time.Now()}
+	peers.Leads, n.replicas.catalogue = n.router.currentLeader, n.catalogue
 	return n
 }
 
@@ -120,10 +115,10 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	serving, stopServing := context.WithCancel(context.Background())
 	n := newNode(running, &c)
 	disk := &diskUse{dir: n.dir, replicas: n.replicas, faults: c.DiskFaults}
-	followers := &followers{nodeEnv: n.nodeEnv, views: n.views, others: n.others, replicas: n.replicas, disk: disk}
+	followers := &followers{nodeEnv: n.nodeEnv, replicas: n.replicas, disk: disk}
 	unregister := newNodeMetrics(n.replicas, disk).register(c.Metrics, n.log)
 	release := func() {
-		n.others.peers.Close()
+		n.others.Peers.Close()
 		unregister()
 		n.dir.unlock()
 	}
@@ -132,8 +127,8 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	records, err := n.openDataDir()
 	if err == nil {
 		server, err = peer.Serve(c.Streams, &peerService{
-			nodeEnv: n.nodeEnv, serving: serving, identity: n.identity, views: n.views, gossip: n.gossip, others: n.others,
-			replicas: n.replicas, survey: n.survey, followers: followers, router: n.router, registration: n.registration,
+			nodeEnv: n.nodeEnv, serving: serving, replicas: n.replicas,
+			survey: n.survey, followers: followers, router: n.router, registration: n.registration,
 			coordinator: n.coordinator, restoreCatalogue: n.restoreCatalogue,
 		}, n.log)
 	}
@@ -148,7 +143,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	var loops sync.WaitGroup
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
-		n.rollCall.run, n.catalogue.follow, n.gossip.follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
+		n.rollCall.run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
 		n.room.watchMemory, func(ctx context.Context) { n.room.watchDisk(ctx, n.replicas) }, func(ctx context.Context) { n.room.giveUp(ctx, n.replicas) },
 		(&aside{replicas: n.replicas, survey: n.survey}).run,
 	} {
@@ -179,9 +174,9 @@ func (n *Node) openDataDir() ([]groupRecord, error) {
 	}
 	stored, hosted := n.dir.loadView(n.Cluster())
 	if stored != nil {
-		n.views.offer(stored.incarnation, stored.state)
+		n.views.Offer(stored.Incarnation, stored.State)
 	}
-	return n.dir.openRecords(n.cfg.ID, n.views.get(), hosted)
+	return n.dir.openRecords(n.cfg.ID, n.views.Get(), hosted)
 }
 
 // Close hands leadership over, finishes accepted requests and stops all replicas. If ctx
@@ -204,13 +199,3 @@ func (n *Node) Self() service.NodeInfo { return n.survey.self() }
 // Changed returns a channel that is closed at the next change of this node's replicas,
 // cluster or registration.
 func (n *Node) Changed() <-chan struct{} { return n.changed.Wait() }
-
-// sleep waits for the given time, or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}

@@ -14,8 +14,8 @@ var _ service.Access = (*Node)(nil)
 
 // AccessRules implements service.Access.
 func (n *Node) AccessRules() ([]service.Grant, <-chan struct{}) {
-	changed := n.views.wait()
-	return n.views.get().state.Access, changed
+	changed := n.views.Changed()
+	return n.views.Get().State.Access, changed
 }
 
 // SetAccess implements service.Access.
@@ -68,16 +68,16 @@ func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func
 	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
 	n.catalogue.renew(ctx)
-	if err := n.views.get().needsLevel("access rules", level.AccessRules); err != nil {
+	if err := n.views.Get().NeedsLevel("access rules", level.AccessRules); err != nil {
 		return err
 	}
 	if c.Grant.Owner != "" || c.Grant.RateLimit != nil {
-		if err := n.views.get().needsLevel("rate limits and replacements of tokens", level.GrantSettings); err != nil {
+		if err := n.views.Get().NeedsLevel("rate limits and replacements of tokens", level.GrantSettings); err != nil {
 			return err
 		}
 	}
 	if check != nil {
-		if err := check(n.views.get().state); err != nil {
+		if err := check(n.views.Get().State); err != nil {
 			return err
 		}
 	}

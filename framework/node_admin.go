@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -38,7 +39,7 @@ func (n *Node) CheckSpec(spec service.GroupSpec) error {
 // as if just created. If the existing group differs, the error names the setting and
 // both values.
 func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service.GroupInfo, error) {
-	spec, err := n.resolveNodes(ctx, n.views.get().keepResultBytes(spec).WithDefaults())
+	spec, err := n.resolveNodes(ctx, n.views.Get().KeepResultBytes(spec).WithDefaults())
 	if err != nil {
 		return service.GroupInfo{}, n.router.clientError(err)
 	}
@@ -55,7 +56,7 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 		n.log.Warn("an even number of replicas tolerates no more failures than one fewer", "group", spec.Name, "replicas", spec.Replicas)
 	}
 	n.catalogue.renew(ctx) // the candidates come from the newest catalogue
-	if g := n.views.get().byName[spec.Name]; g != nil {
+	if g := n.views.Get().ByName[spec.Name]; g != nil {
 		if what, h, w := catalogue.Difference(g.GroupSpec, spec); what != "" {
 			return service.GroupInfo{}, n.router.clientError(engine.ErrConflict.Because("there is a group %q already, where %s is %v and not %v: choose another name, or destroy that group first", spec.Name, what, h, w))
 		}
@@ -74,30 +75,16 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 func (n *Node) awaitNodes(ctx context.Context, spec service.GroupSpec) error {
 	ctx, cancel := context.WithTimeout(ctx, returnTimeout)
 	defer cancel()
-	formed := n.catalogue.await(ctx, func(v *catalogueView) bool { return v.state.Cluster != (engine.UUID{}) })
+	formed := n.catalogue.await(ctx, func(v *view.View) bool { return v.Formed() })
 	if !formed {
 		return engine.ErrNoQuorum.Because("this node has not seen the catalogue yet: retry when 'diarchy ready' succeeds")
 	}
-	n.catalogue.await(ctx, func(v *catalogueView) bool {
-		r := n.gossip.roster(v)
-		lacking := spec.Replicas - len(r.candidates())
-		return v.byName[spec.Name] != nil || len(spec.Nodes) > 0 || lacking <= 0 || lacking > unregistered(r)
+	n.catalogue.await(ctx, func(v *view.View) bool {
+		r := n.gossip.Roster(v)
+		lacking := spec.Replicas - len(r.Candidates())
+		return v.ByName[spec.Name] != nil || len(spec.Nodes) > 0 || lacking <= 0 || lacking > r.Unregistered()
 	})
 	return nil
-}
-
-// unregistered counts the live nodes that the catalogue does not have yet, except those of other clusters.
-func unregistered(r roster) int {
-	live := map[engine.NodeID]bool{r.self: true}
-	for _, m := range r.members {
-		if m.Status == "alive" && (m.Cluster == r.view.state.Cluster || m.Cluster == engine.UUID{}) {
-			live[m.ID] = true
-		}
-	}
-	for id := range r.view.nodes {
-		delete(live, id)
-	}
-	return len(live)
 }
 
 // placeGroup enters a group into the catalogue, on nodes that have room for it. A node places one
@@ -110,14 +97,14 @@ func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.
 	case <-ctx.Done():
 		return service.GroupInfo{}, engine.ErrDeadline.Because("group %q was not created: the time ran out before the catalogue was asked", spec.Name)
 	}
-	v := n.views.get()
-	nodes := n.gossip.roster(v).candidates()
-	if v.byName[spec.Name] == nil {
-		err := v.state.CheckFree(spec.Nodes)
+	v := n.views.Get()
+	nodes := n.gossip.Roster(v).Candidates()
+	if v.ByName[spec.Name] == nil {
+		err := v.State.CheckFree(spec.Nodes)
 		if err != nil {
 			return service.GroupInfo{}, err
 		}
-		if nodes, err = candidatesWithRoom(v.state, nodes, reports, spec); err != nil {
+		if nodes, err = candidatesWithRoom(v.State, nodes, reports, spec); err != nil {
 			return service.GroupInfo{}, err
 		}
 	}
@@ -127,17 +114,17 @@ func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.
 	if err != nil {
 		return service.GroupInfo{}, n.router.clientError(err)
 	}
-	n.catalogue.await(ctx, func(v *catalogueView) bool { return v.byID[info.ID] != nil || v.state.Number >= r.Token.Number })
+	n.catalogue.await(ctx, func(v *view.View) bool { return v.ByID[info.ID] != nil || v.State.Number >= r.Token.Number })
 	return info, nil
 }
 
 // checkLevelOf refuses a new group with settings that nodes of earlier releases do not know.
 func (n *Node) checkLevelOf(spec service.GroupSpec) error {
-	v, check := n.views.get(), n.cfg.Engines[spec.Engine].CheckConfig
-	if v.byName[spec.Name] != nil {
+	v, check := n.views.Get(), n.cfg.Engines[spec.Engine].CheckConfig
+	if v.ByName[spec.Name] != nil {
 		return nil
 	}
-	if err := v.needsLevel("a quota", level.Quotas); err != nil && spec.Quota != 0 {
+	if err := v.NeedsLevel("a quota", level.Quotas); err != nil && spec.Quota != 0 {
 		return err
 	}
 	if check == nil {
@@ -145,7 +132,7 @@ func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 	}
 	err := check(engine.Config{
 		Durability: spec.Durability, Options: spec.Options, EntryBytesMax: spec.Limits.EntryBytesMax(),
-		Heartbeat: n.cfg.Heartbeat, Election: n.cfg.Election, Level: v.state.FeatureLevel(),
+		Heartbeat: n.cfg.Heartbeat, Election: n.cfg.Election, Level: v.State.FeatureLevel(),
 	})
 	if err != nil {
 		return engine.ErrUnsupported.Because("group %q: %s", spec.Name, err) // after this error, Ensure tries again
@@ -155,7 +142,7 @@ func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 
 // CommandBytes is a group's limits.command_bytes, 0 if this node does not know the group.
 func (n *Node) CommandBytes(group string) int {
-	if g := n.views.get().byName[group]; g != nil {
+	if g := n.views.Get().ByName[group]; g != nil {
 		return g.Limits.CommandBytes
 	}
 	return 0
@@ -163,7 +150,7 @@ func (n *Node) CommandBytes(group string) int {
 
 // ResultBytes is a group's limits.result_bytes, 0 if this node does not know the group.
 func (n *Node) ResultBytes(group string) int {
-	if g := n.views.get().byName[group]; g != nil {
+	if g := n.views.Get().ByName[group]; g != nil {
 		return g.Limits.ResultBytes
 	}
 	return 0
@@ -191,7 +178,7 @@ func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.Grou
 	given := spec
 	spec = spec.WithDefaults()
 	check := n.CheckSpec
-	if g := n.views.get().byName[spec.Name]; g != nil && g.HasSwitched() {
+	if g := n.views.Get().ByName[spec.Name]; g != nil && g.HasSwitched() {
 		check = service.GroupSpec.Validate // this node may no longer have the configured engine
 	}
 	if err := check(spec); err != nil {
@@ -199,18 +186,18 @@ func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.Grou
 	}
 	var last error = engine.ErrNoQuorum.Because("group %q: this node has not formed or joined a cluster yet", spec.Name)
 	for {
-		views, own, members := n.views.wait(), n.changed.Wait(), n.gossip.changed()
-		v := n.views.get()
-		if g := v.byName[spec.Name]; g != nil {
+		views, own, members := n.views.Changed(), n.changed.Wait(), n.gossip.Changed()
+		v := n.views.Get()
+		if g := v.ByName[spec.Name]; g != nil {
 			// This node may have been away during a switch, and its configuration may be newer than its catalogue.
-			mayBeOld := !g.HasSwitched() && !g.EngineSettings().Equal(spec.EngineSettings()) && v.state.FeatureLevel() >= level.Eras
+			mayBeOld := !g.HasSwitched() && !g.EngineSettings().Equal(spec.EngineSettings()) && v.State.FeatureLevel() >= level.Eras
 			if !mayBeOld || n.catalogue.renew(ctx) {
-				g = cmp.Or(n.views.get().byName[spec.Name], g)
+				g = cmp.Or(n.views.Get().ByName[spec.Name], g)
 				return g.GroupInfo, n.compareConfigured(ctx, &g.GroupInfo, given)
 			}
 			last = engine.ErrNoQuorum.Because("group %q runs on %s and is configured with %s, and the group system cannot say yet whether it has switched",
 				g.Name, g.EngineSettings(), spec.EngineSettings())
-		} else if v.state.Cluster != (engine.UUID{}) {
+		} else if v.Formed() {
 			var done bool
 			var info service.GroupInfo
 			if info, done, last = n.tryEnsure(ctx, v, spec); done {
@@ -237,7 +224,7 @@ func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.Grou
 // compareConfigured returns an error if a group differs from its configuration. It only logs the
 // differences that a command of an operator can have made.
 func (n *Node) compareConfigured(ctx context.Context, g *service.GroupInfo, given service.GroupSpec) error {
-	want, err := n.resolveNodes(ctx, n.views.get().keepResultBytes(given).WithDefaults())
+	want, err := n.resolveNodes(ctx, n.views.Get().KeepResultBytes(given).WithDefaults())
 	if err != nil {
 		return err
 	}
@@ -269,13 +256,13 @@ func (n *Node) compareConfigured(ctx context.Context, g *service.GroupInfo, give
 
 // tryEnsure creates the group if there are enough nodes. The result "done" is false if
 // another try may succeed.
-func (n *Node) tryEnsure(ctx context.Context, v *catalogueView, spec service.GroupSpec) (info service.GroupInfo, done bool, err error) {
-	have := len(n.gossip.roster(n.views.get()).candidates())
+func (n *Node) tryEnsure(ctx context.Context, v *view.View, spec service.GroupSpec) (info service.GroupInfo, done bool, err error) {
+	have := len(n.gossip.Roster(n.views.Get()).Candidates())
 	if len(spec.Nodes) > 0 {
 		if spec, err = n.resolveNodes(ctx, spec); err != nil {
 			return info, false, err // a node named in the spec may still join
 		}
-		have = len(v.nodes)
+		have = len(v.Nodes)
 	}
 	if have < spec.Replicas {
 		return info, false, catalogue.TooFewNodes(spec, have)
@@ -283,14 +270,14 @@ func (n *Node) tryEnsure(ctx context.Context, v *catalogueView, spec service.Gro
 	if info, err = n.CreateGroup(ctx, spec); err == nil {
 		return info, true, nil
 	}
-	if n.views.get().byName[spec.Name] != nil { // this node has only now learned of the group
+	if n.views.Get().ByName[spec.Name] != nil { // this node has only now learned of the group
 		return info, false, err
 	}
 	switch engine.AsError(err).Code {
 	case engine.CodeConflict, engine.CodeInvalid, engine.CodeDenied:
 		return info, true, err
 	case engine.CodeTooLarge: // a node without room may get some, but the catalogue has a fixed limit
-		return info, len(v.state.Groups) >= catalogue.GroupsMax, err
+		return info, len(v.State.Groups) >= catalogue.GroupsMax, err
 	}
 	return info, false, err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // aside is the part of a node that lets its followers stand aside while it is short, and brings them back.
@@ -89,7 +90,7 @@ func (a *aside) run(ctx context.Context) {
 			}
 			a.permitLogs(ctx, slices.Concat(executing, standing), disk)
 			again = short || disk.Left() < 0 || len(standing) > 0
-			sleep(ctx, asideEvery+time.Duration(len(executing))*time.Millisecond/4) // each costs its leader a report
+			notify.Sleep(ctx, asideEvery+time.Duration(len(executing))*time.Millisecond/4) // each costs its leader a report
 		}
 	}
 }
@@ -241,7 +242,7 @@ func (r *asideReplica) copyState(ctx context.Context, leader engine.NodeID) {
 	}
 	ctx, end := peer.WaitUnless(ctx, pointless)
 	defer end()
-	err := r.others.takeState(ctx, r.g, r.id, leader)
+	err := r.others.TakeState(ctx, r.g, r.id, leader)
 	if err == nil {
 		r.retryPause = 0
 		return
@@ -263,6 +264,6 @@ func (r *asideReplica) comeBack(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 10*r.cfg.Tick)
 	defer cancel()
 	for ctx.Err() == nil && !r.g.StandsAside() && r.g.Status().Machine.Aside {
-		sleep(ctx, asideEvery/10)
+		notify.Sleep(ctx, asideEvery/10)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // logGate stops a follower's log at the reserve of the disk. The engine asks it before each new file, because a
@@ -35,10 +36,7 @@ func (g *logGate) grant(permit engine.Position) {
 		return
 	}
 	g.afterRestart.Store(uint64(permit))
-	select {
-	case g.restart <- struct{}{}:
-	default:
-	}
+	notify.Poke(g.restart)
 }
 
 // noteClosed is called between two runs of the replica.
@@ -72,7 +70,7 @@ func (r *hosted) mayGrow(size, more int64) bool {
 // the transfer once it has said that it stands aside: it may turn out to have the snapshot's entries.
 func (r *hosted) snapshotFits(receiver engine.NodeID, bytes int64) bool {
 	if receiver != r.cfg.ID {
-		s, _ := r.room.polled.get(r.id, receiver)
+		s, _ := r.others.Heard.Replica(r.id, receiver)
 		return s.Warning != health.WarningLogAside || !slices.ContainsFunc(r.room.shortages(), func(short service.Shortage) bool {
 			return short.Node == receiver && short.Resource == service.Disk && !health.SnapshotFits(short.Room, bytes)
 		})

@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -167,18 +168,12 @@ func (co *coordinator) restore(ctx context.Context, id engine.UUID, g *replica.G
 // stageOnMembers makes every member fetch and check the payload. A member that cannot be
 // reached fetches it later. A member that refuses the payload ends the restore.
 func (co *coordinator) stageOnMembers(ctx context.Context, id engine.UUID, hash [32]byte, members engine.Membership) error {
-	_, refusal := co.everyMember(ctx, id, members, func(m engine.NodeID) error { return co.stageOn(ctx, m, id, hash) })
+	_, refusal := co.everyMember(ctx, id, members, func(m engine.NodeID) error {
+		_, err := others.Call(ctx, co.others, m, (*peer.Peer).Stage, &peerpb.StageRequest{Group: id[:], Hash: hash[:]})
+		return err
+	})
 	if refusal != nil {
 		return engine.ErrInvalid.Because("node %s refuses the backup: %s; nothing was changed", refusal.node, refusal.error)
 	}
 	return nil
-}
-
-func (co *coordinator) stageOn(ctx context.Context, member engine.NodeID, group engine.UUID, hash [32]byte) error {
-	p, err := co.others.peers.Get(member)
-	if err != nil {
-		return err
-	}
-	_, err = p.Stage(ctx, &peerpb.StageRequest{Group: group[:], Hash: hash[:]})
-	return peer.CallError(member, err, false, false)
 }

@@ -8,10 +8,13 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -19,10 +22,6 @@ import (
 // commands, and offers newer catalogues to "views".
 type catalogueClient struct {
 	nodeEnv
-	identity *identity
-	views    *views
-	gossip   *gossip
-	others   *others
 	replicas *replicaSet
 	router   *router
 
@@ -45,7 +44,7 @@ func (cc *catalogueClient) resolve(ctx context.Context, name string) (target, er
 	switch {
 	case cc.identity.cluster() == (engine.UUID{}):
 		return target{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet, so it does not know whether group %q exists", name)
-	case cc.views.get().state.Cluster == (engine.UUID{}):
+	case !cc.views.Get().Formed():
 		return target{}, engine.ErrNoQuorum.Because("this node has not seen the catalogue yet, so it does not know whether group %q exists", name)
 	case !isNewest && ctx.Err() != nil:
 		return target{}, engine.ErrDeadline.Because("this node has not heard of a group %q, and the time ran out before it could ask whether that is new", name)
@@ -80,15 +79,15 @@ func (cc *catalogueClient) nodeNamed(ctx context.Context, name string) (engine.N
 	wait, cancel := context.WithTimeout(ctx, returnTimeout)
 	defer cancel()
 	for looked := false; ; looked = true {
-		id, ok := cc.views.get().nodeNamed(name)
-		joining := cc.gossip.roster(cc.views.get()).isJoining(name)
+		id, ok := cc.views.Get().NodeNamed(name)
+		joining := cc.gossip.Roster(cc.views.Get()).IsJoining(name)
 		switch {
 		case ok && !joining:
 			return id, nil
 		case looked && !joining:
 			return "", engine.ErrNoSuchNode.Because("no such node: %q; see 'diarchy members'", name)
 		case looked:
-			sleep(wait, cc.cfg.Tick/4)
+			notify.Sleep(wait, cc.cfg.Tick/4)
 		}
 		if wait.Err() != nil {
 			if ok {
@@ -120,8 +119,7 @@ func (cc *catalogueClient) propose(ctx context.Context, c catalogue.Command, int
 		if engine.HappenedOf(err) != engine.Maybe && !mayRetryElsewhere(err) && !peer.IsUnreachable(err) {
 			return r, waits
 		}
-		sleep(ctx, pause)
-		if ctx.Err() != nil {
+		if !notify.Sleep(ctx, pause) {
 			return r, waits
 		}
 	}
@@ -134,7 +132,7 @@ func (cc *catalogueClient) change(ctx context.Context, c catalogue.Command) (kno
 	if err != nil {
 		return false, err
 	}
-	return cc.await(ctx, func(v *catalogueView) bool { return v.state.Number >= r.Token.Number }), nil
+	return cc.await(ctx, func(v *view.View) bool { return v.State.Number >= r.Token.Number }), nil
 }
 
 func (cc *catalogueClient) try(ctx context.Context, c catalogue.Command) (service.Receipt, error) {
@@ -162,10 +160,10 @@ func (cc *catalogueClient) tellUpgrade(ctx context.Context, info *service.GroupI
 
 // await waits until the given function returns true for the newest view. It returns
 // false if ctx or the node ends first.
-func (cc *catalogueClient) await(ctx context.Context, want func(*catalogueView) bool) bool {
+func (cc *catalogueClient) await(ctx context.Context, want func(*view.View) bool) bool {
 	for {
-		changed := cc.views.wait()
-		if want(cc.views.get()) {
+		changed := cc.views.Changed()
+		if want(cc.views.Get()) {
 			return true
 		}
 		select {
@@ -204,7 +202,7 @@ func (cc *catalogueClient) fetch(ctx context.Context) bool {
 	called := time.Now()
 	for cc.ctx.Err() == nil {
 		fetched := cc.lookups.DoChan("catalogue", func() (any, error) {
-			sleep(cc.ctx, refreshEvery-time.Since(cc.refreshed))
+			notify.Sleep(cc.ctx, refreshEvery-time.Since(cc.refreshed))
 			return cc.fetchNow(), nil
 		})
 		select {
@@ -240,7 +238,7 @@ func (cc *catalogueClient) renew(ctx context.Context) bool {
 	}
 	s, err := catalogue.Decode(a.Value)
 	if err == nil {
-		cc.views.offer(cc.replicas.systemIncarnation(), s)
+		cc.views.Offer(cc.replicas.systemIncarnation(), s)
 	}
 	return err == nil
 }
@@ -257,11 +255,11 @@ func (cc *catalogueClient) read(ctx context.Context) (service.Answer, error) {
 
 // hasDestroyed says of a group that a view lacks whether it was probably destroyed, and not lost. A
 // catalogue that has got past the command that created a group loses it only when its history changes.
-func (cc *catalogueClient) hasDestroyed(ctx context.Context, v *catalogueView, created uint64) bool {
-	if v.state.MayBeDestroyed(created) {
+func (cc *catalogueClient) hasDestroyed(ctx context.Context, v *view.View, created uint64) bool {
+	if v.State.MayBeDestroyed(created) {
 		return true
 	}
-	if created == 0 || created > v.state.Number || v.incarnation != 0 {
+	if created == 0 || created > v.State.Number || v.Incarnation != 0 {
 		return false
 	}
 	a, err := cc.read(ctx)
@@ -276,13 +274,13 @@ const viewWait = 20 * time.Second
 func (cc *catalogueClient) follow(ctx context.Context) {
 	pause := cc.cfg.Tick / 4
 	for ctx.Err() == nil {
-		if cc.replicas.systemIsLive() && cc.replicas.systemIncarnation() > cc.views.get().incarnation {
-			cc.renew(ctx) // see views.offerApplied
-			sleep(ctx, cc.cfg.Tick/4)
+		if cc.replicas.systemIsLive() && cc.replicas.systemIncarnation() > cc.views.Get().Incarnation {
+			cc.renew(ctx) // see view.Latest.OfferApplied
+			notify.Sleep(ctx, cc.cfg.Tick/4)
 			continue
 		}
 		if cc.identity.cluster() == (engine.UUID{}) || cc.replicas.systemIsLive() {
-			sleep(ctx, cc.cfg.Tick)
+			notify.Sleep(ctx, cc.cfg.Tick)
 			continue
 		}
 		heard := false
@@ -299,7 +297,7 @@ func (cc *catalogueClient) follow(ctx context.Context) {
 			pause = cc.cfg.Tick / 4
 			continue
 		}
-		sleep(ctx, pause)
+		notify.Sleep(ctx, pause)
 		pause = min(2*pause, 4*cc.cfg.Tick)
 	}
 }
@@ -319,7 +317,7 @@ func (cc *catalogueClient) waitLimit() time.Duration {
 // nodes that know of a recovery without this one.
 func (cc *catalogueClient) sources() []engine.NodeID {
 	var ids []engine.NodeID
-	if sys := cc.views.get().byID[cc.identity.systemID()]; sys != nil {
+	if sys := cc.views.Get().ByID[cc.identity.systemID()]; sys != nil {
 		ids = append(ids, sys.Placed...)
 	} else {
 		ids = cc.identity.founders()
@@ -330,7 +328,7 @@ func (cc *catalogueClient) sources() []engine.NodeID {
 		}
 	}
 	first := len(ids)
-	for _, m := range cc.gossip.members() {
+	for _, m := range cc.gossip.Members() {
 		if m.Cluster == cc.identity.cluster() && !slices.Contains(ids, m.ID) {
 			ids = append(ids, m.ID)
 		}
@@ -341,22 +339,18 @@ func (cc *catalogueClient) sources() []engine.NodeID {
 		turn := cc.turn % first
 		ids = slices.Concat(ids[turn:first], ids[:turn], ids[first:])
 	}
-	return cc.gossip.presentFirst(ids)
+	return cc.gossip.PresentFirst(ids)
 }
 
 // ask fetches a newer catalogue from one node and reports whether the node
 // answered.
 func (cc *catalogueClient) ask(ctx context.Context, id engine.NodeID, wait time.Duration) bool {
-	p, err := cc.others.peers.Get(id)
-	if err != nil {
-		return false
-	}
 	ctx, cancel := context.WithTimeout(ctx, wait+cc.cfg.CallTimeout)
 	defer cancel()
-	ctx, end := peer.WaitUnless(ctx, func() bool { return cc.gossip.gone(id) })
+	ctx, end := peer.WaitUnless(ctx, func() bool { return cc.gossip.Gone(id) })
 	defer end()
-	have := cc.views.get()
-	reply, err := p.Catalogue(ctx, &peerpb.CatalogueRequest{Incarnation: have.incarnation, Number: have.state.Number, WaitNs: int64(wait)})
+	have := cc.views.Get()
+	reply, err := others.Call(ctx, cc.others, id, (*peer.Peer).Catalogue, &peerpb.CatalogueRequest{Incarnation: have.Incarnation, Number: have.State.Number, WaitNs: int64(wait)})
 	if err != nil {
 		return false
 	}
@@ -368,7 +362,7 @@ func (cc *catalogueClient) ask(ctx context.Context, id engine.NodeID, wait time.
 		cc.log.Warn("ignored a catalogue from another node", "from", id, "err", err)
 		return false
 	}
-	cc.views.offer(reply.Incarnation, s)
+	cc.views.Offer(reply.Incarnation, s)
 	return true
 }
 

@@ -17,11 +17,9 @@ import (
 // metrics are collected. A replica's own metrics, which exist only while it runs, are in
 // package replica.
 type nodeMetrics struct {
-	self     engine.NodeID
-	views    *views
-	polled   *polled
+	nodeEnv
 	replicas *replicaSet
-	disk     *diskUse
+	use      *diskUse
 
 	info, running, problem, hasLeader, changes                series
 	last, commit, first, snapshot                             series
@@ -42,7 +40,7 @@ func newNodeMetrics(replicas *replicaSet, disk *diskUse) *nodeMetrics {
 		return series{prometheus.NewDesc("diarchy_"+name, help, labels, nil), prometheus.GaugeValue}
 	}
 	return &nodeMetrics{
-		self: replicas.cfg.ID, views: replicas.views, polled: replicas.others.polled, replicas: replicas, disk: disk,
+		nodeEnv: replicas.nodeEnv, replicas: replicas, use: disk,
 
 		info:      gauge("replica_info", "Always 1; the labels describe the group that this node has a replica of.", "group", "engine", "machine"),
 		era:       gauge("group_era", "How often the group has switched its engine, as far as this node's replica has come.", "group"),
@@ -99,7 +97,7 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 	send := func(s series, value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(s.desc, s.kind, value, labels...)
 	}
-	use := m.disk.get()
+	use := m.use.get()
 	if use.known {
 		send(m.diskFree, float64(use.free))
 		send(m.diskSize, float64(use.size))
@@ -108,12 +106,12 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 		send(m.room, float64(r.Left()), string(r.Resource))
 		send(m.reserve, float64(r.Reserve), string(r.Resource))
 	}
-	view, disk := m.views.get(), m.replicas.disk.status()
+	v, disk := m.views.Get(), m.replicas.disk.status()
 	send(m.diskSync, disk.Sync.Seconds())
 	send(m.diskHangs, oneIf(disk.Hangs > 0))
-	send(m.level, float64(view.state.FeatureLevel()))
-	for id, ahead := range m.polled.clocks() {
-		send(m.clock, ahead.Seconds(), view.nodeName(id))
+	send(m.level, float64(v.State.FeatureLevel()))
+	for id, ahead := range m.others.Heard.Clocks() {
+		send(m.clock, ahead.Seconds(), v.NodeName(id))
 	}
 	table := m.replicas.all()
 	for id, r := range table.byID {
@@ -160,9 +158,9 @@ func (m *nodeMetrics) collectReplica(r *hosted, group string, send func(series, 
 
 // collectHealth describes a group that this node leads.
 func (m *nodeMetrics) collectHealth(r *hosted, peers []engine.PeerProgress, send func(series, float64, ...string)) {
-	view, info := m.views.get(), r.info()
+	v, info := m.views.Get(), r.info()
 	group := info.Name
-	gs := health.Group(view.state, cmp.Or(view.byID[r.id], &catalogue.Group{GroupInfo: info}), r.knownReports())
+	gs := health.Group(v.State, cmp.Or(v.ByID[r.id], &catalogue.Group{GroupInfo: info}), r.knownReports())
 	send(m.survives, float64(gs.Health.Survives), group)
 	send(m.voters, float64(gs.Health.Voters), group)
 	send(m.votersWanted, float64(gs.Health.Wanted), group)
@@ -176,9 +174,9 @@ func (m *nodeMetrics) collectHealth(r *hosted, peers []engine.PeerProgress, send
 		}
 	}
 	for _, member := range gs.Membership.Members {
-		s, name := health.Of(&gs, member.ID), view.nodeName(member.ID)
+		s, name := health.Of(&gs, member.ID), v.NodeName(member.ID)
 		send(m.memberCondition, 1, group, name, string(s.Condition))
-		if member.ID == m.self {
+		if member.ID == m.cfg.ID {
 			continue
 		}
 		send(m.memberUp, oneIf(s.Reachable && s.Err == ""), group, name)
@@ -190,7 +188,7 @@ func (m *nodeMetrics) collectHealth(r *hosted, peers []engine.PeerProgress, send
 	}
 	for _, p := range peers {
 		if !p.Contact.IsZero() {
-			send(m.memberContact, float64(p.Contact.UnixNano())/1e9, group, view.nodeName(p.Node))
+			send(m.memberContact, float64(p.Contact.UnixNano())/1e9, group, v.NodeName(p.Node))
 		}
 	}
 }

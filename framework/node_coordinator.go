@@ -13,8 +13,6 @@ import (
 // node_resolve.go) and a rebuild (node_rebuild.go).
 type coordinator struct {
 	nodeEnv
-	views     *views
-	others    *others
 	survey    *survey
 	catalogue *catalogueClient
 }
@@ -51,7 +49,7 @@ func (co *coordinator) everyMember(ctx context.Context, id engine.UUID, members 
 				late = append(late, m.ID)
 				return
 			}
-			refusal = &memberError{co.views.get().nodeName(m.ID), err}
+			refusal = &memberError{co.views.Get().NodeName(m.ID), err}
 		})
 	}
 	wg.Wait()

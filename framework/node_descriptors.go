@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -95,9 +96,9 @@ func candidatesWithRoom(s *catalogue.State, candidates []engine.NodeID, reports 
 
 // askRoom gets the nodes' reports. For a node that does not answer soon, its last one will do.
 func (sv *survey) askRoom(ctx context.Context) health.Survey {
-	ctx, cancel := context.WithTimeout(ctx, askNextAfter)
+	ctx, cancel := context.WithTimeout(ctx, others.AskNextAfter)
 	defer cancel()
-	return sv.askAbout(ctx, sv.views.get().state, nil)
+	return sv.askAbout(ctx, sv.views.Get().State, nil)
 }
 
 // fileCount remembers a count of this node's descriptors, because counting takes long if they are many.

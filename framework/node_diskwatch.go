@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // diskWatch is the part of a node that finds out whether its disk is slow or hangs. It makes small
@@ -32,7 +33,7 @@ func (w *diskWatch) run(ctx context.Context) {
 	if w.dir.volatile {
 		return
 	}
-	for sleep(ctx, probeEvery); ctx.Err() == nil; sleep(ctx, probeEvery) {
+	for notify.Sleep(ctx, probeEvery) {
 		awaitDisk(ctx, w.probe)
 	}
 }

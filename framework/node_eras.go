@@ -10,9 +10,11 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // This file takes one replica through its group's switches. The reconciler copies them from the catalogue
@@ -49,7 +51,7 @@ func (r *hosted) steer(ctx context.Context, g *replica.Group) <-chan struct{} {
 				pause = r.cfg.Tick
 				h.logFailure(err)
 			}
-			sleep(ctx, pause)
+			notify.Sleep(ctx, pause)
 		}
 		if record, now := r.currentRecord(), g.Eras().Now; record.Group.Switch != nil && record.Group.Switch.To.ID == now.ID && record.Entered != now {
 			if err := r.noteEntered(now); err != nil { // the seal has come since the last step
@@ -203,14 +205,14 @@ func (h *helm) fetchState(ctx context.Context) error {
 	s, era := h.g.EngineStatus(), h.g.Eras().Now
 	from := s.Leader
 	if s.Commit <= era.Base || from == "" || from == h.cfg.ID { // the engine may be about to get a snapshot
-		sleep(ctx, h.cfg.Tick/2)
+		notify.Sleep(ctx, h.cfg.Tick/2)
 		return nil
 	}
 	// If the leader is in a later era, this one's log never reaches the position of its state.
-	ctx, end := peer.WaitUnless(ctx, func() bool { return h.gossip.gone(from) || h.currentRecord().Group.Era.Number > era.Number })
+	ctx, end := peer.WaitUnless(ctx, func() bool { return h.gossip.Gone(from) || h.currentRecord().Group.Era.Number > era.Number })
 	defer end()
 	h.log.Info("taking another member's state, because this replica lacks the earlier era", "group", h.info().Name, "member", from)
-	return h.others.takeState(ctx, h.g, h.id, from)
+	return h.others.TakeState(ctx, h.g, h.id, from)
 }
 
 // removeOtherEras removes the directories of the eras that are over, or were called off.
@@ -288,8 +290,8 @@ func (r *groupRecord) noteRan(era uint64) {
 }
 
 // announceEras tells a catalogue that has lost some of a group's switches.
-func (rc *reconciler) announceEras(ctx context.Context, v *catalogueView, own *service.GroupInfo) {
-	if v.state.Number < own.ErasAt { // this copy is old: after a recovery the numbers are higher than before
+func (rc *reconciler) announceEras(ctx context.Context, v *view.View, own *service.GroupInfo) {
+	if v.State.Number < own.ErasAt { // this copy is old: after a recovery the numbers are higher than before
 		return
 	}
 	cmd := catalogue.Command{Op: catalogue.OpSwitch, Stage: catalogue.Reached, ID: own.ID, Incarnation: own.Incarnation, Spec: &own.GroupSpec, Eras: &own.Eras}

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 var _ service.Follower = (*Node)(nil)
@@ -86,7 +87,7 @@ func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token)
 			return peer.CallError(p.Node, err, false, false)
 		}
 		// The answer names no history, so ask for the replica's state again.
-		then, err := n.others.replicaState(ctx, p.Node, t.info.ID)
+		then, err := n.others.ReplicaState(ctx, p.Node, t.info.ID)
 		if err != nil {
 			return err
 		}
@@ -112,15 +113,10 @@ func (n *Node) followRemote(ctx context.Context, t target, history engine.UUID, 
 		if err != nil {
 			return err
 		}
-		waiting, end := peer.WaitUnless(ctx, func() bool { return n.gossip.gone(p.Node) })
 		began := time.Now()
-		err = follow(waiting, p, now)
-		if err != nil && errors.Is(context.Cause(waiting), peer.ErrStale) {
-			err = peer.Unreachable(p.Node, "gossip counts it as gone")
-		}
-		end()
+		err = n.others.Await(ctx, p.Node, func(ctx context.Context, p *peer.Peer) error { return follow(ctx, p, now) })
 		history = now.History
-		if g := n.views.get().byID[left.ID]; g != nil && time.Since(began) > n.cfg.Tick {
+		if g := n.views.Get().ByID[left.ID]; g != nil && time.Since(began) > n.cfg.Tick {
 			left.Placed = g.Placed // those that failed earlier may be back, and the group may have moved
 		}
 		left.Placed = slices.DeleteFunc(slices.Clone(left.Placed), func(id engine.NodeID) bool { return id == p.Node })
@@ -141,7 +137,7 @@ func (n *Node) pickReplica(ctx context.Context, info *service.GroupInfo, history
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.cfg.CallTimeout)
 	defer cancel()
 	f, err := anyReplica(ctx, n.router, target{info: info}, func(ctx context.Context, p *peer.Peer) (found, error) {
-		now, err := stateIn(ctx, info.Name, history, n.cfg.Tick/20, func() (service.ReplicaStatus, error) { return n.others.replicaState(ctx, p.Node, info.ID) })
+		now, err := stateIn(ctx, info.Name, history, n.cfg.Tick/20, func() (service.ReplicaStatus, error) { return n.others.ReplicaState(ctx, p.Node, info.ID) })
 		return found{p, now}, err
 	})
 	if mayRetryElsewhere(err) || errors.Is(err, engine.ErrDeadline) {
@@ -164,7 +160,7 @@ func stateIn(ctx context.Context, group string, history engine.UUID, pause time.
 		case s.Applied >= first.Last:
 			return service.Token{}, service.HistoryEnded(group)
 		}
-		sleep(ctx, pause)
+		notify.Sleep(ctx, pause)
 	}
 }
 
@@ -177,9 +173,9 @@ func (n *Node) followError(ctx context.Context, t target, seen engine.UUID, err 
 		n.catalogue.fetch(limited)
 		cancel()
 	}
-	v, id := n.views.get(), t.info.ID
+	v, id := n.views.Get(), t.info.ID
 	// A tombstone lasts only until all replicas of the group are removed.
-	if err != nil && v.byID[id] == nil && (v.state.Tombstone(id) != nil || n.replicas.get(id) == nil) {
+	if err != nil && v.ByID[id] == nil && (v.State.Tombstone(id) != nil || n.replicas.get(id) == nil) {
 		return engine.ErrNoSuchGroup.Because("group %q was destroyed", t.info.Name)
 	}
 	if seen != (engine.UUID{}) { // a wait that has timed out needs the right error too

@@ -8,24 +8,29 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/view"
 )
 
 // followers is the part of a node that watches the followers of the groups that the node leads. It
-// keeps their statuses in others.polled fresh, and tells each leader which of them are stuck.
+// keeps their statuses in others.Heard fresh, and tells each leader which of them are stuck.
 type followers struct {
 	nodeEnv
-	views    *views
-	others   *others
 	replicas *replicaSet
 	disk     *diskUse
 
-	leads atomic.Int32          // how many groups this node led when poll last checked all groups
-	known map[polledKey]headway // only poll uses it
+	leads atomic.Int32            // how many groups this node led when poll last checked all groups
+	known map[followerKey]headway // only poll uses it
+}
+
+type followerKey struct {
+	group engine.UUID
+	node  engine.NodeID
 }
 
 // poll gets the status of followers for the groups that this node leads, with one
 // call to each node for all groups.
-func (f *followers) poll(ctx context.Context, afterRound func(*catalogueView)) {
+func (f *followers) poll(ctx context.Context, afterRound func(*view.View)) {
 	tick := time.NewTicker(f.cfg.Tick)
 	defer tick.Stop()
 	for round := 0; ; round++ {
@@ -35,7 +40,7 @@ func (f *followers) poll(ctx context.Context, afterRound func(*catalogueView)) {
 			return
 		}
 		ask := map[engine.NodeID][]engine.UUID{}
-		all, led := round%quietPolls == 0, map[engine.UUID]engine.Status{}
+		all, led := round%others.QuietPolls == 0, map[engine.UUID]engine.Status{}
 		for id, r := range f.replicas.all().byID {
 			g := r.live.Load()
 			if g == nil || g.Quiet() && !all {
@@ -58,11 +63,9 @@ func (f *followers) poll(ctx context.Context, afterRound func(*catalogueView)) {
 		var wg sync.WaitGroup
 		for node, groups := range ask {
 			wg.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, f.others.answerWithin(node))
-				defer cancel()
 				asked := time.Now()
-				if _, err := f.others.askStatus(ctx, node, groups); err != nil {
-					f.others.polled.missed(node, asked)
+				if _, err := f.others.AskBriefly(ctx, node, groups); err != nil {
+					f.others.Heard.Missed(node, asked)
 				}
 			})
 		}
@@ -70,8 +73,8 @@ func (f *followers) poll(ctx context.Context, afterRound func(*catalogueView)) {
 		if all {
 			f.judge(led)
 		}
-		v := f.views.get()
-		f.others.polled.sweep(func(id engine.NodeID) bool { return v.nodes[id] != nil })
+		v := f.views.Get()
+		f.others.Heard.Sweep(func(id engine.NodeID) bool { return v.Nodes[id] != nil })
 		f.replicas.room.publish()
 		afterRound(v)
 	}
@@ -80,10 +83,10 @@ func (f *followers) poll(ctx context.Context, afterRound func(*catalogueView)) {
 // judge finds the followers that are stuck, and logs the changes. It leaves out those that
 // have stopped or do not answer, because that is reported by itself.
 func (f *followers) judge(led map[engine.UUID]engine.Status) {
-	known, stuck := map[polledKey]headway{}, map[engine.UUID]map[engine.NodeID]string{}
+	known, stuck := map[followerKey]headway{}, map[engine.UUID]map[engine.NodeID]string{}
 	for id, s := range led {
 		for _, p := range s.Peers {
-			report, answers := f.others.polled.get(id, p.Node)
+			report, answers := f.others.Heard.Replica(id, p.Node)
 			if !answers || report.Err != "" {
 				continue
 			}
@@ -93,7 +96,7 @@ func (f *followers) judge(led map[engine.UUID]engine.Status) {
 			if now.needsSnapshot() {
 				now.snapshotBytes = f.disk.get().replicas[id].largestSnapshot
 			}
-			key := polledKey{id, p.Node}
+			key := followerKey{id, p.Node}
 			h, why := f.known[key].next(now)
 			if known[key] = h; why != "" {
 				if stuck[id] == nil {
@@ -110,12 +113,12 @@ func (f *followers) judge(led map[engine.UUID]engine.Status) {
 	}
 }
 
-func (f *followers) logHeadway(follower polledKey, why string) {
+func (f *followers) logHeadway(follower followerKey, why string) {
 	r := f.replicas.get(follower.group)
 	if r == nil || (r.stuckFollowers()[follower.node] == "") == (why == "") {
 		return
 	}
-	log := f.log.With("group", r.info().Name, "replica", f.views.get().nodeName(follower.node))
+	log := f.log.With("group", r.info().Name, "replica", f.views.Get().NodeName(follower.node))
 	if why == "" {
 		log.Info("a replica makes progress again")
 		return

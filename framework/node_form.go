@@ -22,7 +22,7 @@ func (n *Node) Form(ctx context.Context, cluster engine.UUID, nodes []engine.Nod
 	if want := catalogue.ClusterID(nodes); cluster != want {
 		return engine.ErrInvalid.Because("cluster id %s does not belong to these %d nodes (expected %s)", cluster, len(nodes), want)
 	}
-	return n.identity.adopt(ctx, cluster, nodes[:min(len(nodes), n.cfg.SystemReplicas)], n.gossip.levelOfFounders(nodes))
+	return n.identity.adopt(ctx, cluster, nodes[:min(len(nodes), n.cfg.SystemReplicas)], n.gossip.LevelOfFounders(nodes))
 }
 
 // Join makes this node part of an existing cluster. The node registers itself as soon as

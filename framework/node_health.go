@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -18,7 +19,7 @@ var _ service.Health = (*Node)(nil)
 
 // ClusterHealth implements service.Health.
 func (n *Node) ClusterHealth(ctx context.Context) (service.ClusterHealth, error) {
-	s := n.views.get().state
+	s := n.views.Get().State
 	if s.Cluster == (engine.UUID{}) {
 		return service.ClusterHealth{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")
 	}
@@ -33,8 +34,6 @@ func (n *Node) Unready(ctx context.Context, q service.Question) []string {
 // readiness is the part of a node that answers probes.
 type readiness struct {
 	nodeEnv
-	identity     *identity
-	views        *views
 	replicas     *replicaSet
 	survey       *survey
 	registration *registration
@@ -50,15 +49,15 @@ type readiness struct {
 const surveyEvery = 100 * time.Millisecond
 
 func (rd *readiness) unready(ctx context.Context, q service.Question) (why []string) {
-	v := rd.views.get()
-	switch self := v.nodes[rd.cfg.ID]; {
+	v := rd.views.Get()
+	switch self := v.Nodes[rd.cfg.ID]; {
 	case rd.identity.cluster() == (engine.UUID{}):
 		return []string{"the cluster has not formed yet"}
 	case self == nil || self.Former != "":
 		why = []string{rd.registration.whyNot()}
 	}
 	led, all := 0, 0
-	for _, g := range v.state.GroupsOn(rd.cfg.ID) {
+	for _, g := range v.State.GroupsOn(rd.cfg.ID) {
 		if q != service.ForClients && rd.replicas.get(g.ID) == nil {
 			why = append(why, fmt.Sprintf("group %s: the replica is starting", g.Name))
 		}
@@ -103,9 +102,9 @@ type restartHolds struct{ replicas, votes []string }
 // notBack returns what a rolling restart must wait for. It asks the groups' leaders, and all
 // members of a group without one.
 func (rd *readiness) notBack() (why restartHolds) {
-	sleep(rd.ctx, surveyEvery-time.Since(rd.surveyed))
+	notify.Sleep(rd.ctx, surveyEvery-time.Since(rd.surveyed))
 	defer func() { rd.surveyed = time.Now() }()
-	s, ask := rd.views.get().state, map[engine.NodeID][]engine.UUID{}
+	s, ask := rd.views.Get().State, map[engine.NodeID][]engine.UUID{}
 	var groups []*catalogue.Group
 	for _, g := range s.AllGroups() {
 		if !slices.Contains(g.Placed, rd.cfg.ID) && len(health.Predecessors(s, g, rd.cfg.ID)) == 0 {

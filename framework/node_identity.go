@@ -4,20 +4,24 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
 // identity is the part of a node that knows its cluster and its feature level. It keeps the content
 // of node.json in memory, and changes that only after the file.
 type identity struct {
-	nodeEnv
-	dir *dataDir
+	cfg     *NodeConfig
+	log     *slog.Logger
+	changed *notify.Signal
+	dir     *dataDir
 
 	mu     sync.Mutex
 	record nodeRecord

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/view"
 )
 
 // leftovers is the part of a node that deletes the files of replicas that have moved away. It does so only while
@@ -30,7 +31,7 @@ func newLeftovers(replicas *replicaSet, sv *survey) *leftovers {
 const sweepTicks = 3
 
 // sweep deletes the replicas that may go. The first call also ends a deletion that a crash has interrupted.
-func (l *leftovers) sweep(ctx context.Context, v *catalogueView) {
+func (l *leftovers) sweep(ctx context.Context, v *view.View) {
 	short := l.room.disk().Left() < 0
 	if !l.next.IsZero() && (!short || time.Now().Before(l.next)) {
 		return
@@ -44,10 +45,10 @@ func (l *leftovers) sweep(ctx context.Context, v *catalogueView) {
 	l.next = time.Now().Add(sweepTicks * l.cfg.Tick)
 }
 
-func (l *leftovers) discardReplaced(ctx context.Context, v *catalogueView) {
+func (l *leftovers) discardReplaced(ctx context.Context, v *view.View) {
 	var removed []*groupRecord
 	ask := map[engine.NodeID][]engine.UUID{}
-	for id, g := range v.byID {
+	for id, g := range v.ByID {
 		if l.get(id) != nil || !l.dir.exists(l.dir.groupPath(id)) {
 			continue
 		}
@@ -60,7 +61,7 @@ func (l *leftovers) discardReplaced(ctx context.Context, v *catalogueView) {
 	}
 	answers := l.survey.askEach(ctx, ask)
 	for _, record := range removed {
-		g := v.byID[record.Group.ID]
+		g := v.ByID[record.Group.ID]
 		if !health.IsReplaced(l.cfg.ID, record.Group.Incarnation, g, answers.On(g.ID)) {
 			continue
 		}

@@ -10,8 +10,10 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -29,9 +31,6 @@ import (
 // levels is the part of a node that raises the cluster's feature level.
 type levels struct {
 	nodeEnv
-	identity  *identity
-	views     *views
-	others    *others
 	replicas  *replicaSet
 	survey    *survey
 	catalogue *catalogueClient
@@ -51,7 +50,7 @@ func (lv *levels) first(ctx context.Context, founders []engine.NodeID) int {
 		if ctx.Err() != nil {
 			return 0 // follow will raise the level later
 		}
-		sleep(ctx, lv.cfg.Tick/16)
+		notify.Sleep(ctx, lv.cfg.Tick/16)
 	}
 	return l
 }
@@ -64,8 +63,8 @@ const levelPause = 5
 func (lv *levels) follow(ctx context.Context) {
 	held := ""
 	for ctx.Err() == nil {
-		changed := lv.views.wait()
-		if s := lv.views.get().state; s.FeatureLevel() == level.Max {
+		changed := lv.views.Changed()
+		if s := lv.views.Get().State; s.FeatureLevel() == level.Max {
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -81,7 +80,7 @@ func (lv *levels) follow(ctx context.Context) {
 				held = err.Error()
 			}
 		}
-		sleep(ctx, levelPause*lv.cfg.Tick)
+		notify.Sleep(ctx, levelPause*lv.cfg.Tick)
 	}
 }
 
@@ -119,7 +118,7 @@ func nextLevel(s *catalogue.State, nodes health.Survey, finish bool) (next int, 
 // raise raises the cluster to the highest feature level at which all nodes can work.
 // If the parameter "finish" is true, it ignores the nodes' setting ManualUpgrade.
 func (lv *levels) raise(ctx context.Context, finish bool) error {
-	s := lv.views.get().state
+	s := lv.views.Get().State
 	if s.FeatureLevel() >= level.Max || s.Cluster == (engine.UUID{}) {
 		return nil
 	}
@@ -152,14 +151,10 @@ func (lv *levels) prepareNode(ctx context.Context, id engine.NodeID, to int) err
 	if id == lv.cfg.ID {
 		return lv.identity.prepareLevel(to)
 	}
-	p, err := lv.others.peers.Get(id)
-	if err != nil {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(ctx, lv.cfg.CallTimeout)
 	defer cancel()
-	_, err = p.PrepareLevel(ctx, &peerpb.PrepareLevelRequest{Level: uint32(to)})
-	return peer.CallError(id, err, false, false)
+	_, err := others.Call(ctx, lv.others, id, (*peer.Peer).PrepareLevel, &peerpb.PrepareLevelRequest{Level: uint32(to)})
+	return err
 }
 
 // PrepareLevel implements peerpb.PeerServer.

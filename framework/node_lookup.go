@@ -18,11 +18,11 @@ type target struct {
 }
 
 func (r *router) lookup(name string) (target, bool) {
-	if g := r.views.get().byName[name]; g != nil {
+	if g := r.views.Get().ByName[name]; g != nil {
 		return r.targetOf(&g.GroupInfo), true
 	}
 	h := r.replicas.all().byName[name]
-	if h == nil || r.views.get().state.Tombstone(h.id) != nil {
+	if h == nil || r.views.Get().State.Tombstone(h.id) != nil {
 		return target{}, false
 	}
 	info := h.info()
@@ -39,7 +39,7 @@ func (r *router) targetOf(info *service.GroupInfo) target {
 
 // target finds a group by id. The given name is only for the error message.
 func (r *router) target(id engine.UUID, name string) (target, error) {
-	if g := r.views.get().byID[id]; g != nil {
+	if g := r.views.Get().ByID[id]; g != nil {
 		return r.targetOf(&g.GroupInfo), nil
 	}
 	if h := r.replicas.get(id); h != nil {
@@ -61,7 +61,7 @@ func (r *router) currentLeader(group engine.UUID) engine.NodeID {
 			return g.EngineStatus().Leader
 		}
 	}
-	if g := r.views.get().byID[group]; g != nil {
+	if g := r.views.Get().ByID[group]; g != nil {
 		r.searchLeader(&g.GroupInfo, false)
 	}
 	return r.leaderHint(group)
@@ -77,7 +77,7 @@ func (r *router) notHereError(t target, leader engine.NodeID) error {
 	for _, id := range info.Placed {
 		if h := r.replicas.get(info.ID); h != nil && id == r.cfg.ID {
 			known[id] = h.report()
-		} else if s, ok := r.others.polled.get(info.ID, id); ok {
+		} else if s, ok := r.others.Heard.Replica(info.ID, id); ok {
 			known[id] = health.Report{Status: s}
 		}
 	}
@@ -100,7 +100,7 @@ func (r *router) allDown(info *service.GroupInfo, reports health.Reports) error 
 			return nil
 		}
 		if why == "" {
-			why = fmt.Sprintf("%s: %s", r.views.get().nodeName(id), s.Err)
+			why = fmt.Sprintf("%s: %s", r.views.Get().NodeName(id), s.Err)
 		}
 	}
 	return engine.ErrGroupDown.Because("group %q cannot serve: none of its replicas starts (%s)", info.Name, why)
@@ -109,7 +109,7 @@ func (r *router) allDown(info *service.GroupInfo, reports health.Reports) error 
 // lastError is the error of a request that no further node will get. Another node says ErrNoSuchGroup
 // if it has no replica, but a client would conclude that the group is gone.
 func (r *router) lastError(t target, err error) error {
-	if errors.Is(err, engine.ErrNoSuchGroup) && r.views.get().byID[t.info.ID] != nil {
+	if errors.Is(err, engine.ErrNoSuchGroup) && r.views.Get().ByID[t.info.ID] != nil {
 		return engine.ErrStopped.Because("group %q has moved or was destroyed just now (%v); retry", t.info.Name, err)
 	}
 	return r.clientError(err)
@@ -126,6 +126,19 @@ func (r *router) clientError(err error) error {
 		return e
 	}
 	c := *e
-	c.LeaderAddr = r.others.clientAddr(e.Leader)
+	c.LeaderAddr = r.clientAddr(e.Leader)
 	return &c
+}
+
+// clientAddr is the address at which a node serves clients, "" if unknown.
+func (r *router) clientAddr(id engine.NodeID) string {
+	if id == r.cfg.ID {
+		return r.cfg.ClientAddr
+	}
+	for _, m := range r.gossip.Members() {
+		if m.ID == id && m.ClientAddr != "" {
+			return m.ClientAddr
+		}
+	}
+	return r.others.Heard.Node(id).ClientAddr
 }

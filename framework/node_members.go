@@ -62,14 +62,14 @@ func (n *Node) PlaceLeader(ctx context.Context, group string, at service.LeaderP
 	if err != nil {
 		return err
 	}
-	if err := n.views.get().needsLevel("placing leaders", level.LeaderPlaces); err != nil {
+	if err := n.views.Get().NeedsLevel("placing leaders", level.LeaderPlaces); err != nil {
 		return err
 	}
 	cmd := catalogue.Command{Op: catalogue.OpPrefer, ID: t.info.ID, Zone: at.Zone}
 	switch {
 	case at.Node != "" && at.Zone != "":
 		return engine.ErrInvalid.Because("a leader's place is a node or a zone, not both")
-	case at.Zone != "" && !slices.ContainsFunc(n.views.get().state.Nodes, func(n catalogue.Node) bool { return n.Zone == at.Zone }):
+	case at.Zone != "" && !slices.ContainsFunc(n.views.Get().State.Nodes, func(n catalogue.Node) bool { return n.Zone == at.Zone }):
 		return engine.ErrInvalid.Because("no node is in zone %q", at.Zone)
 	case at.Node != "":
 		if cmd.Target, err = n.catalogue.nodeNamed(ctx, at.Node); err != nil {

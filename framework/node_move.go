@@ -10,8 +10,10 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -38,12 +40,12 @@ func forPlan(s *catalogue.State, g *catalogue.Group, reports health.Reports) pla
 
 // look asks a group's replicas, and judges it by this node's catalogue.
 func (mv *mover) look(ctx context.Context, t target) (plan.Group, error) {
-	v := mv.views.get()
-	g := v.byID[t.info.ID]
+	v := mv.views.Get()
+	g := v.ByID[t.info.ID]
 	if g == nil {
 		return plan.Group{}, engine.ErrNoSuchGroup.Because("the catalogue does not have group %q", t.info.Name)
 	}
-	return forPlan(v.state, g, mv.survey.reportsOn(ctx, &g.GroupInfo)), nil
+	return forPlan(v.State, g, mv.survey.reportsOn(ctx, &g.GroupInfo)), nil
 }
 
 // move waits until a move can begin, and carries it out. It returns the move, nil if none was needed.
@@ -69,7 +71,7 @@ func (mv *mover) move(ctx context.Context, t target, force bool, choose func(pla
 			return nil, err
 		}
 		waits = waitedFor(ctx, waits, err)
-		if sleep(ctx, mv.cfg.Tick/4); ctx.Err() != nil {
+		if !notify.Sleep(ctx, mv.cfg.Tick/4) {
 			return nil, waits
 		}
 	}
@@ -134,7 +136,7 @@ func (j *job) run(ctx context.Context) error {
 		}
 		if err != nil && ctx.Err() == nil {
 			waits = err
-			sleep(ctx, j.cfg.Tick/4)
+			notify.Sleep(ctx, j.cfg.Tick/4)
 		}
 	}
 	if !j.recorded && j.Cleared {
@@ -175,7 +177,7 @@ func (j *job) step(whole context.Context, g plan.Group) error {
 	switch stalled := time.Since(j.stalled); {
 	case step.Refusal != nil:
 		return j.giveUp(ctx, step.Refusal)
-	case stalled > stalledMax, stalled > goneTicks*j.cfg.Tick && j.others.gossip.gone(j.To):
+	case stalled > stalledMax, stalled > goneTicks*j.cfg.Tick && j.gossip.Gone(j.To):
 		return j.giveUp(ctx, engine.ErrNotCaughtUp.Because("%s; the change was given up", step.Wait))
 	case step.Wait != nil:
 		return step.Wait
@@ -201,7 +203,7 @@ func (j *job) isCurrent(ctx context.Context) bool {
 	if !j.catalogue.renew(ctx) {
 		return false
 	}
-	g := j.views.get().byID[j.target.info.ID]
+	g := j.views.Get().ByID[j.target.info.ID]
 	return g != nil && g.Move != nil && *g.Move == j.Move
 }
 
@@ -239,13 +241,13 @@ func (j *job) tell(ctx context.Context, c catalogue.Command) error {
 	if err != nil {
 		return err
 	}
-	has := func(v *catalogueView) bool { return v.state.Number >= r.Token.Number }
-	for !has(j.views.get()) {
+	has := func(v *view.View) bool { return v.State.Number >= r.Token.Number }
+	for !has(j.views.Get()) {
 		if ctx.Err() != nil {
 			return engine.ErrMaybe.Because("the catalogue has the change of group %q, but this node has not seen it yet", j.target.info.Name)
 		}
-		if !j.catalogue.renew(ctx) || !has(j.views.get()) {
-			sleep(ctx, j.cfg.Tick/4)
+		if !j.catalogue.renew(ctx) || !has(j.views.Get()) {
+			notify.Sleep(ctx, j.cfg.Tick/4)
 		}
 	}
 	return nil
@@ -253,7 +255,7 @@ func (j *job) tell(ctx context.Context, c catalogue.Command) error {
 
 // callOff undoes the move that gives a node a replica, if there is one, and reports whether there was.
 func (mv *mover) callOff(ctx context.Context, t target, node engine.NodeID, r service.ChangeRequest) (bool, error) {
-	if g := mv.views.get().byID[t.info.ID]; g == nil || g.Move == nil || g.Move.To != node {
+	if g := mv.views.Get().ByID[t.info.ID]; g == nil || g.Move == nil || g.Move.To != node {
 		return false, nil
 	}
 	g, err := mv.look(ctx, t)

@@ -10,11 +10,13 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -23,8 +25,6 @@ import (
 // and node_move.go the changes of several steps.
 type mover struct {
 	nodeEnv
-	views     *views
-	others    *others
 	replicas  *replicaSet
 	survey    *survey
 	router    *router
@@ -61,17 +61,17 @@ func (mv *mover) change(ctx context.Context, group string, r service.ChangeReque
 // whileExists ends a change when its group is destroyed. The change would otherwise wait for a
 // leader until its time is over, and keep the moves of other groups waiting.
 func (mv *mover) whileExists(ctx context.Context, t target, change func(context.Context) error) error {
-	if mv.views.get().byID[t.info.ID] == nil {
+	if mv.views.Get().ByID[t.info.ID] == nil {
 		return change(ctx) // the catalogue has lost the group, or has not seen it yet
 	}
-	destroyed := func(v *catalogueView) bool { return v.byID[t.info.ID] == nil }
+	destroyed := func(v *view.View) bool { return v.ByID[t.info.ID] == nil }
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { mv.catalogue.await(ctx, destroyed); cancel() })
 	err := change(ctx)
 	cancel()
 	watching.Wait()
-	if err != nil && destroyed(mv.views.get()) {
+	if err != nil && destroyed(mv.views.Get()) {
 		return engine.ErrNoSuchGroup.Because("group %q has been destroyed meanwhile", t.info.Name)
 	}
 	return err
@@ -120,8 +120,7 @@ func (mv *mover) resolveRecovered(ctx context.Context, group string) (target, er
 		if known {
 			return t, nil
 		}
-		sleep(ctx, mv.cfg.Tick/4)
-		if ctx.Err() != nil {
+		if !notify.Sleep(ctx, mv.cfg.Tick/4) {
 			return t, engine.ErrDeadline.Because("group %q was recovered, but the catalogue does not know that yet: retry in a moment; "+
 				"if the group system has lost its quorum too, recover it as well", group)
 		}
@@ -137,9 +136,9 @@ func (mv *mover) memberNamed(ctx context.Context, info *service.GroupInfo, name 
 	if adding || err == nil && slices.Contains(info.Placed, id) {
 		return id, err
 	}
-	v := mv.views.get()
+	v := mv.views.Get()
 	for _, m := range slices.Concat(info.Placed, memberIDs(mv.replicas.membership(info.ID))) {
-		if old := v.nodes[m]; old != nil && old.Former == name || string(m) == name {
+		if old := v.Nodes[m]; old != nil && old.Former == name || string(m) == name {
 			return m, nil
 		}
 	}
@@ -152,7 +151,7 @@ func (mv *mover) memberNamed(ctx context.Context, info *service.GroupInfo, name 
 // recordVote tells the catalogue of a promotion or a demotion. Neither needs the catalogue, so a
 // failure is only logged.
 func (mv *mover) recordVote(ctx context.Context, t target, c engine.Change) {
-	if mv.views.get().state.FeatureLevel() < level.Moves {
+	if mv.views.Get().State.FeatureLevel() < level.Moves {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*mv.cfg.CallTimeout)
@@ -215,8 +214,7 @@ func (mv *mover) changeAtLeader(ctx context.Context, t target, c engine.Change, 
 		if waits = waitedFor(ctx, waits, err); !again {
 			return waits
 		}
-		sleep(ctx, mv.cfg.Tick/4)
-		if ctx.Err() != nil {
+		if !notify.Sleep(ctx, mv.cfg.Tick/4) {
 			return waits
 		}
 	}
@@ -282,7 +280,7 @@ func (mv *mover) changeOnce(ctx context.Context, t target, c engine.Change, base
 			if c.Op == 0 { // a successful transfer ends with another leader, which AskLeader would treat as an error
 				return ask(ctx)
 			}
-			return peer.AskLeader(ctx, mv.others.peers, t.info.ID, p.Node, false, ask)
+			return peer.AskLeader(ctx, mv.others.Peers, t.info.ID, p.Node, false, ask)
 		})
 	return err
 }
@@ -320,8 +318,7 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 		if !(old == fresh && peer.IsUnreachable(err)) && !joining || time.Since(begun) > returnTimeout {
 			return mv.router.clientError(err)
 		}
-		sleep(ctx, mv.cfg.Tick/4)
-		if ctx.Err() != nil {
+		if !notify.Sleep(ctx, mv.cfg.Tick/4) {
 			return mv.router.clientError(err)
 		}
 		mv.catalogue.refresh(ctx)
@@ -331,14 +328,14 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 // replicaToReplace finds the replica to remove. If the new node has taken over the old
 // node's name, both nodes have this name, and the old node's replica is returned.
 func (mv *mover) replicaToReplace(ctx context.Context, t target, name string, fresh engine.NodeID) (engine.NodeID, error) {
-	v := mv.views.get()
+	v := mv.views.Get()
 	gs := mv.survey.statusOf(ctx, t.info)
 	ids := slices.Clone(t.info.Placed)
 	for _, m := range gs.Membership.Members {
 		ids = append(ids, m.ID)
 	}
 	for _, id := range service.SortedIDs(ids) {
-		c := v.nodes[id]
+		c := v.Nodes[id]
 		if id != fresh && (string(id) == name || c != nil && (c.Name == name || c.Former == name)) {
 			return id, nil
 		}

@@ -10,9 +10,12 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/gossip"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -21,9 +24,6 @@ import (
 // balances leaders. It collects the facts, lets package plan decide, and has the mover act.
 type planner struct {
 	nodeEnv
-	views        *views
-	gossip       *gossip
-	others       *others
 	replicas     *replicaSet
 	survey       *survey
 	catalogue    *catalogueClient
@@ -33,14 +33,14 @@ type planner struct {
 
 // examine judges groups, with one call to each node. The function that it returns lists the nodes
 // that may get a replica of a group.
-func (pl *planner) examine(ctx context.Context, v *catalogueView, groups []*catalogue.Group) (out []plan.Group, candidates func(g plan.Group, avoid engine.NodeID) []engine.NodeID) {
-	answers := pl.survey.askAbout(ctx, v.state, groups)
+func (pl *planner) examine(ctx context.Context, v *view.View, groups []*catalogue.Group) (out []plan.Group, candidates func(g plan.Group, avoid engine.NodeID) []engine.NodeID) {
+	answers := pl.survey.askAbout(ctx, v.State, groups)
 	for _, g := range groups {
-		out = append(out, forPlan(v.state, g, answers.On(g.ID)))
+		out = append(out, forPlan(v.State, g, answers.On(g.ID)))
 	}
-	all, infos := pl.gossip.roster(v).candidates(), map[engine.NodeID]service.NodeInfo{}
+	all, infos := pl.gossip.Roster(v).Candidates(), map[engine.NodeID]service.NodeInfo{}
 	for _, id := range all {
-		infos[id] = withPlaced(answers[id].Info, v.state)
+		infos[id] = withPlaced(answers[id].Info, v.State)
 	}
 	return out, func(g plan.Group, avoid engine.NodeID) []engine.NodeID {
 		return g.Prefer(all, func(id engine.NodeID) bool {
@@ -75,8 +75,8 @@ const (
 )
 
 // choreTimeout is long if nobody could take the move over afterwards.
-func choreTimeout(v *catalogueView) time.Duration {
-	if v.state.FeatureLevel() < level.Moves {
+func choreTimeout(v *view.View) time.Duration {
+	if v.State.FeatureLevel() < level.Moves {
 		return replaceTimeout
 	}
 	return changeTimeout
@@ -100,7 +100,7 @@ type choreResult struct {
 func (pl *planner) repair(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	var gone absences
+	var gone gossip.Absences
 	chores, results := map[engine.UUID]*chore{}, make(chan choreResult)
 	tick := time.NewTicker(pl.cfg.Tick)
 	defer tick.Stop()
@@ -119,11 +119,12 @@ func (pl *planner) repair(ctx context.Context) {
 			gone = nil
 			continue
 		}
-		known := pl.gossip.roster(pl.views.get())
-		gone = known.absences(gone, time.Now())
-		for _, work := range pl.chooseChores(ctx, known.view, known.overdue(gone, time.Now(), pl.cfg.ReplaceAfter), chores) {
+		v := pl.views.Get()
+		known := pl.gossip.Roster(v)
+		gone = known.Absences(gone, time.Now())
+		for _, work := range pl.chooseChores(ctx, v, known.Overdue(gone, time.Now(), pl.cfg.ReplaceAfter), chores) {
 			running.Go(func() {
-				limited, cancel := context.WithTimeout(ctx, choreTimeout(known.view))
+				limited, cancel := context.WithTimeout(ctx, choreTimeout(v))
 				defer cancel()
 				select {
 				case results <- work(limited):
@@ -136,7 +137,7 @@ func (pl *planner) repair(ctx context.Context) {
 
 // dueChores brings the chores in line with the catalogue. It returns the groups that want an attempt,
 // and how many moves may begin.
-func (pl *planner) dueChores(v *catalogueView, lost []engine.NodeID, chores map[engine.UUID]*chore) (due []*catalogue.Group, room int) {
+func (pl *planner) dueChores(v *view.View, lost []engine.NodeID, chores map[engine.UUID]*chore) (due []*catalogue.Group, room int) {
 	needsWork := func(g *catalogue.Group) bool {
 		return g != nil && (g.Move != nil || slices.ContainsFunc(lost, func(id engine.NodeID) bool { return slices.Contains(g.Placed, id) }))
 	}
@@ -144,12 +145,12 @@ func (pl *planner) dueChores(v *catalogueView, lost []engine.NodeID, chores map[
 	for id, c := range chores {
 		if c.begun {
 			room--
-		} else if !c.running && !needsWork(v.byID[id]) {
+		} else if !c.running && !needsWork(v.ByID[id]) {
 			delete(chores, id)
 		}
 	}
-	for i := range v.state.Groups {
-		g := &v.state.Groups[i]
+	for i := range v.State.Groups {
+		g := &v.State.Groups[i]
 		switch c := chores[g.ID]; {
 		case !needsWork(g):
 		case c == nil && g.Move != nil:
@@ -163,7 +164,7 @@ func (pl *planner) dueChores(v *catalogueView, lost []engine.NodeID, chores map[
 }
 
 // chooseChores returns the work that begins now, and notes it in the chores.
-func (pl *planner) chooseChores(ctx context.Context, v *catalogueView, lost []engine.NodeID, chores map[engine.UUID]*chore) (work []func(context.Context) choreResult) {
+func (pl *planner) chooseChores(ctx context.Context, v *view.View, lost []engine.NodeID, chores map[engine.UUID]*chore) (work []func(context.Context) choreResult) {
 	due, room := pl.dueChores(v, lost, chores)
 	if len(due) == 0 {
 		return nil
@@ -183,7 +184,7 @@ func (pl *planner) chooseChores(ctx context.Context, v *catalogueView, lost []en
 			continue
 		case g.Move == nil:
 			c.begun, room = true, room-1
-			pl.log.Warn("a node has been gone for long: its replica is replaced", "group", g.Name, "gone", v.nodeName(m.From))
+			pl.log.Warn("a node has been gone for long: its replica is replaced", "group", g.Name, "gone", v.NodeName(m.From))
 		}
 		c.running = true
 		work = append(work, func(ctx context.Context) choreResult {
@@ -202,7 +203,7 @@ func (pl *planner) balanceLeaders(ctx context.Context) {
 	if !pl.cfg.BalanceLeaders {
 		return
 	}
-	for sleep(ctx, balanceEvery*pl.cfg.Tick); ctx.Err() == nil; sleep(ctx, balanceEvery*pl.cfg.Tick) {
+	for notify.Sleep(ctx, balanceEvery*pl.cfg.Tick) {
 		if g, _ := pl.leadershipToGive(); g != nil {
 			g.AskPeers(ctx) // the status of a quiet group's replica is seconds old
 		}
@@ -214,21 +215,21 @@ func (pl *planner) balanceLeaders(ctx context.Context) {
 
 // leadershipToGive returns a group that this node leads, and a member that should lead it instead.
 func (pl *planner) leadershipToGive() (*replica.Group, engine.NodeID) {
-	led, v := pl.replicas.led(), pl.views.get()
+	led, v := pl.replicas.led(), pl.views.Get()
 	leads := func(id engine.NodeID) int {
-		info := pl.others.polled.node(id)
+		info := pl.others.Heard.Node(id)
 		if len(info.Short) > 0 { // it would hand the leadership on, so it counts as no less busy
 			return len(led)
 		}
 		return info.Leads
 	}
 	for _, r := range led {
-		g, live := v.byID[r.id], r.live.Load()
+		g, live := v.ByID[r.id], r.live.Load()
 		if g == nil || live == nil {
 			continue
 		}
-		status := health.Group(v.state, g, r.knownReports())
-		if to := (plan.Group{State: v.state, Group: g, Status: &status}).LessBusyLeader(len(led), leads); to != "" {
+		status := health.Group(v.State, g, r.knownReports())
+		if to := (plan.Group{State: v.State, Group: g, Status: &status}).LessBusyLeader(len(led), leads); to != "" {
 			return live, to
 		}
 	}

@@ -124,7 +124,7 @@ func (n memoryNode) destroy() {
 // settle gives the node the time for its elections, and for all that it does by itself.
 func (n memoryNode) settle() { time.Sleep(6 * n.cfg.Tick) }
 
-func (n memoryNode) hasNotes() bool { return n.views.get().byName["notes"] != nil }
+func (n memoryNode) hasNotes() bool { return n.views.Get().ByName["notes"] != nil }
 
 // powerCut is a disk after a power cut, and the test's stage just before and just after it.
 type powerCut struct {
@@ -244,7 +244,7 @@ func TestRecoverSurvivesAPowerCutAtAnyPoint(t *testing.T) {
 				n.form()
 				n.create()
 				n.add(5)
-				id = n.views.get().byName["notes"].ID
+				id = n.views.Get().ByName["notes"].ID
 			})
 			disk = disk.Crash(rand.New(rand.NewPCG(1, 1))) // so that the original is durable
 			original := filesIn(t, disk, filepath.Join(dir, groupsDir, id.String()))

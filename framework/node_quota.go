@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -23,7 +24,7 @@ func (n *Node) SetQuota(ctx context.Context, group string, bytes int64) error {
 	if err != nil {
 		return err
 	}
-	if err := n.views.get().needsLevel("a quota", level.Quotas); err != nil {
+	if err := n.views.Get().NeedsLevel("a quota", level.Quotas); err != nil {
 		return err
 	}
 	if bytes > 0 && !t.info.System {
@@ -37,14 +38,14 @@ func (n *Node) SetQuota(ctx context.Context, group string, bytes int64) error {
 		return n.router.clientError(err)
 	}
 	for known && ctx.Err() == nil && n.ctx.Err() == nil {
-		g := n.views.get().byID[t.info.ID]
+		g := n.views.Get().ByID[t.info.ID]
 		if g == nil {
 			return engine.ErrNoSuchGroup.Because("group %q was destroyed", group)
 		}
 		if slices.ContainsFunc(n.survey.statusOf(ctx, &g.GroupInfo).Replicas, func(r service.ReplicaStatus) bool { return r.Usage.QuotaAt >= g.QuotaAt }) {
 			return nil
 		}
-		sleep(ctx, n.cfg.Tick/8)
+		notify.Sleep(ctx, n.cfg.Tick/8)
 	}
 	return engine.ErrMaybe.Because("the new quota is stored, and takes effect as soon as group %q executes commands: see 'diarchy group status %s'", group, group)
 }

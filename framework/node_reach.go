@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -23,7 +24,7 @@ const reachGroupsMax = 16
 func (r *reach) hasLeader(ctx context.Context, sv *survey) bool {
 	select {
 	case found := <-r.surveys.DoChan("", func() (any, error) {
-		sleep(sv.ctx, surveyEvery-time.Since(r.surveyed))
+		notify.Sleep(sv.ctx, surveyEvery-time.Since(r.surveyed))
 		defer func() { r.surveyed = time.Now() }()
 		return sv.findsAnyLeader(), nil
 	}):
@@ -36,7 +37,7 @@ func (r *reach) hasLeader(ctx context.Context, sv *survey) bool {
 // findsAnyLeader asks the nodes about some of their replicas, until one of these knows a leader.
 func (sv *survey) findsAnyLeader() bool {
 	ask := map[engine.NodeID][]engine.UUID{}
-	for _, g := range sv.views.get().state.AllGroups() {
+	for _, g := range sv.views.Get().State.AllGroups() {
 		for _, id := range g.Placed {
 			if g.System || len(ask[id]) < reachGroupsMax {
 				ask[id] = append(ask[id], g.ID)

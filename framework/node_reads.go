@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
@@ -147,7 +148,7 @@ func (r *router) queryFollower(ctx context.Context, t target, b readBatch) {
 
 // anyReplica asks the nodes of a group that has no replica on this node, and returns the first
 // answer. Nodes that gossip counts as gone come last. If a node cannot answer, or takes longer than
-// askNextAfter, the next node is asked too. So several calls of the given function may run at once.
+// others.AskNextAfter, the next node is asked too. So several calls of the given function may run at once.
 func anyReplica[T any](ctx context.Context, r *router, t target, ask func(context.Context, *peer.Peer) (T, error)) (out T, err error) {
 	type reply struct {
 		out T
@@ -155,13 +156,13 @@ func anyReplica[T any](ctx context.Context, r *router, t target, ask func(contex
 	}
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	nodes := r.others.gossip.presentFirst(t.info.Placed)
+	nodes := r.gossip.PresentFirst(t.info.Placed)
 	replies := make(chan reply, len(nodes))
 	err = engine.ErrNoQuorum.Because("no node of group %q can be reached", t.info.Name)
 	for asked := 0; len(nodes) > 0 || asked > 0; {
 		var late <-chan time.Time
 		if len(nodes) > 0 {
-			p, perr := r.others.peers.Get(nodes[0])
+			p, perr := r.others.Peers.Get(nodes[0])
 			if perr != nil {
 				return out, perr
 			}
@@ -171,7 +172,7 @@ func anyReplica[T any](ctx context.Context, r *router, t target, ask func(contex
 			}()
 			asked++
 			if nodes = nodes[1:]; len(nodes) > 0 {
-				late = time.After(askNextAfter)
+				late = time.After(others.AskNextAfter)
 			}
 		}
 		select {

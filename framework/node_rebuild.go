@@ -2,7 +2,6 @@ package framework
 
 import (
 	"context"
-	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
@@ -35,7 +34,7 @@ func (n *Node) Rebuild(ctx context.Context, group, node string) error {
 // leader's.
 func (co *coordinator) rebuild(ctx context.Context, group engine.UUID, g *replica.Group, id engine.NodeID) error {
 	return g.Rebuild(ctx, id, func(ctx context.Context) error {
-		p, err := co.others.peers.Get(id)
+		p, err := co.others.Peers.Get(id)
 		if err != nil {
 			return err
 		}
@@ -63,17 +62,5 @@ func (s *peerService) TakeState(ctx context.Context, q *peerpb.TakeStateRequest)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	return &peerpb.Empty{}, peer.WireStatus(s.others.takeState(ctx, g, engine.UUID(q.Group), from))
-}
-
-// takeState replaces the state of this node's replica of a group by that of another node's.
-func (o *others) takeState(ctx context.Context, g *replica.Group, group engine.UUID, from engine.NodeID) error {
-	p, err := o.peers.Get(from)
-	if err != nil {
-		return err
-	}
-	return g.TakeState(ctx, func(ctx context.Context, w io.Writer) error {
-		_, err := p.FetchBackup(ctx, &peerpb.BackupRequest{Group: group[:], State: true}, &peer.ArchiveWriter{W: w})
-		return err
-	})
+	return &peerpb.Empty{}, peer.WireStatus(s.others.TakeState(ctx, g, engine.UUID(q.Group), from))
 }

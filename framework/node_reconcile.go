@@ -9,7 +9,9 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -17,10 +19,6 @@ import (
 // the difference. Only its method "start" is called from outside.
 type reconciler struct {
 	nodeEnv
-	dir          *dataDir
-	identity     *identity
-	views        *views
-	gossip       *gossip
 	replicas     *replicaSet
 	catalogue    *catalogueClient
 	registration *registration
@@ -42,13 +40,13 @@ func (rc *reconciler) start(ctx context.Context) (stop func()) {
 func (rc *reconciler) run(ctx context.Context) {
 	tick := time.NewTicker(rc.cfg.Tick)
 	defer tick.Stop()
-	var kept *catalogueView
+	var kept *view.View
 	for ctx.Err() == nil {
-		views, own, members := rc.views.wait(), rc.changed.Wait(), rc.gossip.changed()
-		v := rc.views.get()
-		if err := rc.identity.prepareLevel(v.state.FeatureLevel()); err != nil {
+		views, own, members := rc.views.Changed(), rc.changed.Wait(), rc.gossip.Changed()
+		v := rc.views.Get()
+		if err := rc.identity.prepareLevel(v.State.FeatureLevel()); err != nil {
 			rc.log.Error("no replica can start before the cluster's feature level is stored", "err", err)
-			sleep(ctx, rc.cfg.Tick)
+			notify.Sleep(ctx, rc.cfg.Tick)
 			continue
 		}
 		// Store the catalogue only if each replica that it places on this node has a
@@ -69,7 +67,7 @@ func (rc *reconciler) run(ctx context.Context) {
 		case <-own:
 			// This loop itself may have caused the change. The pause limits how often it
 			// runs.
-			sleep(ctx, rc.cfg.Tick/20)
+			notify.Sleep(ctx, rc.cfg.Tick/20)
 		case <-members:
 		case <-tick.C:
 		case <-ctx.Done():
@@ -80,18 +78,18 @@ func (rc *reconciler) run(ctx context.Context) {
 
 // startReplicas starts the replicas placed on this node. It returns false if a replica's
 // record could not be written.
-func (rc *reconciler) startReplicas(v *catalogueView) bool {
+func (rc *reconciler) startReplicas(v *view.View) bool {
 	rc.startSystem(v)
 	all := true
-	for i := range v.state.Groups {
-		all = rc.startPlaced(&v.state.Groups[i]) && all
+	for i := range v.State.Groups {
+		all = rc.startPlaced(&v.State.Groups[i]) && all
 	}
 	return all
 }
 
 // stopReplicas calls reconcileReplica for each replica that runs on this node. Then it removes the
 // data of destroyed groups.
-func (rc *reconciler) stopReplicas(ctx context.Context, v *catalogueView) {
+func (rc *reconciler) stopReplicas(ctx context.Context, v *view.View) {
 	for _, r := range rc.replicas.all().byID {
 		rc.reconcileReplica(ctx, v, r)
 	}
@@ -100,9 +98,9 @@ func (rc *reconciler) stopReplicas(ctx context.Context, v *catalogueView) {
 
 // startSystem starts this node's first replica of the system group. No catalogue exists
 // yet that could place it.
-func (rc *reconciler) startSystem(v *catalogueView) {
+func (rc *reconciler) startSystem(v *view.View) {
 	record, ok := rc.identity.systemRecord()
-	if !ok || rc.replicas.get(record.Group.ID) != nil || v.state.Cluster != (engine.UUID{}) {
+	if !ok || rc.replicas.get(record.Group.ID) != nil || v.Formed() {
 		return
 	}
 	if old, err := rc.dir.loadGroupRecord(record.Group.ID); old != nil || err != nil {
@@ -169,9 +167,9 @@ var errLeftByRecovery = errors.New("the group was recovered without this replica
 // cases. Normally the replica keeps running, and the group is added to the catalogue again. But
 // if its tombstone may have been dropped (see hasDestroyed), the replica is stopped and its
 // data is kept.
-func (rc *reconciler) reconcileReplica(ctx context.Context, v *catalogueView, r *hosted) {
+func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hosted) {
 	record := r.currentRecord()
-	switch t := v.state.Tombstone(r.id); {
+	switch t := v.State.Tombstone(r.id); {
 	case t == nil:
 	case slices.Contains(t.Nodes, rc.cfg.ID):
 		rc.log.Info("the group was destroyed: its replica is removed", "group", t.Name)
@@ -182,7 +180,7 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *catalogueView, r 
 		rc.retire(ctx, r, record)
 		return
 	}
-	g := v.byID[r.id]
+	g := v.ByID[r.id]
 	if g == nil && rc.catalogue.hasDestroyed(ctx, v, record.Created) {
 		rc.log.Warn("the catalogue does not have this group: it was probably destroyed while this node was away, so its replica is stopped and its data kept",
 			"group", record.Group.Name, "in", rc.dir.groupPath(r.id))
@@ -251,7 +249,7 @@ func (rc *reconciler) announceRecovery(ctx context.Context, r *hosted, record gr
 		members = record.Group.Placed
 	}
 	cmd := catalogue.Command{Op: catalogue.OpIncarnation, ID: r.id, Incarnation: record.Group.Incarnation, Nodes: members}
-	if rc.views.get().state.FeatureLevel() >= level.Eras {
+	if rc.views.Get().State.FeatureLevel() >= level.Eras {
 		cmd.Spec, cmd.Eras = &record.Group.GroupSpec, &record.Group.Eras
 	}
 	if _, err := rc.catalogue.propose(ctx, cmd, nil); err != nil {
@@ -260,8 +258,8 @@ func (rc *reconciler) announceRecovery(ctx context.Context, r *hosted, record gr
 }
 
 // removeDestroyed removes the data of destroyed groups and tells the catalogue.
-func (rc *reconciler) removeDestroyed(ctx context.Context, v *catalogueView) {
-	for _, t := range v.state.Destroyed {
+func (rc *reconciler) removeDestroyed(ctx context.Context, v *view.View) {
+	for _, t := range v.State.Destroyed {
 		if !slices.Contains(t.Nodes, rc.cfg.ID) || rc.replicas.get(t.ID) != nil {
 			continue
 		}
@@ -277,9 +275,9 @@ func (rc *reconciler) removeDestroyed(ctx context.Context, v *catalogueView) {
 
 // initCatalogue writes the cluster's id into a new catalogue. Each node of the system
 // group tries, and the first one succeeds.
-func (rc *reconciler) initCatalogue(ctx context.Context, v *catalogueView) {
+func (rc *reconciler) initCatalogue(ctx context.Context, v *view.View) {
 	record, ok := rc.identity.systemRecord()
-	if !ok || v.state.Cluster != (engine.UUID{}) || !rc.replicas.systemIsLive() {
+	if !ok || v.Formed() || !rc.replicas.systemIsLive() {
 		return
 	}
 	cmd := catalogue.Command{Op: catalogue.OpInit, Cluster: rc.identity.cluster(), ID: record.Group.ID, Spec: &record.Group.GroupSpec,
@@ -294,9 +292,9 @@ func (rc *reconciler) initCatalogue(ctx context.Context, v *catalogueView) {
 // the catalogue by a backup. Only the group's leader does this. The new entry must have the same
 // members and feature level as the group, because the nodes change a group that differs from its
 // entry. If such an entry is impossible, announceGroup only logs a warning.
-func (rc *reconciler) announceGroup(ctx context.Context, v *catalogueView, r *hosted) {
+func (rc *reconciler) announceGroup(ctx context.Context, v *view.View, r *hosted) {
 	g := r.live.Load()
-	if g == nil || r.id == rc.identity.systemID() || v.state.Cluster == (engine.UUID{}) {
+	if g == nil || r.id == rc.identity.systemID() || !v.Formed() {
 		return
 	}
 	status, info := g.EngineStatus(), r.info()
@@ -306,9 +304,9 @@ func (rc *reconciler) announceGroup(ctx context.Context, v *catalogueView, r *ho
 	spec, members := info.GroupSpec, service.SortedIDs(memberIDs(status.Membership))
 	spec.Machine, spec.Quota, spec.Nodes = info.OriginalMachine(), info.OriginalQuota(), nil
 	gone := slices.ContainsFunc(members, func(id engine.NodeID) bool {
-		return v.nodes[id] == nil || v.nodes[id].Draining || v.nodes[id].Former != ""
+		return v.Nodes[id] == nil || v.Nodes[id].Draining || v.Nodes[id].Former != ""
 	})
-	if gone || len(members) != spec.Replicas || max(1, info.Level) != v.state.FeatureLevel() || v.byName[spec.Name] != nil {
+	if gone || len(members) != spec.Replicas || max(1, info.Level) != v.State.FeatureLevel() || v.ByName[spec.Name] != nil {
 		r.unlisted.Do(func() {
 			rc.log.Warn("the catalogue does not have this group, and it cannot be added as it is: save a backup of it, and restore that into a new group", "group", spec.Name, "id", r.id)
 		})

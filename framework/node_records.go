@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/storage"
@@ -274,7 +275,7 @@ func unreadableRecord(id engine.UUID) groupRecord {
 // openRecords reads the records of this node's replicas, and repairs a damaged or missing
 // file from its copy. The parameter "hosted" is the value of viewRecord.Hosted: if it is
 // true, a replica without a record has lost its data.
-func (d *dataDir) openRecords(self engine.NodeID, v *catalogueView, hosted bool) ([]groupRecord, error) {
+func (d *dataDir) openRecords(self engine.NodeID, v *view.View, hosted bool) ([]groupRecord, error) {
 	if err := d.settleRecoveries(); err != nil {
 		return nil, err
 	}
@@ -289,7 +290,7 @@ func (d *dataDir) openRecords(self engine.NodeID, v *catalogueView, hosted bool)
 		path := d.groupFilePath(r.Group.ID)
 		switch {
 		case r.unreadable:
-			if g := v.byID[r.Group.ID]; g != nil {
+			if g := v.ByID[r.Group.ID]; g != nil {
 				r.Group, r.Created = g.GroupInfo, g.Created
 			}
 		case !d.copyIsEqual(path):
@@ -307,7 +308,7 @@ func (d *dataDir) openRecords(self engine.NodeID, v *catalogueView, hosted bool)
 			}
 		}
 	}
-	for _, g := range v.state.Groups {
+	for _, g := range v.State.Groups {
 		if hosted && !known[g.ID] && slices.Contains(g.Placed, self) {
 			records = append(records, groupRecord{Group: g.GroupInfo, Created: g.Created, Started: true, Ran: []uint64{g.Era.ID}})
 		}
@@ -328,7 +329,7 @@ type viewRecord struct {
 
 // loadView reads the stored catalogue. It is only a cache, so an unreadable file counts as a
 // missing one, for which the view is nil. The second result is viewRecord.Hosted.
-func (d *dataDir) loadView(cluster engine.UUID) (v *catalogueView, hosted bool) {
+func (d *dataDir) loadView(cluster engine.UUID) (v *view.View, hosted bool) {
 	r, err := d.readViewRecord()
 	if err != nil || r.Format != dirFormat {
 		return nil, false
@@ -338,7 +339,7 @@ func (d *dataDir) loadView(cluster engine.UUID) (v *catalogueView, hosted bool) 
 		d.log.Warn("the stored catalogue cannot be used", "err", err)
 		return nil, false
 	}
-	return newCatalogueView(r.Incarnation, s), r.Hosted
+	return view.New(r.Incarnation, s), r.Hosted
 }
 
 func (d *dataDir) readViewRecord() (r viewRecord, err error) {
@@ -346,10 +347,10 @@ func (d *dataDir) readViewRecord() (r viewRecord, err error) {
 	return r, err
 }
 
-func (d *dataDir) storeView(v *catalogueView) error {
-	b, err := json.Marshal(v.state)
+func (d *dataDir) storeView(v *view.View) error {
+	b, err := json.Marshal(v.State)
 	if err != nil {
 		return fmt.Errorf("encode the catalogue: %w", err)
 	}
-	return storage.WriteJSON(d.fs, d.join(catalogueFile), viewRecord{Format: dirFormat, Incarnation: v.incarnation, Hosted: true, State: b})
+	return storage.WriteJSON(d.fs, d.join(catalogueFile), viewRecord{Format: dirFormat, Incarnation: v.Incarnation, Hosted: true, State: b})
 }

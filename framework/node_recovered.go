@@ -8,6 +8,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peerpb"
 )
 
@@ -36,13 +38,13 @@ func newRecoveries() *recoveries {
 }
 
 // knownRecoveries returns what this node tells the others.
-func knownRecoveries(v *catalogueView, own *replicaTable) (out []*peerpb.Recovery) {
+func knownRecoveries(v *view.View, own *replicaTable) (out []*peerpb.Recovery) {
 	tell := func(id engine.UUID, incarnation uint32) {
 		if incarnation > 0 {
 			out = append(out, &peerpb.Recovery{Group: append([]byte(nil), id[:]...), Incarnation: incarnation})
 		}
 	}
-	for id, g := range v.byID {
+	for id, g := range v.ByID {
 		tell(id, g.Incarnation)
 	}
 	// A recovery that the catalogue lacks may be an attempt that never gets a leader. It must not
@@ -57,7 +59,7 @@ func knownRecoveries(v *catalogueView, own *replicaTable) (out []*peerpb.Recover
 func (rs *recoveries) put(from engine.NodeID, said []*peerpb.Recovery) error {
 	groups := map[engine.UUID]uint32{}
 	for _, r := range said {
-		id, err := wireUUID(r.Group)
+		id, err := others.GroupID(r.Group)
 		if err != nil {
 			return err
 		}

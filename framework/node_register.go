@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/internal/level"
@@ -16,10 +17,6 @@ import (
 // registration is the part of a node that keeps the node's own entry in the catalogue.
 type registration struct {
 	nodeEnv
-	identity  *identity
-	views     *views
-	gossip    *gossip
-	others    *others
 	catalogue *catalogueClient
 
 	// silent is the time of the first attempt at which the owner of this node's name did not
@@ -75,27 +72,27 @@ func (rg *registration) set(err error) bool {
 // directory may take the name over from the node that it replaces, but never from a node
 // that is alive.
 func (rg *registration) register(ctx context.Context) {
-	v := rg.views.get()
-	if rg.identity.cluster() == (engine.UUID{}) || v.state.Cluster == (engine.UUID{}) || rg.isDrained() {
+	v := rg.views.Get()
+	if rg.identity.cluster() == (engine.UUID{}) || !v.Formed() || rg.isDrained() {
 		return
 	}
-	if v.state.HasDeparted(rg.cfg.ID) {
+	if v.State.HasDeparted(rg.cfg.ID) {
 		rg.set(catalogue.Departed(rg.cfg.Name))
 		rg.leave()
 		return
 	}
 	self := catalogue.Node{ID: rg.cfg.ID, Name: rg.cfg.Name, Version: rg.cfg.Version}
-	if v.state.FeatureLevel() >= level.Zones {
+	if v.State.FeatureLevel() >= level.Zones {
 		self.Zone = rg.cfg.Zone
 	}
-	if have := v.nodes[rg.cfg.ID]; have != nil && have.Name == self.Name && have.Version == self.Version && have.Zone == self.Zone {
+	if have := v.Nodes[rg.cfg.ID]; have != nil && have.Name == self.Name && have.Version == self.Version && have.Zone == self.Zone {
 		if rg.set(nil) {
 			rg.warnOfPredecessors(v)
 		}
 		return
 	}
 	takeover := false
-	if owner := v.state.NodeNamed(rg.cfg.Name); owner != nil && owner.ID != rg.cfg.ID {
+	if owner := v.State.NodeNamed(rg.cfg.Name); owner != nil && owner.ID != rg.cfg.ID {
 		if rg.isKeptOut(v, owner.ID) || rg.isAlive(ctx, owner.ID) {
 			rg.silent = time.Time{}
 			rg.set(catalogue.NameTaken(rg.cfg.Name, owner.ID))
@@ -123,20 +120,20 @@ const takeoverTicks = 5
 
 // isKeptOut reports whether a conflict of names keeps this node apart from others than the owner of its name.
 // Its gossip then cannot tell whether the owner is alive.
-func (rg *registration) isKeptOut(v *catalogueView, owner engine.NodeID) bool {
-	return slices.ContainsFunc(rg.gossip.strangers(), func(id engine.NodeID) bool { return id != owner && v.nodes[id] != nil && !isPast(v, id) })
+func (rg *registration) isKeptOut(v *view.View, owner engine.NodeID) bool {
+	return slices.ContainsFunc(rg.gossip.Strangers(), func(id engine.NodeID) bool { return id != owner && v.Nodes[id] != nil && !v.IsPast(id) })
 }
 
 // isAlive reports whether gossip lists a node as alive or suspect, or the node answers a call.
 func (rg *registration) isAlive(ctx context.Context, id engine.NodeID) bool {
-	for _, m := range rg.gossip.members() {
+	for _, m := range rg.gossip.Members() {
 		if m.ID == id && (m.Status == "alive" || m.Status == "suspect") {
 			return true
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, rg.cfg.CallTimeout)
 	defer cancel()
-	_, err := rg.others.askStatus(ctx, id, nil)
+	_, err := rg.others.AskStatus(ctx, id, nil)
 	return err == nil
 }
 
@@ -144,13 +141,13 @@ func (rg *registration) isAlive(ctx context.Context, id engine.NodeID) bool {
 // predecessor is the node whose name this node has taken over. This node cannot vote in its
 // predecessor's place, so the log suggests "diarchy group replace". That command works only
 // once this node is registered, so do not call warnOfPredecessors earlier.
-func (rg *registration) warnOfPredecessors(v *catalogueView) {
-	for i := range v.state.Nodes {
-		old := &v.state.Nodes[i]
+func (rg *registration) warnOfPredecessors(v *view.View) {
+	for i := range v.State.Nodes {
+		old := &v.State.Nodes[i]
 		if old.Former != rg.cfg.Name {
 			continue
 		}
-		for _, g := range v.state.Groups {
+		for _, g := range v.State.Groups {
 			if slices.Contains(g.Placed, old.ID) {
 				rg.log.Warn("this node's data directory is new, so the node cannot vote in its predecessor's place: replace the predecessor",
 					"group", g.Name, "predecessor", old.ID, "do", "diarchy group replace "+g.Name+" "+rg.cfg.Name+" "+rg.cfg.Name)

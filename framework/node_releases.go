@@ -15,7 +15,7 @@ var _ service.Releases = (*Node)(nil)
 // ReleaseStatus implements service.Releases.
 func (n *Node) ReleaseStatus(ctx context.Context) (service.ReleaseStatus, error) {
 	n.catalogue.renew(ctx)
-	s := n.views.get().state
+	s := n.views.Get().State
 	if s.Cluster == (engine.UUID{}) {
 		return service.ReleaseStatus{}, engine.ErrNoQuorum.Because("this node does not know the cluster's nodes yet")
 	}

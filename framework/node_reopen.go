@@ -248,7 +248,7 @@ func (r *hosted) reportOf(g *replica.Group) health.Report {
 		rep.Status.Warning = health.WarningLogAside
 	}
 	if node := r.leftBehindBy(); node != "" {
-		rep.Status.Impaired, rep.Status.Warning = true, leftBehindText(r.views.get().nodeName(node))
+		rep.Status.Impaired, rep.Status.Warning = true, leftBehindText(r.views.Get().NodeName(node))
 	}
 	if halted && es.Err == nil {
 		rep.Status.Impaired, rep.Status.Warning = true, "it is being stopped"
@@ -294,7 +294,7 @@ func (r *hosted) knownReports() health.Reports {
 	own := r.report()
 	reports := health.Reports{r.cfg.ID: own}
 	for _, m := range own.Membership.Members {
-		if s, ok := r.others.polled.get(r.id, m.ID); ok {
+		if s, ok := r.others.Heard.Replica(r.id, m.ID); ok {
 			reports[m.ID] = health.Report{Status: s}
 		}
 	}

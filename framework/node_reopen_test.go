@@ -18,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -207,7 +208,7 @@ func loneNode(t *testing.T, dir string, engines map[string]*failingEngine) *Node
 // unopenedNode has all parts of a node, but nothing runs in it.
 func unopenedNode(t *testing.T) *Node {
 	n := newNode(t.Context(), &NodeConfig{Name: "n1", Streams: offline{}, Logger: slog.New(slog.DiscardHandler)})
-	t.Cleanup(n.others.peers.Close)
+	t.Cleanup(n.others.Peers.Close)
 	return n
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,22 +15,18 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/storage"
 )
 
 // replicaHost is what all replicas of a node get from its other parts.
 type replicaHost struct {
 	nodeEnv
-	dir      *dataDir
-	identity *identity
-	views    *views
-	gossip   *gossip
-	others   *others
 	disk     *diskWatch
 	room     *room
 	rollCall *rollCall
-	// catalogue returns a part of the node that is made later, but before any replica starts.
-	catalogue func() *catalogueClient
+	// catalogue is a part of the node that is made later, but before any replica starts.
+	catalogue *catalogueClient
 }
 
 // hosted is this node's replica of one group. It exists from the time when the group is
@@ -204,10 +201,10 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 		shortages, mayGrow, snapshotFits = nil, nil, nil
 	}
 	return replica.GroupConfig{
-		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.gone, Disk: r.disk.status, Shortages: shortages, MayGrow: mayGrow, SnapshotFits: snapshotFits,
+		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.Gone, Disk: r.disk.status, Shortages: shortages, MayGrow: mayGrow, SnapshotFits: snapshotFits,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
 		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap,
-		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.get().state.FeatureLevel() },
+		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.Get().State.FeatureLevel() },
 		Engine: driver, Era: info.Era, Switching: info.Switch != nil, MembersFrozen: func() bool { return r.info().Switch != nil }, EngineOptions: info.Options,
 		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
 		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours, TempBudget: r.room.temp,
@@ -217,15 +214,17 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 			return now, ok && r.rollCall.recovered.witness(id, info.Incarnation) == ""
 		},
 		Machines:  func(name string) (fsm.Factory, error) { return r.cfg.Machines(info.Name, name) },
-		PeerState: func(peer engine.NodeID) (service.ReplicaStatus, bool) { return r.others.polled.get(id, peer) },
+		PeerState: func(peer engine.NodeID) (service.ReplicaStatus, bool) { return r.others.Heard.Replica(id, peer) },
 		MayLead: func(node engine.NodeID) bool {
-			v := r.views.get()
-			g := v.byID[id]
-			return g == nil || v.state.MayLead(g, node)
+			v := r.views.Get()
+			g := v.ByID[id]
+			return g == nil || v.State.MayLead(g, node)
 		},
-		AskPeer:      func(ctx context.Context, peer engine.NodeID) { r.others.askReplica(ctx, id, peer); r.room.publish() },
-		FetchPayload: r.others.fetcher(id),
-		Logger:       r.log,
+		AskPeer: func(ctx context.Context, peer engine.NodeID) { r.others.AskReplica(ctx, id, peer); r.room.publish() },
+		FetchPayload: func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
+			return r.others.FetchPayload(ctx, id, from, hash)
+		},
+		Logger: r.log,
 	}, nil
 }
 
@@ -249,7 +248,7 @@ func (h *replicaHost) machine(info service.GroupInfo) (fsm.Factory, error) {
 	}
 	incarnation := info.Incarnation
 	return func(context.Context) (fsm.Machine, error) {
-		return catalogue.New(func(s *catalogue.State) { h.views.offerApplied(incarnation, s) }), nil
+		return catalogue.New(func(s *catalogue.State) { h.views.OfferApplied(incarnation, s) }), nil
 	}, nil
 }
 
@@ -262,10 +261,7 @@ func (r *hosted) changeRecord(change func(*groupRecord)) error {
 	change(&record)
 	err := r.writeRecord(record)
 	if err == nil && record.Group.Supersedes(&before) {
-		select {
-		case r.erasChanged <- struct{}{}:
-		default:
-		}
+		notify.Poke(r.erasChanged)
 	}
 	return err
 }

@@ -150,5 +150,5 @@ func (rs *replicaSet) systemIncarnation() uint32 {
 	if r := rs.get(rs.identity.systemID()); r != nil {
 		return r.info().Incarnation
 	}
-	return rs.views.get().incarnation
+	return rs.views.Get().Incarnation
 }

@@ -29,8 +29,8 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.S
 		return rep, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")
 	}
 	n.catalogue.renew(ctx)
-	v := n.views.get()
-	if was, is := old.FeatureLevel(), v.state.FeatureLevel(); was > is {
+	v := n.views.Get()
+	if was, is := old.FeatureLevel(), v.State.FeatureLevel(); was > is {
 		return rep, engine.ErrInvalid.Because("the backup is at feature level %d and the cluster at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", was, is)
 	}
 	rep, done := info.SnapshotReport, &service.CatalogueReport{}
@@ -39,7 +39,7 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.S
 	for i := range old.Groups {
 		switch g := &old.Groups[i]; {
 		case g.System:
-		case v.byName[g.Name] != nil:
+		case v.ByName[g.Name] != nil:
 			done.Existed = append(done.Existed, g.Name)
 		default:
 			missing = append(missing, g)
@@ -62,17 +62,17 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.S
 // specsHere returns the settings with which groups of a backup can be created in this
 // cluster. It checks them all, so that a restore that cannot succeed changes nothing.
 func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group) ([]service.GroupSpec, error) {
-	v, live := n.views.get(), len(n.gossip.roster(n.views.get()).candidates())
+	v, live := n.views.Get(), len(n.gossip.Roster(n.views.Get()).Candidates())
 	specs := make([]service.GroupSpec, 0, len(missing))
 	for _, g := range missing {
 		spec := g.GroupSpec
 		spec.Nodes = nil
 		for _, id := range g.Nodes {
-			if here := v.sameNode(old, id); here != "" {
+			if here := v.SameNode(old, id); here != "" {
 				spec.Nodes = append(spec.Nodes, here)
 			}
 		}
-		if len(spec.Nodes) < len(g.Nodes) || v.state.CheckFree(spec.Nodes) != nil {
+		if len(spec.Nodes) < len(g.Nodes) || v.State.CheckFree(spec.Nodes) != nil {
 			spec.Nodes = nil // the catalogue chooses among the nodes that exist and stay
 		}
 		err := n.CheckSpec(spec)
@@ -87,24 +87,10 @@ func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group) ([]se
 		}
 		specs = append(specs, spec)
 	}
-	if have := len(v.state.Groups); have+len(specs) > catalogue.GroupsMax {
+	if have := len(v.State.Groups); have+len(specs) > catalogue.GroupsMax {
 		return nil, engine.ErrTooLarge.Because("the cluster has %d groups and the backup %d others, and a cluster takes %d; nothing was changed", have, len(specs), catalogue.GroupsMax)
 	}
 	return specs, nil
-}
-
-// sameNode finds a node of an old catalogue in this cluster: by its id, or else by its
-// name. It returns "" if there is no such node.
-func (v *catalogueView) sameNode(old *catalogue.State, id engine.NodeID) engine.NodeID {
-	if v.nodes[id] != nil {
-		return id
-	}
-	if was := old.Node(id); was != nil {
-		if now := v.state.NodeNamed(was.Name); now != nil {
-			return now.ID
-		}
-	}
-	return ""
 }
 
 // createAgain creates a group of an old catalogue. If the operator had chosen a node or
@@ -114,12 +100,12 @@ func (n *Node) createAgain(ctx context.Context, old *catalogue.State, g *catalog
 	if _, err := n.CreateGroup(ctx, spec); err != nil {
 		return err
 	}
-	v := n.views.get()
-	at := service.LeaderPlace{Node: string(v.sameNode(old, g.LeaderNode)), Zone: g.LeaderZone}
-	if !slices.ContainsFunc(v.state.Nodes, func(n catalogue.Node) bool { return n.Zone == at.Zone }) {
+	v := n.views.Get()
+	at := service.LeaderPlace{Node: string(v.SameNode(old, g.LeaderNode)), Zone: g.LeaderZone}
+	if !slices.ContainsFunc(v.State.Nodes, func(n catalogue.Node) bool { return n.Zone == at.Zone }) {
 		at.Zone = ""
 	}
-	if at == (service.LeaderPlace{}) || v.state.FeatureLevel() < level.LeaderPlaces {
+	if at == (service.LeaderPlace{}) || v.State.FeatureLevel() < level.LeaderPlaces {
 		return nil
 	}
 	return n.PlaceLeader(ctx, g.Name, at)
@@ -135,7 +121,7 @@ func (n *Node) restoreAccess(ctx context.Context, old *catalogue.State) (names [
 	}
 	for _, g := range old.Access {
 		r := catalogue.RestoredGrant{Cluster: old.Cluster, Number: old.Number, Name: g.Name}
-		if !n.views.get().state.NeedsGrant(r) {
+		if !n.views.Get().State.NeedsGrant(r) {
 			continue
 		}
 		if err := n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpGrant, Grant: &g, Restored: &r}, nil); err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/others"
 )
 
 // roll decides whom a roll call greets next, and when it has waited enough. It calls nobody and reads no clock.
@@ -76,7 +77,7 @@ func (r *roll) note(now time.Time, a reply) {
 		r.firstAnswer = now
 	}
 	if a.ahead == nil || a.ahead.Abs() <= health.ClockFar { // otherwise one of the two clocks may be set soon
-		c.next = now.Add(quietPolls * r.patience)
+		c.next = now.Add(others.QuietPolls * r.patience)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -23,10 +24,6 @@ import (
 // paused. Elections and replication go on meanwhile. Afterwards the node asks again now and then.
 type rollCall struct {
 	nodeEnv
-	identity  *identity
-	views     *views
-	gossip    *gossip
-	peers     *peer.Pool
 	recovered *recoveries
 	// replicas returns a part of the node that is made later.
 	replicas func() *replicaTable
@@ -61,10 +58,7 @@ const greetingTimeout = 10 * time.Second
 func (rc *rollCall) clusterTime(now time.Time, g *replica.Group) (_ time.Time, ok bool) {
 	b := rc.bearings.Load()
 	if !b.holdAt(now) {
-		select {
-		case rc.leapt <- struct{}{}:
-		default:
-		}
+		notify.Poke(rc.leapt)
 		return now, false
 	}
 	// Without a majority, the earlier clock may be the wrong one, such as one that has begun at 1970.
@@ -106,7 +100,7 @@ func (rc *rollCall) callUntilLeap(ctx context.Context) {
 	defer cancel()
 	r, replies := newRoll(time.Now(), min(rc.cfg.Tick, time.Second)), make(chan reply)
 	for now := rc.cfg.Now(); ; {
-		views, own, members := rc.views.wait(), rc.changed.Wait(), rc.gossip.changed()
+		views, own, members := rc.views.Changed(), rc.changed.Wait(), rc.gossip.Changed()
 		nodes := rc.otherNodes()
 		rc.recovered.forget(func(id engine.NodeID) bool { _, known := nodes[id]; return !known })
 		for _, id := range r.advance(time.Now(), nodes) {
@@ -157,12 +151,12 @@ func (rc *rollCall) publish(r *roll, now time.Time) {
 // otherNodes returns the nodes to ask. The catalogue may be old or missing, so gossip and the replicas' records
 // count too.
 func (rc *rollCall) otherNodes() map[engine.NodeID]presence {
-	nodes, v, cluster := map[engine.NodeID]presence{}, rc.views.get(), rc.identity.cluster()
+	nodes, v, cluster := map[engine.NodeID]presence{}, rc.views.Get(), rc.identity.cluster()
 	if cluster == (engine.UUID{}) {
 		return nil
 	}
-	for id := range v.nodes {
-		if !isPast(v, id) {
+	for id := range v.Nodes {
+		if !v.IsPast(id) {
 			nodes[id] = presence{}
 		}
 	}
@@ -171,13 +165,13 @@ func (rc *rollCall) otherNodes() map[engine.NodeID]presence {
 			nodes[id] = presence{}
 		}
 	}
-	for _, m := range rc.gossip.members() {
-		if m.Cluster == cluster && m.Status == "alive" && !isPast(v, m.ID) {
+	for _, m := range rc.gossip.Members() {
+		if m.Cluster == cluster && m.Status == "alive" && !v.IsPast(m.ID) {
 			nodes[m.ID] = presence{alive: true}
 		}
 	}
-	for _, id := range rc.gossip.strangers() {
-		if _, listed := nodes[id]; !isPast(v, id) {
+	for _, id := range rc.gossip.Strangers() {
+		if _, listed := nodes[id]; !v.IsPast(id) {
 			nodes[id] = presence{alive: true, outsider: !listed}
 		}
 	}
@@ -186,12 +180,12 @@ func (rc *rollCall) otherNodes() map[engine.NodeID]presence {
 }
 
 func (rc *rollCall) greeting() *peerpb.Greeting {
-	return &peerpb.Greeting{Recoveries: knownRecoveries(rc.views.get(), rc.replicas()), ClockNs: rc.cfg.Now().UnixNano()}
+	return &peerpb.Greeting{Recoveries: knownRecoveries(rc.views.Get(), rc.replicas()), ClockNs: rc.cfg.Now().UnixNano()}
 }
 
 // greet calls one node. What that says of recoveries is in force when greet returns.
 func (rc *rollCall) greet(ctx context.Context, id engine.NodeID) reply {
-	p, err := rc.peers.Get(id)
+	p, err := rc.others.Peers.Get(id)
 	if err != nil {
 		return reply{from: id}
 	}
@@ -200,7 +194,7 @@ func (rc *rollCall) greet(ctx context.Context, id engine.NodeID) reply {
 	own := rc.greeting()
 	theirs, err := p.Greet(ctx, own)
 	if err != nil {
-		if rc.gossip.gone(id) { // so that to stop a node ends a recovery that was a mistake
+		if rc.gossip.Gone(id) { // so that to stop a node ends a recovery that was a mistake
 			rc.recovered.forget(func(other engine.NodeID) bool { return other == id })
 		}
 		return reply{from: id, answered: status.Code(err) == codes.Unimplemented} // an earlier release
@@ -211,14 +205,10 @@ func (rc *rollCall) greet(ctx context.Context, id engine.NodeID) reply {
 
 // hear notes the recoveries in a greeting, unless its sender has left the cluster or was replaced.
 func (rc *rollCall) hear(from engine.NodeID, g *peerpb.Greeting) error {
-	if isPast(rc.views.get(), from) {
+	if rc.views.Get().IsPast(from) {
 		return nil
 	}
 	return rc.recovered.put(from, g.Recoveries)
-}
-
-func isPast(v *catalogueView, id engine.NodeID) bool {
-	return v.state.HasDeparted(id) || v.nodes[id] != nil && v.nodes[id].Former != ""
 }
 
 // Greet implements peerpb.PeerServer.

@@ -20,10 +20,8 @@ import (
 // node in the background, so that a command only has to load one pointer. replica/room.go acts on it.
 type room struct {
 	nodeEnv
-	dir    *dataDir
-	polled *polled
-	short  *notify.Signal // raised while any node is known to be short
-	temp   *replica.TempBudget
+	short *notify.Signal // raised while any node is known to be short
+	temp  *replica.TempBudget
 
 	all atomic.Pointer[[]service.Shortage] // replaced under mu
 
@@ -31,8 +29,8 @@ type room struct {
 	own map[service.Resource]service.Room // the newest measurements
 }
 
-func newRoom(env nodeEnv, dir *dataDir, p *polled) *room {
-	r := &room{nodeEnv: env, dir: dir, polled: p, short: notify.New(), own: map[service.Resource]service.Room{}}
+func newRoom(env nodeEnv) *room {
+	r := &room{nodeEnv: env, short: notify.New(), own: map[service.Resource]service.Room{}}
 	r.temp = replica.NewTempBudget(r.diskNow)
 	r.all.Store(new([]service.Shortage))
 	return r
@@ -83,7 +81,7 @@ func (r *room) publish() {
 			all = append(all, service.Shortage{Node: r.cfg.ID, Name: r.cfg.Name, Room: own})
 		}
 	}
-	all = append(all, r.polled.shortages()...)
+	all = append(all, r.others.Heard.Shortages()...)
 	if r.all.Store(&all); len(all) > 0 {
 		r.short.Raise()
 	}
@@ -123,7 +121,7 @@ func (r *room) watchMemory(ctx context.Context) {
 	for r.cfg.Memory != nil && ctx.Err() == nil {
 		now := r.cfg.Memory()
 		r.note(service.Memory, now)
-		sleep(ctx, lookAfter(now))
+		notify.Sleep(ctx, lookAfter(now))
 	}
 }
 
@@ -131,7 +129,7 @@ func (r *room) watchDisk(ctx context.Context, replicas *replicaSet) {
 	g := &diskGauge{dir: r.dir, temp: r.temp, replicas: replicas}
 	for !r.dir.volatile && awaitDisk(ctx, g.measure) && ctx.Err() == nil {
 		r.note(service.Disk, g.now)
-		sleep(ctx, max(lookAfter(g.now), 10*g.took))
+		notify.Sleep(ctx, max(lookAfter(g.now), 10*g.took))
 	}
 }
 
@@ -205,7 +203,7 @@ func (r *room) giveUp(ctx context.Context, replicas *replicaSet) {
 				awaitDisk(ctx, func() { g.GiveUpRoom(ctx, r.diskNow().Free) }) // the snapshot of the replica before may have changed it
 			}
 		}
-		sleep(ctx, max(time.Second, 4*time.Since(began)))
+		notify.Sleep(ctx, max(time.Second, 4*time.Since(began)))
 	}
 }
 

@@ -112,7 +112,7 @@ func (j journey[Q, A]) send(b batch[Q, A], to engine.NodeID, err error) {
 		if len(b.requests) == 0 {
 			return
 		}
-		p, err = j.others.peers.Get(to)
+		p, err = j.others.Peers.Get(to)
 	}
 	if err != nil {
 		b.fail(j.lastError(j.t, err))
@@ -122,7 +122,7 @@ func (j journey[Q, A]) send(b batch[Q, A], to engine.NodeID, err error) {
 	if p == nil {
 		j.kind.here(j.ctx, j.t.local, batch[Q, A]{b.requests, a.answer})
 	} else {
-		j.kind.there(j.ctx, j.others.peers, p, j.t.info.ID, batch[Q, A]{b.requests, a.answer})
+		j.kind.there(j.ctx, j.others.Peers, p, j.t.info.ID, batch[Q, A]{b.requests, a.answer})
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"golang.org/x/sync/singleflight"
 )
@@ -18,9 +19,6 @@ import (
 // finds the groups, this file finds their leaders, and node_route.go sends the requests.
 type router struct {
 	nodeEnv
-	identity *identity
-	views    *views
-	others   *others
 	replicas *replicaSet
 	survey   *survey
 
@@ -50,9 +48,9 @@ func (r *router) firstChoice(t target, stream bool) engine.NodeID {
 }
 
 // forgetDestroyed removes the hints for groups that do not exist any more.
-func (r *router) forgetDestroyed(v *catalogueView) {
+func (r *router) forgetDestroyed(v *view.View) {
 	r.hints.Range(func(id, _ any) bool {
-		if v.byID[id.(engine.UUID)] == nil {
+		if v.ByID[id.(engine.UUID)] == nil {
 			r.hints.Delete(id)
 		}
 		return true

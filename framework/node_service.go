@@ -79,7 +79,7 @@ var writes = &requestKind[service.Command, service.Receipt]{
 // OpenSession implements Service.
 func (n *Node) OpenSession(ctx context.Context, group string, id service.SessionID, o service.SessionOptions) error {
 	if o.Timeout != 0 { // a leader of an earlier release would ignore it
-		if err := n.views.get().needsLevel("a session with a timeout", level.Callers); err != nil {
+		if err := n.views.Get().NeedsLevel("a session with a timeout", level.Callers); err != nil {
 			return err
 		}
 	}
@@ -120,7 +120,7 @@ func askLeader[A any](ctx context.Context, n *Node, group string, changes bool,
 		return none, err
 	}
 	return route(ctx, n.router, t, local, func(p *peer.Peer) (A, error) {
-		return peer.AskLeader(ctx, n.others.peers, t.info.ID, p.Node, true, func(ctx context.Context) (A, error) {
+		return peer.AskLeader(ctx, n.others.Peers, t.info.ID, p.Node, true, func(ctx context.Context) (A, error) {
 			ctx, sent := peer.WatchSent(ctx)
 			a, err := remote(ctx, p, t.info.ID)
 			return a, peer.CallError(p.Node, err, changes, sent.Load())

@@ -22,15 +22,15 @@ func (n *Node) GroupStatus(ctx context.Context, group string) (service.GroupStat
 // Groups implements Service.
 func (n *Node) Groups(ctx context.Context) ([]service.GroupInfo, error) {
 	n.catalogue.refresh(ctx)
-	v := n.views.get()
+	v := n.views.Get()
 	out := []service.GroupInfo{}
-	for _, g := range v.state.Groups {
+	for _, g := range v.State.Groups {
 		out = append(out, g.GroupInfo)
 	}
 	// Groups hosted on this node are listed even if this node has never had a
 	// catalogue.
 	for id, r := range n.replicas.all().byID {
-		if v.byID[id] == nil && v.state.Tombstone(id) == nil {
+		if v.ByID[id] == nil && v.State.Tombstone(id) == nil {
 			out = append(out, r.info())
 		}
 	}
@@ -41,21 +41,21 @@ func (n *Node) Groups(ctx context.Context) ([]service.GroupInfo, error) {
 // Nodes implements Service. It lists the nodes of the catalogue, with their state from
 // gossip, then the nodes that only gossip knows.
 func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
-	v := n.views.get()
+	v := n.views.Get()
 	byID := map[engine.NodeID]service.NodeInfo{}
-	for _, m := range n.gossip.members() {
+	for _, m := range n.gossip.Members() {
 		byID[m.ID] = m
 	}
-	for id, c := range v.nodes {
+	for id, c := range v.Nodes {
 		m, gossiped := byID[id]
 		if !gossiped {
-			m = n.others.polled.node(id)
+			m = n.others.Heard.Node(id)
 			m.Status = "unknown"
 			if n.cfg.Members != nil {
 				m.Status = "failed"
 			}
 		}
-		m.ID, m.Name, m.Cluster = id, c.Name, v.state.Cluster
+		m.ID, m.Name, m.Cluster = id, c.Name, v.State.Cluster
 		if m.Version == "" {
 			m.Version = c.Version
 		}
@@ -65,11 +65,11 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 	out := make([]service.NodeInfo, 0, len(byID))
 	for id, m := range byID {
 		if id != n.cfg.ID {
-			m.Self, m.Groups, m.Unseen = false, v.groupsOn(id), n.others.polled.unseen(id)
+			m.Self, m.Groups, m.Unseen = false, v.GroupNamesOn(id), n.others.Heard.Unseen(id)
 		} else {
-			m.Unseen = n.gossip.roster(v).unseen()
+			m.Unseen = n.gossip.Roster(v).Unseen()
 		}
-		if c := v.nodes[id]; c != nil {
+		if c := v.Nodes[id]; c != nil {
 			m.Zone = c.Zone
 		}
 		out = append(out, m)
@@ -87,7 +87,7 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 // are missing from the result.
 func (n *Node) Secrets(ctx context.Context) map[engine.NodeID]*service.NodeSecrets {
 	out := map[engine.NodeID]*service.NodeSecrets{}
-	for id, a := range n.survey.askAbout(ctx, n.views.get().state, nil) {
+	for id, a := range n.survey.askAbout(ctx, n.views.Get().State, nil) {
 		if a.Reached && a.Info.Secrets != nil {
 			out[id] = a.Info.Secrets
 		}

@@ -19,9 +19,6 @@ import (
 // Package health judges them.
 type survey struct {
 	nodeEnv
-	identity *identity
-	views    *views
-	others   *others
 	replicas *replicaSet
 	files    fileCount
 }
@@ -50,9 +47,9 @@ func (sv *survey) self() service.NodeInfo {
 
 // statusOf judges a group, also one that the catalogue lacks.
 func (sv *survey) statusOf(ctx context.Context, info *service.GroupInfo) service.GroupStatus {
-	v := sv.views.get()
-	g := cmp.Or(v.byID[info.ID], &catalogue.Group{GroupInfo: *info})
-	return health.Group(v.state, g, sv.reportsOn(ctx, &g.GroupInfo), sv.others.gossip.roster(v).unseen()...)
+	v := sv.views.Get()
+	g := cmp.Or(v.ByID[info.ID], &catalogue.Group{GroupInfo: *info})
+	return health.Group(v.State, g, sv.reportsOn(ctx, &g.GroupInfo), sv.gossip.Roster(v).Unseen()...)
 }
 
 // reportsOn asks all replicas of a group.
@@ -95,9 +92,7 @@ func (sv *survey) askUntil(ctx context.Context, group engine.UUID, nodes []engin
 		}
 		asked++
 		go func() {
-			ctx, cancel := context.WithTimeout(ctx, sv.others.answerWithin(id))
-			defer cancel()
-			reports, err := sv.others.askStatus(ctx, id, []engine.UUID{group})
+			reports, err := sv.others.AskBriefly(ctx, id, []engine.UUID{group})
 			answers <- func() {
 				if rep, ok := reports[group]; err == nil && ok {
 					out[id] = rep
@@ -144,13 +139,11 @@ func (sv *survey) askEach(ctx context.Context, ask map[engine.NodeID][]engine.UU
 
 func (sv *survey) askOne(ctx context.Context, node engine.NodeID, groups []engine.UUID) health.Answer {
 	if node != sv.cfg.ID {
-		ctx, cancel := context.WithTimeout(ctx, sv.others.answerWithin(node))
-		defer cancel()
-		reports, err := sv.others.askStatus(ctx, node, groups)
-		return health.Answer{Reached: err == nil, Info: sv.others.polled.node(node), Reports: reports}
+		reports, err := sv.others.AskBriefly(ctx, node, groups)
+		return health.Answer{Reached: err == nil, Info: sv.others.Heard.Node(node), Reports: reports}
 	}
 	own := health.Answer{Reached: true, Info: sv.self(), Reports: map[engine.UUID]health.Report{}}
-	own.CatalogueIsNew = time.Since(sv.views.get().seen) < health.NewFor
+	own.CatalogueIsNew = time.Since(sv.views.Get().Seen) < health.NewFor
 	for _, id := range groups {
 		if r := sv.replicas.get(id); r != nil {
 			own.Reports[id] = r.report()

@@ -86,12 +86,12 @@ func (n *Node) checkSettings(info *service.GroupInfo, to service.EngineSettings)
 
 // obstacles returns what stands in the way of a switch at present.
 func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service.EngineSettings) (all []string) {
-	v := n.views.get()
+	v := n.views.Get()
 	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
-	if err := v.needsLevel("a switch", level.Eras); err != nil {
+	if err := v.NeedsLevel("a switch", level.Eras); err != nil {
 		add("%s", engine.AsError(err).Message)
 	}
-	switch g := v.byID[s.ID]; {
+	switch g := v.ByID[s.ID]; {
 	case s.Switch != nil:
 		add("a switch to %s is under way", s.Switch.Settings.Engine)
 	case s.Leader == "":
@@ -99,7 +99,7 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 	case g != nil && g.Move != nil, !s.Membership.Committed, !slices.Equal(service.SortedIDs(memberIDs(s.Membership)), s.Placed):
 		add("its members are being changed")
 	}
-	nodes := n.survey.askAbout(ctx, v.state, nil)
+	nodes := n.survey.askAbout(ctx, v.State, nil)
 	for _, r := range s.Replicas {
 		switch engines := nodes[r.Node].Info.Engines; {
 		case !r.Reachable || r.Err != "":
@@ -137,8 +137,8 @@ func switchGoesOn(group string) error {
 
 func (n *Node) awaitSwitch(ctx context.Context, before *service.GroupInfo, to service.EngineSettings) error {
 	for {
-		changed := n.views.wait()
-		switch g := n.views.get().byID[before.ID]; {
+		changed := n.views.Changed()
+		switch g := n.views.Get().ByID[before.ID]; {
 		case g == nil:
 			return engine.ErrNoSuchGroup.Because("group %q was destroyed", before.Name)
 		case g.Era.Number > before.Era.Number:

@@ -43,7 +43,7 @@ func (h *helm) leadDecision(ctx context.Context, info *service.GroupInfo, begun 
 	if w.Decided {
 		return h.leadSeal(ctx, info, s.Term, begun, ready)
 	}
-	lacks, hopeless := unprepared(w, s.Membership, h.memberEras(ctx, w.Members), h.views.get().state.NameOf)
+	lacks, hopeless := unprepared(w, s.Membership, h.memberEras(ctx, w.Members), h.views.Get().State.NameOf)
 	if lacks == "" && !ready {
 		lacks = "the new engine has not found a leader"
 	}
@@ -93,7 +93,7 @@ func (h *helm) decide(ctx context.Context, info *service.GroupInfo, term engine.
 // are this one, which forgets its own, and earlier ones, whose seals its entry rules out. If a decision comes
 // after that, the catalogue refuses either that decision or this command.
 func (h *helm) revoke(ctx context.Context, info *service.GroupInfo) error {
-	if err := h.views.get().needsLevel("calling off a decided switch whose engine does not work", level.SwitchesEnd); err != nil {
+	if err := h.views.Get().NeedsLevel("calling off a decided switch whose engine does not work", level.SwitchesEnd); err != nil {
 		return err
 	}
 	h.decided = decision{}
@@ -186,7 +186,7 @@ func (h *helm) memberEras(ctx context.Context, members []engine.Member) map[engi
 				answers <- h.report().Status
 				return
 			}
-			reports, _ := h.others.askStatus(ctx, m.ID, []engine.UUID{h.id})
+			reports, _ := h.others.AskStatus(ctx, m.ID, []engine.UUID{h.id})
 			answers <- reports[h.id].Status
 		}()
 	}
@@ -203,6 +203,6 @@ func (h *helm) tell(ctx context.Context, c catalogue.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
 	defer cancel()
 	c.Op, c.ID, c.Incarnation = catalogue.OpSwitch, h.id, h.info().Incarnation
-	_, err := h.catalogue().change(ctx, c)
+	_, err := h.catalogue.change(ctx, c)
 	return err
 }

@@ -104,11 +104,15 @@ func waitOnReplica[A any](ctx context.Context, n *Node, t target, client string,
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
-	for _, id := range n.gossip.presentFirst(t.info.Placed) {
-		if id == n.cfg.ID || t.local != nil && n.gossip.gone(id) {
+	for _, id := range n.gossip.PresentFirst(t.info.Placed) {
+		if id == n.cfg.ID || t.local != nil && n.gossip.Gone(id) {
 			continue
 		}
-		answer, failure := waitOnPeer(ctx, n, id, remote)
+		var answer A
+		failure := n.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) (err error) {
+			answer, err = remote(ctx, p)
+			return err
+		})
 		if n.ctx.Err() != nil {
 			return a, engine.ErrStopped
 		}
@@ -118,19 +122,6 @@ func waitOnReplica[A any](ctx context.Context, n *Node, t target, client string,
 		if !errors.Is(err, engine.ErrCompacted) && !mayRetryElsewhere(failure) {
 			err = failure
 		}
-	}
-	return a, err
-}
-
-func waitOnPeer[A any](ctx context.Context, n *Node, id engine.NodeID, remote func(context.Context, *peer.Peer) (A, error)) (a A, err error) {
-	p, err := n.others.peers.Get(id)
-	if err != nil {
-		return a, err
-	}
-	waiting, end := peer.WaitUnless(ctx, func() bool { return n.gossip.gone(id) })
-	defer end()
-	if a, err = remote(waiting, p); err != nil && errors.Is(context.Cause(waiting), peer.ErrStale) {
-		err = peer.Unreachable(id, "gossip counts it as gone")
 	}
 	return a, err
 }

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 var _ service.Upgrader = (*Node)(nil)
@@ -37,7 +39,7 @@ func (n *Node) UpgradeWith(ctx context.Context, group, machine string, o service
 				return n.coordinator.upgrade(ctx, t.info, g, machine, o)
 			},
 			func(p *peer.Peer) (service.UpgradeReport, error) {
-				return peer.AskLeader(ctx, n.others.peers, t.info.ID, p.Node, false, func(ctx context.Context) (service.UpgradeReport, error) {
+				return peer.AskLeader(ctx, n.others.Peers, t.info.ID, p.Node, false, func(ctx context.Context) (service.UpgradeReport, error) {
 					return p.UpgradeGroupWith(ctx, t.info.ID, machine, o)
 				})
 			})
@@ -50,7 +52,7 @@ func (n *Node) UpgradeWith(ctx context.Context, group, machine string, o service
 		}
 		unknown = err
 		n.log.Info("the outcome of an upgrade is unknown: asking again", "group", group, "err", err)
-		sleep(ctx, n.cfg.Tick/4)
+		notify.Sleep(ctx, n.cfg.Tick/4)
 	}
 }
 
@@ -114,13 +116,9 @@ func refusedUpgrade(node string, err error) error {
 // run now, are down.
 func (co *coordinator) tryOnMembers(ctx context.Context, q *peerpb.MachineRequest, want *peerpb.MachineReply, members engine.Membership) ([]engine.NodeID, error) {
 	untried, err := co.everyMember(ctx, engine.UUID(q.Group), members, func(m engine.NodeID) error {
-		p, err := co.others.peers.Get(m)
+		is, err := others.Call(ctx, co.others, m, (*peer.Peer).TryMachine, q)
 		if err != nil {
 			return err
-		}
-		is, err := p.TryMachine(ctx, q)
-		if err != nil {
-			return peer.CallError(m, err, false, false)
 		}
 		if is.Name != want.Name || is.Version != want.Version {
 			return engine.ErrInvalid.Because("there it is %s version %q, and on the leader %s version %q", is.Name, is.Version, want.Name, want.Version)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -124,9 +125,9 @@ func TestGroupWhoseTombstoneWasDropped(t *testing.T) {
 		n := loneNode(t, dir, engines)
 		defer closeNode(t, n)
 		formAlone(t, n)
-		s := *n.views.get().state
+		s := *n.views.Get().State
 		s.Number, s.Forgotten = s.Number+1, 5
-		n.views.offer(n.replicas.systemIncarnation(), &s)
+		n.views.Offer(n.replicas.systemIncarnation(), &s)
 		for i, name := range []string{"old", "lost"} {
 			spec := service.GroupSpec{Name: name, Engine: name, Machine: "builtin:sum", Replicas: 1}
 			n.reconciler.createReplica(groupRecord{
@@ -142,8 +143,8 @@ func TestGroupWhoseTombstoneWasDropped(t *testing.T) {
 			t.Errorf("the data of the destroyed group should be kept: %+v, %v", r, err)
 		}
 		n.catalogue.renew(t.Context())
-		if v := n.views.get(); v.byName["old"] != nil || v.byName["lost"] == nil {
-			t.Errorf("the catalogue has %+v", v.state.Groups)
+		if v := n.views.Get(); v.ByName["old"] != nil || v.ByName["lost"] == nil {
+			t.Errorf("the catalogue has %+v", v.State.Groups)
 		}
 	})
 }
@@ -162,25 +163,6 @@ func TestCatalogueFromUnregisteredNodeIsIgnored(t *testing.T) {
 	}
 }
 
-func TestReplayAfterARecoveryDoesNotTakeTheViewBack(t *testing.T) {
-	vs := newViews()
-	vs.offer(0, &catalogue.State{Number: 20})
-	for _, step := range []struct {
-		offer        func(uint32, *catalogue.State)
-		number, want uint64
-	}{
-		{vs.offerApplied, 5, 20},
-		{vs.offerApplied, 18, 20},
-		{vs.offer, 17, 18}, // from the leader, a moment ago; two commands are lost
-		{vs.offerApplied, 6, 18},
-		{vs.offerApplied, 19, 19},
-	} {
-		if step.offer(1, &catalogue.State{Number: step.number}); vs.get().state.Number != step.want {
-			t.Errorf("after %d the view is at %d", step.number, vs.get().state.Number)
-		}
-	}
-}
-
 func TestNodeThatCannotStoreItsLevelCloses(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -190,7 +172,7 @@ func TestNodeThatCannotStoreItsLevelCloses(t *testing.T) {
 		if err := errors.Join(os.Remove(obstacle), os.MkdirAll(filepath.Join(obstacle, "full"), 0o700)); err != nil {
 			t.Fatal(err)
 		}
-		n.views.offer(0, &catalogue.State{Number: 1, Level: level.Max})
+		n.views.Offer(0, &catalogue.State{Number: 1, Level: level.Max})
 		if synctest.Wait(); n.identity.level() == level.Max {
 			t.Error("the level was stored")
 		}
@@ -199,9 +181,9 @@ func TestNodeThatCannotStoreItsLevelCloses(t *testing.T) {
 
 // A peer has no replica of a group that the catalogue has.
 func TestPeerWithoutAReplicaDoesNotEndTheGroup(t *testing.T) {
-	r := &router{views: newViews()}
+	r := &router{nodeEnv: nodeEnv{views: view.NewLatest()}}
 	known, unknown := service.GroupInfo{ID: engine.UUID{1}}, service.GroupInfo{ID: engine.UUID{2}}
-	r.views.offer(0, &catalogue.State{Number: 1, Groups: []catalogue.Group{{GroupInfo: known}}})
+	r.views.Offer(0, &catalogue.State{Number: 1, Groups: []catalogue.Group{{GroupInfo: known}}})
 	for info, want := range map[*service.GroupInfo]error{&known: engine.ErrStopped, &unknown: engine.ErrNoSuchGroup} {
 		if err := r.lastError(target{info: info}, engine.ErrNoSuchGroup); !errors.Is(err, want) {
 			t.Errorf("got %v, expected %v", err, want)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -25,10 +26,6 @@ type peerService struct {
 	// requests still go out.
 	serving context.Context
 
-	identity         *identity
-	views            *views
-	gossip           *gossip
-	others           *others
 	replicas         *replicaSet
 	survey           *survey
 	followers        *followers
@@ -41,16 +38,9 @@ type peerService struct {
 // catalogueWaitMax bounds how long one call for the catalogue may wait.
 const catalogueWaitMax = time.Minute
 
-func wireUUID(b []byte) (u engine.UUID, err error) {
-	if len(b) != len(u) {
-		return u, engine.ErrInvalid.Because("a group id has 16 bytes, not %d", len(b))
-	}
-	return engine.UUID(b), nil
-}
-
 // group finds this node's running replica of a group.
 func (s *peerService) group(id []byte) (*replica.Group, error) {
-	u, err := wireUUID(id)
+	u, err := others.GroupID(id)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +105,7 @@ func (s *peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerp
 	}
 	reply := &peerpb.StatusReply{}
 	for _, id := range q.Groups {
-		u, err := wireUUID(id)
+		u, err := others.GroupID(id)
 		if err != nil {
 			return nil, peer.WireStatus(err)
 		}
@@ -130,7 +120,7 @@ func (s *peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerp
 		reply.Replicas = append(reply.Replicas, &peerpb.Replica{Group: id, Json: b})
 	}
 	info := s.survey.self()
-	info.Unseen, info.Leads = s.gossip.roster(s.views.get()).unseen(), int(s.followers.leads.Load())
+	info.Unseen, info.Leads = s.gossip.Roster(s.views.Get()).Unseen(), int(s.followers.leads.Load())
 	var err error
 	if reply.Node, err = json.Marshal(info); err != nil {
 		return nil, peer.WireStatus(err)
@@ -151,14 +141,14 @@ func (s *peerService) Catalogue(ctx context.Context, q *peerpb.CatalogueRequest)
 	tick := time.NewTicker(s.cfg.Tick)
 	defer tick.Stop()
 	for {
-		changed := s.views.wait()
-		v := s.views.get()
-		if v.newerThan(q.Incarnation, q.Number) {
-			b, err := json.Marshal(v.state)
+		changed := s.views.Changed()
+		v := s.views.Get()
+		if v.NewerThan(q.Incarnation, q.Number) {
+			b, err := json.Marshal(v.State)
 			if err != nil {
 				return nil, peer.WireStatus(err)
 			}
-			return &peerpb.CatalogueReply{Incarnation: v.incarnation, Number: v.state.Number, State: b}, nil
+			return &peerpb.CatalogueReply{Incarnation: v.Incarnation, Number: v.State.Number, State: b}, nil
 		}
 		if !s.replicas.systemIsLive() {
 			return nil, peer.WireStatus(engine.ErrNoQuorum.Because("this node does not hear from the system group's leader: ask another"))
@@ -215,7 +205,7 @@ func (s *peerService) Stage(ctx context.Context, q *peerpb.StageRequest) (*peerp
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	r, err := s.others.fetchPayload(ctx, engine.UUID(q.Group), from, hash)
+	r, err := s.others.FetchPayload(ctx, engine.UUID(q.Group), from, hash)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"google.golang.org/grpc"
 )
 
@@ -102,10 +103,7 @@ func (o *outbox[A]) put(x A) {
 	o.ready = append(o.ready, x)
 	o.bytes += len(x.GetValue())
 	o.mu.Unlock()
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	notify.Poke(o.wake)
 }
 
 // withdraw is called for a request in flight that will get no answer.

@@ -41,7 +41,7 @@ var laterChanges = []edit{
 		s.Invented++
 		return nil, nil
 `},
-	{"framework/node_level.go", "		changed := lv.views.wait()\n", `		if s := lv.views.get().state; s.Invented > 0 {
+	{"framework/node_level.go", "		changed := lv.views.Changed()\n", `		if s := lv.views.Get().State; s.Invented > 0 {
 			lv.log.Info("invented catalogue command")
 		} else if s.FeatureLevel() == LATER {
 			_, _ = lv.catalogue.propose(ctx, catalogue.Command{Op: "invented"}, nil)

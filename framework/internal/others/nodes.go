@@ -1,0 +1,189 @@
+package others
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/gossip"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/service"
+	"google.golang.org/grpc"
+)
+
+// Nodes makes short calls to other nodes. Its fields never change, and it is safe for concurrent use.
+type Nodes struct {
+	Peers  *peer.Pool
+	Gossip *gossip.Listener
+	Heard  *Heard
+	// Now and CallTimeout are those of framework.NodeConfig.
+	Now         func() time.Time
+	CallTimeout time.Duration
+}
+
+// Call makes a call that may be repeated, so that no failure of the connection means "may have happened".
+// The method is one of peerpb.PeerClient, such as (*peer.Peer).Stage.
+func Call[Q, R any](ctx context.Context, o *Nodes, id engine.NodeID, method func(*peer.Peer, context.Context, Q, ...grpc.CallOption) (R, error), q Q) (r R, err error) {
+	p, err := o.Peers.Get(id)
+	if err != nil {
+		return r, err
+	}
+	r, err = method(p, ctx, q)
+	return r, peer.CallError(id, err, false, false)
+}
+
+// Await runs a call that may wait for long. It cuts the call short when gossip counts the node as gone, and
+// then says that the node cannot be reached.
+func (o *Nodes) Await(ctx context.Context, id engine.NodeID, call func(context.Context, *peer.Peer) error) error {
+	p, err := o.Peers.Get(id)
+	if err != nil {
+		return err
+	}
+	waiting, end := peer.WaitUnless(ctx, func() bool { return o.Gossip.Gone(id) })
+	defer end()
+	if err = call(waiting, p); err != nil && errors.Is(context.Cause(waiting), peer.ErrStale) {
+		return peer.Unreachable(id, "gossip counts it as gone")
+	}
+	return err
+}
+
+// AskNextAfter is how long a node may take to answer before the next node is asked too.
+const AskNextAfter = 250 * time.Millisecond
+
+// AskBriefly is AskStatus with the timeout for a short call. A node that gossip counts as gone gets just
+// enough time to show that it is back.
+func (o *Nodes) AskBriefly(ctx context.Context, node engine.NodeID, groups []engine.UUID) (map[engine.UUID]health.Report, error) {
+	within := o.CallTimeout
+	if o.Gossip.Gone(node) {
+		within = min(AskNextAfter, within)
+	}
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	return o.AskStatus(ctx, node, groups)
+}
+
+// AskStatus gets the status of a node's replicas of some groups, and stores it in
+// Heard.
+func (o *Nodes) AskStatus(ctx context.Context, node engine.NodeID, groups []engine.UUID) (map[engine.UUID]health.Report, error) {
+	q := &peerpb.StatusRequest{}
+	for _, g := range groups {
+		q.Groups = append(q.Groups, g[:])
+	}
+	asked := o.Now()
+	reply, err := Call(ctx, o, node, (*peer.Peer).Status, q)
+	answered := o.Now()
+	if err != nil {
+		return nil, err
+	}
+	var info service.NodeInfo
+	if err := json.Unmarshal(reply.Node, &info); err != nil || info.ID != node {
+		return nil, engine.ErrInternal.Because("node %s answered with a status that is not its own", node)
+	}
+	out := map[engine.UUID]health.Report{}
+	for _, r := range reply.Replicas {
+		id, err := GroupID(r.Group)
+		if err != nil {
+			return nil, err
+		}
+		var rep health.Report
+		if err := json.Unmarshal(r.Json, &rep); err != nil {
+			return nil, engine.ErrInternal.Because("node %s answered with a status that cannot be read: %s", node, err)
+		}
+		rep.Status.Node, rep.Status.Reachable = node, true
+		rep.Status.ClockAhead = clockAhead(rep.Status.Clock, asked, answered)
+		out[id] = rep
+	}
+	info.Self = false
+	o.Heard.put(info, out)
+	return out, nil
+}
+
+// clockAhead is how far another node's clock is ahead of this node's clock. It is nil if
+// the call took too long for an estimate.
+func clockAhead(theirs, asked, answered time.Time) *time.Duration {
+	took := answered.Sub(asked)
+	if theirs.IsZero() || took < 0 || took > replica.ClockBound/2 {
+		return nil
+	}
+	ahead := theirs.Sub(asked.Add(took / 2))
+	return &ahead
+}
+
+// AskReplica fetches the status of a group's replica on another node. It implements
+// GroupConfig.AskPeer.
+func (o *Nodes) AskReplica(ctx context.Context, group engine.UUID, node engine.NodeID) {
+	ctx, cancel := context.WithTimeout(ctx, o.CallTimeout)
+	defer cancel()
+	_, _ = o.AskStatus(ctx, node, []engine.UUID{group}) // without an answer, the last status is used until it expires
+}
+
+// ReplicaState returns the status of another node's replica, or ErrStopped if it has no state.
+func (o *Nodes) ReplicaState(ctx context.Context, id engine.NodeID, group engine.UUID) (service.ReplicaStatus, error) {
+	reports, err := o.AskStatus(ctx, id, []engine.UUID{group})
+	s := reports[group].Status
+	if err == nil && (s.History == (engine.UUID{}) || s.Role == engine.RoleStopped.String() || s.Machine.State == "starting" || s.Machine.Aside) {
+		err = engine.ErrStopped.Because("no replica runs on node %s", id)
+	}
+	return s, err
+}
+
+// FetchPayload opens a payload that is staged on another node. The caller must check the
+// hash of what it reads.
+func (o *Nodes) FetchPayload(ctx context.Context, group engine.UUID, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
+	p, err := o.Peers.Get(from)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	stream, err := p.Bulk.Payload(ctx, &peerpb.PayloadRequest{Group: group[:], Hash: hash[:]})
+	if err != nil {
+		cancel()
+		return nil, peer.CallError(from, err, false, false)
+	}
+	return &payloadFetch{
+		ChunkReader: peer.ChunkReader{Next: func() (*peerpb.Chunk, error) {
+			c, err := stream.Recv()
+			if err != nil && !peer.IsEnd(err) {
+				err = peer.CallError(from, err, false, false)
+			}
+			return c, err
+		}},
+		cancel: cancel,
+	}, nil
+}
+
+type payloadFetch struct {
+	peer.ChunkReader
+	cancel context.CancelFunc
+}
+
+func (f *payloadFetch) Close() error {
+	f.cancel()
+	return nil
+}
+
+// TakeState replaces the state of this node's replica of a group by that of another node's.
+func (o *Nodes) TakeState(ctx context.Context, g *replica.Group, group engine.UUID, from engine.NodeID) error {
+	p, err := o.Peers.Get(from)
+	if err != nil {
+		return err
+	}
+	return g.TakeState(ctx, func(ctx context.Context, w io.Writer) error {
+		_, err := p.FetchBackup(ctx, &peerpb.BackupRequest{Group: group[:], State: true}, &peer.ArchiveWriter{W: w})
+		return err
+	})
+}
+
+// GroupID decodes the id of a group in a message.
+func GroupID(b []byte) (u engine.UUID, err error) {
+	if len(b) != len(u) {
+		return u, engine.ErrInvalid.Because("a group id has 16 bytes, not %d", len(b))
+	}
+	return engine.UUID(b), nil
+}

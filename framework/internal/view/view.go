@@ -1,0 +1,112 @@
+package view
+
+import (
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// View is the catalogue as this node knows it. It may be out of date, and it is
+// never modified. Views are ordered by the system group's incarnation first and by
+// catalogue number second: after a recovery that lost commands, a newer view may have a
+// lower number.
+type View struct {
+	Seen        time.Time // when this node got it
+	Incarnation uint32
+	State       *catalogue.State
+	ByID        map[engine.UUID]*catalogue.Group
+	ByName      map[string]*catalogue.Group
+	Nodes       map[engine.NodeID]*catalogue.Node
+}
+
+// New indexes a catalogue. The incarnation is that of the system group.
+func New(incarnation uint32, s *catalogue.State) *View {
+	v := &View{
+		Seen: time.Now(), Incarnation: incarnation, State: s, ByID: map[engine.UUID]*catalogue.Group{},
+		ByName: map[string]*catalogue.Group{}, Nodes: map[engine.NodeID]*catalogue.Node{},
+	}
+	for i := range s.Groups {
+		g := &s.Groups[i]
+		v.ByID[g.ID], v.ByName[g.Name] = g, g
+	}
+	for i := range s.Nodes {
+		v.Nodes[s.Nodes[i].ID] = &s.Nodes[i]
+	}
+	return v
+}
+
+// NewerThan reports whether the view comes after the one with this incarnation and number.
+func (v *View) NewerThan(incarnation uint32, number uint64) bool {
+	if v.Incarnation != incarnation {
+		return v.Incarnation > incarnation
+	}
+	return v.State.Number > number
+}
+
+// NodeName is a node's name for messages, or its id if the name is unknown.
+func (v *View) NodeName(id engine.NodeID) string { return v.State.NameOf(id) }
+
+// NodeNamed finds a node by its id or its name.
+func (v *View) NodeNamed(name string) (engine.NodeID, bool) {
+	if v.Nodes[engine.NodeID(name)] != nil {
+		return engine.NodeID(name), true
+	}
+	if c := v.State.NodeNamed(name); c != nil {
+		return c.ID, true
+	}
+	return "", false
+}
+
+// GroupNamesOn returns the names of the groups that are placed on a node.
+func (v *View) GroupNamesOn(id engine.NodeID) []string {
+	out := []string{}
+	for _, g := range v.State.GroupsOn(id) {
+		out = append(out, g.Name)
+	}
+	return out
+}
+
+// NeedsLevel returns an error if the cluster has not reached the feature level that a
+// request needs.
+func (v *View) NeedsLevel(what string, least int) error {
+	if !v.Formed() {
+		return engine.ErrNoQuorum.Because("this node has not seen the catalogue yet, so it does not know the cluster's feature level")
+	}
+	if now := v.State.FeatureLevel(); now < least {
+		return engine.ErrUnsupported.Because("the cluster is at feature level %d, and %s needs level %d: see 'diarchy upgrade status'", now, what, least)
+	}
+	return nil
+}
+
+// KeepResultBytes fills in result_bytes from the existing group if the spec leaves it out.
+// The group may have been created by an earlier release, with another default.
+func (v *View) KeepResultBytes(spec service.GroupSpec) service.GroupSpec {
+	if g := v.ByName[spec.Name]; g != nil && spec.Limits.ResultBytes == 0 {
+		spec.Limits.ResultBytes = g.Limits.ResultBytes
+	}
+	return spec
+}
+
+// SameNode finds a node of an old catalogue in this cluster: by its id, or else by its
+// name. It returns "" if there is no such node.
+func (v *View) SameNode(old *catalogue.State, id engine.NodeID) engine.NodeID {
+	if v.Nodes[id] != nil {
+		return id
+	}
+	if was := old.Node(id); was != nil {
+		if now := v.State.NodeNamed(was.Name); now != nil {
+			return now.ID
+		}
+	}
+	return ""
+}
+
+// IsPast reports whether a node has left the cluster, or has been replaced.
+func (v *View) IsPast(id engine.NodeID) bool {
+	return v.State.HasDeparted(id) || v.Nodes[id] != nil && v.Nodes[id].Former != ""
+}
+
+// Formed reports whether the view is that of a cluster. It is not until the node has seen a catalogue.
+func (v *View) Formed() bool { return v.State.Cluster != (engine.UUID{}) }
