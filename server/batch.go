@@ -210,7 +210,7 @@ func (b *batches) await(ctx context.Context, holds func() bool) bool {
 
 // send writes the answers as the calls complete.
 func (b *batches) send(failed <-chan error) error {
-	stop, changed := b.s.stop, b.who.ended()
+	stop, changed := b.s.stopping.Done(), b.who.ended()
 	var end error // why the stream must end, or nil; the calls in flight are answered first
 	for {
 		select {

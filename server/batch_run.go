@@ -162,7 +162,7 @@ func (b *batches) checkOpen() error {
 	select {
 	case <-b.who.ended():
 		return errAccessChanged
-	case <-b.s.stop:
+	case <-b.s.stopping.Done():
 		return errStopping
 	default:
 		return nil

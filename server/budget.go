@@ -179,11 +179,9 @@ func (t *tab) weigh(ctx context.Context, weight int) error {
 	if weight == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
-	defer cancel()
 	t.weight.Release()
 	t.weight = t.s.pools.open.Ask(t.holder(""), weight, weight)
-	return t.await(ctx, t.weight, nil)
+	return t.awaitBriefly(ctx, t.weight)
 }
 
 // park is for a request that may wait for a long time. It gives back all that commands and keep-alives need,
@@ -238,8 +236,15 @@ func (t *tab) await(ctx context.Context, l *budget.Lease, giveUp func() error) (
 			t.ping()
 		case <-ctx.Done():
 			err, giveUp = errNoRoom, nil
-		case <-t.s.stop:
+		case <-t.s.stopping.Done():
 			err, giveUp = errStopping, nil
 		}
 	}
+}
+
+// awaitBriefly is await for at most RequestTimeout, for requests that have no timeout of their own.
+func (t *tab) awaitBriefly(ctx context.Context, l *budget.Lease) error {
+	ctx, cancel := context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
+	defer cancel()
+	return t.await(ctx, l, nil)
 }

@@ -90,10 +90,8 @@ func (t *tab) holdLong(ctx context.Context, bytes int) error {
 	if bytes <= openBytes*3/4 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
-	defer cancel()
 	t.answer = t.s.pools.answers.Ask(t.holder(""), bytes, bytes)
-	return t.await(ctx, t.answer, nil)
+	return t.awaitBriefly(ctx, t.answer)
 }
 
 // forgetAnswer is called when the request's answer has been sent.

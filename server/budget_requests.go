@@ -45,9 +45,7 @@ func (t *tab) admit(ctx context.Context, group string, bytes int) error {
 	}
 	defer t.conn.resume()
 	if t.ping == nil { // a stream has no timeout
-		var cancel func()
-		ctx, cancel = context.WithTimeout(ctx, t.s.cfg.RequestTimeout)
-		defer cancel()
+		return t.awaitBriefly(ctx, t.request)
 	}
 	return t.await(ctx, t.request, nil)
 }

@@ -19,8 +19,8 @@ import (
 // This file serves sessions with a timeout, and calls: the commands that a machine answers later.
 
 const (
-	// callWait is how long a request waits for a call, unless it says otherwise.
-	callWait = 30 * time.Second
+	// usualWait is how long a request waits for a call or a change, unless it says otherwise.
+	usualWait = 30 * time.Second
 	// callGlance is how long a request that may not wait has to find the calls that have ended.
 	callGlance = time.Second
 )
@@ -67,7 +67,7 @@ func (s *Server) awaitCalls(ctx context.Context, group string, c service.Calls, 
 	c.Client = t.owner
 	err := t.park()
 	if err == nil {
-		ends, err = await(cmp.Or(wait, callWait))
+		ends, err = await(cmp.Or(wait, usualWait))
 	}
 	if errors.Is(err, engine.ErrBusy) {
 		c.NoWait = true
@@ -102,13 +102,8 @@ func (p *rpc) KeepAlive(ctx context.Context, m *pb.KeepAliveRequest) (*pb.KeepAl
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	who := callInfoFrom(ctx).sender
-	if err := p.s.keepAlive(ctx, who, m.Group, id); err != nil {
-		return nil, toConnect(who.errorFor(m.Group, err))
-	}
-	return &pb.KeepAliveResponse{}, nil
+	return &pb.KeepAliveResponse{}, toConnect(who.errorFor(m.Group, p.s.keepAlive(ctx, who, m.Group, id)))
 }
 
 func (p *rpc) AwaitCalls(ctx context.Context, m *pb.AwaitCallsRequest) (*pb.AwaitCallsResponse, error) {
@@ -118,10 +113,7 @@ func (p *rpc) AwaitCalls(ctx context.Context, m *pb.AwaitCallsRequest) (*pb.Awai
 		return nil, toConnect(err)
 	}
 	ends, err := p.s.awaitCalls(ctx, m.Group, c, time.Duration(m.TimeoutMs)*time.Millisecond)
-	if err != nil {
-		return nil, toConnect(who.errorFor(m.Group, err))
-	}
-	return &pb.AwaitCallsResponse{Ends: each(ends, callEndPB)}, nil
+	return &pb.AwaitCallsResponse{Ends: each(ends, callEndPB)}, toConnect(who.errorFor(m.Group, err))
 }
 
 func (p *rpc) GiveUp(ctx context.Context, m *pb.GiveUpRequest) (*pb.CallEnd, error) {
@@ -130,13 +122,8 @@ func (p *rpc) GiveUp(ctx context.Context, m *pb.GiveUpRequest) (*pb.CallEnd, err
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	end, err := p.s.giveUp(ctx, m.Group, c)
-	if err != nil {
-		return nil, toConnect(who.errorFor(m.Group, err))
-	}
-	return callEndPB(end), nil
+	return callEndPB(end), toConnect(who.errorFor(m.Group, err))
 }
 
 func callsFromPB(who sender, session, history []byte, numbers ...uint64) (service.Calls, error) {
@@ -150,23 +137,6 @@ func callsFromPB(who sender, session, history []byte, numbers ...uint64) (servic
 
 func callEndPB(e service.CallEnd) *pb.CallEnd {
 	return &pb.CallEnd{Number: e.Number, How: pb.CallEnding(e.How), Token: tokenPB(e.Token), Value: e.Value, Error: service.ValidText(e.Err)}
-}
-
-func (s *Server) postKeepAlive(w http.ResponseWriter, r *request) error {
-	id, err := parseSession(r.session)
-	if err != nil {
-		return err
-	}
-	ctx, cancel, err := s.context(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	if err := s.keepAlive(ctx, r.who, r.group, id); err != nil {
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
 }
 
 // answerLater answers a request whose command has become a call.

@@ -91,13 +91,6 @@ func readFromPB(data []byte, level pb.Consistency, after *pb.Token, noForward bo
 	return service.ReadQuery{Data: data, Consistency: c, After: t, NoForward: noForward}, err
 }
 
-func specFromPB(m *pb.GroupSpec) (service.GroupSpec, error) {
-	if m == nil {
-		return service.GroupSpec{}, engine.ErrInvalid.Because("no group given")
-	}
-	return specpb.Spec(m), nil
-}
-
 func groupPB(g service.GroupInfo) *pb.GroupInfo {
 	return &pb.GroupInfo{
 		Spec: specpb.Message(g.GroupSpec),

@@ -130,8 +130,8 @@ func (p *framesPipe) interrupt() bool {
 // close tells the client why the stream has ended, and waits until the client closes the
 // connection. It says nothing if the connection is broken or the client has ended the stream.
 func (p *framesPipe) close(why error, timeout time.Duration) {
-	var e *engine.Error
-	if !errors.As(why, &e) || p.conn.SetWriteDeadline(time.Now().Add(timeout)) != nil || p.SendLast(errorPB(e)) != nil {
+	e, told := errors.AsType[*engine.Error](why)
+	if !told || p.conn.SetWriteDeadline(time.Now().Add(timeout)) != nil || p.SendLast(errorPB(e)) != nil {
 		return
 	}
 	_ = p.conn.SetReadDeadline(time.Now().Add(lingerFor))

@@ -58,7 +58,9 @@ func (g gate) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		var res connect.AnyResponse
 		err := g.check(ctx, r.Spec().Procedure, r.Any())
 		if err == nil {
-			res, err = next(ctx, r)
+			limited, cancel := g.s.limitCall(ctx, r.Spec().Procedure)
+			defer cancel()
+			res, err = next(limited, r)
 		}
 		call := callInfoFrom(ctx)
 		g.ended(call, r.Spec().Procedure, r.Any(), err)

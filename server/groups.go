@@ -12,17 +12,10 @@ type groupList struct {
 }
 
 func (s *Server) getGroups(w http.ResponseWriter, r *request) error {
-	ctx, cancel, err := s.context(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	groups, err := s.svc.Groups(ctx)
-	if err != nil {
-		return err
-	}
-	writeJSON(w, http.StatusOK, groupList{orEmpty(groups)})
-	return nil
+	return s.serveJSON(w, r, func(ctx context.Context) (any, error) {
+		groups, err := s.svc.Groups(ctx)
+		return groupList{orEmpty(groups)}, err
+	})
 }
 
 func (s *Server) getGroup(w http.ResponseWriter, r *request) error {
@@ -30,25 +23,14 @@ func (s *Server) getGroup(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	if local {
-		st, err := s.svc.LocalStatus(r.group)
-		if err != nil {
-			return err
+	return s.serveJSON(w, r, func(ctx context.Context) (any, error) {
+		if local {
+			st, err := s.svc.LocalStatus(r.group)
+			return r.who.replicaFor(r.group, st), err
 		}
-		writeJSON(w, http.StatusOK, r.who.replicaFor(r.group, st))
-		return nil
-	}
-	ctx, cancel, err := s.context(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	st, err := s.svc.GroupStatus(ctx, r.group)
-	if err != nil {
-		return err
-	}
-	writeJSON(w, http.StatusOK, r.who.groupFor(r.group, st))
-	return nil
+		st, err := s.svc.GroupStatus(ctx, r.group)
+		return r.who.groupFor(r.group, st), err
+	})
 }
 
 type nodeList struct {
@@ -56,31 +38,14 @@ type nodeList struct {
 }
 
 func (s *Server) getNodes(w http.ResponseWriter, r *request) error {
-	ctx, cancel, err := s.context(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	nodes, err := s.svc.Nodes(ctx)
-	if err != nil {
-		return err
-	}
-	writeJSON(w, http.StatusOK, nodeList{orEmpty(nodes)})
-	return nil
+	return s.serveJSON(w, r, func(ctx context.Context) (any, error) {
+		nodes, err := s.svc.Nodes(ctx)
+		return nodeList{orEmpty(nodes)}, err
+	})
 }
 
 func (s *Server) getChecksum(w http.ResponseWriter, r *request) error {
-	ctx, cancel, err := s.context(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	sum, err := s.svc.Checksum(ctx, r.group)
-	if err != nil {
-		return err
-	}
-	writeJSON(w, http.StatusOK, sum)
-	return nil
+	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return s.svc.Checksum(ctx, r.group) })
 }
 
 // nodeStatus is the response of /v1/status.

@@ -46,17 +46,7 @@ func (s *Server) getHealth(w http.ResponseWriter, r *request) error {
 	if !ok {
 		return engine.ErrUnsupported.Because("this service does not judge the health of its cluster")
 	}
-	ctx, cancel, err := s.context(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	health, err := judge.ClusterHealth(ctx)
-	if err != nil {
-		return err
-	}
-	writeJSON(w, http.StatusOK, health)
-	return nil
+	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return judge.ClusterHealth(ctx) })
 }
 
 // localReplicas returns this node's replicas and their groups.
@@ -182,7 +172,7 @@ func (s *Server) watchHealth(ctx context.Context, r *connect.Request[healthpb.He
 		}
 		select {
 		case <-tick.C:
-		case <-s.stop:
+		case <-s.stopping.Done():
 			return toConnect(errStopping)
 		case <-ctx.Done():
 			return ctx.Err()

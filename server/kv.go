@@ -51,7 +51,7 @@ func (s *Server) putKey(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	return s.answerWritten(w, rec, writeResult{Index: rec.Token.Number, Revision: o.Revision})
+	return answerWritten(w, rec, writeResult{Index: rec.Token.Number, Revision: o.Revision})
 }
 
 func (s *Server) deleteKey(w http.ResponseWriter, r *request) error {
@@ -67,10 +67,10 @@ func (s *Server) deleteKey(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	return s.answerWritten(w, rec, writeResult{Index: rec.Token.Number, Revision: o.Revision, Deleted: &o.OK})
+	return answerWritten(w, rec, writeResult{Index: rec.Token.Number, Revision: o.Revision, Deleted: &o.OK})
 }
 
-func (s *Server) answerWritten(w http.ResponseWriter, rec service.Receipt, a writeResult) error {
+func answerWritten(w http.ResponseWriter, rec service.Receipt, a any) error {
 	setReceipt(w.Header(), rec)
 	writeJSON(w, http.StatusOK, a)
 	return nil

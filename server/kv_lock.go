@@ -55,7 +55,7 @@ func (s *Server) holdKey(w http.ResponseWriter, r *request) error {
 	case err != nil:
 		return err
 	}
-	return s.answerWritten(w, rec, writeResult{Index: rec.Token.Number, Revision: o.Revision})
+	return answerWritten(w, rec, writeResult{Index: rec.Token.Number, Revision: o.Revision})
 }
 
 // confirmSession is a keep-alive: only that proves that a session has a timeout, and has not ended.
@@ -90,7 +90,7 @@ func (s *Server) writeEnd(w http.ResponseWriter, r *request, c service.Calls, en
 	case r.call != "" && r.Header.Get("Accept") == "application/octet-stream": // a client that decodes the machine's bytes
 		return writeCall(w, r, c, ends)
 	}
-	return s.answerWritten(w, service.Receipt{Token: ends[0].Token}, writeResult{Index: ends[0].Token.Number, Revision: ends[0].Number})
+	return answerWritten(w, service.Receipt{Token: ends[0].Token}, writeResult{Index: ends[0].Token.Number, Revision: ends[0].Number})
 }
 
 // isGrant reports whether a call has ended as a request for a lock does. The call's number is then the token.

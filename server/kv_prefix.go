@@ -43,7 +43,5 @@ func (s *Server) deleteKeys(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	setReceipt(w.Header(), rec)
-	writeJSON(w, http.StatusOK, deletedKeys{rec.Token.Number, kvdelete.Deleted(o), more || len(step.Then) < len(items) || rec.Duplicate}) // a retry has not deleted what it has listed
-	return nil
+	return answerWritten(w, rec, deletedKeys{rec.Token.Number, kvdelete.Deleted(o), more || len(step.Then) < len(items) || rec.Duplicate}) // a retry has not deleted what it has listed
 }

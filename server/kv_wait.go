@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -36,9 +37,6 @@ func (s *Server) waitForChange(r *request, query []byte) error {
 		}
 		return nil
 	}
-	if wait == 0 {
-		wait = 30 * time.Second
-	}
 	seen, err := tokenFrom(r.Header)
 	if err != nil {
 		return err
@@ -50,7 +48,7 @@ func (s *Server) waitForChange(r *request, query []byte) error {
 	if err := s.checkWait(r, query); err != nil {
 		return err
 	}
-	ctx, cancel := s.waitContext(r.Context(), wait)
+	ctx, cancel := s.waitContext(r.Context(), cmp.Or(wait, usualWait))
 	defer cancel()
 	// A new history is a change like any other. If the request names the old one, the read refuses it.
 	if err := s.awaitChange(ctx, r.group, uses[0], service.Token{History: seen.History, Number: index}, changed); !errors.Is(err, engine.ErrOtherHistory) {

@@ -90,21 +90,24 @@ func (s *Server) putSession(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-func (s *Server) deleteSession(w http.ResponseWriter, r *request) error {
-	id, err := parseSession(r.session)
-	if err != nil {
-		return err
+// onSession returns the handler of a route that does something to the session in its path, and has no result.
+func (s *Server) onSession(do func(context.Context, sender, string, service.SessionID) error) func(http.ResponseWriter, *request) error {
+	return func(w http.ResponseWriter, r *request) error {
+		id, err := parseSession(r.session)
+		if err != nil {
+			return err
+		}
+		ctx, cancel, err := s.context(r)
+		if err != nil {
+			return err
+		}
+		defer cancel()
+		if err := do(ctx, r.who, r.group, id); err != nil {
+			return err
+		}
+		w.WriteHeader(http.StatusNoContent)
+		return nil
 	}
-	ctx, cancel, err := s.context(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	if err := s.closeSession(ctx, r.who, r.group, id); err != nil {
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
 }
 
 func (s *Server) proposeHTTP(ctx context.Context, r *request, command []byte) (service.Receipt, error) {
@@ -247,10 +250,7 @@ func sessionOf(h http.Header) (service.Session, error) {
 		return service.Session{}, engine.ErrInvalid.Because("header %s needs %s, the command's number in the session from 1", headerSession, headerSeq)
 	}
 	acked, err := headerNumber(h, headerAcked)
-	if err != nil {
-		return service.Session{}, err
-	}
-	return service.Session{ID: id, Seq: seq, AckedBelow: acked}, nil
+	return service.Session{ID: id, Seq: seq, AckedBelow: acked}, err
 }
 
 // tokenFrom reads a consistency token from the headers. A client that wants to read its own
@@ -272,17 +272,21 @@ func tokenFrom(h http.Header) (service.Token, error) {
 	return t, nil
 }
 
+// setToken writes the headers that tokenFrom reads.
+func setToken(h http.Header, t service.Token) {
+	h.Set(headerIndex, strconv.FormatUint(t.Number, 10))
+	h.Set(headerHistory, t.History.String())
+}
+
 func setReceipt(h http.Header, rec service.Receipt) {
-	h.Set(headerIndex, strconv.FormatUint(rec.Token.Number, 10))
-	h.Set(headerHistory, rec.Token.History.String())
+	setToken(h, rec.Token)
 	if rec.Duplicate {
 		h.Set(headerRepeated, "true")
 	}
 }
 
 func setAnswer(h http.Header, a service.Answer) {
-	h.Set(headerIndex, strconv.FormatUint(a.Token.Number, 10))
-	h.Set(headerHistory, a.Token.History.String())
+	setToken(h, a.Token)
 	if a.Age != 0 {
 		h.Set(headerAge, a.Age.String())
 	}
@@ -300,5 +304,19 @@ func writeBytes(w http.ResponseWriter, r *request, b []byte) error {
 		return nil
 	}
 	_, err := w.Write(b)
+	return err
+}
+
+// serveJSON answers with the result of ask, which has the request's time limit.
+func (s *Server) serveJSON(w http.ResponseWriter, r *request, ask func(context.Context) (any, error)) error {
+	ctx, cancel, err := s.context(r)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	v, err := ask(ctx)
+	if err == nil {
+		writeJSON(w, http.StatusOK, v)
+	}
 	return err
 }

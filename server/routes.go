@@ -76,8 +76,8 @@ func (s *Server) routeTable() []route {
 		{"PUT", "/v1/groups/{group}/switch", need{admin, groupData}, "dry_run wait timeout", s.putSwitch},
 		{"DELETE", "/v1/groups/{group}/switch", need{admin, groupData}, "timeout", s.deleteSwitch},
 		{"PUT", sessionRoute, need{writer, groupStatus}, "ordered ttl timeout", s.putSession},
-		{"DELETE", sessionRoute, need{writer, groupStatus}, "timeout", s.deleteSession},
-		{"POST", keepAliveRoute, need{writer, groupStatus}, "timeout", s.postKeepAlive},
+		{"DELETE", sessionRoute, need{writer, groupStatus}, "timeout", s.onSession(s.closeSession)},
+		{"POST", keepAliveRoute, need{writer, groupStatus}, "timeout", s.onSession(s.keepAlive)},
 		{"GET", callRoute, need{writer, groupStatus}, "wait", s.getCall},
 		{"DELETE", callRoute, need{writer, groupStatus}, "timeout", s.deleteCall},
 		{"POST", "/v1/groups/{group}/propose", need{writer, keyData}, "wait timeout no_forward", s.postPropose},
@@ -161,8 +161,7 @@ func (s *Server) serveRoute(w *statusWriter, r *http.Request, who sender) string
 		askForToken(w)
 		return name
 	}
-	var e *engine.Error
-	if isMethodNotAllowed(err, &e) {
+	if engine.AsError(err).Code == pb.CodeMethodNotAllowed {
 		w.Header().Set("Allow", s.allowed(r))
 	}
 	writeFailure(w, r, err)
@@ -234,11 +233,6 @@ func (rt *route) parse(raw string) (url.Values, error) {
 		}
 	}
 	return q, nil
-}
-
-func isMethodNotAllowed(err error, e **engine.Error) bool {
-	*e = engine.AsError(err)
-	return (*e).Code == pb.CodeMethodNotAllowed
 }
 
 // find returns the first matching route. It matches the escaped path segment by segment,

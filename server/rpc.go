@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -88,36 +89,34 @@ func (s *Server) rpcHandlers() map[string]http.Handler {
 }
 
 // rpc implements the gRPC service. Each method converts a message into a call of
-// service.Service, and the call's result into a message.
+// service.Service, and the call's result into a message. A message that is returned with an error is
+// not sent. The gate has checked the rights, and set the time limit.
 type rpc struct {
 	s   *Server
 	svc service.Service
 }
 
-// shortContext applies RequestTimeout to calls without a deadline.
-func (p *rpc) shortContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return within(ctx, p.s.cfg.RequestTimeout)
-}
-
-// longContext is for calls that may take long, because a replica has much data or lags
-// behind. Calls without a deadline get waitMax.
-func (p *rpc) longContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return within(ctx, waitMax)
-}
-
-func within(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return answerInTime(ctx)
+// limitCall sets the time limit of a call that is not a stream. The client's deadline counts, if it has one.
+func (s *Server) limitCall(ctx context.Context, procedure string) (context.Context, context.CancelFunc) {
+	limit := s.cfg.RequestTimeout
+	switch procedure {
+	case pb.DiarchyAwaitCallsProcedure, pb.DiarchyWaitIndexProcedure, healthCheck, // these have limits of their own
+		pb.DiarchyVersionProcedure, pb.DiarchyListAccessProcedure: // and these never wait
+		return ctx, func() {}
+	case pb.DiarchyRebuildProcedure, pb.DiarchyDrainNodeProcedure, pb.DiarchyLeaveProcedure, pb.DiarchyStatusProcedure,
+		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure: // these need no limit unless the client has set one
+		limit = 0
+	case pb.DiarchyCreateGroupProcedure, pb.DiarchyDestroyGroupProcedure, pb.DiarchyChangeMembershipProcedure, pb.DiarchyReplaceProcedure,
+		pb.DiarchyTransferProcedure, pb.DiarchyTakeSnapshotProcedure, pb.DiarchyUpgradeProcedure, pb.DiarchyTryUpgradeProcedure,
+		pb.DiarchyResolveProcedure, pb.DiarchyFinishUpgradeProcedure, pb.DiarchySwitchEngineProcedure: // a replica may have much data, or lag behind
+		limit = waitMax
+	}
+	if end, ok := ctx.Deadline(); ok {
+		limit = leaveTimeToAnswer(time.Until(end))
+	} else if limit == 0 {
+		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, limit)
-}
-
-// answerInTime is for calls that need no limit unless the client has set one.
-func answerInTime(ctx context.Context) (context.Context, context.CancelFunc) {
-	if end, ok := ctx.Deadline(); ok {
-		return context.WithTimeout(ctx, leaveTimeToAnswer(time.Until(end)))
-	}
-	return ctx, func() {}
 }
 
 // leaveTimeToAnswer shortens a client's timeout a little. So the server's error reaches the
@@ -132,8 +131,6 @@ func (p *rpc) Propose(ctx context.Context, m *pb.ProposeRequest) (*pb.ProposeRes
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	rec, err := p.s.propose(ctx, m.Group, service.Command{Data: m.Data, Session: session, NoForward: m.NoForward})
 	if err != nil {
 		return nil, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
@@ -149,8 +146,6 @@ func (p *rpc) Query(ctx context.Context, m *pb.QueryRequest) (*pb.QueryResponse,
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	a, err := p.s.query(ctx, m.Group, q)
 	if err != nil {
 		return nil, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
@@ -163,12 +158,8 @@ func (p *rpc) OpenSession(ctx context.Context, m *pb.OpenSessionRequest) (*pb.Op
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
-	if err := p.s.openSession(ctx, callInfoFrom(ctx).sender, m.Group, id, m.Ordered, time.Duration(m.TimeoutMs)*time.Millisecond); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.OpenSessionResponse{TimeoutMs: m.TimeoutMs}, nil
+	err = p.s.openSession(ctx, callInfoFrom(ctx).sender, m.Group, id, m.Ordered, time.Duration(m.TimeoutMs)*time.Millisecond)
+	return &pb.OpenSessionResponse{TimeoutMs: m.TimeoutMs}, toConnect(err)
 }
 
 func (p *rpc) CloseSession(ctx context.Context, m *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error) {
@@ -176,12 +167,7 @@ func (p *rpc) CloseSession(ctx context.Context, m *pb.CloseSessionRequest) (*pb.
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
-	if err := p.s.closeSession(ctx, callInfoFrom(ctx).sender, m.Group, id); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.CloseSessionResponse{}, nil
+	return &pb.CloseSessionResponse{}, toConnect(p.s.closeSession(ctx, callInfoFrom(ctx).sender, m.Group, id))
 }
 
 func (p *rpc) Tail(ctx context.Context, m *pb.TailRequest, out *connect.ServerStream[pb.TailResponse]) error {
@@ -206,17 +192,10 @@ func (p *rpc) WaitIndex(ctx context.Context, m *pb.WaitIndexRequest) (*pb.WaitIn
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	wait := 30 * time.Second
-	if m.TimeoutMs != 0 {
-		wait = time.Duration(m.TimeoutMs) * time.Millisecond
-	}
-	ctx, cancel := p.s.waitContext(ctx, wait)
+	ctx, cancel := p.s.waitContext(ctx, cmp.Or(time.Duration(m.TimeoutMs)*time.Millisecond, usualWait))
 	defer cancel()
 	now, err := p.s.follow.WaitAfter(ctx, m.Group, after)
-	if err != nil {
-		return nil, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
-	}
-	return &pb.WaitIndexResponse{Number: now.Number, History: now.History[:]}, nil
+	return &pb.WaitIndexResponse{Number: now.Number, History: now.History[:]}, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 }
 
 // positionFromPB is like tokenFromPB, but the history may be missing.

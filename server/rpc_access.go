@@ -40,8 +40,6 @@ func (p *rpc) SetAccess(ctx context.Context, m *pb.SetAccessRequest) (*pb.SetAcc
 	for _, r := range m.GetAccess().GetRules() {
 		g.Rules = append(g.Rules, service.AccessRule{Right: service.Right(r.Right), Groups: r.Groups, Keys: r.Keys})
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	return &pb.SetAccessResponse{}, toConnect(access.SetAccess(ctx, g))
 }
 
@@ -50,7 +48,5 @@ func (p *rpc) RemoveAccess(ctx context.Context, m *pb.RemoveAccessRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	return &pb.RemoveAccessResponse{}, toConnect(access.RemoveAccess(ctx, m.Name))
 }

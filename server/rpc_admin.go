@@ -10,16 +10,12 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
 
 func (p *rpc) ListGroups(ctx context.Context, _ *pb.ListGroupsRequest) (*pb.ListGroupsResponse, error) {
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	groups, err := p.svc.Groups(ctx)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.ListGroupsResponse{Groups: each(groups, groupPB)}, nil
+	return &pb.ListGroupsResponse{Groups: each(groups, groupPB)}, toConnect(err)
 }
 
 func (p *rpc) GroupStatus(ctx context.Context, m *pb.GroupStatusRequest) (*pb.GroupStatusResponse, error) {
@@ -33,8 +29,6 @@ func (p *rpc) GroupStatus(ctx context.Context, m *pb.GroupStatusRequest) (*pb.Gr
 			Info: &pb.GroupInfo{Spec: &pb.GroupSpec{Name: m.Group}},
 		}, nil
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	st, err := p.svc.GroupStatus(ctx, m.Group)
 	if err != nil {
 		return nil, toConnect(err)
@@ -43,26 +37,15 @@ func (p *rpc) GroupStatus(ctx context.Context, m *pb.GroupStatusRequest) (*pb.Gr
 }
 
 func (p *rpc) CreateGroup(ctx context.Context, m *pb.CreateGroupRequest) (*pb.CreateGroupResponse, error) {
-	spec, err := specFromPB(m.Spec)
-	if err != nil {
-		return nil, toConnect(err)
+	if m.Spec == nil {
+		return nil, toConnect(engine.ErrInvalid.Because("no group given"))
 	}
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
-	info, err := p.svc.CreateGroup(ctx, spec)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.CreateGroupResponse{Group: groupPB(info)}, nil
+	info, err := p.svc.CreateGroup(ctx, specpb.Spec(m.Spec))
+	return &pb.CreateGroupResponse{Group: groupPB(info)}, toConnect(err)
 }
 
 func (p *rpc) DestroyGroup(ctx context.Context, m *pb.DestroyGroupRequest) (*pb.DestroyGroupResponse, error) {
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
-	if err := p.svc.DestroyGroup(ctx, m.Group, m.Confirm); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.DestroyGroupResponse{}, nil
+	return &pb.DestroyGroupResponse{}, toConnect(p.svc.DestroyGroup(ctx, m.Group, m.Confirm))
 }
 
 var changeOps = map[pb.ChangeOp]engine.ChangeOp{
@@ -77,60 +60,30 @@ func (p *rpc) ChangeMembership(ctx context.Context, m *pb.ChangeMembershipReques
 	if !ok {
 		return nil, toConnect(engine.ErrInvalid.Because("membership change %s: expected add-learner, promote, demote or remove", m.Op))
 	}
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
 	err := p.svc.ChangeMembership(ctx, m.Group, service.ChangeRequest{Op: op, Node: m.Node, BasedOn: m.BasedOn, Force: m.Force})
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.ChangeMembershipResponse{}, nil
+	return &pb.ChangeMembershipResponse{}, toConnect(err)
 }
 
 func (p *rpc) Replace(ctx context.Context, m *pb.ReplaceRequest) (*pb.ReplaceResponse, error) {
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
-	if err := p.svc.Replace(ctx, m.Group, m.OldNode, m.NewNode, m.Force); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.ReplaceResponse{}, nil
+	return &pb.ReplaceResponse{}, toConnect(p.svc.Replace(ctx, m.Group, m.OldNode, m.NewNode, m.Force))
 }
 
 func (p *rpc) Transfer(ctx context.Context, m *pb.TransferRequest) (*pb.TransferResponse, error) {
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
-	if err := p.svc.Transfer(ctx, m.Group, m.ToNode); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.TransferResponse{}, nil
+	return &pb.TransferResponse{}, toConnect(p.svc.Transfer(ctx, m.Group, m.ToNode))
 }
 
 func (p *rpc) Rebuild(ctx context.Context, m *pb.RebuildRequest) (*pb.RebuildResponse, error) {
-	ctx, cancel := answerInTime(ctx)
-	defer cancel()
-	if err := p.svc.Rebuild(ctx, m.Group, m.Node); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.RebuildResponse{}, nil
+	return &pb.RebuildResponse{}, toConnect(p.svc.Rebuild(ctx, m.Group, m.Node))
 }
 
 func (p *rpc) TakeSnapshot(ctx context.Context, m *pb.TakeSnapshotRequest) (*pb.SnapshotReport, error) {
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
 	rep, err := p.svc.TakeSnapshot(ctx, m.Group)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return reportPB(rep), nil
+	return reportPB(rep), toConnect(err)
 }
 
 func (p *rpc) Checksum(ctx context.Context, m *pb.ChecksumRequest) (*pb.ChecksumResponse, error) {
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	c, err := p.svc.Checksum(ctx, m.Group)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.ChecksumResponse{Number: c.Number, History: uuidText(c.History), Sha256: c.SHA256}, nil
+	return &pb.ChecksumResponse{Number: c.Number, History: uuidText(c.History), Sha256: c.SHA256}, toConnect(err)
 }
 
 func (p *rpc) SaveSnapshot(ctx context.Context, m *pb.SaveSnapshotRequest, out *connect.ServerStream[pb.SaveSnapshotResponse]) error {
@@ -141,9 +94,9 @@ func (p *rpc) SaveSnapshot(ctx context.Context, m *pb.SaveSnapshotRequest, out *
 }
 
 func (p *rpc) Export(ctx context.Context, m *pb.ExportRequest, out *connect.ServerStream[pb.SaveSnapshotResponse]) error {
-	e, ok := p.svc.(service.Exporter)
-	if !ok {
-		return toConnect(engine.ErrUnsupported.Because("this node cannot export groups"))
+	e, err := serviceAs[service.Exporter](p, "export groups")
+	if err != nil {
+		return err
 	}
 	return sendFile(ctx, e.Export, m.Group, out)
 }
@@ -168,15 +121,10 @@ func (p *rpc) RestoreSnapshot(ctx context.Context, in *connect.ClientStream[pb.R
 		return nil, toConnect(engine.ErrInvalid.Because("the backup did not arrive: %s; nothing was restored", err))
 	}
 	rep, err := restore(ctx, p.svc, group, r, o)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return reportPB(rep), nil
+	return reportPB(rep), toConnect(err)
 }
 
 func (p *rpc) ListNodes(ctx context.Context, _ *pb.ListNodesRequest) (*pb.ListNodesResponse, error) {
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	nodes, err := p.svc.Nodes(ctx)
 	if err != nil {
 		return nil, toConnect(err)
@@ -204,13 +152,8 @@ func (p *rpc) Members(ctx context.Context, _ *pb.MembersRequest) (*pb.MembersRes
 	if p.s.cfg.Gossip == nil {
 		return nil, toConnect(errNoGossip)
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	members, err := p.s.cfg.Gossip.Members(ctx)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.MembersResponse{Members: members}, nil
+	return &pb.MembersResponse{Members: members}, toConnect(err)
 }
 
 func (p *rpc) Join(ctx context.Context, m *pb.JoinRequest) (*pb.JoinResponse, error) {
@@ -220,69 +163,42 @@ func (p *rpc) Join(ctx context.Context, m *pb.JoinRequest) (*pb.JoinResponse, er
 	if len(m.Addresses) == 0 {
 		return nil, toConnect(engine.ErrInvalid.Because("join needs at least one gossip address (host:port)"))
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	n, err := p.s.cfg.Gossip.Join(ctx, m.Addresses)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.JoinResponse{Joined: int64(n)}, nil
+	return &pb.JoinResponse{Joined: int64(n)}, toConnect(err)
 }
 
 func (p *rpc) Leave(ctx context.Context, _ *pb.LeaveRequest) (*pb.LeaveResponse, error) {
 	if p.s.cfg.Gossip == nil {
 		return nil, toConnect(errNoGossip)
 	}
-	ctx, cancel := answerInTime(ctx)
-	defer cancel()
-	if err := p.s.cfg.Gossip.Leave(ctx); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.LeaveResponse{}, nil
+	return &pb.LeaveResponse{}, toConnect(p.s.cfg.Gossip.Leave(ctx))
 }
 
 func (p *rpc) ForceLeave(ctx context.Context, m *pb.ForceLeaveRequest) (*pb.ForceLeaveResponse, error) {
 	if p.s.cfg.Gossip == nil {
 		return nil, toConnect(errNoGossip)
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
-	if err := p.s.cfg.Gossip.ForceLeave(ctx, m.Node); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.ForceLeaveResponse{}, nil
+	return &pb.ForceLeaveResponse{}, toConnect(p.s.cfg.Gossip.ForceLeave(ctx, m.Node))
 }
 
 func (p *rpc) ListPlugins(ctx context.Context, _ *pb.ListPluginsRequest) (*pb.ListPluginsResponse, error) {
 	if p.s.cfg.Plugins == nil {
 		return nil, toConnect(errNoPlugins)
 	}
-	ctx, cancel := answerInTime(ctx)
-	defer cancel()
 	l, err := p.s.cfg.Plugins.List(ctx)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.ListPluginsResponse{Plugins: l}, nil
+	return &pb.ListPluginsResponse{Plugins: l}, toConnect(err)
 }
 
 func (p *rpc) PluginInfo(ctx context.Context, m *pb.PluginInfoRequest) (*pb.PluginInfoResponse, error) {
 	if p.s.cfg.Plugins == nil {
 		return nil, toConnect(errNoPlugins)
 	}
-	ctx, cancel := answerInTime(ctx)
-	defer cancel()
 	info, err := p.s.cfg.Plugins.Info(ctx, m.Name)
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.PluginInfoResponse{Plugin: info}, nil
+	return &pb.PluginInfoResponse{Plugin: info}, toConnect(err)
 }
 
 func (p *rpc) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	groups, replicas := p.s.localReplicas()
-	ctx, cancel := answerInTime(ctx)
-	defer cancel()
 	missing := p.s.unready(ctx, service.ForAll)
 	return &pb.StatusResponse{
 		Node: nodePB(p.svc.Self()), Groups: groups, Replicas: each(replicas, replicaPB),

@@ -23,12 +23,7 @@ func (p *rpc) ReleaseStatus(ctx context.Context, _ *pb.ReleaseStatusRequest) (*p
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
 	s, err := releases.ReleaseStatus(ctx)
-	if err != nil {
-		return nil, toConnect(err)
-	}
 	return &pb.ReleaseStatusResponse{
 		Level: uint32(s.Level), Newest: uint32(s.Newest), Held: s.Held, Behind: s.Behind,
 		Nodes: each(s.Nodes, func(n service.NodeRelease) *pb.NodeRelease {
@@ -36,7 +31,7 @@ func (p *rpc) ReleaseStatus(ctx context.Context, _ *pb.ReleaseStatusRequest) (*p
 				Id: string(n.ID), Name: n.Name, Version: n.Version, Reachable: n.Reachable, Level: uint32(n.Level), NeededBy: n.NeededBy,
 			}
 		}),
-	}, nil
+	}, toConnect(err)
 }
 
 func (p *rpc) FinishUpgrade(ctx context.Context, _ *pb.FinishUpgradeRequest) (*pb.FinishUpgradeResponse, error) {
@@ -44,12 +39,7 @@ func (p *rpc) FinishUpgrade(ctx context.Context, _ *pb.FinishUpgradeRequest) (*p
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
-	if err := releases.FinishUpgrade(ctx); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.FinishUpgradeResponse{}, nil
+	return &pb.FinishUpgradeResponse{}, toConnect(releases.FinishUpgrade(ctx))
 }
 
 func (p *rpc) DrainNode(ctx context.Context, m *pb.DrainNodeRequest) (*pb.DrainNodeResponse, error) {
@@ -57,13 +47,8 @@ func (p *rpc) DrainNode(ctx context.Context, m *pb.DrainNodeRequest) (*pb.DrainN
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := answerInTime(ctx)
-	defer cancel()
 	r, err := drainer.DrainNode(ctx, service.DrainRequest{Node: m.Node, Shrink: m.Shrink, Cancel: m.Cancel})
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.DrainNodeResponse{Group: r.Group, To: r.To, Left: uint32(r.Left), Done: r.Done}, nil
+	return &pb.DrainNodeResponse{Group: r.Group, To: r.To, Left: uint32(r.Left), Done: r.Done}, toConnect(err)
 }
 
 func (p *rpc) PlaceLeader(ctx context.Context, m *pb.PlaceLeaderRequest) (*pb.PlaceLeaderResponse, error) {
@@ -71,12 +56,7 @@ func (p *rpc) PlaceLeader(ctx context.Context, m *pb.PlaceLeaderRequest) (*pb.Pl
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
-	if err := placer.PlaceLeader(ctx, m.Group, service.LeaderPlace{Node: m.Node, Zone: m.Zone}); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.PlaceLeaderResponse{}, nil
+	return &pb.PlaceLeaderResponse{}, toConnect(placer.PlaceLeader(ctx, m.Group, service.LeaderPlace{Node: m.Node, Zone: m.Zone}))
 }
 
 func (p *rpc) SetQuota(ctx context.Context, m *pb.SetQuotaRequest) (*pb.SetQuotaResponse, error) {
@@ -84,10 +64,5 @@ func (p *rpc) SetQuota(ctx context.Context, m *pb.SetQuotaRequest) (*pb.SetQuota
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := p.shortContext(ctx)
-	defer cancel()
-	if err := quotas.SetQuota(ctx, m.Group, m.Quota); err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.SetQuotaResponse{}, nil
+	return &pb.SetQuotaResponse{}, toConnect(quotas.SetQuota(ctx, m.Group, m.Quota))
 }

@@ -17,8 +17,6 @@ func (p *rpc) TryUpgrade(ctx context.Context, m *pb.UpgradeRequest) (*pb.Upgrade
 }
 
 func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun bool) (_ *pb.UpgradeResponse, err error) {
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
 	var rep service.UpgradeReport
 	switch u, ok := p.svc.(service.Upgrader); {
 	case ok:
@@ -42,16 +40,11 @@ func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun b
 }
 
 func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (_ *pb.ResolveResponse, err error) {
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
 	r := service.Resolution{At: m.At, Skip: m.Skip, Upgrade: m.Upgrade}
 	if u, ok := p.svc.(service.Upgrader); ok {
 		err = u.ResolveDropping(ctx, m.Group, r, m.DropFields)
 	} else {
 		err = p.svc.Resolve(ctx, m.Group, r)
 	}
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	return &pb.ResolveResponse{}, nil
+	return &pb.ResolveResponse{}, toConnect(err)
 }

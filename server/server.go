@@ -25,7 +25,7 @@ import (
 // Server serves one client port.
 //
 // Invariants: Close ends every goroutine that New or Serve started. Before Close waits for
-// anything, it closes the channel "stop".
+// anything, it ends the context "stopping".
 type Server struct {
 	cfg          Config
 	svc          service.Service
@@ -49,9 +49,8 @@ type Server struct {
 
 	ctx       context.Context // ends when Close has stopped waiting for running requests
 	cancel    context.CancelFunc
-	stop      chan struct{}   // closed when the server stops accepting requests
-	stopping  context.Context // ends when the channel "stop" is closed; for requests that wait for an event
-	beginStop func()
+	stopping  context.Context // ends when the server stops accepting requests
+	beginStop context.CancelFunc
 	loops     sync.WaitGroup // background goroutines, which end with ctx
 
 	watchAnswers sharedAnswers
@@ -71,7 +70,7 @@ func New(c Config) (*Server, error) {
 	s := &Server{
 		cfg: c, svc: c.Service, reads: asyncReader(c.Service), follow: follower(c.Service), metrics: m, pools: pools,
 		guard:  newGuard(&c),
-		rpcErr: connect.NewErrorWriter(), stop: make(chan struct{}),
+		rpcErr: connect.NewErrorWriter(),
 	}
 	s.refusals = newRefusals(c.Logger, m.refusals)
 	s.places = newPlaces(c.ConnsMax, s.noteEvicted)
@@ -83,12 +82,7 @@ func New(c Config) (*Server, error) {
 		}
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	var endWaits context.CancelFunc
-	s.stopping, endWaits = context.WithCancel(s.ctx)
-	s.beginStop = sync.OnceFunc(func() {
-		close(s.stop)
-		endWaits()
-	})
+	s.stopping, s.beginStop = context.WithCancel(s.ctx)
 	s.page = s.newPage()
 	s.rpc = s.rpcHandlers()
 	s.routes = s.routeTable()
@@ -176,14 +170,7 @@ func (s *Server) shutdown(ctx context.Context) error {
 	}
 }
 
-func (s *Server) isStopping() bool {
-	select {
-	case <-s.stop:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Server) isStopping() bool { return s.stopping.Err() != nil }
 
 var errStopping = engine.ErrStopped.Because("this node is stopping; use another node")
 
@@ -251,11 +238,7 @@ func (s *Server) tracedRoute(r *http.Request, isRPC bool) (route string, stream 
 }
 
 func (s *Server) count(route string, w *statusWriter) {
-	status := w.status
-	if status == 0 {
-		status = http.StatusOK
-	}
-	s.metrics.requests.WithLabelValues(route, strconv.Itoa(status)).Inc()
+	s.metrics.requests.WithLabelValues(route, strconv.Itoa(cmp.Or(w.status, http.StatusOK))).Inc()
 }
 
 // The method "recovered" turns a panic into one failed request and a log line.

@@ -37,8 +37,7 @@ func (s *Server) getSnapshot(w http.ResponseWriter, r *request) error {
 	if !out.begun {
 		out.begin()
 	}
-	h.Set(headerIndex, strconv.FormatUint(rep.Number, 10))
-	h.Set(headerHistory, rep.History.String())
+	setToken(h, service.Token{History: rep.History, Number: rep.Number})
 	return nil
 }
 

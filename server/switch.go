@@ -29,15 +29,10 @@ func (s *Server) switchEngine(ctx context.Context, m *pb.SwitchEngineRequest, li
 }
 
 func (p *rpc) SwitchEngine(ctx context.Context, m *pb.SwitchEngineRequest) (*pb.SwitchEngineResponse, error) {
-	ctx, cancel := p.longContext(ctx)
-	defer cancel()
 	rep, err := p.s.switchEngine(ctx, m, waitMax)
-	if err != nil {
-		return nil, toConnect(err)
-	}
 	return &pb.SwitchEngineResponse{
 		From: specpb.SettingsMessage(rep.From), To: specpb.SettingsMessage(rep.To), Finished: rep.Finished, Obstacles: each(rep.Obstacles, service.ValidText),
-	}, nil
+	}, toConnect(err)
 }
 
 func (s *Server) putSwitch(w http.ResponseWriter, r *request) error {

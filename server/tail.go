@@ -71,7 +71,7 @@ func (s *Server) tail(ctx context.Context, group string, from service.Token, sen
 		case <-p.wake:
 		case <-silent.C:
 			idle = true
-		case <-s.stop:
+		case <-s.stopping.Done():
 			return errStopping
 		case <-ctx.Done():
 			return accessEnded(ctx)
@@ -124,11 +124,8 @@ func (p *tailBuffer) put(ctx context.Context, e service.TailEntry) error {
 // reserve returns room for an entry, and often for more, or nil. It does not wait long, because
 // meanwhile the entry stays in memory although the group has dropped it.
 func (p *tailBuffer) reserve(ctx context.Context, size int) *budget.Lease {
-	s := p.tab.s
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
-	defer cancel()
 	size = max(size, partBytesMin)
-	if room := s.pools.answers.Ask(p.tab.holder(""), size, size); p.tab.await(ctx, room, nil) == nil {
+	if room := p.tab.s.pools.answers.Ask(p.tab.holder(""), size, size); p.tab.awaitBriefly(ctx, room) == nil {
 		return room
 	}
 	return nil

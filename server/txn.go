@@ -59,9 +59,7 @@ func (s *Server) postTxn(w http.ResponseWriter, r *request) error {
 	for _, f := range report.Failed {
 		out.Failed = append(out.Failed, failedGuard{If: f.Index, Item: foundItem(f.Item, f.Found)})
 	}
-	setReceipt(w.Header(), rec)
-	writeJSON(w, http.StatusOK, out)
-	return nil
+	return answerWritten(w, rec, out)
 }
 
 // resultBytesOf returns a group's limits.result_bytes, or the default if this node does not know it.
