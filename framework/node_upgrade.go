@@ -176,7 +176,7 @@ func (s *peerService) TryMachine(ctx context.Context, q *peerpb.MachineRequest) 
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	opened, err := g.TryMachine(ctx, q.Machine, q.At)
+	opened, _, err := replica.Trial{Machine: q.Machine, At: q.At}.Run(ctx, g)
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}

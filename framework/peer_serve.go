@@ -78,11 +78,11 @@ func (s *peerService) WaitIndex(ctx context.Context, q *peerpb.WaitRequest) (*pe
 	}
 	ctx, end := s.whileWaiting(ctx)
 	defer end()
-	number, err := g.WaitIndex(ctx, q.After)
+	now, err := g.WaitAfter(ctx, service.Token{Number: q.After})
 	if err != nil {
 		return nil, peer.WireStatus(err)
 	}
-	return &peerpb.WaitReply{Number: number}, nil
+	return &peerpb.WaitReply{Number: now.Number}, nil
 }
 
 // whileWaiting returns the context for a wait. It ends with this node, and a little before the caller's

@@ -94,7 +94,7 @@ func (s *peerService) Tail(q *peerpb.TailRequest, stream grpc.ServerStreamingSer
 	if err != nil {
 		return peer.WireStatus(err)
 	}
-	err = g.Tail(stream.Context(), q.From, func(e service.TailEntry) error {
+	err = g.TailFrom(stream.Context(), service.Token{Number: q.From}, func(e service.TailEntry) error {
 		return stream.Send(&peerpb.TailBatch{Entries: []*peerpb.TailEntry{{Number: e.Number, TimeNs: e.Time.UnixNano(), Data: e.Data}}})
 	})
 	return peer.WireStatus(err)

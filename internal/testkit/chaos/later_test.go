@@ -31,9 +31,9 @@ var laterChanges = []edit{
 		a.log.Info("invented entry", "at", at)
 		return nil, nil
 `},
-	{"framework/replica/group_lead.go", "			g.considerHandOver(ctx, s, &next)\n", `			if g.a.level.Load() == LATER {
-				g.proposeControl(ctx, []byte{byte(controlInvented)})
-			}
+	{"framework/replica/leader.go", "	l.timers.handOvers.consider(ctx, l, s)\n", `	if l.level.Load() == LATER {
+		l.propose(ctx, []byte{byte(controlInvented)})
+	}
 `},
 
 	{"framework/catalogue/state.go", "`json:\"number\"`\n", "	Invented int `json:\"invented,omitempty\"`\n"},
