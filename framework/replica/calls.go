@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -224,10 +225,7 @@ func (t *callTable) end(c *laterCall, e callEnd) {
 
 func (t *callTable) wake(number uint64) {
 	for _, woken := range t.waiters[number] {
-		select {
-		case woken <- struct{}{}:
-		default:
-		}
+		notify.Wake(woken)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // leadEvery is how often a leader checks its duties even if nothing has changed.
@@ -148,10 +149,7 @@ func (o *office) run(ctx context.Context) {
 // wake ends a quiet time. It is called for every request to this replica.
 func (o *office) wake() {
 	if o.quiet.Load() && o.quiet.Swap(false) {
-		select {
-		case o.woken <- struct{}{}:
-		default:
-		}
+		notify.Wake(o.woken)
 	}
 }
 

@@ -263,31 +263,23 @@ type heldAnswer struct {
 	err   error
 }
 
+// newQuestion acquires the machine, which has executed at least the commands up to the question's token.
 func (b *readBatch) newQuestion() (*question, error) {
-	q := &question{b: b, age: leaderAge(b.g.consensus.status())}
-	m, number, now, history, err := b.acquire()
-	if err != nil {
-		return nil, err
-	}
-	if !b.g.a.queried.Load() {
-		b.g.a.queried.Store(true)
-	}
-	q.machine, q.token, q.time = m, service.Token{History: history, Number: number}, time.Unix(0, now)
-	return q, nil
-}
-
-// acquire returns the machine to query, with a command number, time and history. The
-// machine has executed at least the commands of that history up to that number.
-func (b *readBatch) acquire() (m *heldMachine, number uint64, now int64, history engine.UUID, err error) {
+	a, age := b.g.a, leaderAge(b.g.consensus.status())
 	for {
-		_, number, now, history = b.g.a.progress.get()
-		if m, err = b.g.a.state.acquire(); err != nil {
-			return nil, 0, 0, engine.UUID{}, err
+		_, number, now, history := a.progress.get()
+		m, err := a.state.acquire()
+		if err != nil {
+			return nil, err
 		}
-		if _, _, _, h := b.g.a.progress.get(); h == history {
-			return m, number, now, history, nil
+		if _, _, _, h := a.progress.get(); h != history { // a restore has come in between
+			a.state.release(m)
+			continue
 		}
-		b.g.a.state.release(m)
+		if !a.queried.Load() {
+			a.queried.Store(true)
+		}
+		return &question{b: b, machine: m, token: service.Token{History: history, Number: number}, time: time.Unix(0, now), age: age}, nil
 	}
 }
 
@@ -414,11 +406,8 @@ func (q *question) release() {
 	}
 }
 
-// drop discards the answers that have arrived and those that will. q may be nil.
+// drop discards the answers that have arrived and those that will.
 func (q *question) drop() {
-	if q == nil {
-		return
-	}
 	q.mu.Lock()
 	q.held, q.dropped = nil, true
 	q.mu.Unlock()

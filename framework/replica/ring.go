@@ -5,6 +5,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // ring passes committed entries from the engine to the applier. The engine never
@@ -104,12 +105,7 @@ func (r *ring) close() []func(*applier) {
 	return jobs
 }
 
-func (r *ring) notify() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *ring) notify() { notify.Wake(r.wake) }
 
 // take empties the ring. The ring reuses the given slice for the next entries.
 func (r *ring) take(spare []engine.Entry) taken {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // A group that writes as much as it can fills the queues of processors, disks and networks, and each
@@ -181,10 +182,7 @@ func (t *turns) setLeads(leads bool) {
 // wake must be called with mu held.
 func (t *turns) wake() {
 	if t.holding {
-		select {
-		case t.settled <- struct{}{}:
-		default:
-		}
+		notify.Wake(t.settled)
 	}
 }
 
