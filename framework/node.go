@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -27,7 +29,6 @@ type Node struct {
 	nodeEnv
 
 	// What this node has, and what it knows.
-	room     *room       // node_room.go
 	rollCall *rollCall   // node_rollcall.go
 	replicas *replicaSet // node_replicas.go
 	survey   *survey     // node_survey.go
@@ -69,11 +70,12 @@ type nodeEnv struct {
 	// neighbours tells each replica how busy the others are.
 	neighbours *replica.Neighbours
 
-	dir      *dataDir         // the data directory
+	dir      *datadir.Dir     // the data directory
 	identity *identity        // the node's cluster and feature level: node_identity.go
 	views    *view.Latest     // the newest catalogue that the node knows
 	gossip   *gossip.Listener // which nodes are alive
 	others   *others.Nodes    // short calls to other nodes, and their answers
+	room     *room.Watch      // which nodes are short of memory or disk
 }
 
 // newNode connects the parts of a node. It opens no file and starts nothing.
@@ -83,15 +85,21 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	peers := peer.NewPool(c.Streams, peer.Limits{Ops: limits.Queues.Proposals, Bytes: limits.Queues.ProposalBytes})
 
 	env := nodeEnv{cfg: c, log: c.Logger.With("node", c.Name), ctx: ctx, changed: notify.New(), neighbours: replica.NewNeighbours(), views: view.NewLatest()}
-	env.dir = dataDirOf(c, env.log)
+	if env.dir = datadir.At(c.FS, c.DataDir, env.log); c.DataDir == "" {
+		env.dir = datadir.InMemory(env.log)
+	}
 	env.identity = &identity{cfg: c, log: env.log, changed: env.changed, dir: env.dir}
 	env.gossip = gossip.New(gossip.Config{ID: c.ID, Version: c.Version, Members: c.Members, MembersChanged: c.MembersChanged, Strangers: c.Strangers})
 	env.others = &others.Nodes{Peers: peers, Gossip: env.gossip, Heard: others.NewHeard(), Now: c.Now, CallTimeout: c.CallTimeout}
+	replicas := newReplicaSet()
+	env.room = room.New(room.Config{
+		ID: c.ID, Name: c.Name, Memory: c.Memory, DiskFaults: c.DiskFaults, StallAfter: c.StallAfter,
+		Dir: env.dir, Replicas: replicas, Others: env.others.Heard.Shortages, Log: env.log,
+	})
 
-	n := &Node{nodeEnv: env, watcher: &watcher{nodeEnv: env}, creating: make(chan struct{}, 1)}
-	n.room = newRoom(env)
-	n.rollCall = &rollCall{nodeEnv: env, leapt: make(chan struct{}, 1), recovered: newRecoveries(), replicas: func() *replicaTable { return n.replicas.all() }}
-	n.replicas = newReplicaSet(&replicaHost{nodeEnv: env, disk: &diskWatch{cfg: c, dir: n.dir}, room: n.room, rollCall: n.rollCall})
+	n := &Node{nodeEnv: env, replicas: replicas, watcher: &watcher{nodeEnv: env}, creating: make(chan struct{}, 1)}
+	n.rollCall = &rollCall{nodeEnv: env, leapt: make(chan struct{}, 1), recovered: newRecoveries(), replicas: replicas.all}
+	replicas.replicaHost = &replicaHost{nodeEnv: env, rollCall: n.rollCall}
 	n.survey = &survey{nodeEnv: env, replicas: n.replicas}
 	n.router = &router{nodeEnv: env, replicas: n.replicas, survey: n.survey}
 	n.catalogue = &catalogueClient{nodeEnv: env, replicas: n.replicas, router: n.router}
@@ -114,13 +122,12 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	running, stopRunning := context.WithCancel(context.Background())
 	serving, stopServing := context.WithCancel(context.Background())
 	n := newNode(running, &c)
-	disk := &diskUse{dir: n.dir, replicas: n.replicas, faults: c.DiskFaults}
-	followers := &followers{nodeEnv: n.nodeEnv, replicas: n.replicas, disk: disk}
-	unregister := newNodeMetrics(n.replicas, disk).register(c.Metrics, n.log)
+	followers := &followers{nodeEnv: n.nodeEnv, replicas: n.replicas}
+	unregister := newNodeMetrics(n.replicas).register(c.Metrics, n.log)
 	release := func() {
 		n.others.Peers.Close()
 		unregister()
-		n.dir.unlock()
+		n.dir.Unlock()
 	}
 
 	var server *peer.Server
@@ -143,9 +150,8 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	var loops sync.WaitGroup
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
-		n.rollCall.run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.replicas.disk.run,
-		n.room.watchMemory, func(ctx context.Context) { n.room.watchDisk(ctx, n.replicas) }, func(ctx context.Context) { n.room.giveUp(ctx, n.replicas) },
-		(&aside{replicas: n.replicas, survey: n.survey}).run,
+		n.rollCall.run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders,
+		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.giveUpRoom, (&aside{nodeEnv: n.nodeEnv, replicas: n.replicas, survey: n.survey}).run,
 	} {
 		loops.Go(func() { loop(running) })
 	}
@@ -165,18 +171,15 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 
 // openDataDir locks the data directory, checks that it belongs to this node and returns
 // its replicas.
-func (n *Node) openDataDir() ([]groupRecord, error) {
-	if err := n.dir.lock(); err != nil {
+func (n *Node) openDataDir() ([]datadir.Record, error) {
+	if err := n.dir.Lock(); err != nil {
 		return nil, err
 	}
 	if err := n.identity.open(); err != nil {
 		return nil, err
 	}
-	stored, hosted := n.dir.loadView(n.Cluster())
-	if stored != nil {
-		n.views.Offer(stored.Incarnation, stored.State)
-	}
-	return n.dir.openRecords(n.cfg.ID, n.views.Get(), hosted)
+	hosted := n.dir.LoadView(n.Cluster(), n.views)
+	return n.dir.OpenRecords(n.cfg.ID, n.views.Get(), hosted)
 }
 
 // Close hands leadership over, finishes accepted requests and stops all replicas. If ctx

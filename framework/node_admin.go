@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
@@ -104,7 +105,7 @@ func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.
 		if err != nil {
 			return service.GroupInfo{}, err
 		}
-		if nodes, err = candidatesWithRoom(v.State, nodes, reports, spec); err != nil {
+		if nodes, err = room.Candidates(v.State, nodes, reports, spec); err != nil {
 			return service.GroupInfo{}, err
 		}
 	}

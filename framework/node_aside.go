@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
@@ -25,6 +26,7 @@ import (
 //
 // Only the goroutine of the method "run" uses the fields, unless they say otherwise.
 type aside struct {
+	nodeEnv
 	replicas *replicaSet
 	survey   *survey
 
@@ -74,10 +76,9 @@ const (
 
 func (a *aside) run(ctx context.Context) {
 	defer a.working.Wait()
-	room := a.replicas.room
-	for !a.replicas.dir.volatile && room.awaitShortage(ctx, func() bool { return len(room.lacking()) > 0 }) {
+	for !a.dir.Volatile && a.room.AwaitShortage(ctx, func() bool { return len(a.room.Lacking()) > 0 }) {
 		for again := true; again && ctx.Err() == nil; {
-			short, disk := room.memory().Left() < 0, room.disk()
+			short, disk := a.room.Memory().Left() < 0, a.room.Disk()
 			executing, standing := a.watch(short)
 			if short {
 				a.closeMachines(ctx, executing)
@@ -86,7 +87,7 @@ func (a *aside) run(ctx context.Context) {
 			}
 			if len(standing) > 0 && !time.Now().Before(a.lookAt) {
 				a.lookAfter(ctx, standing)
-				a.lookAt = time.Now().Add(a.replicas.cfg.Tick)
+				a.lookAt = time.Now().Add(a.cfg.Tick)
 			}
 			a.permitLogs(ctx, slices.Concat(executing, standing), disk)
 			again = short || disk.Left() < 0 || len(standing) > 0
@@ -135,8 +136,8 @@ func (a *aside) closeMachines(ctx context.Context, replicas []*asideReplica) {
 	ask, before := map[engine.NodeID][]engine.UUID{}, map[*asideReplica]uint64{}
 	for _, r := range replicas {
 		switch s := r.g.Status(); {
-		case !r.needed && (s.Machine.Aside || health.MustStopLoading(&s, r.room.memory())): // the state does not fit
-			r.standAside(r.room.memory())
+		case !r.needed && (s.Machine.Aside || health.MustStopLoading(&s, r.room.Memory())): // the state does not fit
+			r.standAside(r.room.Memory())
 			a.calmAt = time.Now().Add(calmAfter)
 		case s.Leader != "" && s.Leader != r.cfg.ID:
 			ask[s.Leader], before[r] = append(ask[s.Leader], r.id), s.Number
@@ -146,7 +147,7 @@ func (a *aside) closeMachines(ctx context.Context, replicas []*asideReplica) {
 		return
 	}
 	answers := a.survey.askEach(ctx, ask)
-	memory := a.replicas.room.memory()
+	memory := a.room.Memory()
 	for r, number := range before {
 		own, leader := r.g.Status(), answers.On(r.id).Best()
 		if !leader.Status.Reachable && own.Number > number && health.Executes(&own) { // it does not answer, but evidently takes commands
@@ -169,7 +170,7 @@ func (r *asideReplica) standAside(memory service.Room) {
 // lookAfter brings those replicas back that are needed or fit, and keeps the logs of the others short.
 func (a *aside) lookAfter(ctx context.Context, replicas []*asideReplica) {
 	answers := a.ask(ctx, replicas)
-	memory, idle := a.replicas.room.memory(), !a.busy.Load()
+	memory, idle := a.room.Memory(), !a.busy.Load()
 	var returns, copies []func()
 	for _, r := range replicas {
 		reports := answers.On(r.id)
@@ -206,7 +207,7 @@ func (a *aside) lookAfter(ctx context.Context, replicas []*asideReplica) {
 			began := time.Now()
 			for _, job := range jobs {
 				if ctx.Err() == nil {
-					awaitDisk(ctx, job)
+					room.AwaitDisk(ctx, job)
 				}
 			}
 			a.copyAt = time.Now().Add(time.Since(began))
@@ -223,7 +224,7 @@ func (a *aside) ask(ctx context.Context, replicas []*asideReplica) health.Survey
 			ask[id] = append(ask[id], r.id)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.replicas.cfg.CallTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, a.cfg.CallTimeout/2)
 	defer cancel()
 	return a.survey.askEach(ctx, ask)
 }
@@ -235,7 +236,7 @@ func (r *asideReplica) copyState(ctx context.Context, leader engine.NodeID) {
 	defer cancel()
 	pointless := func() bool {
 		s := r.g.EngineStatus()
-		return s.Leader != leader || s.Warning != "" || !r.g.StandsAside() || health.NearlyOut(r.room.disk())
+		return s.Leader != leader || s.Warning != "" || !r.g.StandsAside() || health.NearlyOut(r.room.Disk())
 	}
 	if pointless() {
 		return
@@ -256,7 +257,7 @@ func (r *asideReplica) copyState(ctx context.Context, leader engine.NodeID) {
 
 // comeBack starts the machine, and gives it some time to load before the next one starts.
 func (r *asideReplica) comeBack(ctx context.Context) {
-	if r.room.memory().Left() < 0 {
+	if r.room.Memory().Left() < 0 {
 		return
 	}
 	r.log.Info("replica comes back", "group", r.info().Name)

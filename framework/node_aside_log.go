@@ -44,7 +44,7 @@ func (g *logGate) noteClosed() { g.permit.CompareAndSwap(0, g.afterRestart.Swap(
 
 // mayGrow implements GroupConfig.MayGrow.
 func (r *hosted) mayGrow(size, more int64) bool {
-	gate, disk, may := &r.logGate, r.room.diskNow(), true
+	gate, disk, may := &r.logGate, r.room.DiskNow(), true
 	if health.NeedsPermit(disk, size, more) {
 		gate.asked.Store(true)
 		var s engine.Status
@@ -54,7 +54,7 @@ func (r *hosted) mayGrow(size, more int64) bool {
 		may = health.MayGrow(r.cfg.ID, &s, engine.Position(gate.permit.Load()))
 	}
 	if may {
-		r.room.temp.GiveWay(more)
+		r.room.Temp.GiveWay(more)
 	}
 	switch wasClosed := gate.closed.Swap(!may); {
 	case !may && !wasClosed:
@@ -71,22 +71,23 @@ func (r *hosted) mayGrow(size, more int64) bool {
 func (r *hosted) snapshotFits(receiver engine.NodeID, bytes int64) bool {
 	if receiver != r.cfg.ID {
 		s, _ := r.others.Heard.Replica(r.id, receiver)
-		return s.Warning != health.WarningLogAside || !slices.ContainsFunc(r.room.shortages(), func(short service.Shortage) bool {
+		return s.Warning != health.WarningLogAside || !slices.ContainsFunc(r.room.Shortages(), func(short service.Shortage) bool {
 			return short.Node == receiver && short.Resource == service.Disk && !health.SnapshotFits(short.Room, bytes)
 		})
 	}
-	fits := health.SnapshotFits(r.room.disk(), bytes)
+	fits := health.SnapshotFits(r.room.Disk(), bytes)
 	if !fits {
 		r.logGate.refused.Store(bytes)
 	}
 	return fits
 }
 
-// lacksRoomFor returns the size of the snapshot that the replica needs and has no room for, or 0.
-func (r *hosted) lacksRoomFor() int64 {
-	bytes := r.logGate.refused.Load()
-	if g := r.live.Load(); bytes == 0 || g == nil || g.EngineStatus().Warning != engine.WarningNoRoomForSnapshot {
-		return 0
+// LacksRoomFor implements room.Replicas.
+func (rs *replicaSet) LacksRoomFor() (bytes int64) {
+	for _, r := range rs.all().byID {
+		if g, refused := r.live.Load(), r.logGate.refused.Load(); refused > 0 && g != nil && g.EngineStatus().Warning == engine.WarningNoRoomForSnapshot {
+			bytes = max(bytes, refused)
+		}
 	}
 	return bytes
 }

@@ -19,7 +19,6 @@ import (
 type nodeMetrics struct {
 	nodeEnv
 	replicas *replicaSet
-	use      *diskUse
 
 	info, running, problem, hasLeader, changes                series
 	last, commit, first, snapshot                             series
@@ -27,7 +26,7 @@ type nodeMetrics struct {
 	clock, diskFree, diskSize, logBytes, snapshotBytes, level series
 	survives, voters, votersWanted, groupProblem              series
 	memberCondition, memberCatchUp, diskSync, diskHangs       series
-	room, reserve, era, switching                             series
+	left, reserve, era, switching                             series
 }
 
 type series struct {
@@ -35,12 +34,12 @@ type series struct {
 	kind prometheus.ValueType
 }
 
-func newNodeMetrics(replicas *replicaSet, disk *diskUse) *nodeMetrics {
+func newNodeMetrics(replicas *replicaSet) *nodeMetrics {
 	gauge := func(name, help string, labels ...string) series {
 		return series{prometheus.NewDesc("diarchy_"+name, help, labels, nil), prometheus.GaugeValue}
 	}
 	return &nodeMetrics{
-		nodeEnv: replicas.nodeEnv, replicas: replicas, use: disk,
+		nodeEnv: replicas.nodeEnv, replicas: replicas,
 
 		info:      gauge("replica_info", "Always 1; the labels describe the group that this node has a replica of.", "group", "engine", "machine"),
 		era:       gauge("group_era", "How often the group has switched its engine, as far as this node's replica has come.", "group"),
@@ -74,7 +73,7 @@ func newNodeMetrics(replicas *replicaSet, disk *diskUse) *nodeMetrics {
 		clock:    gauge("clock_ahead_seconds", "How far another node's clock is ahead of this node's, as measured by leaders.", "node"),
 		diskFree: gauge("disk_free_bytes", "Free space on the disk of the data directory."),
 		diskSize: gauge("disk_size_bytes", "Size of the disk of the data directory."),
-		room:     gauge("room_bytes", "How much more memory or disk the node's groups may use; below 0 the node is short of it.", "resource"),
+		left:     gauge("room_bytes", "How much more memory or disk the node's groups may use; below 0 the node is short of it.", "resource"),
 		reserve:  gauge("room_reserve_bytes", "How much memory or disk the node keeps in reserve.", "resource"),
 		level:    gauge("feature_level", "The cluster's feature level, as this node knows it."),
 	}
@@ -85,7 +84,7 @@ func (m *nodeMetrics) Describe(out chan<- *prometheus.Desc) {
 	for _, s := range []series{
 		m.info, m.running, m.problem, m.hasLeader, m.changes, m.last, m.commit, m.first, m.snapshot, m.logBytes, m.snapshotBytes,
 		m.memberUp, m.memberLag, m.memberContact, m.memberStuck, m.clock, m.diskFree, m.diskSize, m.level,
-		m.survives, m.voters, m.votersWanted, m.groupProblem, m.memberCondition, m.memberCatchUp, m.diskSync, m.diskHangs, m.room, m.reserve,
+		m.survives, m.voters, m.votersWanted, m.groupProblem, m.memberCondition, m.memberCatchUp, m.diskSync, m.diskHangs, m.left, m.reserve,
 		m.era, m.switching,
 	} {
 		out <- s.desc
@@ -97,16 +96,16 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 	send := func(s series, value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(s.desc, s.kind, value, labels...)
 	}
-	use := m.use.get()
-	if use.known {
-		send(m.diskFree, float64(use.free))
-		send(m.diskSize, float64(use.size))
+	use := m.room.Use()
+	if use.Known {
+		send(m.diskFree, float64(use.Free))
+		send(m.diskSize, float64(use.Size))
 	}
-	for _, r := range m.replicas.room.measured() {
-		send(m.room, float64(r.Left()), string(r.Resource))
+	for _, r := range m.room.Measured() {
+		send(m.left, float64(r.Left()), string(r.Resource))
 		send(m.reserve, float64(r.Reserve), string(r.Resource))
 	}
-	v, disk := m.views.Get(), m.replicas.disk.status()
+	v, disk := m.views.Get(), m.room.DiskStatus()
 	send(m.diskSync, disk.Sync.Seconds())
 	send(m.diskHangs, oneIf(disk.Hangs > 0))
 	send(m.level, float64(v.State.FeatureLevel()))
@@ -126,9 +125,9 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 		send(m.info, 1, info.Name, runs, strings.ToValidUTF8(info.Machine, "?"))
 		send(m.era, float64(era), info.Name)
 		send(m.switching, oneIf(info.Switch != nil), info.Name)
-		if b, ok := use.replicas[id]; ok {
-			send(m.logBytes, float64(b.log), info.Name)
-			send(m.snapshotBytes, float64(b.snapshots), info.Name)
+		if b, ok := use.Replicas[id]; ok {
+			send(m.logBytes, float64(b.Log), info.Name)
+			send(m.snapshotBytes, float64(b.Snapshots), info.Name)
 		}
 		m.collectReplica(r, info.Name, send)
 	}

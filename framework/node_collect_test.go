@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -15,10 +16,10 @@ func TestMetricsOfGroupsWithOneName(t *testing.T) {
 	n := unopenedNode(t)
 	for i, name := range []string{"orders", "orders", "users"} {
 		g := service.GroupInfo{GroupSpec: service.GroupSpec{Name: name}, ID: engine.UUID{byte(i + 1)}}
-		n.replicas.put(n.replicas.newReplica(groupRecord{Group: g}))
+		n.replicas.put(n.replicas.newReplica(datadir.Record{Group: g}))
 	}
 	r := prometheus.NewRegistry()
-	r.MustRegister(newNodeMetrics(n.replicas, &diskUse{dir: n.dir}))
+	r.MustRegister(newNodeMetrics(n.replicas))
 	families, err := r.Gather()
 	if err != nil {
 		t.Fatal(err)

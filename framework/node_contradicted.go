@@ -4,11 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 )
 
 // A replica is contradicted if its group has lost an entry that the replica knows to be committed
@@ -18,31 +17,15 @@ import (
 //
 // Only an operator ends this. 'group recover' begins a new incarnation, for which the file does not
 // count. 'group replace' sets the replica's directory aside, with the file in it.
-const contradictedFile = "contradicted.json"
 
-// contradiction is the content of contradictedFile.
-type contradiction struct {
-	Incarnation uint32 `json:"incarnation"`
-	Cause       string `json:"cause"`
-}
-
-func (d *dataDir) writeContradiction(id engine.UUID, c contradiction) error {
-	return storage.WriteJSON(d.fs, filepath.Join(d.groupPath(id), contradictedFile), c)
-}
-
-func (d *dataDir) readContradiction(id engine.UUID) (c contradiction, err error) {
-	err = storage.ReadJSON(d.fs, filepath.Join(d.groupPath(id), contradictedFile), &c)
-	return c, err
-}
-
-// storeContradiction writes contradictedFile if the replica's failure is a contradiction, unless the
-// file is written already. It returns false if the write has failed.
+// storeContradiction writes the file if the replica's failure is a contradiction, unless that
+// is done already. It returns false if the write has failed.
 func (r *hosted) storeContradiction(failure error) bool {
 	if !engine.IsContradicted(failure) || r.contradictionStored {
 		return true
 	}
 	g := r.info()
-	if err := r.dir.writeContradiction(r.id, contradiction{g.Incarnation, failure.Error()}); err != nil {
+	if err := r.dir.WriteContradiction(r.id, datadir.Contradiction{Incarnation: g.Incarnation, Cause: failure.Error()}); err != nil {
 		r.log.Error("it could not be stored that a replica must stay closed: copy its directory before this node restarts", "group", g.Name, "err", err)
 		return false
 	}
@@ -50,9 +33,9 @@ func (r *hosted) storeContradiction(failure error) bool {
 	return true
 }
 
-// checkContradiction returns an error if contradictedFile forbids opening the replica.
+// checkContradiction returns an error if the file forbids opening the replica.
 func (r *hosted) checkContradiction(incarnation uint32) error {
-	c, err := r.dir.readContradiction(r.id)
+	c, err := r.dir.ReadContradiction(r.id)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), err == nil && c.Incarnation != incarnation:
 		return nil

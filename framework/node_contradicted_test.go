@@ -43,7 +43,7 @@ func TestContradictedReplicaStaysClosedAfterRestart(t *testing.T) {
 					e.state.refuse = errContradicted
 				}
 				host(n, 1, "notes", "other")
-				obstacle := filepath.Join(n.dir.groupPath(engine.UUID{1}), contradictedFile+".tmp")
+				obstacle := filepath.Join(n.dir.GroupPath(engine.UUID{1}), "contradicted.json.tmp")
 				if when == "while the file cannot be written" {
 					if err := os.MkdirAll(filepath.Join(obstacle, "in the way"), 0o700); err != nil {
 						t.Fatal(err)
@@ -57,7 +57,7 @@ func TestContradictedReplicaStaysClosedAfterRestart(t *testing.T) {
 					t.Fatal(err)
 				}
 				wantContradicted(t, n, e, 1)
-				if !n.dir.exists(strings.TrimSuffix(obstacle, ".tmp")) {
+				if !isThere(strings.TrimSuffix(obstacle, ".tmp")) {
 					t.Error("a crash of the node would now open the replica again")
 				}
 				closeNode(t, n)
@@ -111,8 +111,13 @@ func TestReplacedContradictedReplicaIsSetAside(t *testing.T) {
 		synctest.Wait()
 		r := n.replicas.get(engine.UUID{1})
 		n.reconciler.retire(t.Context(), r, r.record)
-		if path := n.dir.groupPath(r.id); n.dir.exists(path) || !n.dir.exists(filepath.Join(path+".contradicted", contradictedFile)) {
+		if path := n.dir.GroupPath(r.id); isThere(path) || !isThere(filepath.Join(path+".contradicted", "contradicted.json")) {
 			t.Errorf("%s was not set aside", path)
 		}
 	})
+}
+
+func isThere(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -118,7 +118,7 @@ func (h *helm) waited(era uint64, what string) time.Duration {
 }
 
 // prepareSwitch starts the engine of the next era, and lets the leader know if it never will.
-func (h *helm) prepareSwitch(ctx context.Context, record groupRecord) (err error) {
+func (h *helm) prepareSwitch(ctx context.Context, record datadir.Record) (err error) {
 	w := record.Group.Switch
 	var founders []engine.Member
 	// After the decision an empty directory is a lost one, and its replica must not vote as if it were new.
@@ -143,7 +143,7 @@ func (h *helm) prepareSwitch(ctx context.Context, record groupRecord) (err error
 	return err
 }
 
-func (h *helm) prepare(ctx context.Context, record groupRecord, era service.Era, with service.EngineSettings, founders []engine.Member) error {
+func (h *helm) prepare(ctx context.Context, record datadir.Record, era service.Era, with service.EngineSettings, founders []engine.Member) error {
 	driver, ok := h.cfg.Engines[with.Engine]
 	if !ok {
 		return h.cfg.unknownEngine(record.Group.Name, with.Engine)
@@ -152,7 +152,7 @@ func (h *helm) prepare(ctx context.Context, record groupRecord, era service.Era,
 		return err
 	}
 	if slices.Contains(record.Ran, era.ID) {
-		if err := h.dir.checkEra(h.id, era.ID); err != nil {
+		if err := h.dir.CheckEra(h.id, era.ID); err != nil {
 			return err
 		}
 	}
@@ -162,15 +162,12 @@ func (h *helm) prepare(ctx context.Context, record groupRecord, era service.Era,
 
 // noteRan records that this replica must never found an era again.
 func (r *hosted) noteRan(era uint64) error {
-	return r.changeRecord(func(record *groupRecord) { record.noteRan(era) })
+	return r.changeRecord(func(record *datadir.Record) { record.NoteRan(era) })
 }
 
 // noteEntered records that the seal before an era is committed.
 func (r *hosted) noteEntered(era service.Era) error {
-	return r.changeRecord(func(record *groupRecord) {
-		record.noteDecided(era.ID)
-		record.Entered = era
-	})
+	return r.changeRecord(func(record *datadir.Record) { record.NoteEntered(era) })
 }
 
 func (h *helm) warm(ctx context.Context, info *service.GroupInfo, next *engine.Status) error {
@@ -216,8 +213,8 @@ func (h *helm) fetchState(ctx context.Context) error {
 }
 
 // removeOtherEras removes the directories of the eras that are over, or were called off.
-func (h *helm) removeOtherEras(ctx context.Context, record groupRecord) error {
-	if err := h.g.FinishEra(ctx, record.Group.Era); err != nil || h.dir.volatile { // no engine of those may still run
+func (h *helm) removeOtherEras(ctx context.Context, record datadir.Record) error {
+	if err := h.g.FinishEra(ctx, record.Group.Era); err != nil || h.dir.Volatile { // no engine of those may still run
 		return err
 	}
 	if id := record.Group.Era.ID; id != 0 && !slices.Contains(record.Ran, id) {
@@ -225,10 +222,10 @@ func (h *helm) removeOtherEras(ctx context.Context, record groupRecord) error {
 			return err
 		}
 	}
-	if err := h.dir.removeEras(filepath.Join(h.dir.groupPath(h.id), replicaDir), record.eraIDs()); err != nil || len(record.Earlier) == 0 {
+	if err := h.dir.RemoveOtherEras(record); err != nil || len(record.Earlier) == 0 {
 		return err
 	}
-	return h.changeRecord(func(now *groupRecord) { now.forgetEarlier(record.Group.Era) })
+	return h.changeRecord(func(now *datadir.Record) { now.ForgetEarlier(record.Group.Era) })
 }
 
 // switchFor returns how long ago it was first called during the present switch, or 0 if there is none.
@@ -266,27 +263,6 @@ func (r *hosted) eraStatus(g *replica.Group) service.EraStatus {
 		out.NextErr = r.unprepared.why
 	}
 	return out
-}
-
-// eraIDs returns the ID of the record's era, and during a switch that of the next.
-func (r *groupRecord) eraIDs() []uint64 {
-	if w := r.Group.Switch; w != nil {
-		return []uint64{r.Group.Era.ID, w.To.ID}
-	}
-	return []uint64{r.Group.Era.ID}
-}
-
-func (r *groupRecord) noteDecided(era uint64) {
-	if w := r.Group.Switch; w != nil && w.To.ID == era {
-		decided := *w
-		decided.Decided, r.Group.Switch = true, &decided
-	}
-}
-
-// noteRan adds an era to Ran, and forgets those that the record no longer has.
-func (r *groupRecord) noteRan(era uint64) {
-	before := r.Ran
-	r.Ran = slices.DeleteFunc(r.eraIDs(), func(id uint64) bool { return id == 0 || id != era && !slices.Contains(before, id) })
 }
 
 // announceEras tells a catalogue that has lost some of a group's switches.

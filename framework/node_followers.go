@@ -17,7 +17,6 @@ import (
 type followers struct {
 	nodeEnv
 	replicas *replicaSet
-	disk     *diskUse
 
 	leads atomic.Int32            // how many groups this node led when poll last checked all groups
 	known map[followerKey]headway // only poll uses it
@@ -75,7 +74,7 @@ func (f *followers) poll(ctx context.Context, afterRound func(*view.View)) {
 		}
 		v := f.views.Get()
 		f.others.Heard.Sweep(func(id engine.NodeID) bool { return v.Nodes[id] != nil })
-		f.replicas.room.publish()
+		f.room.Publish()
 		afterRound(v)
 	}
 }
@@ -94,7 +93,7 @@ func (f *followers) judge(led map[engine.UUID]engine.Status) {
 			// count entries that the leader does not have.
 			now := standing{at: f.cfg.Now(), stored: cmp.Or(p.Match, report.Applied), first: s.First, commit: s.Commit}
 			if now.needsSnapshot() {
-				now.snapshotBytes = f.disk.get().replicas[id].largestSnapshot
+				now.snapshotBytes = f.room.Use().Replicas[id].LargestSnapshot
 			}
 			key := followerKey{id, p.Node}
 			h, why := f.known[key].next(now)

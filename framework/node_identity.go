@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
@@ -21,10 +22,10 @@ type identity struct {
 	cfg     *NodeConfig
 	log     *slog.Logger
 	changed *notify.Signal
-	dir     *dataDir
+	dir     *datadir.Dir
 
 	mu     sync.Mutex
-	record nodeRecord
+	record datadir.Node
 	closed bool // the node joins no cluster any more
 }
 
@@ -32,7 +33,7 @@ type identity struct {
 func (id *identity) open() (err error) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	id.record, err = id.dir.claim(id.cfg.ID, id.cfg.Name)
+	id.record, err = id.dir.Claim(id.cfg.ID, id.cfg.Name)
 	return err
 }
 
@@ -110,8 +111,8 @@ func (id *identity) adopt(ctx context.Context, cluster engine.UUID, system []eng
 }
 
 // store replaces node.json and the record in memory. The caller holds mu.
-func (id *identity) store(r nodeRecord) error {
-	if err := id.dir.writeNodeRecord(r); err != nil {
+func (id *identity) store(r datadir.Node) error {
+	if err := id.dir.WriteNode(r); err != nil {
 		return err
 	}
 	id.record = r
@@ -120,14 +121,14 @@ func (id *identity) store(r nodeRecord) error {
 
 // systemRecord returns this node's replica of the system group, if the node is one of the
 // group's first members.
-func (id *identity) systemRecord() (groupRecord, bool) {
+func (id *identity) systemRecord() (datadir.Record, bool) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	if id.record.Cluster == (engine.UUID{}) || !slices.Contains(id.record.System, id.cfg.ID) {
-		return groupRecord{}, false
+		return datadir.Record{}, false
 	}
 	spec := id.systemSpec(len(id.record.System))
-	return groupRecord{
+	return datadir.Record{
 		Group: service.GroupInfo{
 			GroupSpec: spec, ID: catalogue.SystemGroupID(id.record.Cluster),
 			Placed: slices.Clone(id.record.System), System: true,

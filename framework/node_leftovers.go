@@ -2,12 +2,11 @@ package framework
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/view"
 )
 
@@ -32,27 +31,27 @@ const sweepTicks = 3
 
 // sweep deletes the replicas that may go. The first call also ends a deletion that a crash has interrupted.
 func (l *leftovers) sweep(ctx context.Context, v *view.View) {
-	short := l.room.disk().Left() < 0
+	short := l.room.Disk().Left() < 0
 	if !l.next.IsZero() && (!short || time.Now().Before(l.next)) {
 		return
 	}
 	if short {
 		l.discardReplaced(ctx, v)
 	}
-	if err := l.dir.removeDiscarded(); err != nil {
+	if err := l.dir.RemoveDiscarded(); err != nil {
 		l.log.Error("the data of a moved replica could not be deleted", "err", err)
 	}
 	l.next = time.Now().Add(sweepTicks * l.cfg.Tick)
 }
 
 func (l *leftovers) discardReplaced(ctx context.Context, v *view.View) {
-	var removed []*groupRecord
+	var removed []*datadir.Record
 	ask := map[engine.NodeID][]engine.UUID{}
 	for id, g := range v.ByID {
-		if l.get(id) != nil || !l.dir.exists(l.dir.groupPath(id)) {
+		if l.get(id) != nil || !l.dir.Has(id) {
 			continue
 		}
-		if record, _ := l.dir.loadGroupRecord(id); record != nil && (record.Removed || l.unmarked[id]) {
+		if record, _ := l.dir.ReadGroup(id); record != nil && (record.Removed || l.unmarked[id]) {
 			removed = append(removed, record)
 			for _, node := range g.Placed {
 				ask[node] = append(ask[node], id)
@@ -66,33 +65,9 @@ func (l *leftovers) discardReplaced(ctx context.Context, v *view.View) {
 			continue
 		}
 		l.log.Warn("the data of a moved replica is deleted, because the node is short of disk", "group", g.Name)
-		if err := l.dir.discard(g.ID); err != nil {
+		if err := l.dir.Discard(g.ID); err != nil {
 			l.log.Error("the data of a moved replica could not be deleted", "group", g.Name, "err", err)
 		}
 		delete(l.unmarked, g.ID)
 	}
-}
-
-const discardedSuffix = ".deleted"
-
-// discard takes a replica's directory away in one step. If the group came back to this node after a crash,
-// its replica must not start with a part of the files.
-func (d *dataDir) discard(id engine.UUID) error {
-	return d.fs.Rename(d.groupPath(id), d.groupPath(id)+discardedSuffix)
-}
-
-// removeDiscarded removes what the method "discard" has left.
-func (d *dataDir) removeDiscarded() (err error) {
-	entries, _ := d.fs.List(d.join(groupsDir)) // a new node has no such directory
-	for _, e := range entries {
-		name, discarded := strings.CutSuffix(e.Name(), discardedSuffix)
-		if _, notOurs := engine.ParseUUID(name); !discarded || notOurs != nil {
-			continue
-		}
-		if err := d.fs.SyncDir(d.join(groupsDir)); err != nil { // the new name must be durable first
-			return err
-		}
-		err = errors.Join(err, d.fs.RemoveAll(d.join(groupsDir, e.Name())))
-	}
-	return err
 }

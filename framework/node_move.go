@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/service"
@@ -86,7 +87,7 @@ func (mv *mover) begin(ctx context.Context, t target, g plan.Group, m catalogue.
 	j.ID, j.Force = newUUID(), force
 	adds := m.To != "" && !slices.Contains(g.Placed, m.To)
 	if adds {
-		if err := hasRoom(withPlaced(mv.survey.askRoom(ctx)[m.To].Info, g.State), g.GroupSpec); err != nil {
+		if err := room.ForReplica(room.WithPlaced(mv.survey.askRoom(ctx)[m.To].Info, g.State), g.GroupSpec); err != nil {
 			return nil, err
 		}
 	}

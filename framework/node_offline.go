@@ -1,19 +1,18 @@
 package framework
 
 import (
-	"errors"
-	"fmt"
-	"io/fs"
-	"path/filepath"
-	"syscall"
+	"context"
+	"io"
+	"log/slog"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
 )
 
-// This file has what a program may do with a data directory without opening a node.
+// This file has what a program may do with a data directory without opening a node. Package datadir does it.
 
 // LoadNodeID returns the id of the node that a data directory belongs to. In a new directory
 // it chooses a random id and stores it. While another process uses the directory, the error
@@ -22,32 +21,14 @@ func LoadNodeID(dir string) (engine.NodeID, error) { return LoadNodeIDOn(storage
 
 // LoadNodeIDOn is LoadNodeID for a node with NodeConfig.FS.
 func LoadNodeIDOn(fsys storage.FS, dir string) (engine.NodeID, error) {
-	d := dataDirAt(fsys, dir, nil)
-	if err := d.lock(); err != nil {
-		return "", err
-	}
-	defer d.unlock()
-	r, err := d.loadNodeRecord()
-	if errors.Is(err, fs.ErrNotExist) {
-		r = nodeRecord{Format: dirFormat, ID: engine.NodeID(newUUID().String())}
-		err = d.writeNodeRecord(r)
-	}
-	return r.ID, err
+	return datadir.At(fsys, dir, nil).NodeID(newUUID)
 }
 
 // CheckDataDir returns an error if a node with the given name could not start in a data
 // directory. It changes nothing. The directory need not exist yet, and the node may be
 // running.
 func CheckDataDir(dir, name string) error {
-	d := dataDirAt(storage.OS, dir, nil)
-	if err := d.checkWritable(); err != nil {
-		return err
-	}
-	r, err := d.loadNodeRecord()
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return errors.Join(err, r.checkName(dir, name))
+	return datadir.At(storage.OS, dir, nil).Check(name)
 }
 
 // LocalReplica is a replica found in a data directory.
@@ -69,54 +50,68 @@ func LocalReplicas(dataDir string) ([]LocalReplica, error) {
 
 // LocalReplicasOn is LocalReplicas for a node with NodeConfig.FS.
 func LocalReplicasOn(fsys storage.FS, dataDir string) ([]LocalReplica, error) {
-	d := dataDirAt(fsys, dataDir, nil)
-	if _, err := d.loadNodeRecord(); err != nil {
-		return nil, fmt.Errorf("%s is not a node's data directory: %w", dataDir, err)
-	}
-	records, err := d.loadGroupRecords()
-	if err != nil {
-		return nil, err
-	}
+	d := datadir.At(fsys, dataDir, nil)
+	records, err := d.Readable()
 	var out []LocalReplica
 	for _, r := range records {
-		if r.unreadable {
-			_, err = d.loadGroupRecord(r.Group.ID)
-			continue
-		}
-		out = append(out, r.local(d.groupPath(r.Group.ID)))
+		out = append(out, localReplica(r, d.GroupPath(r.Group.ID)))
 	}
-	if len(out) == 0 {
-		return nil, err
-	}
-	return out, nil
+	return out, err
 }
 
 // LocalReplicaAt returns the replica whose directory contains path, at any depth. It
 // changes nothing. Outside any replica's directory the error is fs.ErrNotExist.
 func LocalReplicaAt(path string) (LocalReplica, error) {
-	path, err := filepath.Abs(path)
+	r, dir, err := datadir.RecordAbove(path)
 	if err != nil {
 		return LocalReplica{}, err
 	}
-	for dir := path; ; dir = filepath.Dir(dir) {
-		var r groupRecord
-		err := storage.ReadJSON(storage.OS, filepath.Join(dir, groupFile), &r)
-		switch {
-		case err == nil && r.Format == dirFormat && r.Group.ID != (engine.UUID{}):
-			return r.local(dir), nil
-		case dir == filepath.Dir(dir):
-			return LocalReplica{}, fmt.Errorf("%s belongs to no replica of a data directory: %w", path, fs.ErrNotExist)
-		case err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
-			return LocalReplica{}, err
-		}
-	}
+	return localReplica(r, dir), nil
 }
 
-func (r groupRecord) local(groupDir string) LocalReplica {
-	dir := filepath.Join(groupDir, replicaDir)
-	out := LocalReplica{Group: r.Group, EngineDir: replica.EraDir(dir, r.Group.Era.ID), Removed: r.Removed}
+func localReplica(r datadir.Record, dir string) LocalReplica {
+	out := LocalReplica{Group: r.Group, EngineDir: datadir.EngineDir(dir, r.Group.Era.ID), Removed: r.Removed}
 	if w := r.Group.Switch; w != nil {
-		out.NextEngineDir = replica.EraDir(dir, w.To.ID)
+		out.NextEngineDir = datadir.EngineDir(dir, w.To.ID)
 	}
 	return out
+}
+
+// RecoverConfig configures RecoverGroup.
+type RecoverConfig struct {
+	DataDir string
+	// FS is the file system of DataDir, as in NodeConfig.
+	FS storage.FS
+	// Group is a name or an id; "system" means the system group.
+	Group string
+	// Peers are the surviving members, by id or name, including this node. Use the same
+	// list on each survivor.
+	Peers []engine.NodeID
+	// AcceptLoss must be true, or nothing is changed.
+	AcceptLoss bool
+	// DryRun only writes the report, even with AcceptLoss. It is no error then that the
+	// loss is not accepted.
+	DryRun  bool
+	Engines map[string]engine.Driver
+	// TermText formats a term in the engine's own vocabulary; nil means "term N".
+	TermText func(engine string, t engine.Term) string
+	// Out receives the report for the operator.
+	Out    io.Writer
+	Logger *slog.Logger
+	// Now is the clock for the name of the directory that keeps the old replica; nil means time.Now.
+	Now func() time.Time
+}
+
+// RecoverGroup replaces the membership of a group that has lost its quorum for ever. Only the
+// surviving members stay. The node must be stopped. Commands that no survivor has are lost, and
+// uncommitted commands may become committed. The report says what this replica contributes.
+// The group begins a new incarnation, so that excluded members cannot rejoin and clients notice
+// that the history has changed.
+//
+// RecoverGroup changes no file of the replica: it sets the replica aside, and puts a recovered copy
+// in its place. After an error or a crash it may be called again. Until the
+// recovered replica has run, a call with the same peers changes nothing, and a call with other
+// peers replaces the earlier recovery.
+func RecoverGroup(ctx context.Context, c RecoverConfig) error {
+	return datadir.Recover(ctx, datadir.RecoverConfig(c))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
+	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -40,11 +41,11 @@ func (pl *planner) examine(ctx context.Context, v *view.View, groups []*catalogu
 	}
 	all, infos := pl.gossip.Roster(v).Candidates(), map[engine.NodeID]service.NodeInfo{}
 	for _, id := range all {
-		infos[id] = withPlaced(answers[id].Info, v.State)
+		infos[id] = room.WithPlaced(answers[id].Info, v.State)
 	}
 	return out, func(g plan.Group, avoid engine.NodeID) []engine.NodeID {
 		return g.Prefer(all, func(id engine.NodeID) bool {
-			return id != avoid && answers[id].Reached && infos[id].Disk.Hangs == 0 && hasRoom(infos[id], g.GroupSpec) == nil
+			return id != avoid && answers[id].Reached && infos[id].Disk.Hangs == 0 && room.ForReplica(infos[id], g.GroupSpec) == nil
 		})
 	}
 }

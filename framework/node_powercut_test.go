@@ -19,6 +19,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/system/race"
@@ -209,7 +210,7 @@ func TestNodeSurvivesAPowerCutAtAnyPoint(t *testing.T) {
 						n.destroy()
 						n.settle()
 					}
-					if left, err := cut.disk.List(filepath.Join(dir, groupsDir)); err != nil || len(left) != 1 || len(n.Self().Groups) != 1 {
+					if left, err := cut.disk.List(filepath.Join(dir, "groups")); err != nil || len(left) != 1 || len(n.Self().Groups) != 1 {
 						n.t.Errorf("only the system group should be left: %v, %v, %v", left, n.Self().Groups, err)
 					}
 				})
@@ -247,7 +248,7 @@ func TestRecoverSurvivesAPowerCutAtAnyPoint(t *testing.T) {
 				id = n.views.Get().ByName["notes"].ID
 			})
 			disk = disk.Crash(rand.New(rand.NewPCG(1, 1))) // so that the original is durable
-			original := filesIn(t, disk, filepath.Join(dir, groupsDir, id.String()))
+			original := filesIn(t, disk, filepath.Join(dir, "groups", id.String()))
 			recoverOn := func(disk *memfs.FS, dryRun bool) {
 				t.Helper()
 				c := RecoverConfig{FS: disk, DataDir: dir, Group: "notes", Peers: []engine.NodeID{"n1"}, AcceptLoss: true, DryRun: dryRun, Engines: realEngines}
@@ -262,10 +263,12 @@ func TestRecoverSurvivesAPowerCutAtAnyPoint(t *testing.T) {
 				if i < 0 {
 					t.Fatalf("the replica is gone: %v", err)
 				}
-				d, now := dataDirAt(disk, dir, nil), all[i].Group.Incarnation
-				kept := d.keptReplicas(id)
-				if d.exists(d.draftPath(id)) || len(kept) != int(min(now, 1)) || now > 0 && !maps.Equal(filesIn(t, disk, kept[0]), original) {
-					t.Errorf("in incarnation %d, the directories are %q", now, d.groupDirNames())
+				now, groups := all[i].Group.Incarnation, filepath.Join(dir, "groups")
+				beside, err := disk.List(groups)
+				beside = slices.DeleteFunc(beside, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), id.String()+".") })
+				if err != nil || len(beside) != int(min(now, 1)) ||
+					now > 0 && !(strings.Contains(beside[0].Name(), ".before-recovery-") && maps.Equal(filesIn(t, disk, filepath.Join(groups, beside[0].Name())), original)) {
+					t.Errorf("in incarnation %d, the directories beside the replica are %v (%v)", now, beside, err)
 				}
 				return now
 			}
@@ -354,12 +357,12 @@ func TestNodeWithoutDirectoryFoundsAGroupOnce(t *testing.T) {
 		self := []engine.NodeID{loneID}
 		var g catalogue.Group
 		g.ID, g.Name, g.Engine, g.Placed = engine.UUID{7}, "notes", "vsr", self
-		if err := n.dir.writeGroupRecord(groupRecord{Group: g.GroupInfo, Founders: self, Removed: true}); err != nil {
+		if err := n.dir.WriteGroup(datadir.Record{Group: g.GroupInfo, Founders: self, Removed: true}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait() // so that the reconciler's own loop starts no replica meanwhile
 		n.reconciler.startPlaced(&g)
-		if r, err := n.dir.loadGroupRecord(g.ID); err != nil || r.Removed || len(r.Founders) > 0 {
+		if r, err := n.dir.ReadGroup(g.ID); err != nil || r.Removed || len(r.Founders) > 0 {
 			t.Errorf("the replica starts with the record %+v (%v)", r, err)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -50,9 +51,9 @@ func (rc *reconciler) run(ctx context.Context) {
 			continue
 		}
 		// Store the catalogue only if each replica that it places on this node has a
-		// group.json (see viewRecord.Hosted).
+		// group.json (see datadir.Dir.StoreView).
 		if started := rc.startReplicas(v); started && v != kept {
-			if err := rc.dir.storeView(v); err != nil {
+			if err := rc.dir.StoreView(v); err != nil {
 				rc.log.Error("the catalogue could not be stored", "err", err)
 			} else {
 				kept = v
@@ -103,7 +104,7 @@ func (rc *reconciler) startSystem(v *view.View) {
 	if !ok || rc.replicas.get(record.Group.ID) != nil || v.Formed() {
 		return
 	}
-	if old, err := rc.dir.loadGroupRecord(record.Group.ID); old != nil || err != nil {
+	if old, err := rc.dir.ReadGroup(record.Group.ID); old != nil || err != nil {
 		return // the replica was removed from this node: otherwise OpenNode would have started it
 	}
 	rc.createReplica(record)
@@ -115,25 +116,25 @@ func (rc *reconciler) startPlaced(g *catalogue.Group) bool {
 	if !slices.Contains(g.Placed, rc.cfg.ID) || rc.replicas.get(g.ID) != nil {
 		return true
 	}
-	old, err := rc.dir.loadGroupRecord(g.ID)
-	record := groupRecord{Group: g.GroupInfo, Created: g.Created}
+	old, err := rc.dir.ReadGroup(g.ID)
+	record := datadir.Record{Group: g.GroupInfo, Created: g.Created}
 	switch {
 	case err != nil:
 		// OpenNode starts a replica even if its record cannot be read. This replica is not
 		// running. So this node was removed from the group earlier, and the data is from
 		// before the removal.
-		if err := rc.dir.setAside(g.GroupInfo, "unreadable", err); err != nil {
+		if err := rc.dir.SetAside(g.GroupInfo, "unreadable", err); err != nil {
 			rc.log.Error("a replica cannot start", "group", g.Name, "err", err)
 			return false
 		}
-	case old == nil || rc.dir.volatile: // without a directory, an earlier replica has left no data
+	case old == nil || rc.dir.Volatile: // without a directory, an earlier replica has left no data
 		if slices.Contains(g.Founders, rc.cfg.ID) {
 			record.Founders = g.Founders
 		}
 	case old.Group.Incarnation < g.Incarnation:
 		// The group was recovered without this node, and this data is from before that
 		// recovery.
-		if err := rc.dir.setAside(old.Group, fmt.Sprintf("incarnation-%d", old.Group.Incarnation), errLeftByRecovery); err != nil {
+		if err := rc.dir.SetAside(old.Group, fmt.Sprintf("incarnation-%d", old.Group.Incarnation), errLeftByRecovery); err != nil {
 			rc.log.Error("a replica cannot start", "group", g.Name, "err", err)
 			return false
 		}
@@ -141,7 +142,7 @@ func (rc *reconciler) startPlaced(g *catalogue.Group) bool {
 		return true // the group was recovered on this node, and the catalogue will learn of the recovery soon
 	default:
 		record = *old
-		record.adopt(g, 0)
+		record.Adopt(g, 0)
 		record.Removed = false
 	}
 	return rc.createReplica(record)
@@ -149,8 +150,8 @@ func (rc *reconciler) startPlaced(g *catalogue.Group) bool {
 
 // createReplica stores a replica's record and starts the replica. It returns false if the
 // record could not be written.
-func (rc *reconciler) createReplica(record groupRecord) bool {
-	if err := rc.dir.writeGroupRecord(record); err != nil {
+func (rc *reconciler) createReplica(record datadir.Record) bool {
+	if err := rc.dir.WriteGroup(record); err != nil {
 		rc.log.Error("a replica cannot start", "group", record.Group.Name, "err", err)
 		return false
 	}
@@ -183,7 +184,7 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hos
 	g := v.ByID[r.id]
 	if g == nil && rc.catalogue.hasDestroyed(ctx, v, record.Created) {
 		rc.log.Warn("the catalogue does not have this group: it was probably destroyed while this node was away, so its replica is stopped and its data kept",
-			"group", record.Group.Name, "in", rc.dir.groupPath(r.id))
+			"group", record.Group.Name, "in", rc.dir.GroupPath(r.id))
 		rc.retire(ctx, r, record)
 		return
 	}
@@ -198,8 +199,8 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hos
 		rc.log.Info("this node's replica is no longer a member: it is stopped and its data kept", "group", g.Name)
 		rc.retire(ctx, r, record)
 	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt ||
-		g.Supersedes(&record.Group.Eras) && record.takesEras(&g.Eras, r.applied()):
-		if err := r.changeRecord(func(now *groupRecord) { now.adopt(g, r.applied()) }); err != nil {
+		g.Supersedes(&record.Group.Eras) && record.TakesEras(&g.Eras, r.applied()):
+		if err := r.changeRecord(func(now *datadir.Record) { now.Adopt(g, r.applied()) }); err != nil {
 			rc.log.Error("a change of a group could not be stored", "group", g.Name, "err", err)
 		}
 		if rc.replicas.all().byName[g.Name] != r { // this replica was added to the table before its group's name was known
@@ -217,18 +218,18 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hos
 // retire stops a replica that is no longer a member. A failed replica would fail again
 // with the same data, so its data is set aside: if the node is added again, the next
 // replica starts empty.
-func (rc *reconciler) retire(ctx context.Context, r *hosted, record groupRecord) {
+func (rc *reconciler) retire(ctx context.Context, r *hosted, record datadir.Record) {
 	why := r.failure()
 	rc.replicas.stop(ctx, r)
 	delete(rc.leftovers.unmarked, r.id)
 	var err error
 	switch {
 	case engine.IsContradicted(why):
-		err = rc.dir.setAside(record.Group, "contradicted", why) // unlike unfit data, this may be the only copy of a command
+		err = rc.dir.SetAside(record.Group, "contradicted", why) // unlike unfit data, this may be the only copy of a command
 	case why != nil:
-		err = rc.dir.setAside(record.Group, "unfit", why)
+		err = rc.dir.SetAside(record.Group, "unfit", why)
 	default:
-		if err = r.changeRecord(func(now *groupRecord) { now.Removed = true }); err != nil {
+		if err = r.changeRecord(func(now *datadir.Record) { now.Removed = true }); err != nil {
 			rc.leftovers.unmarked[r.id] = true
 		}
 	}
@@ -239,7 +240,7 @@ func (rc *reconciler) retire(ctx context.Context, r *hosted, record groupRecord)
 
 // announceRecovery tells the catalogue which members a group has after a recovery. Only
 // the group's leader does this, because a group without a leader has not recovered yet.
-func (rc *reconciler) announceRecovery(ctx context.Context, r *hosted, record groupRecord) {
+func (rc *reconciler) announceRecovery(ctx context.Context, r *hosted, record datadir.Record) {
 	g, err := r.running()
 	if err != nil || g.EngineStatus().Role != engine.RoleLeader {
 		return
@@ -263,7 +264,7 @@ func (rc *reconciler) removeDestroyed(ctx context.Context, v *view.View) {
 		if !slices.Contains(t.Nodes, rc.cfg.ID) || rc.replicas.get(t.ID) != nil {
 			continue
 		}
-		if err := rc.dir.removeGroup(t.ID); err != nil {
+		if err := rc.dir.RemoveGroup(t.ID); err != nil {
 			rc.log.Error("the data of a destroyed group could not be removed", "group", t.Name, "err", err)
 			continue
 		}

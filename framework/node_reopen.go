@@ -114,7 +114,7 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 // canReopen reports whether the engine has failed and the replica can be opened again. A
 // replica without a disk cannot be reopened: it would have lost everything.
 func (r *hosted) canReopen(s *engine.Status) bool {
-	return s.Role == engine.RoleStopped && s.Err != nil && !s.Forgot && !engine.IsContradicted(s.Err) && !r.dir.volatile
+	return s.Role == engine.RoleStopped && s.Err != nil && !s.Forgot && !engine.IsContradicted(s.Err) && !r.dir.Volatile
 }
 
 // closeFailed closes a group whose engine has failed, and keeps its last report for other

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -224,7 +225,7 @@ func closeNode(t *testing.T, n *Node) {
 // host creates a group on the node. The group and its engine have the same name.
 func host(n *Node, id byte, name string, others ...engine.NodeID) {
 	spec := service.GroupSpec{Name: name, Engine: name, Machine: "builtin:sum", Replicas: 1}
-	n.reconciler.createReplica(groupRecord{
+	n.reconciler.createReplica(datadir.Record{
 		Group:    service.GroupInfo{GroupSpec: spec.WithDefaults(), ID: engine.UUID{id}, Placed: append(others, n.cfg.ID)},
 		Founders: []engine.NodeID{n.cfg.ID},
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -22,8 +23,6 @@ import (
 // replicaHost is what all replicas of a node get from its other parts.
 type replicaHost struct {
 	nodeEnv
-	disk     *diskWatch
-	room     *room
 	rollCall *rollCall
 	// catalogue is a part of the node that is made later, but before any replica starts.
 	catalogue *catalogueClient
@@ -47,7 +46,7 @@ type hosted struct {
 	logGate logGate
 
 	mu         sync.Mutex
-	record     groupRecord
+	record     datadir.Record
 	group      *replica.Group
 	err        error                    // why the group is not running
 	lastReport health.Report            // the last report before the engine failed; other nodes still get parts of it
@@ -67,12 +66,12 @@ type hosted struct {
 	closeCtx context.Context // limits how long closing may take
 	metrics  *scopedMetrics  // the group's metrics; accessed only by the method "run"
 
-	contradictionStored bool // contradictedFile is durable; accessed only by the method "run"
+	contradictionStored bool // the contradiction is durable; accessed only by the method "run"
 
 	unlisted sync.Once // for the message that the catalogue lacks the group, which is logged once
 }
 
-func (rs *replicaSet) newReplica(record groupRecord) *hosted {
+func (rs *replicaSet) newReplica(record datadir.Record) *hosted {
 	r := &hosted{
 		replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{}),
 		erasChanged: make(chan struct{}, 1), logGate: logGate{restart: make(chan struct{}, 1)},
@@ -99,7 +98,7 @@ func (r *hosted) running() (*replica.Group, error) {
 	return nil, engine.ErrStopped.Because("this node's replica of group %q is starting", r.record.Group.Name)
 }
 
-func (r *hosted) currentRecord() groupRecord {
+func (r *hosted) currentRecord() datadir.Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.record
@@ -148,7 +147,7 @@ func (r *hosted) open(ctx context.Context) (*replica.Group, error) {
 
 func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 	record := r.currentRecord()
-	if record.unreadable {
+	if record.Unreadable {
 		var err error
 		if record, err = r.rereadRecord(); err != nil {
 			return nil, err
@@ -157,7 +156,7 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 	if err := r.checkContradiction(record.Group.Incarnation); err != nil {
 		return nil, err
 	}
-	fsys, dir, err := r.dir.prepareReplica(record)
+	fsys, dir, err := r.dir.PrepareReplica(record)
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +171,7 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 		return nil, err
 	}
 	if !record.Started && dir != "" {
-		if err := r.changeRecord(func(now *groupRecord) { now.Started = true; now.noteRan(record.Group.Era.ID) }); err != nil {
+		if err := r.changeRecord(func(now *datadir.Record) { now.Started = true; now.NoteRan(record.Group.Era.ID) }); err != nil {
 			r.closeFully(g)
 			return nil, err
 		}
@@ -180,7 +179,7 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 	return g, nil
 }
 
-func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replica.GroupConfig, error) {
+func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (replica.GroupConfig, error) {
 	info := record.Group
 	driver, ok := r.cfg.Engines[info.Engine]
 	if !ok {
@@ -196,18 +195,18 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 			bootstrap = append(bootstrap, engine.Member{ID: id, Suffrage: engine.Voter})
 		}
 	}
-	id, shortages, mayGrow, snapshotFits := r.id, r.room.shortages, r.mayGrow, r.snapshotFits
+	id, shortages, mayGrow, snapshotFits := r.id, r.room.Shortages, r.mayGrow, r.snapshotFits
 	if info.System { // it is small, and the operator needs it to end a shortage
 		shortages, mayGrow, snapshotFits = nil, nil, nil
 	}
 	return replica.GroupConfig{
-		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.Gone, Disk: r.disk.status, Shortages: shortages, MayGrow: mayGrow, SnapshotFits: snapshotFits,
+		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.Gone, Disk: r.room.DiskStatus, Shortages: shortages, MayGrow: mayGrow, SnapshotFits: snapshotFits,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
 		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap,
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.Get().State.FeatureLevel() },
 		Engine: driver, Era: info.Era, Switching: info.Switch != nil, MembersFrozen: func() bool { return r.info().Switch != nil }, EngineOptions: info.Options,
 		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
-		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours, TempBudget: r.room.temp,
+		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours, TempBudget: r.room.Temp,
 		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
 		ClusterTime: func(now time.Time) (time.Time, bool) {
 			now, ok := r.rollCall.clusterTime(now, r.live.Load())
@@ -220,7 +219,7 @@ func (r *hosted) config(record groupRecord, fsys storage.FS, dir string) (replic
 			g := v.ByID[id]
 			return g == nil || v.State.MayLead(g, node)
 		},
-		AskPeer: func(ctx context.Context, peer engine.NodeID) { r.others.AskReplica(ctx, id, peer); r.room.publish() },
+		AskPeer: func(ctx context.Context, peer engine.NodeID) { r.others.AskReplica(ctx, id, peer); r.room.Publish() },
 		FetchPayload: func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
 			return r.others.FetchPayload(ctx, id, from, hash)
 		},
@@ -253,7 +252,7 @@ func (h *replicaHost) machine(info service.GroupInfo) (fsm.Factory, error) {
 }
 
 // changeRecord changes the record, durably.
-func (r *hosted) changeRecord(change func(*groupRecord)) error {
+func (r *hosted) changeRecord(change func(*datadir.Record)) error {
 	r.recordMu.Lock()
 	defer r.recordMu.Unlock()
 	record := r.currentRecord()
@@ -268,16 +267,16 @@ func (r *hosted) changeRecord(change func(*groupRecord)) error {
 
 // writeRecord replaces group.json and the record in memory. An unreadable group.json is
 // left alone, because the operator may repair it.
-func (r *hosted) writeRecord(record groupRecord) error {
-	if record.unreadable {
+func (r *hosted) writeRecord(record datadir.Record) error {
+	if record.Unreadable {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.record.unreadable {
+		if r.record.Unreadable {
 			r.record = record
 		}
 		return nil
 	}
-	if err := r.dir.writeGroupRecord(record); err != nil {
+	if err := r.dir.WriteGroup(record); err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -309,13 +308,10 @@ func (r *hosted) halt(ctx context.Context) {
 }
 
 // rereadRecord tries again to read a record that was unreadable.
-func (r *hosted) rereadRecord() (groupRecord, error) {
-	found, err := r.dir.loadGroupRecord(r.id)
-	if err == nil && found == nil {
-		err = fmt.Errorf("%s is gone", r.dir.groupFilePath(r.id))
-	}
+func (r *hosted) rereadRecord() (datadir.Record, error) {
+	found, err := r.dir.RereadGroup(r.id)
 	if err != nil {
-		return groupRecord{}, err
+		return datadir.Record{}, err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

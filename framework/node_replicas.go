@@ -2,12 +2,17 @@ package framework
 
 import (
 	"context"
+	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
+	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // replicaSet is the part of a node that holds its replicas.
@@ -21,8 +26,8 @@ type replicaSet struct {
 	table atomic.Pointer[replicaTable]
 }
 
-func newReplicaSet(h *replicaHost) *replicaSet {
-	rs := &replicaSet{replicaHost: h}
+func newReplicaSet() *replicaSet {
+	rs := new(replicaSet)
 	rs.table.Store(&replicaTable{})
 	return rs
 }
@@ -66,7 +71,7 @@ func (rs *replicaSet) get(id engine.UUID) *hosted { return rs.all().byID[id] }
 func (rs *replicaSet) put(r *hosted) { rs.table.Store(rs.all().with(r, true)) }
 
 // start puts a replica in the table and runs it.
-func (rs *replicaSet) start(record groupRecord) {
+func (rs *replicaSet) start(record datadir.Record) {
 	r := rs.newReplica(record)
 	rs.put(r)
 	go r.run(rs.ctx, func() {})
@@ -152,3 +157,20 @@ func (rs *replicaSet) systemIncarnation() uint32 {
 	}
 	return rs.views.Get().Incarnation
 }
+
+// giveUpRoom makes the replicas get rid of what they can, while this node is short, and its leaders while
+// another is. They take their snapshots one after the other, and in a fifth of the time at most.
+func (rs *replicaSet) giveUpRoom(ctx context.Context) {
+	for rs.room.AwaitShortage(ctx, func() bool { return len(rs.room.Shortages()) > 0 }) {
+		began, short := time.Now(), len(rs.room.Lacking()) > 0
+		for _, h := range rs.all().byID {
+			if g := h.live.Load(); g != nil && ctx.Err() == nil && (short || g.EngineStatus().Role == engine.RoleLeader) {
+				room.AwaitDisk(ctx, func() { g.GiveUpRoom(ctx, rs.room.DiskNow().Free) }) // the snapshot of the replica before may have changed it
+			}
+		}
+		notify.Sleep(ctx, max(time.Second, 4*time.Since(began)))
+	}
+}
+
+// IDs implements room.Replicas.
+func (rs *replicaSet) IDs() iter.Seq[engine.UUID] { return maps.Keys(rs.all().byID) }

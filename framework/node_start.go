@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 )
 
 // A node that starts opens its replicas a few at a time. If a thousand groups held their elections at
@@ -20,7 +22,7 @@ const (
 )
 
 // startStored starts the replicas that the data directory holds. The system group is the first.
-func (rs *replicaSet) startStored(records []groupRecord) {
+func (rs *replicaSet) startStored(records []datadir.Record) {
 	var all []*hosted
 	system := rs.identity.systemID()
 	for _, record := range records {

@@ -11,6 +11,8 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -28,11 +30,11 @@ func (sv *survey) self() service.NodeInfo {
 	info := service.NodeInfo{
 		ID: sv.cfg.ID, Name: sv.cfg.Name, Status: "alive", PeerAddr: sv.cfg.PeerAddr, ClientAddr: sv.cfg.ClientAddr,
 		GossipAddr: sv.cfg.GossipAddr, Version: sv.cfg.Version, Self: true, Cluster: sv.identity.cluster(), Groups: []string{},
-		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade, Disk: sv.replicas.disk.status(),
+		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade, Disk: sv.room.DiskStatus(),
 	}
-	info.Short, info.Engines = sv.replicas.room.lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
+	info.Short, info.Engines = sv.room.Lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
 	info.ClockAhead = sv.replicas.rollCall.clockAhead()
-	info.StandsAside = !sv.replicas.dir.volatile
+	info.StandsAside = !sv.dir.Volatile
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
 	for name := range replicas.byName {
@@ -150,4 +152,42 @@ func (sv *survey) askOne(ctx context.Context, node engine.NodeID, groups []engin
 		}
 	}
 	return own
+}
+
+// askRoom gets the nodes' reports. For a node that does not answer soon, its last one will do.
+func (sv *survey) askRoom(ctx context.Context) health.Survey {
+	ctx, cancel := context.WithTimeout(ctx, others.AskNextAfter)
+	defer cancel()
+	return sv.askAbout(ctx, sv.views.Get().State, nil)
+}
+
+// fileCount remembers a count of this node's descriptors, because counting takes long if they are many.
+type fileCount struct {
+	mu    sync.Mutex
+	of    *replicaTable
+	until time.Time
+	files service.OpenFiles
+}
+
+// get counts with NodeConfig.OpenFiles. A replica that knows no leader may have yet to open its
+// files and connections, so its need is added.
+func (c *fileCount) get(count func() (open, limit int), replicas *replicaTable) service.OpenFiles {
+	if count == nil {
+		return service.OpenFiles{}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.of == replicas && time.Now().Before(c.until) {
+		return c.files
+	}
+	coming := 0
+	for _, r := range replicas.byID {
+		if g := r.live.Load(); g == nil || g.EngineStatus().Leader == "" {
+			coming += room.FilesOf(r.info().GroupSpec)
+		}
+	}
+	open, limit := count()
+	c.of, c.until = replicas, time.Now().Add(time.Duration(open)*time.Millisecond)
+	c.files = service.OpenFiles{Used: open + coming, Limit: limit}
+	return c.files
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -109,7 +110,7 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 		case len(engines) > 0 && !slices.Contains(engines, to.Engine):
 			add("%s has no engine %q", r.Name, to.Engine)
 		}
-		if lacks := lacksForSwitch(nodes[r.Node].Info, s.GroupSpec); lacks != "" {
+		if lacks := room.LacksForSwitch(nodes[r.Node].Info, s.GroupSpec); lacks != "" {
 			add("%s", lacks)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
@@ -130,7 +131,7 @@ func TestGroupWhoseTombstoneWasDropped(t *testing.T) {
 		n.views.Offer(n.replicas.systemIncarnation(), &s)
 		for i, name := range []string{"old", "lost"} {
 			spec := service.GroupSpec{Name: name, Engine: name, Machine: "builtin:sum", Replicas: 1}
-			n.reconciler.createReplica(groupRecord{
+			n.reconciler.createReplica(datadir.Record{
 				Group:    service.GroupInfo{GroupSpec: spec.WithDefaults(), ID: engine.UUID{byte(8 + i)}, Placed: []engine.NodeID{loneID}, Level: s.Level},
 				Founders: []engine.NodeID{loneID}, Created: uint64(5 + i),
 			})
@@ -139,7 +140,7 @@ func TestGroupWhoseTombstoneWasDropped(t *testing.T) {
 		if n.replicas.get(engine.UUID{8}) != nil {
 			t.Error("the destroyed group runs")
 		}
-		if r, err := n.dir.loadGroupRecord(engine.UUID{8}); err != nil || !r.Removed {
+		if r, err := n.dir.ReadGroup(engine.UUID{8}); err != nil || !r.Removed {
 			t.Errorf("the data of the destroyed group should be kept: %+v, %v", r, err)
 		}
 		n.catalogue.renew(t.Context())
@@ -168,7 +169,7 @@ func TestNodeThatCannotStoreItsLevelCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := loneNode(t, dir, map[string]*failingEngine{"raft": newFailingEngine()})
 		defer closeNode(t, n)
-		obstacle := filepath.Join(dir, nodeFile+copySuffix)
+		obstacle := filepath.Join(dir, "node.json.copy")
 		if err := errors.Join(os.Remove(obstacle), os.MkdirAll(filepath.Join(obstacle, "full"), 0o700)); err != nil {
 			t.Fatal(err)
 		}

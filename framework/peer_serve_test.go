@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -16,7 +17,7 @@ import (
 func TestPeerServiceRefusesWhatItCannotRead(t *testing.T) {
 	n := unopenedNode(t)
 	s, ctx := &peerService{nodeEnv: n.nodeEnv, replicas: n.replicas}, context.Background()
-	known := n.replicas.newReplica(groupRecord{Group: service.GroupInfo{ID: engine.UUID{1}, GroupSpec: service.GroupSpec{Name: "g"}}})
+	known := n.replicas.newReplica(datadir.Record{Group: service.GroupInfo{ID: engine.UUID{1}, GroupSpec: service.GroupSpec{Name: "g"}}})
 	known.live.Store(&replica.Group{}) // its methods are never called
 	n.replicas.put(known)
 	here, nowhere := known.id[:], make([]byte, 16)

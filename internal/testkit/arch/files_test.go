@@ -13,10 +13,10 @@ func TestNodesUseOneFileSystem(t *testing.T) {
 	stores := regexp.MustCompile(`^(framework|raftengine|vsrengine|discovery|storage/journal)(/|$)`)
 	direct := regexp.MustCompile(`^(os\.(Open|Create|Mkdir|Read(File|Dir)|WriteFile|Remove|Rename|L?[sS]tat|L?[cC]h(mod|own)|Link|Symlink|Truncate)|filepath\.(Walk|Glob))`)
 	exceptions := []string{
-		"raftengine/internal/oldstore/",   // raft-wal and raft-boltdb open real files
-		"framework/recover_owner_unix.go", // only real files have owners
-		"framework/enginetest/",           // damages the files of any engine
-		"vsrengine/vsrsim/soak.go",        // a tool's own record
+		"raftengine/internal/oldstore/",                    // raft-wal and raft-boltdb open real files
+		"framework/internal/datadir/recover_owner_unix.go", // only real files have owners
+		"framework/enginetest/",                            // damages the files of any engine
+		"vsrengine/vsrsim/soak.go",                         // a tool's own record
 	}
 	all, set := tree(t)
 	for dir, p := range all {

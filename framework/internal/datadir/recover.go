@@ -1,4 +1,4 @@
-package framework
+package datadir
 
 import (
 	"context"
@@ -16,42 +16,23 @@ import (
 	"github.com/diarchy/diarchy/storage"
 )
 
-// RecoverConfig configures RecoverGroup.
+// RecoverConfig is framework.RecoverConfig, which describes the fields.
 type RecoverConfig struct {
-	DataDir string
-	// FS is the file system of DataDir, as in NodeConfig.
-	FS storage.FS
-	// Group is a name or an id; "system" means the system group.
-	Group string
-	// Peers are the surviving members, by id or name, including this node. Use the same
-	// list on each survivor.
-	Peers []engine.NodeID
-	// AcceptLoss must be true, or nothing is changed.
+	DataDir    string
+	FS         storage.FS
+	Group      string
+	Peers      []engine.NodeID
 	AcceptLoss bool
-	// DryRun only writes the report, even with AcceptLoss. It is no error then that the
-	// loss is not accepted.
-	DryRun  bool
-	Engines map[string]engine.Driver
-	// TermText formats a term in the engine's own vocabulary; nil means "term N".
-	TermText func(engine string, t engine.Term) string
-	// Out receives the report for the operator.
-	Out    io.Writer
-	Logger *slog.Logger
-	// Now is the clock for the name of the directory that keeps the old replica; nil means time.Now.
-	Now func() time.Time
+	DryRun     bool
+	Engines    map[string]engine.Driver
+	TermText   func(engine string, t engine.Term) string
+	Out        io.Writer
+	Logger     *slog.Logger
+	Now        func() time.Time
 }
 
-// RecoverGroup replaces the membership of a group that has lost its quorum for ever. Only the
-// surviving members stay. The node must be stopped. Commands that no survivor has are lost, and
-// uncommitted commands may become committed. The report says what this replica contributes.
-// The group begins a new incarnation, so that excluded members cannot rejoin and clients notice
-// that the history has changed.
-//
-// RecoverGroup changes no file of the replica: it sets the replica aside, and puts a recovered copy
-// in its place (recover_dir.go). After an error or a crash it may be called again. Until the
-// recovered replica has run, a call with the same peers changes nothing, and a call with other
-// peers replaces the earlier recovery.
-func RecoverGroup(ctx context.Context, c RecoverConfig) error {
+// Recover is framework.RecoverGroup. recover_draft.go has the steps on the disk, and recover_eras.go the engines' part.
+func Recover(ctx context.Context, c RecoverConfig) error {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -64,14 +45,14 @@ func RecoverGroup(ctx context.Context, c RecoverConfig) error {
 	if c.Out == nil {
 		c.Out = io.Discard
 	}
-	dir := dataDirAt(c.FS, c.DataDir, c.Logger)
-	if err := dir.checkNodeFile(); err != nil {
+	dir := At(c.FS, c.DataDir, c.Logger)
+	if _, err := dir.fs.Stat(dir.join(nodeFile)); err != nil { // Lock would create the directory
 		return fmt.Errorf("recover: %s is not a node's data directory: %w", c.DataDir, err)
 	}
-	if err := dir.lock(); err != nil {
+	if err := dir.Lock(); err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
-	defer dir.unlock()
+	defer dir.Unlock()
 	r, err := openRecovery(c, dir)
 	if err == nil {
 		err = r.run(ctx)
@@ -87,12 +68,12 @@ func RecoverGroup(ctx context.Context, c RecoverConfig) error {
 
 func (c *RecoverConfig) mayChange() bool { return c.AcceptLoss && !c.DryRun }
 
-// recovery is the state of one RecoverGroup call.
+// recovery is the state of one call of Recover.
 type recovery struct {
 	c      RecoverConfig
-	dir    *dataDir
-	node   nodeRecord
-	record groupRecord
+	dir    *Dir
+	node   Node
+	record Record
 	source string // the directory that has the record and the replica to recover
 	peers  []engine.NodeID
 	name   func(engine.NodeID) string
@@ -100,7 +81,7 @@ type recovery struct {
 	skipped service.Era
 }
 
-func openRecovery(c RecoverConfig, dir *dataDir) (*recovery, error) {
+func openRecovery(c RecoverConfig, dir *Dir) (*recovery, error) {
 	r := &recovery{c: c, dir: dir}
 	var err error
 	if r.node, err = r.dir.loadNodeRecord(); err != nil {
@@ -125,16 +106,16 @@ func (r *recovery) findGroup() error {
 	if err != nil {
 		return err
 	}
-	for _, id := range r.dir.unfinishedRecoveries() { // only in a dry run
+	for _, id := range r.dir.groupsWithSuffix(draftSuffix) { // only in a dry run
 		if g, err := r.dir.readGroupRecord(filepath.Join(r.dir.draftPath(id), groupFile), id); err == nil && r.dir.isSwitching(id) {
 			records = append(records, g)
 		}
 	}
-	var found []groupRecord
+	var found []Record
 	var names []string
 	for _, g := range records {
-		if g.unreadable {
-			_, err := r.dir.loadGroupRecord(g.Group.ID)
+		if g.Unreadable {
+			_, err := r.dir.ReadGroup(g.Group.ID)
 			if g.Group.ID.String() == r.c.Group {
 				return err
 			}
@@ -147,11 +128,11 @@ func (r *recovery) findGroup() error {
 		}
 	}
 	if len(found) > 1 {
-		found = slices.DeleteFunc(found, func(g groupRecord) bool { return g.Removed })
+		found = slices.DeleteFunc(found, func(g Record) bool { return g.Removed })
 	}
 	switch len(found) {
 	case 1:
-		r.record, r.source = found[0], r.dir.groupPath(found[0].Group.ID)
+		r.record, r.source = found[0], r.dir.GroupPath(found[0].Group.ID)
 	case 0:
 		return engine.ErrNoSuchGroup.Because("no replica of group %q is in %s; there are: %s", r.c.Group, r.c.DataDir, strings.Join(names, ", "))
 	default:
@@ -223,7 +204,7 @@ func (r *recovery) run(ctx context.Context) error {
 	if !r.c.mayChange() {
 		return nil
 	}
-	kept := r.dir.unusedName(r.dir.groupPath(id) + keptInfix + r.c.Now().UTC().Format("20060102T150405Z"))
+	kept := r.dir.unusedName(r.dir.GroupPath(id) + keptInfix + r.c.Now().UTC().Format("20060102T150405Z"))
 	if err := r.dir.switchToDraft(record, kept); err != nil {
 		return fmt.Errorf("%w; no data is lost, but the recovery may not have happened: repeat the command", err)
 	}
@@ -249,10 +230,10 @@ func (r *recovery) useOriginal() {
 
 // prepare recovers a copy of the replica in the directory "draft", and writes the report. It
 // returns the record of the recovered replica.
-func (r *recovery) prepare(ctx context.Context, draft string) (groupRecord, error) {
+func (r *recovery) prepare(ctx context.Context, draft string) (Record, error) {
 	unreadable, err := r.dir.copyReplica(ctx, r.source, draft, r.record.eraIDs())
 	if err != nil {
-		return groupRecord{}, fmt.Errorf("copy the replica, which needs room for its log and snapshots: %w", err)
+		return Record{}, fmt.Errorf("copy the replica, which needs room for its log and snapshots: %w", err)
 	}
 	record := r.record
 	record.Group.Incarnation = catalogue.NextIncarnation(record.Group.Incarnation, r.peers)
@@ -260,7 +241,7 @@ func (r *recovery) prepare(ctx context.Context, draft string) (groupRecord, erro
 	record.Founders, record.Earlier, record.Started, record.Removed = nil, nil, false, false
 	held, outcome, err := r.recoverEras(ctx, draft, &record)
 	if err != nil {
-		return groupRecord{}, fmt.Errorf("on a copy of %s: %w", r.source, err)
+		return Record{}, fmt.Errorf("on a copy of %s: %w", r.source, err)
 	}
 	r.printReport(held, outcome, unreadable)
 	return record, nil
@@ -297,7 +278,7 @@ func (r *recovery) list(members []engine.Member) string {
 	return strings.Join(names, ", ")
 }
 
-func (r *recovery) printNextSteps(record groupRecord) {
+func (r *recovery) printNextSteps(record Record) {
 	r.printf("recovered  group %s is in incarnation %d", record.Group.Name, record.Group.Incarnation)
 	r.printf("")
 	if len(r.peers) > 1 {

@@ -1,4 +1,4 @@
-package framework
+package datadir
 
 import (
 	"context"
@@ -28,26 +28,10 @@ const (
 	keptInfix   = ".before-recovery-"
 )
 
-// checkNodeFile returns an error if the directory has no node.json. Unlike lock, it creates nothing.
-func (d *dataDir) checkNodeFile() error {
-	_, err := d.fs.Stat(d.join(nodeFile))
-	return err
-}
-
-func (d *dataDir) draftPath(id engine.UUID) string { return d.groupPath(id) + draftSuffix }
-
-// groupDirNames returns the sorted names in the directory of the groups. Whoever reads the groups'
-// records reports if that directory cannot be read.
-func (d *dataDir) groupDirNames() (names []string) {
-	entries, _ := d.fs.List(d.join(groupsDir))
-	for _, e := range entries {
-		names = append(names, e.Name())
-	}
-	return names
-}
+func (d *Dir) draftPath(id engine.UUID) string { return d.GroupPath(id) + draftSuffix }
 
 // keptReplicas returns the directories in which recoveries have kept a group's replica, oldest first.
-func (d *dataDir) keptReplicas(id engine.UUID) (dirs []string) {
+func (d *Dir) keptReplicas(id engine.UUID) (dirs []string) {
 	for _, name := range d.groupDirNames() {
 		if strings.HasPrefix(name, id.String()+keptInfix) {
 			dirs = append(dirs, d.join(groupsDir, name))
@@ -56,30 +40,19 @@ func (d *dataDir) keptReplicas(id engine.UUID) (dirs []string) {
 	return dirs
 }
 
-// unfinishedRecoveries returns the groups that have a draft.
-func (d *dataDir) unfinishedRecoveries() (ids []engine.UUID) {
-	for _, name := range d.groupDirNames() {
-		name, isDraft := strings.CutSuffix(name, draftSuffix)
-		if id, err := engine.ParseUUID(name); isDraft && err == nil {
-			ids = append(ids, id)
-		}
-	}
-	return ids
-}
-
 // isSwitching reports whether a recovery is between steps 2 and 3.
-func (d *dataDir) isSwitching(id engine.UUID) bool {
-	_, err := d.fs.Lstat(d.groupPath(id))
+func (d *Dir) isSwitching(id engine.UUID) bool {
+	_, err := d.fs.Lstat(d.GroupPath(id))
 	return errors.Is(err, fs.ErrNotExist) && d.exists(filepath.Join(d.draftPath(id), groupFile))
 }
 
 // settleRecoveries finishes the interrupted recoveries that have happened, and removes the drafts
 // of the others. The caller has locked the data directory.
-func (d *dataDir) settleRecoveries() error {
-	for _, id := range d.unfinishedRecoveries() {
+func (d *Dir) settleRecoveries() error {
+	for _, id := range d.groupsWithSuffix(draftSuffix) {
 		if !d.isSwitching(id) {
 			d.discardDraft(id)
-		} else if err := d.renameDurably(d.draftPath(id), d.groupPath(id)); err != nil {
+		} else if err := d.renameDurably(d.draftPath(id), d.GroupPath(id)); err != nil {
 			return fmt.Errorf("finish an interrupted recovery: %w", err)
 		}
 	}
@@ -87,7 +60,7 @@ func (d *dataDir) settleRecoveries() error {
 }
 
 // discardDraft removes a draft, unless it has become the replica.
-func (d *dataDir) discardDraft(id engine.UUID) {
+func (d *Dir) discardDraft(id engine.UUID) {
 	if d.isSwitching(id) {
 		return
 	}
@@ -97,8 +70,8 @@ func (d *dataDir) discardDraft(id engine.UUID) {
 }
 
 // switchToDraft completes the draft and puts it in the place of the replica, which it renames to "kept".
-func (d *dataDir) switchToDraft(record groupRecord, kept string) error {
-	dir, draft := d.groupPath(record.Group.ID), d.draftPath(record.Group.ID)
+func (d *Dir) switchToDraft(record Record, kept string) error {
+	dir, draft := d.GroupPath(record.Group.ID), d.draftPath(record.Group.ID)
 	if err := d.writeWithCopy(filepath.Join(draft, groupFile), record); err != nil {
 		return err
 	}
@@ -119,7 +92,7 @@ func (d *dataDir) switchToDraft(record groupRecord, kept string) error {
 // copyReplica begins a draft with the replica in a group's directory. It leaves out the machines'
 // own data, which may include commands that the group has lost, and all eras but the given ones. The
 // first of those must exist. It returns how many bytes the disk could not read.
-func (d *dataDir) copyReplica(ctx context.Context, from, draft string, eras []uint64) (unreadable int64, err error) {
+func (d *Dir) copyReplica(ctx context.Context, from, draft string, eras []uint64) (unreadable int64, err error) {
 	if err := d.fs.RemoveAll(draft); err != nil {
 		return 0, err
 	}

@@ -1,4 +1,4 @@
-package framework
+package datadir
 
 import (
 	"cmp"
@@ -31,22 +31,6 @@ type recoveredEra struct {
 	engine.RecoverReport
 }
 
-// mayBeSealed reports whether any member can have sealed the record's era. None does before all have run the next.
-func (r *groupRecord) mayBeSealed() bool {
-	w := r.Group.Switch
-	return w != nil && (w.Decided || slices.Contains(r.Ran, w.To.ID))
-}
-
-// dropSwitch forgets the switch that is under way.
-func (r *groupRecord) dropSwitch(why string) {
-	r.forgetRan(r.Group.Switch.To.ID)
-	r.Group.Switch, r.Group.CalledOff = nil, why
-}
-
-func (r *groupRecord) forgetRan(era uint64) {
-	r.Ran = slices.DeleteFunc(slices.Clone(r.Ran), func(id uint64) bool { return id == era })
-}
-
 // checkSurvivors returns an error if the peers could end up in different eras.
 func (r *recovery) checkSurvivors() error {
 	if len(r.peers) == 1 || !r.record.mayBeSealed() {
@@ -61,7 +45,7 @@ func (r *recovery) checkSurvivors() error {
 }
 
 // prepareLatest is prepare, for the latest era in which the replica has a state.
-func (r *recovery) prepareLatest(ctx context.Context, draft string) (groupRecord, error) {
+func (r *recovery) prepareLatest(ctx context.Context, draft string) (Record, error) {
 	for {
 		record, err := r.prepare(ctx, draft)
 		switch g := &r.record.Group; {
@@ -91,7 +75,7 @@ const termsLeap = 100_000_000 * service.TermsPerEra
 
 // raiseTerms puts the recovered group's terms above those of any era that it may have entered without this
 // replica. Programs use terms for fencing.
-func (r *recovery) raiseTerms(record *groupRecord) {
+func (r *recovery) raiseTerms(record *Record) {
 	known := r.skipped.TermBase()
 	if r.record.mayBeSealed() {
 		known = max(known, r.record.Group.Switch.To.TermBase())
@@ -110,7 +94,7 @@ func (r *recovery) raiseTerms(record *groupRecord) {
 
 // recoverEras recovers the engines in a draft, and changes the record's eras to match. It returns what each
 // engine contributes, and for a switch a sentence on what becomes of it.
-func (r *recovery) recoverEras(ctx context.Context, draft string, record *groupRecord) (held []recoveredEra, outcome string, err error) {
+func (r *recovery) recoverEras(ctx context.Context, draft string, record *Record) (held []recoveredEra, outcome string, err error) {
 	g := r.record.Group
 	now, err := r.recoverEra(ctx, draft, g.Era, g.EngineSettings())
 	if err != nil {
@@ -151,7 +135,7 @@ var errSealUncertain = errors.New("this replica has not seen the old engine agre
 	"those of the new engine; if another survivor's --dry-run shows both eras, recover that one instead")
 
 // goOnSwitching recovers the era that follows a sealed one, whose engine has reached the given term.
-func (r *recovery) goOnSwitching(ctx context.Context, draft string, record *groupRecord, sealed recoveredEra, term engine.Term) (held []recoveredEra, outcome string, err error) {
+func (r *recovery) goOnSwitching(ctx context.Context, draft string, record *Record, sealed recoveredEra, term engine.Term) (held []recoveredEra, outcome string, err error) {
 	w := *record.Group.Switch
 	w.Members, w.Decided = r.members(), true
 	w.To.Terms = max(w.To.Terms, service.TermBaseAfter(sealed.TermBase()+term))
@@ -169,7 +153,7 @@ func (r *recovery) goOnSwitching(ctx context.Context, draft string, record *grou
 	switch {
 	case err == nil:
 		next.Base = record.Entered.Base
-		record.noteRan(w.To.ID)
+		record.NoteRan(w.To.ID)
 		return append(held, next), outcome, nil
 	case mayPass(ctx, err):
 		return nil, "", err
@@ -180,7 +164,7 @@ func (r *recovery) goOnSwitching(ctx context.Context, draft string, record *grou
 		err = errors.New("they were in memory, and the new engine has no snapshot to go on from")
 	}
 	outcome += fmt.Sprintf("; later commands are lost (%v)", err)
-	return held, outcome, r.dir.fs.RemoveAll(replica.EraDir(filepath.Join(draft, replicaDir), w.To.ID))
+	return held, outcome, r.dir.fs.RemoveAll(EngineDir(draft, w.To.ID))
 }
 
 func (r *recovery) checkEngine(name string) error {
@@ -205,7 +189,7 @@ func (r *recovery) engineConfig(draft string, era service.Era, with service.Engi
 	return engine.Config{
 		Cluster: r.node.Cluster, Durability: with.Durability, Options: with.Options, CreatedLevel: cmp.Or(era.Level, g.Level),
 		Group: replica.EraIdentity(engine.GroupIdentity{ID: g.ID, Incarnation: g.Incarnation, Name: g.Name}, era.ID),
-		Self:  r.node.ID, FS: r.dir.fs, Dir: replica.EraDir(filepath.Join(draft, replicaDir), era.ID), Logger: r.c.Logger,
+		Self:  r.node.ID, FS: r.dir.fs, Dir: EngineDir(draft, era.ID), Logger: r.c.Logger,
 		EntryBytesMax: g.Limits.WithDefaults().EntryBytesMax(),
 	}
 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package framework
+package datadir
 
 import (
 	"errors"

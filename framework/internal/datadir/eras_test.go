@@ -1,4 +1,4 @@
-package framework
+package datadir
 
 import (
 	"reflect"
@@ -16,12 +16,12 @@ func groupInEra(number int, name string) *catalogue.Group {
 }
 
 func TestRecordRemembersTheErasThatItLeaves(t *testing.T) {
-	r := groupRecord{Group: groupInEra(1, "one").GroupInfo, Started: true, Ran: []uint64{10}}
+	r := Record{Group: groupInEra(1, "one").GroupInfo, Started: true, Ran: []uint64{10}}
 	first := r
-	r.adopt(groupInEra(2, "two"), 0)
-	r.noteRan(20)
+	r.Adopt(groupInEra(2, "two"), 0)
+	r.NoteRan(20)
 	second := r
-	r.adopt(groupInEra(3, "three"), 0)
+	r.Adopt(groupInEra(3, "three"), 0)
 	anchored := r
 	if r.rewind(); !reflect.DeepEqual(r, second) {
 		t.Errorf("one era back: %+v, want %+v", r, second)
@@ -29,7 +29,7 @@ func TestRecordRemembersTheErasThatItLeaves(t *testing.T) {
 	if r.rewind(); !reflect.DeepEqual(r.Group, first.Group) || !reflect.DeepEqual(r.Ran, first.Ran) || len(r.Earlier) > 0 {
 		t.Errorf("two eras back: %+v, want %+v", r, first)
 	}
-	if anchored.forgetEarlier(second.Group.Era); len(anchored.Earlier) != 1 || anchored.Earlier[0].Settings.Engine != "two" {
+	if anchored.ForgetEarlier(second.Group.Era); len(anchored.Earlier) != 1 || anchored.Earlier[0].Settings.Engine != "two" {
 		t.Errorf("with a snapshot in era 2, it remembers %+v", anchored.Earlier)
 	}
 }
@@ -39,9 +39,9 @@ func TestRecordKeepsASwitchWhileItsLogMayHaveTheSeal(t *testing.T) {
 	calledOff := groupInEra(1, "one")
 	calledOff.Unsealed = 50
 	for applied, keeps := range map[engine.Position]bool{0: true, 49: true, 50: false} {
-		r := groupRecord{Group: groupInEra(1, "one").GroupInfo, Started: true, Ran: []uint64{10, 20}}
+		r := Record{Group: groupInEra(1, "one").GroupInfo, Started: true, Ran: []uint64{10, 20}}
 		r.Group.Switch = &service.Switch{To: service.Era{Number: 2, ID: 20}}
-		if r.adopt(calledOff, applied); (r.Group.Switch != nil) != keeps {
+		if r.Adopt(calledOff, applied); (r.Group.Switch != nil) != keeps {
 			t.Errorf("at position %d, the record has the switch %+v", applied, r.Group.Switch)
 		}
 	}

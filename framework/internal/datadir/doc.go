@@ -1,0 +1,30 @@
+// Package datadir is a node's data directory: its layout, its records, and the recovery of a group
+// while the node is stopped. No other part of a node uses the file system.
+//
+// It does not know what a replica stores: package replica and the engines own everything below
+// replica/. It does not decide when a replica starts, moves or goes either: package framework does.
+//
+//	lock                    held while a process uses the directory; has its pid
+//	probe                   written every few seconds, to time the disk
+//	node.json               Node
+//	catalogue.json          the newest catalogue seen: the node finds its groups and
+//	                        peers in it while the system group is down
+//	groups/UUID/group.json  Record
+//	groups/UUID/replica/    GroupConfig.Dir of the replica
+//	groups/UUID/contradicted.json
+//	                        Contradiction, only if the replica must stay closed
+//	groups/UUID.deleted     a moved replica while it is being deleted
+//	groups/UUID.recovering, groups/UUID.before-recovery-TIME
+//	                        a recovery's copy of a replica, and the original
+//
+// Invariants:
+//   - each file is replaced atomically: written under another name, synced, renamed, and the
+//     directory synced;
+//   - node.json and group.json are indispensable, so each has a copy beside it that is never older,
+//     and that is used when the file is damaged (copies.go);
+//   - a replica that has run never starts empty, because it no longer knows how it has voted;
+//   - a record's eras never go back, and go on describing the data beside it (eras.go);
+//   - a recovery changes no file of a replica, and a crash leaves the old one or the new one.
+//
+// Read dir.go first, then node.go and records.go. Recovery begins in recover.go.
+package datadir
