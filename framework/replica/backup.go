@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -20,12 +21,8 @@ import (
 // payload.go; the same on every engine) and SHA256SUMS with the hashes of the other two.
 // The field Members is for information only: a restore ignores it.
 type backupMeta struct {
-	Format  int             `json:"format"`
-	Group   string          `json:"group"`
-	GroupID engine.UUID     `json:"group_id"`
-	Taken   time.Time       `json:"taken"`
-	Members []engine.Member `json:"members"`
-	service.SnapshotReport
+	Format int `json:"format"`
+	BackupInfo
 }
 
 const (
@@ -105,10 +102,8 @@ func (s *shared) writeArchive(w io.Writer, rep service.SnapshotReport, payload i
 	if s.consensus != nil { // a Playback has none
 		members = s.consensus.status().Membership.Members
 	}
-	meta, err := json.MarshalIndent(backupMeta{
-		Format: backupFormat, Group: s.cfg.Identity.Name, GroupID: s.cfg.Identity.ID, Taken: s.cfg.Now().UTC(),
-		Members: members, SnapshotReport: rep,
-	}, "", "  ")
+	info := BackupInfo{Group: s.cfg.Identity.Name, GroupID: s.cfg.Identity.ID, Taken: s.cfg.Now().UTC(), Members: members, SnapshotReport: rep}
+	meta, err := json.MarshalIndent(backupMeta{backupFormat, info}, "", "  ")
 	if err != nil {
 		return err
 	}
@@ -134,49 +129,51 @@ func (s *shared) writeArchive(w io.Writer, rep service.SnapshotReport, payload i
 
 // InspectBackup reads an archive to its end, checks everything in it and describes it.
 func InspectBackup(r io.Reader) (BackupInfo, error) {
-	meta, _, err := readArchive(r, io.Discard)
+	info, _, err := readArchive(r, io.Discard, io.Discard)
 	if err != nil {
 		return BackupInfo{}, err
 	}
-	return meta.describe(), nil
+	return info, nil
 }
 
-func (m *backupMeta) describe() BackupInfo {
-	return BackupInfo{Group: m.Group, GroupID: m.GroupID, Taken: m.Taken, Members: m.Members, SnapshotReport: m.SnapshotReport}
+// BackupChecksum checks an archive like InspectBackup. It also returns the hash of the
+// archived machine state. For the same state, Group.Checksum returns the same hash.
+func BackupChecksum(r io.Reader) (BackupInfo, string, error) {
+	sum := sha256.New()
+	info, _, err := readArchive(r, io.Discard, sum)
+	if err != nil {
+		return BackupInfo{}, "", err
+	}
+	return info, hex.EncodeToString(sum.Sum(nil)), nil
 }
 
 // ReadBackup checks an archive like InspectBackup, and also returns the state of its
 // machine. It refuses a backup of any other machine than the named one, and a state of
 // more than bytesMax bytes.
 func ReadBackup(r io.Reader, machine string, bytesMax int) (BackupInfo, []byte, error) {
-	payload := &prefix{most: bytesMax}
-	meta, _, err := readArchive(r, payload)
-	if err != nil {
+	state := &prefix{most: bytesMax}
+	switch info, _, err := readArchive(r, io.Discard, state); {
+	case err != nil:
 		return BackupInfo{}, nil, stagingError(err)
+	case info.MachineName != machine:
+		return BackupInfo{}, nil, engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q; nothing was changed", info.MachineName, machine)
+	case state.cut:
+		return info, nil, engine.ErrTooLarge.Because("the state in the backup has more than %d bytes; nothing was changed", bytesMax)
+	default:
+		return info, state.bytes, nil
 	}
-	if meta.MachineName != machine {
-		return BackupInfo{}, nil, engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q; nothing was changed", meta.MachineName, machine)
-	}
-	p, err := openPayload(&payload.Buffer)
-	if err != nil {
-		return BackupInfo{}, nil, stagingError(err)
-	}
-	defer p.Close()
-	state, err := io.ReadAll(io.LimitReader(p, int64(bytesMax)+1))
-	if err == nil && len(state) > bytesMax {
-		err = engine.ErrTooLarge.Because("the state in the backup has more than %d bytes; nothing was changed", bytesMax)
-	}
-	return meta.describe(), state, stagingError(err)
 }
 
 // prefix stores the first bytes written to it, and drops the later ones.
 type prefix struct {
-	bytes.Buffer
-	most int
+	bytes []byte
+	most  int
+	cut   bool // some were dropped
 }
 
 func (p *prefix) Write(b []byte) (int, error) {
-	p.Buffer.Write(b[:min(len(b), max(0, p.most-p.Len()))])
+	n := min(len(b), max(0, p.most-len(p.bytes)))
+	p.bytes, p.cut = append(p.bytes, b[:n]...), p.cut || n < len(b)
 	return len(b), nil
 }
 
@@ -189,49 +186,51 @@ type BackupInfo struct {
 	service.SnapshotReport
 }
 
-// readArchive checks the payload while copying it to w, and returns its hash.
-func readArchive(r io.Reader, w io.Writer) (meta backupMeta, hash [32]byte, err error) {
+// readArchive checks a backup to its end, and returns its payload's hash. Meanwhile it copies the payload to one
+// writer, and the machine's own bytes to the other.
+func readArchive(r io.Reader, payload, state io.Writer) (_ BackupInfo, hash [32]byte, err error) {
+	var meta backupMeta
 	head := &prefix{most: 4 << 10}
 	t := tar.NewReader(io.TeeReader(r, head))
 	metaJSON, err := archiveFile(t, metaFile, metaBytesMax)
 	if err != nil {
-		if what, ours := DescribeFile(head.Bytes()); what != "" && !ours {
+		if what, ours := DescribeFile(head.bytes); what != "" && !ours {
 			err = engine.ErrInvalid.Because("this file is %s", what)
 		}
-		return meta, hash, err
+		return meta.BackupInfo, hash, err
 	}
 	if err := json.Unmarshal(metaJSON, &meta); err != nil {
-		return meta, hash, &DamagedError{fmt.Sprintf("%s of the backup (%v)", metaFile, err)}
+		return meta.BackupInfo, hash, &DamagedError{fmt.Sprintf("%s of the backup (%v)", metaFile, err)}
 	}
 	if meta.Format != backupFormat {
-		return meta, hash, engine.ErrInvalid.Because("backup of format %d; this version reads format %d", meta.Format, backupFormat)
+		return meta.BackupInfo, hash, engine.ErrInvalid.Because("backup of format %d; this version reads format %d", meta.Format, backupFormat)
 	}
 	if h, err := t.Next(); err != nil || h.Name != payloadFile {
-		return meta, hash, &DamagedError{"the backup has no " + payloadFile + " where it should"}
+		return meta.BackupInfo, hash, &DamagedError{"the backup has no " + payloadFile + " where it should"}
 	}
 	sum := sha256.New()
-	if err := checkPayload(io.TeeReader(t, io.MultiWriter(w, sum))); err != nil {
-		return meta, hash, err
+	if err := checkPayload(io.TeeReader(t, io.MultiWriter(payload, sum)), state); err != nil {
+		return meta.BackupInfo, hash, err
 	}
 	copy(hash[:], sum.Sum(nil))
 	sums, err := archiveFile(t, sumsFile, metaBytesMax)
 	if err != nil {
-		return meta, hash, err
+		return meta.BackupInfo, hash, err
 	}
 	if want := fmt.Sprintf("%x  %s\n%x  %s\n", sha256.Sum256(metaJSON), metaFile, hash, payloadFile); want != string(sums) {
-		return meta, hash, &DamagedError{"the backup's checksums do not match"}
+		return meta.BackupInfo, hash, &DamagedError{"the backup's checksums do not match"}
 	}
-	return meta, hash, nil
+	return meta.BackupInfo, hash, nil
 }
 
-// checkPayload reads a payload to its end.
-func checkPayload(r io.Reader) error {
+// checkPayload reads a payload to its end, and copies the machine's own bytes to a writer.
+func checkPayload(r io.Reader, state io.Writer) error {
 	p, err := openPayload(r)
 	if err != nil {
 		return err
 	}
 	defer p.Close()
-	if _, err := io.Copy(io.Discard, p); err != nil {
+	if _, err := io.Copy(state, p); err != nil {
 		return err
 	}
 	if n, err := io.Copy(io.Discard, p.chunks.r); err != nil {

@@ -109,3 +109,15 @@ func TestBackupLargerThanTheFreeSpace(t *testing.T) {
 		t.Fatal(got)
 	}
 }
+
+// Noise does not get shorter, so its payload is longer than the state.
+func TestReadBackupLimitsTheStateAndNotItsPayload(t *testing.T) {
+	const size = 1000
+	archive := foreignArchive(t, newRig(t, nil).g, "", size)
+	if _, state, err := ReadBackup(bytes.NewReader(archive), "", size); err != nil || len(state) != size {
+		t.Errorf("at the limit: %d bytes, %v", len(state), err)
+	}
+	if _, _, err := ReadBackup(bytes.NewReader(archive), "", size-1); !errors.Is(err, engine.ErrTooLarge) {
+		t.Errorf("over the limit: %v", err)
+	}
+}

@@ -133,16 +133,16 @@ func TestPayloadChecksumFindsEveryFlippedByte(t *testing.T) {
 		t.Fatal(err)
 	}
 	whole := r.engine.Snap
-	if err := checkPayload(bytes.NewReader(whole)); err != nil {
+	if err := checkPayload(bytes.NewReader(whole), io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	for i := range whole {
 		b := bytes.Clone(whole)
 		b[i] ^= 1
-		if checkPayload(bytes.NewReader(b)) == nil {
+		if checkPayload(bytes.NewReader(b), io.Discard) == nil {
 			t.Errorf("the flipped byte %d of %d was not found", i, len(whole))
 		}
-		if checkPayload(bytes.NewReader(whole[:i])) == nil {
+		if checkPayload(bytes.NewReader(whole[:i]), io.Discard) == nil {
 			t.Errorf("a payload cut to %d of %d bytes passed the check", i, len(whole))
 		}
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"errors"
+	"io"
 	"maps"
 	"slices"
 	"testing"
@@ -208,7 +209,7 @@ func FuzzPayload(f *testing.F) {
 	f.Add([]byte(payloadMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) < 1<<16 {
-			_ = checkPayload(bytes.NewReader(b)) // it must return and not panic
+			_ = checkPayload(bytes.NewReader(b), io.Discard) // it must return and not panic
 		}
 	})
 }

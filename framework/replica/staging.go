@@ -109,7 +109,7 @@ func checked(ctx context.Context, r io.Reader, want [32]byte) func(io.Writer) ([
 	return func(w io.Writer) (got [32]byte, err error) {
 		sum := sha256.New()
 		from := &source{r: r}
-		if err := checkPayload(io.TeeReader(from, io.MultiWriter(ctxWriter{ctx, w}, sum))); err != nil {
+		if err := checkPayload(io.TeeReader(from, io.MultiWriter(ctxWriter{ctx, w}, sum)), io.Discard); err != nil {
 			return got, cmp.Or(from.err, err)
 		}
 		if copy(got[:], sum.Sum(nil)); got != want {
@@ -196,13 +196,13 @@ const (
 )
 
 func (s *shared) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byte, rep service.SnapshotReport, err error) {
-	var meta backupMeta
+	var meta BackupInfo
 	kind := tempRestore
 	if how == onItsOwnMachine {
 		kind = tempAccepted
 	}
 	hash, err = s.staged.put(kind, func(w io.Writer) (h [32]byte, err error) {
-		meta, h, err = readArchive(r, ctxWriter{ctx, w})
+		meta, h, err = readArchive(r, ctxWriter{ctx, w}, io.Discard)
 		return h, err
 	}, func(r io.Reader) error { return s.tryPayload(ctx, r, how) })
 	return hash, meta.SnapshotReport, stagingError(err)
