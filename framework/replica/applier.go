@@ -14,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -120,7 +121,7 @@ type replicatedState struct {
 	active   activeMachine
 	sessions *sessionTable
 	digests  digests
-	quota    quota
+	quota    codec.Quota
 	// newestEvent is the position of the last event, or a later one. Its history is not kept up.
 	newestEvent service.EventPosition
 	// incarnation is the newest incarnation for which no jump of the numbers is due. It is 0 below

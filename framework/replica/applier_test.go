@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -52,8 +53,8 @@ func TestApplicationErrorsAndTooLargeResults(t *testing.T) {
 // it. Otherwise a read that waits for the entry's position would hang.
 func TestControlEntryOfAnotherReplicaIsApplied(t *testing.T) {
 	r := newRig(t, nil)
-	h := header{origin: 1, ref: 1, time: 1}
-	body := append([]byte{byte(controlOpenSession)}, make([]byte, 17)...)
+	h := codec.Header{Origin: 1, Ref: 1, Time: 1}
+	body := append([]byte{byte(codec.ControlOpenSession)}, make([]byte, 17)...)
 	r.engine.Mu.Lock()
 	r.engine.Last++
 	at := r.engine.Last
@@ -402,6 +403,6 @@ func TestProposeErrorsSayWhetherItMayHaveHappened(t *testing.T) {
 }
 
 // entryOf returns the entry with this header and command.
-func entryOf(h *header, data []byte) []byte {
-	return appendEntry(nil, h.origin, h.ref, h.time, &service.Command{Session: h.session, Data: data}, h.session.Owner != ownerUnknown)
+func entryOf(h *codec.Header, data []byte) []byte {
+	return codec.AppendEntry(nil, h.Origin, h.Ref, h.Time, &service.Command{Session: h.Session, Data: data}, h.Session.Owner != codec.OwnerUnknown)
 }

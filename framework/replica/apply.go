@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -58,7 +59,7 @@ func (b *batch) reset() {
 // around commands that may crash the machine (see admitCarefully). Afterwards a.at >= to. After
 // an error the machine must be reloaded.
 func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
-	var h header
+	var h codec.Header
 	for i := range entries {
 		e := &entries[i]
 		if e.Position <= a.at {
@@ -68,7 +69,7 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 		if i > 0 {
 			before = max(before, entries[i-1].Position)
 		}
-		data, err := decodeEntry(e.Data, &h)
+		data, err := codec.DecodeEntry(e.Data, &h)
 		if err != nil || e.Kind == engine.KindControl || a.batch.weight >= portion.CallBytes || before <= a.machineStoredTo && e.Position > a.machineStoredTo {
 			// A durable machine has stored the commands up to machineStoredTo: these
 			// commands must not share a batch with new commands.
@@ -105,19 +106,19 @@ func unknownEntry(at engine.Position, err error) error {
 
 // admit adds a command to the batch. For a retry or a refused command it adds only a step: the
 // caller gets an answer, but the machine does not execute the command.
-func (a *applier) admit(h *header, data []byte) {
-	a.st.time = max(a.st.time, h.time)
+func (a *applier) admit(h *codec.Header, data []byte) {
+	a.st.time = max(a.st.time, h.Time)
 	b, number := &a.batch, a.st.number+1
-	local := h.origin == a.origin && h.ref != 0
-	hasSession := h.session.ID != (service.SessionID{})
+	local := h.Origin == a.origin && h.Ref != 0
+	hasSession := h.Session.ID != (service.SessionID{})
 	if local || hasSession {
 		s := extend(&b.steps)
-		s.number, s.seq, s.result = number, h.session.Seq, len(b.entries)
+		s.number, s.seq, s.result = number, h.Session.Seq, len(b.entries)
 		if local {
-			s.ref = h.ref
+			s.ref = h.Ref
 		}
 		if hasSession {
-			s.session, s.verdict, s.err = a.st.sessions.admit(h.session, number)
+			s.session, s.verdict, s.err = a.st.sessions.admit(h.Session, number)
 		}
 		if s.verdict != execute {
 			b.unexecuted += len(data) + service.EntryOverhead
@@ -126,7 +127,7 @@ func (a *applier) admit(h *header, data []byte) {
 	}
 	a.st.number = number
 	e := extend(&b.entries)
-	e.Index, e.Time, e.Data, e.Quota = number, a.st.time, data, a.st.quota.bytes
+	e.Index, e.Time, e.Data, e.Quota = number, a.st.time, data, a.st.quota.Bytes
 	if hasSession && a.st.level >= level.Callers {
 		s := b.steps[len(b.steps)-1].session
 		if s.caller = cmp.Or(s.caller, number); a.opened.Capabilities.Callers {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -177,6 +178,9 @@ func (p *prefix) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// DamagedError reports stored bytes that differ from those written.
+type DamagedError = codec.DamagedError
+
 // BackupInfo describes an archive.
 type BackupInfo struct {
 	Group   string          `json:"group"`
@@ -200,13 +204,13 @@ func readArchive(r io.Reader, payload, state io.Writer) (_ BackupInfo, hash [32]
 		return meta.BackupInfo, hash, err
 	}
 	if err := json.Unmarshal(metaJSON, &meta); err != nil {
-		return meta.BackupInfo, hash, &DamagedError{fmt.Sprintf("%s of the backup (%v)", metaFile, err)}
+		return meta.BackupInfo, hash, codec.Damaged("%s of the backup (%v)", metaFile, err)
 	}
 	if meta.Format != backupFormat {
 		return meta.BackupInfo, hash, engine.ErrInvalid.Because("backup of format %d; this version reads format %d", meta.Format, backupFormat)
 	}
 	if h, err := t.Next(); err != nil || h.Name != payloadFile {
-		return meta.BackupInfo, hash, &DamagedError{"the backup has no " + payloadFile + " where it should"}
+		return meta.BackupInfo, hash, codec.Damaged("the backup has no %s where it should", payloadFile)
 	}
 	sum := sha256.New()
 	if err := checkPayload(io.TeeReader(t, io.MultiWriter(payload, sum)), state); err != nil {
@@ -218,7 +222,7 @@ func readArchive(r io.Reader, payload, state io.Writer) (_ BackupInfo, hash [32]
 		return meta.BackupInfo, hash, err
 	}
 	if want := fmt.Sprintf("%x  %s\n%x  %s\n", sha256.Sum256(metaJSON), metaFile, hash, payloadFile); want != string(sums) {
-		return meta.BackupInfo, hash, &DamagedError{"the backup's checksums do not match"}
+		return meta.BackupInfo, hash, codec.Damaged("the backup's checksums do not match")
 	}
 	return meta.BackupInfo, hash, nil
 }
@@ -236,7 +240,7 @@ func checkPayload(r io.Reader, state io.Writer) error {
 	if n, err := io.Copy(io.Discard, p.chunks.r); err != nil {
 		return readFault(err)
 	} else if n > 0 {
-		return &DamagedError{"bytes after the end of the snapshot"}
+		return codec.Damaged("bytes after the end of the snapshot")
 	}
 	return nil
 }
@@ -244,14 +248,14 @@ func checkPayload(r io.Reader, state io.Writer) error {
 func archiveFile(t *tar.Reader, name string, most int64) ([]byte, error) {
 	h, err := t.Next()
 	if err != nil {
-		return nil, &DamagedError{fmt.Sprintf("not a backup, or cut short before its %s (%v)", name, err)}
+		return nil, codec.Damaged("not a backup, or cut short before its %s (%v)", name, err)
 	}
 	if h.Name != name || h.Size > most {
-		return nil, &DamagedError{fmt.Sprintf("not a backup: %q where %s was expected", h.Name, name)}
+		return nil, codec.Damaged("not a backup: %q where %s was expected", h.Name, name)
 	}
 	b, err := io.ReadAll(t)
 	if err != nil {
-		return nil, &DamagedError{fmt.Sprintf("the backup is cut short in its %s (%v)", name, err)}
+		return nil, codec.Damaged("the backup is cut short in its %s (%v)", name, err)
 	}
 	return b, nil
 }

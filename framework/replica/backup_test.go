@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -193,8 +194,8 @@ func TestBackupRefusedByTheMachineIsNotCommitted(t *testing.T) {
 
 // appendRestore appends to the log a restore that another replica proposed.
 func (r *rig) appendRestore(hash [32]byte, history engine.UUID) {
-	h := header{origin: 1, time: 1}
-	body := append(append([]byte{byte(controlRestore)}, hash[:]...), history[:]...)
+	h := codec.Header{Origin: 1, Time: 1}
+	body := append(append([]byte{byte(codec.ControlRestore)}, hash[:]...), history[:]...)
 	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&h, body)})
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -13,13 +14,13 @@ import (
 
 // This file opens and ends sessions, and tells the machine of their ends.
 
-// The flags of a controlOpenSession.
+// The flags of a codec.ControlOpenSession.
 const (
 	openOrdered  = 1
 	openExtended = 2 // only from level.Callers on
 )
 
-// callerNameBytesMax keeps a controlOpenSession within service.ControlBytesMax.
+// callerNameBytesMax keeps a codec.ControlOpenSession within service.ControlBytesMax.
 const callerNameBytesMax = 512
 
 // OpenSession registers a session. It may be repeated with the same id.
@@ -43,12 +44,12 @@ func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service
 			return err
 		}
 	}
-	body := append([]byte{byte(controlOpenSession)}, id[:]...)
-	if flags := boolByte(o.Ordered) * openOrdered; o.Timeout == 0 && o.Name == "" || !g.a.allRead(level.Callers) {
-		body = appendOwner(append(body, flags), o.Owner)
+	body := append([]byte{byte(codec.ControlOpenSession)}, id[:]...)
+	if flags := codec.BoolByte(o.Ordered) * openOrdered; o.Timeout == 0 && o.Name == "" || !g.a.allRead(level.Callers) {
+		body = codec.AppendOwner(append(body, flags), o.Owner)
 	} else {
 		body = binary.LittleEndian.AppendUint64(append(body, flags|openExtended), uint64(o.Owner))
-		body = appendBytes(binary.AppendUvarint(body, uint64(o.Timeout)), []byte(o.Name))
+		body = codec.AppendBytes(binary.AppendUvarint(body, uint64(o.Timeout)), []byte(o.Name))
 	}
 	_, err := g.proposer.control(ctx, body)
 	return err
@@ -61,7 +62,7 @@ func (g *Group) CloseSessionAs(ctx context.Context, id service.SessionID, owner 
 }
 
 func encodeClose(id service.SessionID, owner service.Owner) []byte {
-	return appendOwner(append([]byte{byte(controlCloseSession)}, id[:]...), owner)
+	return codec.AppendOwner(append([]byte{byte(codec.ControlCloseSession)}, id[:]...), owner)
 }
 
 func needsCallers(what string) error {
@@ -69,31 +70,31 @@ func needsCallers(what string) error {
 }
 
 // sessionControl executes a control entry that names a session. Its results are those of executeControl.
-func (a *applier) sessionControl(kind control, d *decoder, at engine.Position) (refusal, err error) {
+func (a *applier) sessionControl(kind codec.Control, d *codec.Decoder, at engine.Position) (refusal, err error) {
 	var id service.SessionID
-	copy(id[:], d.take(len(id)))
+	copy(id[:], d.Take(len(id)))
 	var flags byte
 	var call uint64
 	switch kind {
-	case controlOpenSession:
-		flags = d.byte()
-	case controlGiveUp:
-		call = d.uvarint()
+	case codec.ControlOpenSession:
+		flags = d.Byte()
+	case codec.ControlGiveUp:
+		call = d.Uvarint()
 	}
 	o := service.SessionOptions{Ordered: flags&openOrdered != 0, Owner: a.controlOwner(d)}
 	if flags&openExtended != 0 && a.st.level >= level.Callers {
-		o.Timeout, o.Name = time.Duration(d.uvarint()), string(d.bytes())
+		o.Timeout, o.Name = time.Duration(d.Uvarint()), string(d.Bytes())
 	}
-	if d.bad {
+	if d.Bad {
 		return nil, unknownEntry(at, errUnknownControl)
 	}
 	var ended *session
 	switch kind {
-	case controlOpenSession:
+	case codec.ControlOpenSession:
 		if ended, refusal = a.st.sessions.open(id, o); refusal == nil && o.Timeout != 0 {
 			a.retainSession(a.st.sessions.byID[id], at)
 		}
-	case controlCloseSession:
+	case codec.ControlCloseSession:
 		ended, refusal = a.st.sessions.close(id, o.Owner)
 	default:
 		return a.giveUp(id, o.Owner, call, at)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
@@ -80,8 +81,8 @@ func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, e
 	if len(ends) > 0 && ends[0].How != service.Unknown {
 		return ends[0], nil
 	}
-	body := binary.AppendUvarint(append([]byte{byte(controlGiveUp)}, c.Session[:]...), c.Numbers[0])
-	r, err := g.proposer.control(ctx, appendOwner(body, c.Owner))
+	body := binary.AppendUvarint(append([]byte{byte(codec.ControlGiveUp)}, c.Session[:]...), c.Numbers[0])
+	r, err := g.proposer.control(ctx, codec.AppendOwner(body, c.Owner))
 	if err != nil {
 		return service.CallEnd{}, err
 	}
@@ -281,7 +282,7 @@ func (t *callTable) encode() []byte {
 		b = append(binary.LittleEndian.AppendUint64(b, uint64(c.owner)), byte(c.how))
 		if c.how != 0 {
 			b = binary.AppendUvarint(binary.AppendUvarint(b, c.after), uint64(c.time))
-			b = appendBytes(appendBytes(b, c.value), []byte(c.err))
+			b = codec.AppendBytes(codec.AppendBytes(b, c.value), []byte(c.err))
 		}
 	}
 	return b
@@ -289,22 +290,22 @@ func (t *callTable) encode() []byte {
 
 // replace takes over the calls of a snapshot. Snapshots below level.Callers have no bytes for them.
 func (t *callTable) replace(b []byte) error {
-	read, d := newCallTable(), decoder{b: b}
+	read, d := newCallTable(), codec.Decoder{Rest: b}
 	if len(b) > 0 {
-		for range d.count(26) {
-			c := &laterCall{number: d.uvarint()}
-			copy(c.session[:], d.take(len(c.session)))
-			if c.owner, c.how = service.Owner(d.uint64()), service.CallEnding(d.byte()); c.how != 0 {
-				c.after, c.time, c.value, c.err = d.uvarint(), int64(d.uvarint()), bytes.Clone(d.bytes()), string(d.bytes())
+		for range d.Count(26) {
+			c := &laterCall{number: d.Uvarint()}
+			copy(c.session[:], d.Take(len(c.session)))
+			if c.owner, c.how = service.Owner(d.Uint64()), service.CallEnding(d.Byte()); c.how != 0 {
+				c.after, c.time, c.value, c.err = d.Uvarint(), int64(d.Uvarint()), bytes.Clone(d.Bytes()), string(d.Bytes())
 			}
 			if read.byNumber[c.number] != nil {
-				d.fail()
+				d.Fail()
 			}
 			read.add(c)
 		}
 	}
-	if d.bad || len(d.b) > 0 {
-		return &DamagedError{"the calls in the snapshot"}
+	if !d.Ended() {
+		return codec.Damaged("the calls in the snapshot")
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

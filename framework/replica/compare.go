@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -131,7 +132,7 @@ func digestsAt(members []memberReport, number uint64, wait bool) ([]memberDigest
 		}
 		if m.voter && m.word != digestNoMachine {
 			voters++
-			known += int(boolByte(m.word == digestKnown))
+			known += int(codec.BoolByte(m.word == digestKnown))
 		}
 		out = append(out, m.memberDigest)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -103,7 +104,7 @@ func TestMachineWithDifferentResultsIsQuarantined(t *testing.T) {
 		"only a wrong state": func(r *rig) { r.shared.mu.Lock(); r.shared.wrongState = 1; r.shared.mu.Unlock() },
 		"one wrong result": func(r *rig) {
 			r.shared.mu.Lock()
-			r.shared.wrong = func(n uint64) uint64 { return uint64(boolByte(n == 12)) }
+			r.shared.wrong = func(n uint64) uint64 { return uint64(codec.BoolByte(n == 12)) }
 			r.shared.mu.Unlock()
 		},
 	} {

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -15,8 +16,8 @@ var errUnknownControl = errors.New("unknown or malformed control entry")
 
 // applyControl carries out one of the framework's own entries. It answers the proposer at
 // once, because the machine may fail at the next entry.
-func (a *applier) applyControl(h *header, data []byte, at engine.Position) error {
-	a.st.time = max(a.st.time, h.time)
+func (a *applier) applyControl(h *codec.Header, data []byte, at engine.Position) error {
+	a.st.time = max(a.st.time, h.Time)
 	var refusal error
 	execute := func(skip bool) (err error) {
 		a.skipTick = skip
@@ -40,11 +41,11 @@ func (a *applier) applyControl(h *header, data []byte, at engine.Position) error
 
 // answerControl answers a control entry that this replica proposed, unless the entry was
 // answered before.
-func (a *applier) answerControl(h *header, refusal error) {
-	if h.origin != a.origin {
+func (a *applier) answerControl(h *codec.Header, refusal error) {
+	if h.Origin != a.origin {
 		return
 	}
-	if w, ok := a.pending.take(h.ref); ok {
+	if w, ok := a.pending.take(h.Ref); ok {
 		w.caller.complete(w.index, service.Receipt{Token: service.Token{History: a.history, Number: a.st.number}}, refusal)
 	}
 }
@@ -52,56 +53,56 @@ func (a *applier) answerControl(h *header, refusal error) {
 // executeControl executes one control entry. The result "refusal" is the answer to its
 // proposer, the same on every replica. The result "err" means that the machine must be
 // reloaded.
-func (a *applier) executeControl(h *header, data []byte, at engine.Position) (refusal, err error) {
-	d := decoder{b: data}
-	switch kind := control(d.byte()); kind {
-	case controlOpenSession, controlCloseSession, controlGiveUp:
+func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Position) (refusal, err error) {
+	d := codec.Decoder{Rest: data}
+	switch kind := codec.Control(d.Byte()); kind {
+	case codec.ControlOpenSession, codec.ControlCloseSession, codec.ControlGiveUp:
 		return a.sessionControl(kind, &d, at)
-	case controlTick:
+	case codec.ControlTick:
 		if !a.opened.Capabilities.Ticks {
 			return nil, nil
 		}
 		return nil, a.callTick(at)
-	case controlRestore, controlRestoreEmpty:
+	case codec.ControlRestore, codec.ControlRestoreEmpty:
 		var hash [32]byte
 		var history engine.UUID
-		copy(hash[:], d.take(len(hash)))
-		copy(history[:], d.take(len(history)))
-		if d.bad {
+		copy(hash[:], d.Take(len(hash)))
+		copy(history[:], d.Take(len(history)))
+		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		if kind == controlRestoreEmpty && a.st.number > 0 {
+		if kind == codec.ControlRestoreEmpty && a.st.number > 0 {
 			return hasData(a.st.number), nil
 		}
-		return nil, a.restore(hash, history, h.time, at)
-	case controlUpgrade:
+		return nil, a.restore(hash, history, h.Time, at)
+	case codec.ControlUpgrade:
 		return a.upgrade(h, &d, at)
-	case controlUpgradeOutcome:
+	case codec.ControlUpgradeOutcome:
 		return nil, nil // awaitUpgradeOutcome has already read this entry and acted on it
-	case controlCompare:
+	case codec.ControlCompare:
 		return nil, a.compare(&d, at)
-	case controlQuarantine, controlReadmit:
-		id := engine.NodeID(d.b)
-		if kind == controlQuarantine {
+	case codec.ControlQuarantine, codec.ControlReadmit:
+		id := engine.NodeID(d.Rest)
+		if kind == codec.ControlQuarantine {
 			a.st.digests.quarantine(id, a.st.number)
 		} else {
 			a.st.digests.readmit(id, a.st.number)
 		}
 		a.applyQuarantine(at)
 		return nil, nil
-	case controlRaiseLevel:
+	case codec.ControlRaiseLevel:
 		return nil, a.raiseLevel(&d, at)
-	case controlQuota:
+	case codec.ControlQuota:
 		return nil, a.changeQuota(&d, at)
-	case controlRecovered:
-		incarnation := d.uvarint()
-		if d.bad {
+	case codec.ControlRecovered:
+		incarnation := d.Uvarint()
+		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		return nil, a.recovered(uint32(incarnation), h.time, at)
-	case controlDecision:
+		return nil, a.recovered(uint32(incarnation), h.Time, at)
+	case codec.ControlDecision:
 		s := readDecision(&d)
-		if d.bad {
+		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
 		return a.checkDecision(s, at)
@@ -115,7 +116,7 @@ func (s *shared) allRead(l int) bool {
 	return int(s.level.Load()) >= l || s.cfg.ClusterLevel != nil && s.cfg.ClusterLevel() >= l
 }
 
-// nextLevel returns the controlRaiseLevel that raises the group to the cluster's feature level, or
+// nextLevel returns the codec.ControlRaiseLevel that raises the group to the cluster's feature level, or
 // nil if the group has that level.
 func (s *shared) nextLevel() []byte {
 	if s.cfg.ClusterLevel == nil {
@@ -125,7 +126,7 @@ func (s *shared) nextLevel() []byte {
 	if to <= int(s.level.Load()) {
 		return nil
 	}
-	body := binary.AppendUvarint([]byte{byte(controlRaiseLevel)}, uint64(to))
+	body := binary.AppendUvarint([]byte{byte(codec.ControlRaiseLevel)}, uint64(to))
 	if to >= level.NumbersJump {
 		body = binary.AppendUvarint(body, uint64(s.cfg.Identity.Incarnation))
 	}
@@ -134,15 +135,15 @@ func (s *shared) nextLevel() []byte {
 
 // raiseLevel changes the group's feature level. If this node's release cannot work at the
 // new level, the machine stops at this entry until the node is upgraded.
-func (a *applier) raiseLevel(d *decoder, at engine.Position) error {
-	to := int(min(d.uvarint(), math.MaxInt32))
+func (a *applier) raiseLevel(d *codec.Decoder, at engine.Position) error {
+	to := int(min(d.Uvarint(), math.MaxInt32))
 	if err := level.Check("the group", to); err != nil {
 		return unknownEntry(at, err)
 	}
 	if a.st.level < level.NumbersJump && to >= level.NumbersJump {
 		// A group that was recovered at an earlier level has counted on since: no jump is due.
-		incarnation := d.uvarint()
-		if d.bad {
+		incarnation := d.Uvarint()
+		if d.Bad {
 			return unknownEntry(at, errUnknownControl)
 		}
 		a.setIncarnation(uint32(incarnation))
@@ -180,42 +181,6 @@ func (a *applier) callTick(at engine.Position, notices ...fsm.Notice) error {
 	return nil
 }
 
-// A durable machine stores an encoded hostRecord with its data, and returns it from Open.
-// The record says up to which position and command number the machine has stored
-// everything. It also has the skipped commands and ticks. To find out how far the machine is,
-// compare positions and not command numbers: a restored backup changes the numbers, but
-// positions always increase.
-const (
-	hostFormat   = 1
-	hostHeadSize = 1 + 8 + 8 + 16
-)
-
-type hostRecord struct {
-	number             uint64
-	at                 engine.Position
-	group              engine.UUID
-	skipped, skippedAt []uint64
-}
-
 func (a *applier) hostBytes(to engine.Position) []byte {
-	return hostRecord{at: to, number: a.st.number, group: a.cfg.Identity.ID, skipped: a.st.skipped, skippedAt: a.st.skippedAt}.encode()
-}
-
-func (r hostRecord) encode() []byte {
-	b := append(make([]byte, 0, hostHeadSize+1), hostFormat)
-	b = binary.LittleEndian.AppendUint64(b, uint64(r.at))
-	b = binary.LittleEndian.AppendUint64(b, r.number)
-	b = append(b, r.group[:]...)
-	return appendNumbers(appendNumbers(b, r.skipped), r.skippedAt)
-}
-
-func readHostBytes(b []byte) (r hostRecord, ok bool) {
-	if len(b) < hostHeadSize || b[0] != hostFormat {
-		return r, false
-	}
-	r.at, r.number = engine.Position(binary.LittleEndian.Uint64(b[1:])), binary.LittleEndian.Uint64(b[9:])
-	copy(r.group[:], b[17:])
-	d := decoder{b: b[hostHeadSize:]}
-	r.skipped, r.skippedAt = d.numbers(), d.numbers()
-	return r, !d.bad && len(d.b) == 0
+	return codec.HostRecord{At: to, Number: a.st.number, Group: a.cfg.Identity.ID, Skipped: a.st.skipped, SkippedAt: a.st.skippedAt}.Encode()
 }

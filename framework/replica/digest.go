@@ -7,6 +7,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -106,7 +107,7 @@ func (d *digests) decode(b []byte) error {
 		return nil
 	}
 	if err := json.Unmarshal(b, d); err != nil {
-		return &DamagedError{"the digests in the snapshot"}
+		return codec.Damaged("the digests in the snapshot")
 	}
 	return nil
 }

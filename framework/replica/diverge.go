@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -41,19 +42,22 @@ const (
 	comparisonBytesMax = 32 + comparedMax*(1+service.NameBytesMax+2+8)
 )
 
+// A comparison is the longest control entry. The declaration does not compile if package service has another size for it.
+var _ [service.ControlBytesMax]byte = [max(1024, comparisonBytesMax)]byte{}
+
 const (
 	comparisonRestart = 1
 	memberVoter       = 0x80
 )
 
 func (c *comparison) encode() []byte {
-	b := []byte{byte(controlCompare), boolByte(c.restart) * comparisonRestart}
+	b := []byte{byte(codec.ControlCompare), codec.BoolByte(c.restart) * comparisonRestart}
 	b = binary.AppendUvarint(b, uint64(c.epoch))
 	b = binary.AppendUvarint(b, c.number)
 	b = binary.AppendUvarint(b, uint64(len(c.members)))
 	for _, s := range c.members {
-		b = appendBytes(b, []byte(s.node))
-		b = append(b, byte(s.word)|boolByte(s.voter)*memberVoter)
+		b = codec.AppendBytes(b, []byte(s.node))
+		b = append(b, byte(s.word)|codec.BoolByte(s.voter)*memberVoter)
 		if s.word == digestKnown {
 			b = binary.LittleEndian.AppendUint64(b, s.digest)
 		}
@@ -62,23 +66,23 @@ func (c *comparison) encode() []byte {
 }
 
 // read decodes the bytes that follow the control kind; false if they are malformed.
-func (c *comparison) read(d *decoder) bool {
-	flags := d.byte()
+func (c *comparison) read(d *codec.Decoder) bool {
+	flags := d.Byte()
 	c.restart = flags&comparisonRestart != 0
-	c.epoch, c.number = engine.Position(d.uvarint()), d.uvarint()
-	for range d.count(2) {
-		s := memberDigest{node: engine.NodeID(d.bytes())}
-		b := d.byte()
+	c.epoch, c.number = engine.Position(d.Uvarint()), d.Uvarint()
+	for range d.Count(2) {
+		s := memberDigest{node: engine.NodeID(d.Bytes())}
+		b := d.Byte()
 		s.voter, s.word = b&memberVoter != 0, digestState(b&^memberVoter)
 		if s.word == digestKnown {
-			s.digest = d.uint64()
+			s.digest = d.Uint64()
 		}
 		if s.word > digestKnown {
 			return false
 		}
 		c.members = append(c.members, s)
 	}
-	return !d.bad && len(d.b) == 0 && flags&^comparisonRestart == 0
+	return d.Ended() && flags&^comparisonRestart == 0
 }
 
 // findDivergent decides which replicas diverge. It uses only the comparison and the results of
@@ -165,7 +169,7 @@ func (d *digests) majority(c *comparison) (right uint64, decided, differ bool) {
 			voters++
 		}
 		if s.word == digestKnown {
-			votes[s.digest] += int(boolByte(s.voter))
+			votes[s.digest] += int(codec.BoolByte(s.voter))
 		}
 	}
 	for digest, n := range votes {

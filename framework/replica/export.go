@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -170,7 +171,7 @@ func (x *exporter) describe(at engine.Position, first *payloadInfo) *exportHead 
 
 // writeEntry writes an entry, and with a restore its backup.
 func (x *exporter) writeEntry(out *exportWriter, e *engine.Entry) error {
-	hash, restores := restoredBy(e)
+	hash, restores := codec.RestoredBy(e)
 	if !restores {
 		return out.entry(e, nil)
 	}

@@ -10,6 +10,7 @@ import (
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/klauspost/compress/zstd"
 )
@@ -50,25 +51,6 @@ type exportHead struct {
 	Limits       service.Limits `json:"limits"`
 }
 
-// controlOf returns the kind and the body of a control entry, and 0 for any other entry.
-func controlOf(e *engine.Entry) (control, decoder) {
-	var h header
-	if e.Kind != engine.KindControl {
-		return 0, decoder{}
-	}
-	data, _ := decodeEntry(e.Data, &h) // the applier reports it
-	d := decoder{b: data}
-	kind := control(d.byte())
-	return kind, d
-}
-
-// restoredBy returns the hash of the payload that an entry restores.
-func restoredBy(e *engine.Entry) (hash [32]byte, restores bool) {
-	kind, d := controlOf(e)
-	copy(hash[:], d.take(len(hash)))
-	return hash, kind == controlRestore || kind == controlRestoreEmpty
-}
-
 type exportWriter struct {
 	file   io.Writer
 	chunks chunkWriter
@@ -96,7 +78,7 @@ func (x *exportWriter) begin(head *exportHead, snapshot io.Reader) error {
 	if _, err := x.file.Write(binary.LittleEndian.AppendUint16([]byte(exportMagic), exportFormat)); err != nil {
 		return err
 	}
-	if _, err := x.enc.Write(appendBytes(nil, text)); err != nil {
+	if _, err := x.enc.Write(codec.AppendBytes(nil, text)); err != nil {
 		return err
 	}
 	x.at = head.First
@@ -115,12 +97,12 @@ func (x *exportWriter) payload(r io.Reader) error {
 }
 
 func (x *exportWriter) entry(e *engine.Entry, restored io.Reader) error {
-	x.buf = appendBytes(binary.AppendUvarint(append(x.buf[:0], byte(e.Kind)), uint64(e.Position-x.at)), e.Data)
+	x.buf = codec.AppendBytes(binary.AppendUvarint(append(x.buf[:0], byte(e.Kind)), uint64(e.Position-x.at)), e.Data)
 	x.at = e.Position
 	if _, err := x.enc.Write(x.buf); err != nil {
 		return err
 	}
-	if _, restores := restoredBy(e); restores {
+	if _, restores := codec.RestoredBy(e); restores {
 		return x.payload(restored)
 	}
 	return nil
@@ -164,9 +146,9 @@ func (f *watchedFile) Read(b []byte) (n int, err error) {
 func (f *watchedFile) fault() error {
 	switch f.err {
 	case nil:
-		return &DamagedError{fmt.Sprintf("the export has wrong bytes within its first %d: copy it again, or make another", f.bytes)}
+		return codec.Damaged("the export has wrong bytes within its first %d: copy it again, or make another", f.bytes)
 	case io.EOF:
-		return &DamagedError{fmt.Sprintf("the export is cut short after %d bytes: copy it again, or make another", f.bytes)}
+		return codec.Damaged("the export is cut short after %d bytes: copy it again, or make another", f.bytes)
 	}
 	return fmt.Errorf("read the export: %w", f.err)
 }
@@ -246,7 +228,7 @@ func (x *exportReader) next() (e engine.Entry, err error) {
 	if e.Data, err = x.bytes(x.head.Limits.EntryBytesMax()); err != nil {
 		return e, x.file.fault()
 	}
-	if _, restores := restoredBy(&e); restores {
+	if _, restores := codec.RestoredBy(&e); restores {
 		x.payload = chunkReader{r: x.stream, buf: x.payload.buf}
 	}
 	return e, nil

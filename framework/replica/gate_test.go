@@ -14,20 +14,21 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // appendControl commits a control entry, as if another replica had proposed it.
-func (r *rig) appendControl(kind control, body ...byte) {
-	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&header{origin: 99}, append([]byte{byte(kind)}, body...))})
+func (r *rig) appendControl(kind codec.Control, body ...byte) {
+	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&codec.Header{Origin: 99}, append([]byte{byte(kind)}, body...))})
 	synctest.Wait()
 }
 
 // quarantine returns when the replica has applied its quarantine. An applier that gathers entries takes a moment.
 func (r *rig) quarantine() {
-	r.appendControl(controlQuarantine, []byte(r.cfg.Self)...)
+	r.appendControl(codec.ControlQuarantine, []byte(r.cfg.Self)...)
 	eventually.True(r.t, "the replica is quarantined", r.g.a.quarantined.Load)
 	synctest.Wait()
 }

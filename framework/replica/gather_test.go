@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -25,7 +26,7 @@ func follower(t *testing.T) (r *rig, commit func(n int)) {
 	r = newRig(t, func(r *rig) { r.cfg.Dir, r.engine.NotLeader = "", true })
 	commit = func(n int) {
 		for range n {
-			r.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&header{origin: 1, time: 1}, num(1))})
+			r.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&codec.Header{Origin: 1, Time: 1}, num(1))})
 			synctest.Wait()
 		}
 	}
@@ -122,7 +123,7 @@ func TestFollowerExecutesLargeBatchAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, commit := follower(t)
 		commit(2) // the follower gathers the second command
-		r.engine.Append(slices.Repeat([]engine.Entry{{Kind: engine.KindCommand, Data: entryOf(&header{origin: 1, time: 1}, num(1))}}, manyEntries)...)
+		r.engine.Append(slices.Repeat([]engine.Entry{{Kind: engine.KindCommand, Data: entryOf(&codec.Header{Origin: 1, Time: 1}, num(1))}}, manyEntries)...)
 		synctest.Wait()
 		commit(1) // and gathers again
 		if got := r.g.Status().Number; got != 2+manyEntries {

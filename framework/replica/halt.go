@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
@@ -24,7 +25,7 @@ func skippedText(number uint64) string {
 
 // admitCarefully adds a command to the batch. If a machine may have died on this command
 // before, admitCarefully executes it at once, in a batch of its own.
-func (a *applier) admitCarefully(h *header, data []byte, before, at engine.Position) error {
+func (a *applier) admitCarefully(h *codec.Header, data []byte, before, at engine.Position) error {
 	if !a.needsCare(at) {
 		a.admit(h, data)
 		return nil
@@ -248,21 +249,21 @@ func (a *applier) scanForDecisions() error {
 }
 
 func (a *applier) readDecisionEntry(e *engine.Entry) {
-	var h header
-	data, err := decodeEntry(e.Data, &h)
-	d := decoder{b: data}
-	if e.Kind != engine.KindControl || err != nil || control(d.byte()) != controlDecision {
+	var h codec.Header
+	data, err := codec.DecodeEntry(e.Data, &h)
+	d := codec.Decoder{Rest: data}
+	if e.Kind != engine.KindControl || err != nil || codec.Control(d.Byte()) != codec.ControlDecision {
 		return
 	}
 	s := readDecision(&d)
-	if d.bad {
+	if d.Bad {
 		return // malformed: reported when the entry is applied
 	}
 	refusal := a.poison.record(s, e.Position)
-	if h.origin != a.origin {
+	if h.Origin != a.origin {
 		return
 	}
-	if w, ok := a.pending.take(h.ref); ok {
+	if w, ok := a.pending.take(h.Ref); ok {
 		w.caller.complete(w.index, service.Receipt{}, refusal)
 	}
 }

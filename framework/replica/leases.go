@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -135,13 +136,13 @@ func (ls *leases) noteCommitted(entries []engine.Entry) {
 func (ls *leases) noteControl(e *engine.Entry) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	switch kind, d := controlOf(e); kind {
-	case controlOpenSession: // it evicts only sessions without a timeout
-	case controlTick, controlUpgrade, controlUpgradeOutcome, controlDecision, controlCompare, controlQuarantine, controlReadmit,
-		controlRaiseLevel, controlQuota, controlGiveUp:
-	case controlCloseSession:
+	switch kind, d := codec.ControlOf(e); kind {
+	case codec.ControlOpenSession: // it evicts only sessions without a timeout
+	case codec.ControlTick, codec.ControlUpgrade, codec.ControlUpgradeOutcome, codec.ControlDecision, codec.ControlCompare, codec.ControlQuarantine, codec.ControlReadmit,
+		codec.ControlRaiseLevel, codec.ControlQuota, codec.ControlGiveUp:
+	case codec.ControlCloseSession:
 		var id service.SessionID
-		copy(id[:], d.take(len(id)))
+		copy(id[:], d.Take(len(id)))
 		if ls.anyClosedAt = e.Position; ls.byID[id] != nil {
 			ls.byID[id].closedAt = e.Position
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -105,7 +106,7 @@ func TestSessionOutlivesABusyMachine(t *testing.T) {
 				other := r.session(2)
 				release := busy(r)
 				synctest.Wait()
-				r.appendControl(controlCloseSession, other[:]...)
+				r.appendControl(codec.ControlCloseSession, other[:]...)
 				for i := range 10 {
 					if r.send("who"); i == 5 { // a new term needs no applier either
 						r.engine.Lead(true)
@@ -127,12 +128,12 @@ func TestKeepAliveWaitsForWhatMayEndItsSession(t *testing.T) {
 		id     service.SessionID
 		commit func(*leaseRig)
 	}{
-		"its end":          {leased, func(r *leaseRig) { r.appendControl(controlCloseSession, leased[:]...) }},
-		"a recovery":       {leased, func(r *leaseRig) { r.appendControl(controlRecovered, 1) }},
+		"its end":          {leased, func(r *leaseRig) { r.appendControl(codec.ControlCloseSession, leased[:]...) }},
+		"a recovery":       {leased, func(r *leaseRig) { r.appendControl(codec.ControlRecovered, 1) }},
 		"a restore":        {leased, func(r *leaseRig) { r.appendRestore([32]byte{}, engine.UUID{2}) }},
 		"a snapshot":       {leased, func(r *leaseRig) { r.engine.Install(r.g.consensus.status().Last+10, nil) }},
 		"what is not told": {leased, func(r *leaseRig) { r.engine.Mu.Lock(); r.engine.Last += 10; r.engine.Mu.Unlock() }},
-		"its opening":      {late, func(r *leaseRig) { r.appendControl(controlTick) }},
+		"its opening":      {late, func(r *leaseRig) { r.appendControl(codec.ControlTick) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			leasing(t, func(t *testing.T, r *leaseRig) {
@@ -155,7 +156,7 @@ func TestKeepAliveKnowsAnEndThatCameBeforeItsLease(t *testing.T) {
 		go r.g.OpenSession(t.Context(), id, service.SessionOptions{Timeout: leaseTimeout})
 		synctest.Wait()
 		r.send("second")
-		r.appendControl(controlCloseSession, id[:]...)
+		r.appendControl(codec.ControlCloseSession, id[:]...)
 		first()
 		if err := r.keepAlive(id); !errors.Is(err, engine.ErrDeadline) {
 			t.Errorf("between the opening and the end: %v", err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -53,8 +54,8 @@ func TestSnapshotsKeepTheirFormatBelowCallers(t *testing.T) {
 	for format, info := range map[uint16]payloadInfo{
 		payloadLevelled:  {level: level.Callers - 1},
 		payloadRecovered: {level: level.Callers - 1, incarnation: 7},
-		payloadQuota:     {level: level.Callers - 1, incarnation: 7, quota: quota{100, 5}},
-		payloadCallers:   {level: level.Callers, incarnation: 7, quota: quota{100, 5}},
+		payloadQuota:     {level: level.Callers - 1, incarnation: 7, quota: codec.Quota{Bytes: 100, At: 5}},
+		payloadCallers:   {level: level.Callers, incarnation: 7, quota: codec.Quota{Bytes: 100, At: 5}},
 	} {
 		info.newestEvent.Number, info.calls = 9, newCallTable().encode()
 		var got payloadInfo
@@ -112,7 +113,7 @@ func TestLaterLevelStopsTheMachine(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
-		_, _ = r.g.proposer.control(ctx, binary.AppendUvarint([]byte{byte(controlRaiseLevel)}, level.Max+1))
+		_, _ = r.g.proposer.control(ctx, binary.AppendUvarint([]byte{byte(codec.ControlRaiseLevel)}, level.Max+1))
 	}()
 	r.until("the machine has stopped", func() bool { return r.g.Status().Machine.State == phaseDown.String() })
 	s := r.g.Status()

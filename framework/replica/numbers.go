@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -18,7 +19,7 @@ import (
 //
 // A restore has an entry of its own. A recovery has none, because it happens while the node is
 // stopped. So the replicas of a recovered group take no commands until the log has a
-// controlRecovered for the group's present incarnation.
+// codec.ControlRecovered for the group's present incarnation.
 //
 // The jump cannot cover commands that the survivors hold without knowing whether they are committed.
 // These must keep their numbers, because they may have been acknowledged, and later commands may
@@ -57,11 +58,11 @@ func (l *leader) renumber(ctx context.Context) {
 	case l.level.Load() < level.NumbersJump:
 		l.renumbering.Store(false)
 	case l.renumbering.Load():
-		l.propose(ctx, binary.AppendUvarint([]byte{byte(controlRecovered)}, uint64(l.cfg.Identity.Incarnation)))
+		l.propose(ctx, binary.AppendUvarint([]byte{byte(codec.ControlRecovered)}, uint64(l.cfg.Identity.Incarnation)))
 	}
 }
 
-// recovered executes a controlRecovered. Only the first entry for an incarnation counts.
+// recovered executes a codec.ControlRecovered. Only the first entry for an incarnation counts.
 func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position) error {
 	if incarnation <= a.st.incarnation {
 		return nil

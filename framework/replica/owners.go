@@ -3,17 +3,13 @@ package replica
 import (
 	"cmp"
 	"container/heap"
-	"encoding/binary"
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
-
-// ownerUnknown is the sender of a command whose entry names none, because the leader knew of no feature
-// level with owners. service.OwnerOf never returns it.
-const ownerUnknown service.Owner = 1
 
 var (
 	// For its sender the session does not exist. So a client whose token has got another name opens a
@@ -24,20 +20,13 @@ var (
 	errOwnerUnknown = engine.ErrBusy.Because("the leader had not yet learned the group's feature level; retry")
 )
 
-func appendOwner(b []byte, o service.Owner) []byte {
-	if o == 0 {
-		return b
-	}
-	return binary.LittleEndian.AppendUint64(b, uint64(o))
-}
-
 // controlOwner reads the owner at the end of a control entry for a session. Earlier
 // releases ignore these bytes, so below the level this one does too.
-func (a *applier) controlOwner(d *decoder) service.Owner {
-	if a.st.level < level.SessionOwners || len(d.b) == 0 {
+func (a *applier) controlOwner(d *codec.Decoder) service.Owner {
+	if a.st.level < level.SessionOwners || len(d.Rest) == 0 {
 		return 0
 	}
-	return service.Owner(d.uint64())
+	return service.Owner(d.Uint64())
 }
 
 // holding is the sessions of one owner, as a list. The list is sorted by the position of each session's

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
-	"pgregory.net/rapid"
 )
 
 func (r *rig) openAs(owner service.Owner, b byte) service.Session {
@@ -74,46 +74,30 @@ func TestSessionsOverTheRiseOfTheLevel(t *testing.T) {
 func TestCommandWithoutASenderDoesNotReachAnOwnedSession(t *testing.T) {
 	table := newSessionTable(smallLimits)
 	c := service.Command{Session: service.Session{ID: service.SessionID{1}, Seq: 1, Owner: bob}}
-	var h header
-	_, err := decodeEntry(appendEntry(nil, 1, 2, 3, &c, false), &h)
+	var h codec.Header
+	_, err := codec.DecodeEntry(codec.AppendEntry(nil, 1, 2, 3, &c, false), &h)
 	if _, refusal := table.open(c.Session.ID, service.SessionOptions{Owner: ann}); errors.Join(err, refusal) != nil {
 		t.Fatal(err)
 	}
-	if _, v, err := table.admit(h.session, 1); v != refused || !errors.Is(err, engine.ErrBusy) {
+	if _, v, err := table.admit(h.Session, 1); v != refused || !errors.Is(err, engine.ErrBusy) {
 		t.Fatal(v, err)
 	}
-}
-
-func TestHeaderWithAnOwnerIsNoLonger(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		s := service.Session{ID: service.SessionID{1}, Seq: rapid.Uint64().Draw(t, "seq"), Owner: ann}
-		s.AckedBelow = rapid.Uint64Max(s.Seq).Draw(t, "acked")
-		c := service.Command{Session: s}
-		b := appendEntry(nil, 1, 2, 3, &c, true)
-		var h header
-		if _, err := decodeEntry(b, &h); err != nil || h.session != s || len(b) != encodedBytes(&c, true) {
-			t.Fatalf("%x decodes to %+v, %v", b, h, err)
-		}
-		if s.Seq < 1<<35 && s.Seq-s.AckedBelow < 1<<21 && len(b) > service.EntryOverhead {
-			t.Fatalf("%d bytes", len(b))
-		}
-	})
 }
 
 // BenchmarkSessionCommand is what a command in a session costs outside the engine and the machine.
 func BenchmarkSessionCommand(b *testing.B) {
 	for name, withOwner := range map[string]bool{"without owner": false, "with owner": true} {
 		b.Run(name, func(b *testing.B) {
-			table, owner := newSessionTable(service.Limits{}.WithDefaults()), ann*service.Owner(boolByte(withOwner))
+			table, owner := newSessionTable(service.Limits{}.WithDefaults()), ann*service.Owner(codec.BoolByte(withOwner))
 			for i := range byte(8) {
 				_, _ = table.open(service.SessionID{i + 1}, service.SessionOptions{Owner: owner})
 			}
-			var h header
+			var h codec.Header
 			room := make([]byte, 0, 100)
 			for i := uint64(8); b.Loop(); i++ {
 				c := service.Command{Session: service.Session{ID: service.SessionID{byte(i%8) + 1}, Seq: i / 8, AckedBelow: i / 8, Owner: owner}}
-				_, _ = decodeEntry(appendEntry(room[:0:encodedBytes(&c, withOwner)], 1, 2, 3, &c, withOwner), &h)
-				if _, _, err := table.admit(h.session, i); err != nil {
+				_, _ = codec.DecodeEntry(codec.AppendEntry(room[:0:codec.EncodedBytes(&c, withOwner)], 1, 2, 3, &c, withOwner), &h)
+				if _, _, err := table.admit(h.Session, i); err != nil {
 					b.Fatal(err)
 				}
 			}

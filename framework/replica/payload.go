@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -46,18 +47,13 @@ const (
 	infoBytesMax     = 1 << 30
 )
 
-// DamagedError reports stored bytes that differ from those written.
-type DamagedError struct{ What string }
-
-func (e *DamagedError) Error() string { return "damaged: " + e.What }
-
 var crcTable = crc32.MakeTable(crc32.Castagnoli)
 
 // payloadInfo is a group's replicated state, except for the machine's state.
 type payloadInfo struct {
-	level                          int    // written only from level 2 on
-	incarnation                    uint32 // see replicatedState; below level.Callers written only if it is not 0
-	quota                          quota  // counts only if it has changed since the group was created; below level.Callers written only then
+	level                          int         // written only from level 2 on
+	incarnation                    uint32      // see replicatedState; below level.Callers written only if it is not 0
+	quota                          codec.Quota // counts only if it has changed since the group was created; below level.Callers written only then
 	number                         uint64
 	time                           int64
 	history                        engine.UUID
@@ -75,14 +71,14 @@ func (p *payloadInfo) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, p.number)
 	b = binary.AppendUvarint(b, uint64(p.time))
 	b = append(b, p.history[:]...)
-	b = appendBytes(b, []byte(p.machineName))
-	b = appendBytes(b, []byte(p.machineVersion))
-	b = appendBytes(b, []byte(p.active.name))
+	b = codec.AppendBytes(b, []byte(p.machineName))
+	b = codec.AppendBytes(b, []byte(p.machineVersion))
+	b = codec.AppendBytes(b, []byte(p.active.name))
 	b = binary.AppendUvarint(b, uint64(p.active.since))
-	b = appendBytes(b, p.digest)
-	b = appendBytes(b, p.sessions)
-	b = appendNumbers(b, p.skipped)
-	b = appendNumbers(appendNumbers(b, p.skippedAt), p.switchedAt)
+	b = codec.AppendBytes(b, p.digest)
+	b = codec.AppendBytes(b, p.sessions)
+	b = codec.AppendNumbers(b, p.skipped)
+	b = codec.AppendNumbers(codec.AppendNumbers(b, p.skippedAt), p.switchedAt)
 	if p.version() >= payloadLevelled {
 		b = binary.AppendUvarint(b, uint64(p.level))
 	}
@@ -90,11 +86,11 @@ func (p *payloadInfo) append(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(p.incarnation))
 	}
 	if p.version() >= payloadQuota {
-		b = p.quota.append(b)
+		b = p.quota.Append(b)
 	}
 	if e := &p.newestEvent; p.version() >= payloadCallers {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, e.Number), uint64(e.Tick))
-		b = appendBytes(binary.AppendUvarint(b, uint64(e.Count)), p.calls)
+		b = codec.AppendBytes(binary.AppendUvarint(b, uint64(e.Count)), p.calls)
 	}
 	return b
 }
@@ -106,7 +102,7 @@ func (p *payloadInfo) version() uint16 {
 		return payloadFirst
 	case p.level >= level.Callers:
 		return payloadCallers
-	case p.quota.at != 0:
+	case p.quota.At != 0:
 		return payloadQuota
 	case p.incarnation == 0:
 		return payloadLevelled
@@ -115,29 +111,29 @@ func (p *payloadInfo) version() uint16 {
 }
 
 func (p *payloadInfo) read(b []byte, version uint16) error {
-	d := decoder{b: b}
-	p.number, p.time = d.uvarint(), int64(d.uvarint())
-	copy(p.history[:], d.take(16))
-	p.machineName, p.machineVersion = string(d.bytes()), string(d.bytes())
-	p.active.name, p.active.since = string(d.bytes()), engine.Position(d.uvarint())
-	p.digest, p.sessions = bytes.Clone(d.bytes()), bytes.Clone(d.bytes())
-	p.skipped, p.skippedAt, p.switchedAt = d.numbers(), d.numbers(), d.numbers()
+	d := codec.Decoder{Rest: b}
+	p.number, p.time = d.Uvarint(), int64(d.Uvarint())
+	copy(p.history[:], d.Take(16))
+	p.machineName, p.machineVersion = string(d.Bytes()), string(d.Bytes())
+	p.active.name, p.active.since = string(d.Bytes()), engine.Position(d.Uvarint())
+	p.digest, p.sessions = bytes.Clone(d.Bytes()), bytes.Clone(d.Bytes())
+	p.skipped, p.skippedAt, p.switchedAt = d.Numbers(), d.Numbers(), d.Numbers()
 	p.level = 1
 	if version >= payloadLevelled {
-		p.level = int(min(d.uvarint(), math.MaxInt32))
+		p.level = int(min(d.Uvarint(), math.MaxInt32))
 	}
 	if version >= payloadRecovered {
-		p.incarnation = uint32(d.uvarint())
+		p.incarnation = uint32(d.Uvarint())
 	}
 	if version >= payloadQuota {
-		p.quota = d.quota()
+		p.quota = d.Quota()
 	}
 	if version >= payloadCallers {
-		p.newestEvent = service.EventPosition{Number: d.uvarint(), Tick: engine.Position(d.uvarint()), Count: uint32(d.uvarint())}
-		p.calls = bytes.Clone(d.bytes())
+		p.newestEvent = service.EventPosition{Number: d.Uvarint(), Tick: engine.Position(d.Uvarint()), Count: uint32(d.Uvarint())}
+		p.calls = bytes.Clone(d.Bytes())
 	}
-	if d.bad || len(d.b) != 0 {
-		return &DamagedError{"the snapshot's description"}
+	if !d.Ended() {
+		return codec.Damaged("the snapshot's description")
 	}
 	return level.Check("the snapshot", p.level)
 }
@@ -147,7 +143,7 @@ type payloadWriter struct {
 	ctx         context.Context
 	info        payloadInfo
 	machine     fsm.Snapshot
-	host        []byte // the encoded hostRecord, for a durable machine that takes over this state; WriteTo does not write it
+	host        []byte // the encoded codec.HostRecord, for a durable machine that takes over this state; WriteTo does not write it
 	bytesPerSec int64
 	progress    func(written int64)
 }
@@ -312,10 +308,10 @@ func openPayload(r io.Reader) (*payloadReader, error) {
 	br := bufio.NewReaderSize(r, 64<<10)
 	var head [len(payloadMagic) + 2]byte
 	if _, err := io.ReadFull(br, head[:]); err != nil {
-		return nil, &DamagedError{fmt.Sprintf("snapshot cut short in its head (%v)", err)}
+		return nil, codec.Damaged("snapshot cut short in its head (%v)", err)
 	}
 	if string(head[:len(payloadMagic)]) != payloadMagic {
-		return nil, &DamagedError{"this is not a snapshot of a group"}
+		return nil, codec.Damaged("this is not a snapshot of a group")
 	}
 	version := binary.LittleEndian.Uint16(head[len(payloadMagic):])
 	if version < payloadFirst || version > payloadCallers {
@@ -344,7 +340,7 @@ func (p *payloadReader) readInfo(version uint16) error {
 	}
 	n := binary.LittleEndian.Uint32(size[:])
 	if n > infoBytesMax {
-		return &DamagedError{"the snapshot's description"}
+		return codec.Damaged("the snapshot's description")
 	}
 	// The buffer grows with the bytes that arrive, so a damaged length costs no memory.
 	var b bytes.Buffer
@@ -366,7 +362,7 @@ func (p *payloadReader) Read(b []byte) (int, error) {
 			return n, e
 		}
 		if !p.chunks.ended {
-			return n, &DamagedError{"bytes after the end of the snapshot"}
+			return n, codec.Damaged("bytes after the end of the snapshot")
 		}
 		return n, io.EOF
 	}
@@ -377,14 +373,14 @@ func (p *payloadReader) Read(b []byte) (int, error) {
 func (p *payloadReader) Close() { p.dec.Close() }
 
 func damaged(err error) error {
-	var d *DamagedError
+	var d *codec.DamagedError
 	if errors.As(err, &d) {
 		return d
 	}
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		return &DamagedError{"snapshot cut short"}
+		return codec.Damaged("snapshot cut short")
 	}
-	return &DamagedError{fmt.Sprintf("snapshot (%v)", err)}
+	return codec.Damaged("snapshot (%v)", err)
 }
 
 type chunkReader struct {
@@ -421,13 +417,13 @@ func (c *chunkReader) next() error {
 	n, crc := binary.LittleEndian.Uint32(head[:]), binary.LittleEndian.Uint32(head[4:])
 	if n == 0 {
 		if crc != c.sum {
-			return &DamagedError{"a chunk of the snapshot is missing"}
+			return codec.Damaged("a chunk of the snapshot is missing")
 		}
 		c.ended = true
 		return nil
 	}
 	if n > chunkBytes {
-		return &DamagedError{"a chunk's length in the snapshot"}
+		return codec.Damaged("a chunk's length in the snapshot")
 	}
 	if c.buf == nil {
 		c.buf = make([]byte, chunkBytes)
@@ -436,7 +432,7 @@ func (c *chunkReader) next() error {
 		return readFault(err)
 	}
 	if crc32.Checksum(c.buf[:n], crcTable) != crc {
-		return &DamagedError{"a chunk of the snapshot has another checksum"}
+		return codec.Damaged("a chunk of the snapshot has another checksum")
 	}
 	c.sum = crc32.Update(c.sum, crcTable, head[4:])
 	c.rest = c.buf[:n]
@@ -446,7 +442,7 @@ func (c *chunkReader) next() error {
 // readFault distinguishes an early end, which is damage, from an error of the source.
 func readFault(err error) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		return &DamagedError{"snapshot cut short"}
+		return codec.Damaged("snapshot cut short")
 	}
 	return fmt.Errorf("read snapshot: %w", err)
 }

@@ -6,6 +6,8 @@ import (
 	"io"
 	"testing"
 	"testing/iotest"
+
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 )
 
 // An encoder is used again, and remembers what it has compressed before.
@@ -28,7 +30,7 @@ func TestEqualStatesGiveEqualBytes(t *testing.T) {
 func TestBrokenConnectionIsNoDamage(t *testing.T) {
 	reset := errors.New("connection reset")
 	_, err := checked(t.Context(), iotest.ErrReader(reset), [32]byte{})(io.Discard)
-	if damaged := new(DamagedError); !errors.Is(err, reset) || errors.As(err, &damaged) {
+	if damaged := new(codec.DamagedError); !errors.Is(err, reset) || errors.As(err, &damaged) {
 		t.Errorf("got %v", err)
 	}
 }

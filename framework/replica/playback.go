@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -51,10 +52,10 @@ func OpenExport(ctx context.Context, file io.ReaderAt) (*Export, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		switch kind, _ := controlOf(&e); kind {
-		case controlUpgrade:
+		switch kind, _ := codec.ControlOf(&e); kind {
+		case codec.ControlUpgrade:
 			upgrades = append(upgrades, e)
-		case controlUpgradeOutcome, controlDecision:
+		case codec.ControlUpgradeOutcome, codec.ControlDecision:
 			x.ahead = append(x.ahead, e)
 		}
 	}
@@ -69,7 +70,7 @@ func (x *Export) read() (*exportReader, error) {
 func (x *Export) findMachines(head *exportHead, upgrades []engine.Entry) {
 	var guard poisonGuard
 	for i := range x.ahead {
-		if kind, d := controlOf(&x.ahead[i]); kind == controlDecision {
+		if kind, d := codec.ControlOf(&x.ahead[i]); kind == codec.ControlDecision {
 			_ = guard.record(readDecision(&d), x.ahead[i].Position) // a refused one is not recorded
 		}
 	}
@@ -78,9 +79,9 @@ func (x *Export) findMachines(head *exportHead, upgrades []engine.Entry) {
 		changes[at] = d.machine
 	}
 	for i := range upgrades {
-		_, d := controlOf(&upgrades[i])
-		d.uvarint()
-		changes[upgrades[i].Position] = string(d.b)
+		_, d := codec.ControlOf(&upgrades[i])
+		d.Uvarint()
+		changes[upgrades[i].Position] = string(d.Rest)
 	}
 	active := head.Active
 	x.Machines = []string{cmp.Or(active, head.FirstMachine)}
@@ -184,7 +185,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 	}
 	a.st.digests.Points = nil // they are the group's own
 	for i := range x.ahead {
-		if kind, d := controlOf(&x.ahead[i]); kind == controlDecision {
+		if kind, d := codec.ControlOf(&x.ahead[i]); kind == codec.ControlDecision {
 			if s := readDecision(&d); s.tick || s.machine != "" || s.number != c.Unskipped {
 				a.readDecisionEntry(&x.ahead[i])
 			}
@@ -205,11 +206,11 @@ func (p *Playback) Now() (number uint64, time int64) { return p.a.st.number, p.a
 
 // NextTime returns the time of the next entry, and 0 if there is none.
 func (p *Playback) NextTime() int64 {
-	var h header
-	if _, err := decodeEntry(p.next.Data, &h); err != nil || p.nextErr != nil {
+	var h codec.Header
+	if _, err := codec.DecodeEntry(p.next.Data, &h); err != nil || p.nextErr != nil {
 		return 0
 	}
-	return h.time
+	return h.Time
 }
 
 // Next applies the next entry, which calls Apply at most once. It returns io.EOF if there is none. The note
@@ -220,7 +221,7 @@ func (p *Playback) Next() (note string, err error) {
 	}
 	a, at := p.a, p.next.Position
 	var unstaged error // it does not matter if the group has refused the restore
-	if hash, restores := restoredBy(&p.next); restores {
+	if hash, restores := codec.RestoredBy(&p.next); restores {
 		_, unstaged = a.staged.put(tempAccepted, checked(a.ctx, &p.file.payload, hash), func(io.Reader) error { return nil })
 		defer a.staged.fs.Remove(a.staged.path(hash))
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -164,7 +165,7 @@ func TestExportEndsBeforeAnUpgradeWithoutAnOutcome(t *testing.T) {
 		v := newTwoVersions(t, nil)
 		v.mustAdd(1, service.Session{})
 		v.engine.Hold() // so no outcome is committed
-		h := &header{time: 1}
+		h := &codec.Header{Time: 1}
 		v.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(h, encodeUpgrade("sum@2", time.Minute))}, engine.Entry{Kind: engine.KindCommand, Data: entryOf(h, num(10))})
 		file, _ := v.export()
 		v.engine.Release()
@@ -294,7 +295,7 @@ func TestMemoryOfAPlaybackDoesNotGrowWithTheFile(t *testing.T) {
 			SnapshotReport: service.SnapshotReport{Position: engine.Position(commands), Export: &service.ExportReport{}},
 		}, nil)
 		for i := 1; i <= commands && err == nil; i++ {
-			err = w.entry(&engine.Entry{Position: engine.Position(i), Kind: engine.KindCommand, Data: entryOf(&header{time: int64(i)}, kv.Put("k", make([]byte, 500), 0))}, nil)
+			err = w.entry(&engine.Entry{Position: engine.Position(i), Kind: engine.KindCommand, Data: entryOf(&codec.Header{Time: int64(i)}, kv.Put("k", make([]byte, 500), 0))}, nil)
 		}
 		if err := errors.Join(err, w.end()); err != nil {
 			t.Fatal(err)

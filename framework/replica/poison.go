@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -181,14 +182,14 @@ type decision struct {
 }
 
 func (d decision) body() []byte {
-	b := binary.AppendUvarint([]byte{byte(controlDecision), boolByte(d.tick)}, d.number)
+	b := binary.AppendUvarint([]byte{byte(codec.ControlDecision), codec.BoolByte(d.tick)}, d.number)
 	b = binary.AppendUvarint(b, uint64(d.at))
 	b = binary.AppendUvarint(b, uint64(d.overrules))
 	return append(b, d.machine...)
 }
 
-func readDecision(d *decoder) decision {
-	return decision{tick: d.byte() == 1, number: d.uvarint(), at: engine.Position(d.uvarint()), overrules: engine.Position(d.uvarint()), machine: string(d.b)}
+func readDecision(d *codec.Decoder) decision {
+	return decision{tick: d.Byte() == 1, number: d.Uvarint(), at: engine.Position(d.Uvarint()), overrules: engine.Position(d.Uvarint()), machine: string(d.Rest)}
 }
 
 func (d decision) what() string { return service.CommandOrTick(d.number, d.tick) }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
@@ -250,7 +251,7 @@ func TestMachineUnderADebuggerIsNotHalted(t *testing.T) {
 
 // decided returns the log entry of another replica's decision.
 func decided(s decision) engine.Entry {
-	return engine.Entry{Kind: engine.KindControl, Data: entryOf(&header{origin: 1, ref: 1}, s.body())}
+	return engine.Entry{Kind: engine.KindControl, Data: entryOf(&codec.Header{Origin: 1, Ref: 1}, s.body())}
 }
 
 // The group skips a command that this replica has executed. The replica must restart

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
@@ -68,7 +69,7 @@ func (p *proposer) controlBriefly(ctx context.Context, body []byte) error {
 
 // tick returns when an entry that has nothing but the time has been applied.
 func (p *proposer) tick(ctx context.Context) error {
-	return p.controlBriefly(ctx, []byte{byte(controlTick)})
+	return p.controlBriefly(ctx, []byte{byte(codec.ControlTick)})
 }
 
 // followLevel raises the group to the cluster's feature level now. A quiet leader would do it seconds later.
@@ -165,7 +166,7 @@ func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refu
 		if refused[i] != nil {
 			continue
 		}
-		n := encodedBytes(&cs[i], withOwner)
+		n := codec.EncodedBytes(&cs[i], withOwner)
 		var ref uint64
 		if !full {
 			ref = p.pending.addLocked(w, i, n, began, timesOf(&cs[i]))
@@ -182,7 +183,7 @@ func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refu
 	rest := batch
 	for i := range cs {
 		if refused[i] == nil {
-			rest[0].Data = appendEntry(room.take(encodedBytes(&cs[i], withOwner)), p.origin, rest[0].Ref, now.UnixNano(), &cs[i], withOwner)
+			rest[0].Data = codec.AppendEntry(room.take(codec.EncodedBytes(&cs[i], withOwner)), p.origin, rest[0].Ref, now.UnixNano(), &cs[i], withOwner)
 			rest = rest[1:]
 		}
 	}

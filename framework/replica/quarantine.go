@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -21,7 +22,7 @@ var (
 // compare applies a log entry in which the leader has collected the replicas' digests (see
 // digest.go). If a replica's digest differs from the majority's, that replica is quarantined.
 // Then compare stores this replica's digest of its present state, for a later comparison.
-func (a *applier) compare(d *decoder, at engine.Position) error {
+func (a *applier) compare(d *codec.Decoder, at engine.Position) error {
 	var c comparison
 	if !c.read(d) {
 		return unknownEntry(at, errUnknownControl)

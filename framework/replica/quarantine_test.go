@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -86,8 +87,8 @@ func TestQuarantineFailsInFlightCommands(t *testing.T) {
 		e.Hold()
 		done := make(chan error, 1)
 		all[0].g.ProposeAsync(context.Background(), []service.Command{{Data: num(1)}}, func(_ int, _ service.Receipt, err error) { done <- err })
-		h := header{origin: 99}
-		e.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&h, []byte{byte(controlQuarantine), 'a'})})
+		h := codec.Header{Origin: 99}
+		e.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&h, []byte{byte(codec.ControlQuarantine), 'a'})})
 		e.Release()
 		if err := <-done; !errors.Is(err, engine.ErrMaybe) {
 			t.Error(err)

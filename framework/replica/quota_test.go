@@ -5,6 +5,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -34,7 +35,7 @@ func (r *rig) setQuota(bytes int64, at uint64) {
 	r.t.Helper()
 	ctx, cancel := waitContext()
 	defer cancel()
-	if _, err := r.g.proposer.control(ctx, quota{bytes, at}.append([]byte{byte(controlQuota)})); err != nil {
+	if _, err := r.g.proposer.control(ctx, codec.Quota{Bytes: bytes, At: at}.Append([]byte{byte(codec.ControlQuota)})); err != nil {
 		r.t.Fatal(err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -87,8 +88,8 @@ func TestReadWaitsForTheRestoreOfItsToken(t *testing.T) {
 	r.g.ProposeAsync(context.Background(), []service.Command{{Data: num(1)}}, func(int, service.Receipt, error) {})
 	<-entered
 	next := engine.UUID{7}
-	h := header{origin: 1, time: 1}
-	body := append(append([]byte{byte(controlRestore)}, hash[:]...), next[:]...)
+	h := codec.Header{Origin: 1, Time: 1}
+	body := append(append([]byte{byte(codec.ControlRestore)}, hash[:]...), next[:]...)
 	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&h, body)})
 	type answer struct {
 		a   service.Answer

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -48,7 +49,7 @@ func (f *askingFollower) leaderAnswers(after time.Duration, at engine.Position, 
 }
 
 func (f *askingFollower) commit() {
-	f.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&header{origin: 1, time: 1}, num(1))})
+	f.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&codec.Header{Origin: 1, Time: 1}, num(1))})
 }
 
 func (f *askingFollower) read(ctx context.Context) (a service.Answer, took time.Duration, err error) {
@@ -63,7 +64,7 @@ func TestFollowerLeavesAnOldTimeToTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newAskingFollower(t)
 		f.g.a.timekeeper.timeless.Store(false)
-		f.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&header{origin: 1, time: time.Now().UnixNano()}, num(1))})
+		f.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&codec.Header{Origin: 1, Time: time.Now().UnixNano()}, num(1))})
 		time.Sleep(queryTimeAge / 2)
 		if !f.g.ReadsAsFollower() {
 			t.Error("the time is recent, and the follower does not read")

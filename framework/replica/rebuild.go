@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -24,20 +25,20 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 	case s.Role != engine.RoleLeader:
 		return NotLeader(s)
 	case id == g.cfg.Self && allAreQuarantined(g.a.compared.Load(), s.Membership):
-		_, err := g.proposer.controlUnchecked(ctx, append([]byte{byte(controlReadmit)}, id...))
+		_, err := g.proposer.controlUnchecked(ctx, append([]byte{byte(codec.ControlReadmit)}, id...))
 		return err
 	case id == g.cfg.Self:
 		return engine.ErrConflict.Because("the leader cannot be rebuilt from itself: hand leadership over first, see 'diarchy group transfer'")
 	case !member:
 		return engine.ErrNoSuchNode.Because("node %s is no member of this group", id)
 	}
-	if _, err := g.proposer.control(ctx, append([]byte{byte(controlQuarantine)}, id...)); err != nil {
+	if _, err := g.proposer.control(ctx, append([]byte{byte(codec.ControlQuarantine)}, id...)); err != nil {
 		return err
 	}
 	if err := take(ctx); err != nil {
 		return fmt.Errorf("rebuild the replica of node %s: %w", id, err)
 	}
-	_, err := g.proposer.control(ctx, append([]byte{byte(controlReadmit)}, id...))
+	_, err := g.proposer.control(ctx, append([]byte{byte(codec.ControlReadmit)}, id...))
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -125,7 +126,7 @@ func (s *shared) closeHeld(h *heldMachine) {
 // that was active at that snapshot. It also restores the machine from the snapshot, unless
 // the machine itself has stored a state that is at least as new and can be used.
 func (a *applier) restoreNewest() (engine.Position, error) {
-	a.st = replicatedState{sessions: newSessionTable(a.limits), quota: quota{bytes: a.cfg.FirstQuota}}
+	a.st = replicatedState{sessions: newSessionTable(a.limits), quota: codec.Quota{Bytes: a.cfg.FirstQuota}}
 	a.setLevel(max(1, a.cfg.CreatedLevel))
 	a.setHistory(FirstHistory(a.cfg.Identity.ID))
 	at, r, err := a.stored.openSnapshot()
@@ -174,21 +175,21 @@ func (a *applier) machinePosition() (engine.Position, error) {
 	if !a.opened.Capabilities.Durable || len(a.opened.Host) == 0 {
 		return 0, nil
 	}
-	r, ok := readHostBytes(a.opened.Host)
-	if !ok || r.group != a.cfg.Identity.ID {
+	r, ok := codec.ReadHostRecord(a.opened.Host)
+	if !ok || r.Group != a.cfg.Identity.ID {
 		return 0, engine.ErrInvalid.Because("the machine %q holds data of another group: give it an empty directory of its own", a.opened.Name)
 	}
 	for at, d := range a.poison.decisions {
-		if at <= r.at && d.machine == "" && !slices.Contains(r.skippedAt, uint64(at)) {
+		if at <= r.At && d.machine == "" && !slices.Contains(r.SkippedAt, uint64(at)) {
 			return 0, executedError(d)
 		}
 	}
 	// The replay begins after the last command that the machine has stored. Commands that were
 	// skipped before that point are not in the replay, so take their numbers from the machine's
 	// data.
-	a.addSkipped(r.skipped...)
-	a.st.skippedAt = addRecent(a.st.skippedAt, r.skippedAt...)
-	return r.at, nil
+	a.addSkipped(r.Skipped...)
+	a.st.skippedAt = addRecent(a.st.skippedAt, r.SkippedAt...)
+	return r.At, nil
 }
 
 // adoptState takes over the replicated state from a snapshot.
@@ -199,7 +200,7 @@ func (a *applier) adoptState(info *payloadInfo, at engine.Position) error {
 	a.addSkipped(info.skipped...)
 	a.setHistory(info.history)
 	a.setIncarnation(info.incarnation)
-	if info.quota.at != 0 {
+	if info.quota.At != 0 {
 		a.st.quota = info.quota
 	}
 	rest, err := a.st.sessions.readFrom(info.sessions)

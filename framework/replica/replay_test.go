@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
 )
@@ -170,7 +171,7 @@ func TestDurableMachineGetsNoTickOrRestoreTwice(t *testing.T) {
 	if err := r.restore(ctx, hash); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.g.proposer.control(ctx, []byte{byte(controlTick)}); err != nil {
+	if _, err := r.g.proposer.control(ctx, []byte{byte(codec.ControlTick)}); err != nil {
 		t.Fatal(err)
 	}
 	rec := r.mustAdd(100, service.Session{})
@@ -204,7 +205,7 @@ func TestDurableMachineGetsNoTickOrRestoreTwice(t *testing.T) {
 func TestDurableMachineDoesNotRepeatItsLastCommand(t *testing.T) {
 	r := newRig(t, func(r *rig) { r.shared.durable = true })
 	r.mustAdd(1, service.Session{})
-	r.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&header{}, num(2))})
+	r.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&codec.Header{}, num(2))})
 	r.until("command 2 is executed", func() bool { return r.g.Status().Number == 2 })
 	r.engine.Mu.Lock()
 	r.engine.CommitEntries(nil, r.engine.Last+1)
@@ -246,7 +247,7 @@ func TestResultLostWithTheMachine(t *testing.T) {
 	// The machine's process executes the command, and dies before it answers.
 	r.shared.mu.Lock()
 	r.shared.stored = &sumMachine{sum: 2, seen: []uint64{1, 2}}
-	r.shared.host = hostRecord{at: r.engine.Status().Last, number: 2, group: r.g.cfg.Identity.ID}.encode()
+	r.shared.host = codec.HostRecord{At: r.engine.Status().Last, Number: 2, Group: r.g.cfg.Identity.ID}.Encode()
 	r.shared.dieAt[2] = 1
 	r.shared.mu.Unlock()
 	unblock()
@@ -265,7 +266,7 @@ func TestBatchHasTheTimeOfItsLastCommand(t *testing.T) {
 	r := newRig(t, nil)
 	r.mustAdd(1, service.Session{})
 	entry := func(at int64, s service.Session) engine.Entry {
-		h := header{origin: 1, time: at, session: s}
+		h := codec.Header{Origin: 1, Time: at, Session: s}
 		return engine.Entry{Kind: engine.KindCommand, Data: entryOf(&h, num(1))}
 	}
 	far := time.Now().Add(time.Hour).UnixNano()
@@ -321,11 +322,11 @@ func TestMachineRestartsBackOff(t *testing.T) {
 // A newer version may write entries that this version does not know. This replica must
 // not skip them, because its state would differ from the other replicas'.
 func TestUnknownEntryStopsTheMachine(t *testing.T) {
-	h := header{origin: 1, time: 1}
+	h := codec.Header{Origin: 1, Time: 1}
 	for what, e := range map[string]engine.Entry{
 		"format":    {Kind: engine.KindCommand, Data: []byte{0x0f, 1, 2}},
 		"control":   {Kind: engine.KindControl, Data: entryOf(&h, []byte{99})},
-		"malformed": {Kind: engine.KindControl, Data: entryOf(&h, []byte{byte(controlRestore), 1})},
+		"malformed": {Kind: engine.KindControl, Data: entryOf(&h, []byte{byte(codec.ControlRestore), 1})},
 		"empty":     {Kind: engine.KindControl, Data: entryOf(&h, nil)},
 	} {
 		t.Run(what, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -119,17 +120,17 @@ func (t Trial) tryHalted(ctx context.Context, s *shared, m fsm.Machine, w *paylo
 	if i < 0 {
 		return fmt.Errorf("%s cannot be read from the log now", stop.What())
 	}
-	var h header
-	data, err := decodeEntry(entries[i].Data, &h)
+	var h codec.Header
+	data, err := codec.DecodeEntry(entries[i].Data, &h)
 	if err != nil {
 		return err
 	}
-	b := fsm.Batch{Time: max(w.info.time, h.time), Host: w.host, Notices: stop.Notices}
+	b := fsm.Batch{Time: max(w.info.time, h.Time), Host: w.host, Notices: stop.Notices}
 	if len(b.Notices) > 0 {
 		b.Time++ // see the method "tell"
 	}
 	if !stop.Tick {
-		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data, Quota: w.info.quota.bytes, Caller: stop.Caller}}
+		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data, Quota: w.info.quota.Bytes, Caller: stop.Caller}}
 	}
 	if err := m.Apply(ctx, b, make([]fsm.Result, 1)); err != nil {
 		return fmt.Errorf("it dies on %s as well: %w", stop.What(), err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -26,9 +27,9 @@ func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool
 	if _, number, _, _ := g.a.progress.get(); onlyEmpty && number > 0 {
 		return service.Token{}, hasData(number)
 	}
-	kind := controlRestore
-	if onlyEmpty && g.a.level.Load() >= level.RestoreEmpty { // members with an older release do not know controlRestoreEmpty
-		kind = controlRestoreEmpty
+	kind := codec.ControlRestore
+	if onlyEmpty && g.a.level.Load() >= level.RestoreEmpty { // members with an older release do not know codec.ControlRestoreEmpty
+		kind = codec.ControlRestoreEmpty
 	}
 	// The level decides which backups the group takes, and whether its numbers jump.
 	if err := g.proposer.followLevel(ctx); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -206,7 +207,7 @@ func (n *nudges) nudge(ctx context.Context, l *leader, s *engine.Status) bool {
 	case time.Now().After(n.next) && l.state.healthy(patienceOfLeader):
 		n.pause = min(2*n.pause, nudgePauseMax)
 		n.next = time.Now().Add(n.pause)
-		l.propose(ctx, []byte{byte(controlTick)})
+		l.propose(ctx, []byte{byte(codec.ControlTick)})
 	}
 	return true
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -133,7 +134,7 @@ func (t *sessionTable) admit(c service.Session, number uint64) (*session, verdic
 		return nil, refused, errNoSession
 	}
 	if !s.holding.allows(c.Owner) {
-		if c.Owner == ownerUnknown {
+		if c.Owner == codec.OwnerUnknown {
 			return nil, refused, errOwnerUnknown
 		}
 		return nil, refused, errNotYours
@@ -255,9 +256,9 @@ func (t *sessionTable) appendTo(b []byte, resultsMax int) []byte {
 func (s *session) appendTo(b []byte, withResults bool) []byte {
 	b = append(b, s.id[:]...)
 	isCaller := s.caller != 0 || s.timeout != 0 || s.name != ""
-	b = append(b, boolByte(s.ordered)*sessionOrdered|boolByte(s.holding.owner != 0)*sessionOwned|boolByte(isCaller)*sessionCaller)
-	if b = appendOwner(b, s.holding.owner); isCaller {
-		b = appendBytes(binary.AppendUvarint(binary.AppendUvarint(b, s.caller), uint64(s.timeout)), []byte(s.name))
+	b = append(b, codec.BoolByte(s.ordered)*sessionOrdered|codec.BoolByte(s.holding.owner != 0)*sessionOwned|codec.BoolByte(isCaller)*sessionCaller)
+	if b = codec.AppendOwner(b, s.holding.owner); isCaller {
+		b = codec.AppendBytes(binary.AppendUvarint(binary.AppendUvarint(b, s.caller), uint64(s.timeout)), []byte(s.name))
 	}
 	b = binary.AppendUvarint(b, s.acked)
 	b = binary.AppendUvarint(b, s.next)
@@ -266,10 +267,10 @@ func (s *session) appendTo(b []byte, withResults bool) []byte {
 		r := &s.records[i]
 		b = binary.AppendUvarint(b, r.seq)
 		b = binary.AppendUvarint(b, r.number)
-		b = append(b, boolByte(r.kept && withResults))
+		b = append(b, codec.BoolByte(r.kept && withResults))
 		if r.kept && withResults {
-			b = appendBytes(b, r.value)
-			b = appendBytes(b, []byte(r.err))
+			b = codec.AppendBytes(b, r.value)
+			b = codec.AppendBytes(b, []byte(r.err))
 		}
 	}
 	return b
@@ -280,23 +281,23 @@ var errBadSessions = errors.New("session table is damaged")
 // readFrom fills an empty table with the bytes that appendTo wrote, and returns the
 // bytes after them.
 func (t *sessionTable) readFrom(b []byte) ([]byte, error) {
-	d := decoder{b: b}
-	for range d.count(16) {
+	d := codec.Decoder{Rest: b}
+	for range d.Count(16) {
 		s := &session{}
-		copy(s.id[:], d.take(16))
-		flags, owner := d.byte(), service.Owner(0)
+		copy(s.id[:], d.Take(16))
+		flags, owner := d.Byte(), service.Owner(0)
 		if s.ordered = flags&sessionOrdered != 0; flags&sessionOwned != 0 {
-			owner = service.Owner(d.uint64())
+			owner = service.Owner(d.Uint64())
 		}
 		if flags&sessionCaller != 0 {
-			s.caller, s.timeout, s.name = d.uvarint(), time.Duration(d.uvarint()), string(d.bytes())
+			s.caller, s.timeout, s.name = d.Uvarint(), time.Duration(d.Uvarint()), string(d.Bytes())
 		}
-		s.acked, s.next = d.uvarint(), d.uvarint()
-		for range d.count(3) {
-			r := record{seq: d.uvarint(), number: d.uvarint(), kept: d.byte() == 1}
+		s.acked, s.next = d.Uvarint(), d.Uvarint()
+		for range d.Count(3) {
+			r := record{seq: d.Uvarint(), number: d.Uvarint(), kept: d.Byte() == 1}
 			if r.kept {
-				r.value = slices.Clone(d.bytes())
-				r.err = string(d.bytes())
+				r.value = slices.Clone(d.Bytes())
+				r.err = string(d.Bytes())
 				s.resultBytes += r.bytes()
 			}
 			if n := len(s.records); n > 0 && s.records[n-1].seq >= r.seq {
@@ -304,13 +305,13 @@ func (t *sessionTable) readFrom(b []byte) ([]byte, error) {
 			}
 			s.records = append(s.records, r)
 		}
-		if d.bad || t.byID[s.id] != nil {
+		if d.Bad || t.byID[s.id] != nil {
 			return nil, errBadSessions
 		}
 		t.add(s, owner)
 	}
-	if d.bad {
+	if d.Bad {
 		return nil, errBadSessions
 	}
-	return d.b, nil
+	return d.Rest, nil
 }

@@ -180,25 +180,6 @@ func FuzzSessionTable(f *testing.F) {
 	})
 }
 
-func FuzzEntry(f *testing.F) {
-	h := header{origin: 1, ref: 2, time: 3, session: service.Session{ID: service.SessionID{1}, Seq: 1}}
-	f.Add(entryOf(&h, []byte("x")))
-	h.session.Owner = ownerUnknown
-	f.Add(entryOf(&h, []byte("x")))
-	f.Add([]byte{0x11})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		var h header
-		data, err := decodeEntry(b, &h)
-		if err != nil || h.session.ID == (service.SessionID{}) {
-			return
-		}
-		var again header
-		if same, err := decodeEntry(entryOf(&h, data), &again); err != nil || again != h || !bytes.Equal(same, data) {
-			t.Fatalf("%x decodes to something else", b)
-		}
-	})
-}
-
 func FuzzPayload(f *testing.F) {
 	var b bytes.Buffer
 	w := payloadWriter{ctx: f.Context(), machine: sumSnapshot{sum: 7}, info: payloadInfo{number: 3, machineName: "sum"}}

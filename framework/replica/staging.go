@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -75,7 +76,7 @@ func (s *staging) openWhole(hash [32]byte) (*storage.Stream, error) {
 	switch {
 	case err != nil:
 	case [32]byte(sum.Sum(nil)) != hash:
-		err = errors.Join(&DamagedError{"a staged payload"}, fs.ErrNotExist, s.fs.Remove(f.Name()))
+		err = errors.Join(codec.Damaged("a staged payload"), fs.ErrNotExist, s.fs.Remove(f.Name()))
 	default:
 		return f, nil
 	}
@@ -113,7 +114,7 @@ func checked(ctx context.Context, r io.Reader, want [32]byte) func(io.Writer) ([
 			return got, cmp.Or(from.err, err)
 		}
 		if copy(got[:], sum.Sum(nil)); got != want {
-			return got, &DamagedError{"the payload has another hash than the restore names"}
+			return got, codec.Damaged("the payload has another hash than the restore names")
 		}
 		return got, nil
 	}
@@ -217,7 +218,7 @@ func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) er
 
 // stagingError adds "nothing was changed" to an error.
 func stagingError(err error) error {
-	var d *DamagedError
+	var d *codec.DamagedError
 	switch {
 	case err == nil:
 		return nil
@@ -290,7 +291,7 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) error {
 	if _, err := m.Open(s.machineDirs.give(ctx, dir)); err != nil {
 		return fmt.Errorf("open a machine to try the backup on: %w", err)
 	}
-	if err := restoreFrom(ctx, m, &p.info, p, make([]byte, hostHeadSize)); err != nil {
+	if err := restoreFrom(ctx, m, &p.info, p, make([]byte, codec.HostHeadSize)); err != nil {
 		return engine.ErrInvalid.Because("the machine cannot restore this backup: %v", err)
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
@@ -211,13 +212,13 @@ func (m *sumMachine) Digest(context.Context) ([]byte, error) {
 // store is called with m.mu and m.shared.mu held.
 func (m *sumMachine) store(host []byte) {
 	s := m.shared
-	r, ok := readHostBytes(host)
+	r, ok := codec.ReadHostRecord(host)
 	if !s.durable || !ok { // a machine that is only tried out must not change the shared disk
 		return
 	}
 	s.stored = &sumMachine{sum: m.sum, seen: slices.Clone(m.seen)}
 	s.host = bytes.Clone(host)
-	s.hosts = append(s.hosts, r.at)
+	s.hosts = append(s.hosts, r.At)
 }
 
 func (m *sumMachine) Query(ctx context.Context, _ fsm.Query) ([]byte, error) {

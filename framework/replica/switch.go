@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/eras"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -79,7 +80,7 @@ func (g *Group) ConfirmLead(ctx context.Context, term engine.Term) error {
 // CommitUnsealed, called on the leader, commits an entry in the given era. It returns a committed position at or
 // after that entry. No seal that was proposed before the call can be committed any more.
 func (g *Group) CommitUnsealed(ctx context.Context, era service.Era) (engine.Position, error) {
-	if _, err := g.proposer.control(ctx, []byte{byte(controlTick)}); err != nil {
+	if _, err := g.proposer.control(ctx, []byte{byte(codec.ControlTick)}); err != nil {
 		return 0, err
 	}
 	at, err := g.consensus.awaitReadIndex(ctx)

@@ -178,7 +178,7 @@ func (r *trialRun) rehearse(ctx context.Context) {
 // sentAgain returns commands as if new callers sent them after the given state, with the same pauses.
 func sentAgain(recent []fsm.Entry, after *payloadInfo) (s script.Script) {
 	for i, e := range recent {
-		e.Index, e.Time, e.Quota = after.number+1+uint64(i), after.time+e.Time-recent[0].Time, after.quota.bytes
+		e.Index, e.Time, e.Quota = after.number+1+uint64(i), after.time+e.Time-recent[0].Time, after.quota.Bytes
 		s = append(s, script.Step{Kind: script.Command, Entry: e})
 	}
 	return s.WithNewCallers()

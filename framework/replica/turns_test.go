@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -170,7 +171,7 @@ func heavyBesideFollower(t *testing.T) *rig {
 	heavy.g.ProposeAsync(context.Background(), sizedCommands(1, 0), func(int, service.Receipt, error) {})
 	for range 2 {
 		time.Sleep(time.Millisecond)
-		follower.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: appendEntry(nil, 0, 0, 0, &service.Command{Data: num(0)}, false)})
+		follower.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: codec.AppendEntry(nil, 0, 0, 0, &service.Command{Data: num(0)}, false)})
 	}
 	return heavy
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/script"
@@ -18,10 +19,10 @@ import (
 
 // A group switches to another machine at one place of its log, in two steps.
 //
-// When a replica reaches a controlUpgrade entry, it captures its state, starts the new
+// When a replica reaches a codec.ControlUpgrade entry, it captures its state, starts the new
 // machine beside the old one and restores the state into it. Commands wait meanwhile; the
 // old machine answers queries. Each replica reports in its status whether its new machine
-// is ready. The leader then proposes a controlUpgradeOutcome (upgrade_lead.go): commit if a
+// is ready. The leader then proposes a codec.ControlUpgradeOutcome (upgrade_lead.go): commit if a
 // majority is ready, abort if no majority can become ready in time. In the log, the outcome
 // comes after the waiting commands, so replicas scan ahead for it. The first outcome
 // counts.
@@ -60,21 +61,21 @@ func (u *pendingUpgrade) status() *service.UpgradeStatus {
 }
 
 func encodeUpgrade(machine string, timeout time.Duration) []byte {
-	b := binary.AppendUvarint([]byte{byte(controlUpgrade)}, uint64(timeout.Milliseconds()))
+	b := binary.AppendUvarint([]byte{byte(codec.ControlUpgrade)}, uint64(timeout.Milliseconds()))
 	return append(b, machine...)
 }
 
 func encodeUpgradeOutcome(at engine.Position, yes bool) []byte {
-	b := binary.LittleEndian.AppendUint64([]byte{byte(controlUpgradeOutcome)}, uint64(at))
-	return append(b, boolByte(yes))
+	b := binary.LittleEndian.AppendUint64([]byte{byte(codec.ControlUpgradeOutcome)}, uint64(at))
+	return append(b, codec.BoolByte(yes))
 }
 
-// upgrade acts on a controlUpgrade. The entry's header is needed to answer the proposer.
-func (a *applier) upgrade(h *header, d *decoder, at engine.Position) (refusal, err error) {
-	up := pendingUpgrade{timeout: time.Duration(min(d.uvarint(), uint64(upgradeTimeoutMax.Milliseconds()))) * time.Millisecond}
+// upgrade acts on a codec.ControlUpgrade. The entry's header is needed to answer the proposer.
+func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position) (refusal, err error) {
+	up := pendingUpgrade{timeout: time.Duration(min(d.Uvarint(), uint64(upgradeTimeoutMax.Milliseconds()))) * time.Millisecond}
 	up.At = at
-	up.Machine = string(d.b)
-	if d.bad || up.Machine == "" {
+	up.Machine = string(d.Rest)
+	if d.Bad || up.Machine == "" {
 		return nil, unknownEntry(at, errUnknownControl)
 	}
 	if up.Machine == a.st.active.name {
@@ -168,13 +169,11 @@ func (s *outcomeScanner) scan() (outcome upgradeOutcome, err error) {
 }
 
 func (s *outcomeScanner) read(e *engine.Entry) upgradeOutcome {
-	var h header
-	data, err := decodeEntry(e.Data, &h)
-	if e.Kind != engine.KindControl || err != nil || len(data) != 10 || control(data[0]) != controlUpgradeOutcome ||
-		engine.Position(binary.LittleEndian.Uint64(data[1:])) != s.upgrade {
+	kind, d := codec.ControlOf(e)
+	switch at, commit := engine.Position(d.Uint64()), d.Byte() == 1; {
+	case kind != codec.ControlUpgradeOutcome || !d.Ended() || at != s.upgrade:
 		return outcomePending
-	}
-	if data[9] == 1 {
+	case commit:
 		return outcomeCommit
 	}
 	return outcomeAbort

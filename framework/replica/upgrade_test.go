@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -153,7 +154,7 @@ func TestFollowerWaitsForTheUpgradeOutcome(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			v := newTwoVersions(t, func(r *rig) { r.cfg.Dir, r.engine.NotLeader = "", true })
 			entry := func(k engine.Kind, body []byte) engine.Entry {
-				return engine.Entry{Kind: k, Data: entryOf(&header{origin: 1, time: 1}, body)}
+				return engine.Entry{Kind: k, Data: entryOf(&codec.Header{Origin: 1, Time: 1}, body)}
 			}
 			v.engine.Append(entry(engine.KindCommand, num(1)))
 			synctest.Wait() // the replica has replayed the whole log
@@ -187,7 +188,7 @@ func TestUpgradeWaitsForAMissingMachine(t *testing.T) {
 		v := newTwoVersions(t, func(r *rig) { r.cfg.Dir, r.engine.NotLeader = "", true })
 		v.absent.Store(true)
 		entry := func(k engine.Kind, body []byte) engine.Entry {
-			return engine.Entry{Kind: k, Data: entryOf(&header{origin: 1, time: 1}, body)}
+			return engine.Entry{Kind: k, Data: entryOf(&codec.Header{Origin: 1, Time: 1}, body)}
 		}
 		v.engine.Append(entry(engine.KindCommand, num(1)), entry(engine.KindControl, encodeUpgrade("sum@2", time.Second)))
 		at := v.engine.Status().Last

@@ -26,13 +26,13 @@ type edit struct{ file, after, text string }
 var laterChanges = []edit{
 	{"internal/level/level.go", "	Max = ", "1 + "},
 
-	{"framework/replica/command.go", "type control uint8\n\nconst (\n", "	controlInvented control = 99\n"},
-	{"framework/replica/control.go", "	switch kind := control(d.byte()); kind {\n", `	case controlInvented:
+	{"framework/replica/internal/codec/control.go", "type Control uint8\n\nconst (\n", "	ControlInvented Control = 99\n"},
+	{"framework/replica/control.go", "	switch kind := codec.Control(d.Byte()); kind {\n", `	case codec.ControlInvented:
 		a.log.Info("invented entry", "at", at)
 		return nil, nil
 `},
 	{"framework/replica/leader.go", "	l.timers.handOvers.consider(ctx, l, s)\n", `	if l.level.Load() == LATER {
-		l.propose(ctx, []byte{byte(controlInvented)})
+		l.propose(ctx, []byte{byte(codec.ControlInvented)})
 	}
 `},
 
@@ -52,8 +52,8 @@ var laterChanges = []edit{
 			b = append(b, 42)
 		}
 `},
-	{"framework/replica/payload.go", "		p.level = int(min(d.uvarint(), math.MaxInt32))\n", `		if p.level == LATER && d.byte() != 42 {
-			d.bad = true
+	{"framework/replica/payload.go", "		p.level = int(min(d.Uvarint(), math.MaxInt32))\n", `		if p.level == LATER && d.Byte() != 42 {
+			d.Bad = true
 		}
 `},
 }

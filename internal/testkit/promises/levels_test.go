@@ -56,7 +56,7 @@ func TestEveryFormatHasALevel(t *testing.T) {
 
 func sharedFormats(t *testing.T) (out []string) {
 	for _, c := range []struct{ what, file, typ string }{
-		{"control entry", "framework/replica/command.go", "control"},
+		{"control entry", "framework/replica/internal/codec/control.go", "Control"},
 		{"catalogue command", "framework/catalogue/apply.go", "Op"},
 		{"VSR message", "vsrengine/vsr/message.go", "Kind"},
 	} {
@@ -69,9 +69,9 @@ func sharedFormats(t *testing.T) (out []string) {
 		}
 	}
 	for _, c := range []struct{ what, file, name string }{
-		{"entry format", "framework/replica/command.go", "entryFormat"},
-		{"entry flag", "framework/replica/command.go", "flagSession"},
-		{"entry flag", "framework/replica/command.go", "flagOwner"},
+		{"entry format", "framework/replica/internal/codec/entry.go", "entryFormat"},
+		{"entry flag", "framework/replica/internal/codec/entry.go", "flagSession"},
+		{"entry flag", "framework/replica/internal/codec/entry.go", "flagOwner"},
 		{"session flag", "framework/replica/session.go", "sessionOwned"},
 		{"snapshot format", "framework/replica/payload.go", "payloadFirst"},
 		{"snapshot format", "framework/replica/payload.go", "payloadLevelled"},
@@ -85,7 +85,7 @@ func sharedFormats(t *testing.T) (out []string) {
 		{"kv snapshot format", "fsm/kv/snapshot.go", "snapshotWithOwners"},
 		{"kv command", "fsm/kv/command.go", "OpPutInSession"},
 		{"kv command", "fsm/kv/command.go", "OpLock"},
-		{"durable machine format", "framework/replica/control.go", "hostFormat"},
+		{"durable machine format", "framework/replica/internal/codec/host.go", "hostFormat"},
 		{"handshake version", "framework/streamnet/handshake.go", "handshakeVersion"},
 		{"shared heartbeat version", "raftengine/internal/idle/heartbeat.go", "heartbeatVersion"},
 		{"VSR encoding version", "vsrengine/wire/encoder.go", "Version"},
