@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -119,7 +120,7 @@ type replicatedState struct {
 	time     int64
 	history  engine.UUID // id of the history according to the log; users get another id (historyOf)
 	active   activeMachine
-	sessions *sessionTable
+	sessions *sessions.Table
 	digests  digests
 	quota    codec.Quota
 	// newestEvent is the position of the last event, or a later one. Its history is not kept up.

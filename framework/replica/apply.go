@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -38,10 +39,10 @@ type batch struct {
 type step struct {
 	ref     uint64 // identifies the waiting caller; 0 if the command was proposed elsewhere
 	waiter  waiter // the caller; zero if the caller has given up
-	session *session
+	session *sessions.Session
 	seq     uint64
 	number  uint64
-	verdict verdict
+	verdict sessions.Verdict
 	result  int // index into batch.results, if the command is executed
 	err     error
 }
@@ -118,9 +119,9 @@ func (a *applier) admit(h *codec.Header, data []byte) {
 			s.ref = h.Ref
 		}
 		if hasSession {
-			s.session, s.verdict, s.err = a.st.sessions.admit(h.Session, number)
+			s.session, s.verdict, s.err = a.st.sessions.Admit(h.Session, number)
 		}
-		if s.verdict != execute {
+		if s.verdict != sessions.Execute {
 			b.unexecuted += len(data) + service.EntryOverhead
 			return
 		}
@@ -130,8 +131,8 @@ func (a *applier) admit(h *codec.Header, data []byte) {
 	e.Index, e.Time, e.Data, e.Quota = number, a.st.time, data, a.st.quota.Bytes
 	if hasSession && a.st.level >= level.Callers {
 		s := b.steps[len(b.steps)-1].session
-		if s.caller = cmp.Or(s.caller, number); a.opened.Capabilities.Callers {
-			e.Caller = fsm.Caller{ID: s.caller, Name: s.name}
+		if s.Caller = cmp.Or(s.Caller, number); a.opened.Capabilities.Callers {
+			e.Caller = fsm.Caller{ID: s.Caller, Name: s.Name}
 		}
 	}
 	if a.opened.Capabilities.Durable {
@@ -252,13 +253,12 @@ func (a *applier) finish(steps []step, resultsKnown bool) {
 // keep records the result of an executed or skipped command in its session.
 func (a *applier) keep(s *step, resultsKnown bool) {
 	switch {
-	case s.verdict == skipped:
-		s.session.keep(s.seq, nil, skippedText(s.number), a.limits.SessionResultBytes)
-	case s.verdict == execute && resultsKnown:
+	case s.verdict == sessions.Skipped:
+		a.st.sessions.Keep(s.session, s.seq, nil, skippedText(s.number)) // if that crowds the table, the next result tells too
+	case s.verdict == sessions.Execute && resultsKnown:
 		res := &a.batch.results[s.result]
-		s.session.keep(s.seq, res.Value, res.Err, a.limits.SessionResultBytes)
-		if a.st.sessions.noteKept(len(res.Value) + len(res.Err)) {
-			a.st.sessions.dropResults(a.cfg.shortOf(service.Memory)())
+		if a.st.sessions.Keep(s.session, s.seq, res.Value, res.Err) {
+			a.st.sessions.DropResults(a.cfg.shortOf(service.Memory)())
 		}
 	}
 }
@@ -271,14 +271,14 @@ func (a *applier) answer(s *step, resultsKnown bool) (service.Receipt, error) {
 	switch {
 	case a.quarantined.Load():
 		return service.Receipt{}, errQuarantined
-	case s.verdict == duplicate:
-		return a.answerDuplicate(s)
-	case s.verdict == skipped:
+	case s.verdict == sessions.Duplicate:
+		return s.session.Receipt(s.seq, a.history)
+	case s.verdict == sessions.Skipped:
 		r.Err = skippedText(s.number)
-	case s.verdict == execute && !resultsKnown:
+	case s.verdict == sessions.Execute && !resultsKnown:
 		return r, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: s.number,
 			Message: fmt.Sprintf("command %d happened before the machine was started again; its result is not known", s.number)}
-	case s.verdict == execute:
+	case s.verdict == sessions.Execute:
 		res := &a.batch.results[s.result]
 		r.Value, r.Err = bytes.Clone(res.Value), res.Err
 		if r.Err != "" && fsm.IsOverQuota(r.Err) {
@@ -286,20 +286,6 @@ func (a *applier) answer(s *step, resultsKnown bool) (service.Receipt, error) {
 		}
 	}
 	return r, s.err
-}
-
-// answerDuplicate answers a retry of a command that was executed before.
-func (a *applier) answerDuplicate(s *step) (service.Receipt, error) {
-	at, found := s.session.find(s.seq)
-	if !found {
-		return service.Receipt{}, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Message: "the command happened and its answer was acknowledged"}
-	}
-	rec := &s.session.records[at]
-	if !rec.kept {
-		return service.Receipt{}, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: rec.number,
-			Message: fmt.Sprintf("the command happened, as number %d; its result is no longer kept: it was over limits.session_result_bytes, or over the limit for all sessions", rec.number)}
-	}
-	return service.Receipt{Token: service.Token{History: a.history, Number: rec.number}, Value: bytes.Clone(rec.value), Err: rec.err, Duplicate: true}, nil
 }
 
 // advanceTo publishes that everything up to the given position is applied. This includes

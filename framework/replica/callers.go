@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -88,14 +89,14 @@ func (a *applier) sessionControl(kind codec.Control, d *codec.Decoder, at engine
 	if d.Bad {
 		return nil, unknownEntry(at, errUnknownControl)
 	}
-	var ended *session
+	var ended *sessions.Session
 	switch kind {
 	case codec.ControlOpenSession:
-		if ended, refusal = a.st.sessions.open(id, o); refusal == nil && o.Timeout != 0 {
-			a.retainSession(a.st.sessions.byID[id], at)
+		if ended, refusal = a.st.sessions.Open(id, o); refusal == nil && o.Timeout != 0 {
+			a.retainSession(a.st.sessions.Find(id), at)
 		}
 	case codec.ControlCloseSession:
-		ended, refusal = a.st.sessions.close(id, o.Owner)
+		ended, refusal = a.st.sessions.Close(id, o.Owner)
 	default:
 		return a.giveUp(id, o.Owner, call, at)
 	}
@@ -106,14 +107,14 @@ func (a *applier) sessionControl(kind codec.Control, d *codec.Decoder, at engine
 }
 
 func (a *applier) giveUp(id service.SessionID, sender service.Owner, call uint64, at engine.Position) (refusal, err error) {
-	switch s := a.st.sessions.byID[id]; {
-	case s == nil || s.caller == 0:
+	switch s := a.st.sessions.Find(id); {
+	case s == nil || s.Caller == 0:
 		return nil, nil
-	case !s.holding.allows(sender):
-		return errNotYours, nil
+	case !sessions.Allows(s.Owner(), sender):
+		return sessions.ErrNotYours, nil
 	default:
 		// The machine hears first, so that it can still answer.
-		if err = a.tell(fsm.Notice{Kind: fsm.CallGivenUp, Caller: s.caller, Call: call}, at); err == nil && a.lacksOutputs(at) {
+		if err = a.tell(fsm.Notice{Kind: fsm.CallGivenUp, Caller: s.Caller, Call: call}, at); err == nil && a.lacksOutputs(at) {
 			a.calls.giveUp(id, call, a.endNow(service.GivenUp))
 		}
 		return nil, err
@@ -121,12 +122,12 @@ func (a *applier) giveUp(id service.SessionID, sender service.Owner, call uint64
 }
 
 // endSession is called for a session that has left the table.
-func (a *applier) endSession(s *session, at engine.Position) error {
-	a.releaseSession(s.id, at)
-	if s.caller == 0 {
+func (a *applier) endSession(s *sessions.Session, at engine.Position) error {
+	a.releaseSession(s.ID, at)
+	if s.Caller == 0 {
 		return nil // the machine has never heard of it
 	}
-	return a.tell(fsm.Notice{Kind: fsm.CallerEnded, Caller: s.caller}, at)
+	return a.tell(fsm.Notice{Kind: fsm.CallerEnded, Caller: s.Caller}, at)
 }
 
 // endAllSessions is called when the table has been emptied.
@@ -146,4 +147,13 @@ func (a *applier) tell(n fsm.Notice, at engine.Position) error {
 	}
 	a.st.time++
 	return a.callTick(at, n)
+}
+
+// controlOwner reads the owner at the end of a control entry for a session. Earlier
+// releases ignore these bytes, so below the level this one does too.
+func (a *applier) controlOwner(d *codec.Decoder) service.Owner {
+	if a.st.level < level.SessionOwners || len(d.Rest) == 0 {
+		return 0
+	}
+	return service.Owner(d.Uint64())
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
@@ -138,11 +139,11 @@ func newCallTable() *callTable {
 }
 
 // begin adds an open call, unless a machine that died later in the same batch has begun it.
-func (t *callTable) begin(number uint64, s *session) {
+func (t *callTable) begin(number uint64, s *sessions.Session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byNumber[number] == nil {
-		t.add(&laterCall{number: number, session: s.id, owner: s.holding.owner})
+		t.add(&laterCall{number: number, session: s.ID, owner: s.Owner()})
 	}
 }
 
@@ -239,7 +240,7 @@ func (t *callTable) find(q *service.Calls, now service.Token, woken chan struct{
 	for _, number := range q.Numbers {
 		switch c := t.byNumber[number]; {
 		case c == nil && number > now.Number: // this replica has not come so far
-		case c == nil || c.session != q.Session || !ownerAllows(c.owner, q.Owner):
+		case c == nil || c.session != q.Session || !sessions.Allows(c.owner, q.Owner):
 			ends = append(ends, service.CallEnd{Number: number, How: service.Unknown, Token: now})
 		case c.how != 0:
 			ends = append(ends, service.CallEnd{Number: number, How: c.how, Token: service.Token{History: now.History, Number: c.after}, Value: c.value, Err: c.err})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
@@ -99,7 +100,7 @@ func (a *applier) skip() {
 	}
 	number := b.entries[0].Index
 	for i := range b.steps {
-		b.steps[i].verdict = skipped
+		b.steps[i].verdict = sessions.Skipped
 	}
 	a.tail.skip(number)
 	clear(b.entries)

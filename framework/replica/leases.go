@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -161,21 +162,21 @@ func (ls *leases) settledAt(id service.SessionID) engine.Position {
 	return math.MaxUint64 // any entry may open the session
 }
 
-func (ls *leases) add(s *session) {
+func (ls *leases) add(s *sessions.Session) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.byID[s.id] == nil {
+	if ls.byID[s.ID] == nil {
 		ls.addLocked(s)
 	}
 }
 
-func (ls *leases) addLocked(s *session) {
+func (ls *leases) addLocked(s *sessions.Session) {
 	if ls.byID == nil {
 		ls.byID = map[service.SessionID]*lease{}
 	}
 	// The session's end may have been noted while it had no lease yet.
-	l := &lease{owner: s.holding.owner, timeout: s.timeout, deadline: time.Now().Add(s.timeout), closedAt: ls.anyClosedAt}
-	if ls.byID[s.id] = l; l.deadline.Before(ls.next) {
+	l := &lease{owner: s.Owner(), timeout: s.Timeout, deadline: time.Now().Add(s.Timeout), closedAt: ls.anyClosedAt}
+	if ls.byID[s.ID] = l; l.deadline.Before(ls.next) {
 		ls.next = l.deadline
 	}
 }
@@ -186,12 +187,12 @@ func (ls *leases) remove(id service.SessionID) {
 	delete(ls.byID, id)
 }
 
-func (ls *leases) replace(t *sessionTable) {
+func (ls *leases) replace(t *sessions.Table) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	clear(ls.byID)
-	for _, s := range t.byID {
-		if s.timeout != 0 {
+	for s := range t.All() {
+		if s.Timeout != 0 {
 			ls.addLocked(s)
 		}
 	}
@@ -232,7 +233,7 @@ func (ls *leases) confirm(id service.SessionID, sender service.Owner) error {
 }
 
 func (ls *leases) live(id service.SessionID, sender service.Owner) *lease {
-	if l := ls.byID[id]; l != nil && !l.ending && ownerAllows(l.owner, sender) {
+	if l := ls.byID[id]; l != nil && !l.ending && sessions.Allows(l.owner, sender) {
 		return l
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -70,7 +71,7 @@ func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position)
 	before := a.st.number
 	a.st.number = numberAfterLoss(before, clock)
 	a.tail.jump(before+1, a.st.number+1)
-	a.st.sessions = newSessionTable(a.limits) // an ordered session would wait for ever for its lost commands
+	a.st.sessions = sessions.New(a.limits) // an ordered session would wait for ever for its lost commands
 	a.setIncarnation(incarnation)
 	if at > a.progress.position() {
 		a.log.Info("the group was recovered: its command numbers jump", "number", a.st.number)

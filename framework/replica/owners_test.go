@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
+
+var ann, bob = service.OwnerOf("ann"), service.OwnerOf("bob")
 
 func (r *rig) openAs(owner service.Owner, b byte) service.Session {
 	r.t.Helper()
@@ -67,40 +68,5 @@ func TestSessionsOverTheRiseOfTheLevel(t *testing.T) {
 		if _, err := c.add(100, s); !errors.Is(err, engine.ErrSessionExpired) || c.sum() != 11 {
 			t.Fatalf("after a restore a retry gets %v, and the sum is %d", err, c.sum())
 		}
-	}
-}
-
-// A leader that knows of no level with owners does not say who sent a command.
-func TestCommandWithoutASenderDoesNotReachAnOwnedSession(t *testing.T) {
-	table := newSessionTable(smallLimits)
-	c := service.Command{Session: service.Session{ID: service.SessionID{1}, Seq: 1, Owner: bob}}
-	var h codec.Header
-	_, err := codec.DecodeEntry(codec.AppendEntry(nil, 1, 2, 3, &c, false), &h)
-	if _, refusal := table.open(c.Session.ID, service.SessionOptions{Owner: ann}); errors.Join(err, refusal) != nil {
-		t.Fatal(err)
-	}
-	if _, v, err := table.admit(h.Session, 1); v != refused || !errors.Is(err, engine.ErrBusy) {
-		t.Fatal(v, err)
-	}
-}
-
-// BenchmarkSessionCommand is what a command in a session costs outside the engine and the machine.
-func BenchmarkSessionCommand(b *testing.B) {
-	for name, withOwner := range map[string]bool{"without owner": false, "with owner": true} {
-		b.Run(name, func(b *testing.B) {
-			table, owner := newSessionTable(service.Limits{}.WithDefaults()), ann*service.Owner(codec.BoolByte(withOwner))
-			for i := range byte(8) {
-				_, _ = table.open(service.SessionID{i + 1}, service.SessionOptions{Owner: owner})
-			}
-			var h codec.Header
-			room := make([]byte, 0, 100)
-			for i := uint64(8); b.Loop(); i++ {
-				c := service.Command{Session: service.Session{ID: service.SessionID{byte(i%8) + 1}, Seq: i / 8, AckedBelow: i / 8, Owner: owner}}
-				_, _ = codec.DecodeEntry(codec.AppendEntry(room[:0:codec.EncodedBytes(&c, withOwner)], 1, 2, 3, &c, withOwner), &h)
-				if _, _, err := table.admit(h.Session, i); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
 	}
 }

@@ -34,3 +34,18 @@ func TestBrokenConnectionIsNoDamage(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func FuzzPayload(f *testing.F) {
+	var b bytes.Buffer
+	w := payloadWriter{ctx: f.Context(), machine: sumSnapshot{sum: 7}, info: payloadInfo{number: 3, machineName: "sum"}}
+	if _, err := w.WriteTo(&b); err != nil {
+		f.Fatal(err)
+	}
+	f.Add(b.Bytes())
+	f.Add([]byte(payloadMagic))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if len(b) < 1<<16 {
+			_ = checkPayload(bytes.NewReader(b), io.Discard) // it must return and not panic
+		}
+	})
+}

@@ -176,8 +176,8 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 	}
 	a := &applier{shared: newShared(cfg, drawOrigin(), h, staged, func() {}), stored: recordedLog{file, x.ahead}}
 	p := &Playback{a: a, file: file, end: x.end, unwatch: context.AfterFunc(ctx, a.cancel)}
-	if a.at, err = a.restoreNewest(); err == nil && a.st.sessions.timedCount >= a.limits.Sessions {
-		err = errBadSessions
+	if a.at, err = a.restoreNewest(); err == nil {
+		err = a.st.sessions.Check()
 	}
 	if err != nil {
 		p.Close()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -126,7 +127,7 @@ func (s *shared) closeHeld(h *heldMachine) {
 // that was active at that snapshot. It also restores the machine from the snapshot, unless
 // the machine itself has stored a state that is at least as new and can be used.
 func (a *applier) restoreNewest() (engine.Position, error) {
-	a.st = replicatedState{sessions: newSessionTable(a.limits), quota: codec.Quota{Bytes: a.cfg.FirstQuota}}
+	a.st = replicatedState{sessions: sessions.New(a.limits), quota: codec.Quota{Bytes: a.cfg.FirstQuota}}
 	a.setLevel(max(1, a.cfg.CreatedLevel))
 	a.setHistory(FirstHistory(a.cfg.Identity.ID))
 	at, r, err := a.stored.openSnapshot()
@@ -203,10 +204,7 @@ func (a *applier) adoptState(info *payloadInfo, at engine.Position) error {
 	if info.quota.At != 0 {
 		a.st.quota = info.quota
 	}
-	rest, err := a.st.sessions.readFrom(info.sessions)
-	if err == nil && len(rest) > 0 {
-		err = errBadSessions
-	}
+	err := a.st.sessions.Decode(info.sessions)
 	if a.st.newestEvent = info.newestEvent; info.calls == nil { // an earlier format does not tell
 		a.st.newestEvent = service.EventPosition{Number: info.number, Tick: at, Count: service.AllOutputs}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -117,7 +118,7 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 	}
 	a.st = replicatedState{
 		level: a.st.level, incarnation: a.st.incarnation, number: max(a.st.number, p.info.number), time: max(a.st.time, p.info.time),
-		quota: a.st.quota, active: a.st.active, skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt, sessions: newSessionTable(a.limits),
+		quota: a.st.quota, active: a.st.active, skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt, sessions: sessions.New(a.limits),
 	}
 	if a.st.level >= level.NumbersJump {
 		a.st.number = numberAfterLoss(a.st.number, clock)

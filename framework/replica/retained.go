@@ -2,6 +2,7 @@ package replica
 
 import (
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -81,7 +82,7 @@ func (a *applier) retainHistory(at engine.Position) {
 }
 
 // retainSession is called for a session with a timeout that was opened at a position.
-func (a *applier) retainSession(s *session, at engine.Position) {
+func (a *applier) retainSession(s *sessions.Session, at engine.Position) {
 	if a.isNew(at) {
 		a.leases.add(s)
 		a.timekeeper.due.wake()

@@ -53,9 +53,9 @@ func (a *applier) capture(ctx context.Context) (*payloadWriter, engine.Position,
 	if a.machine == nil {
 		return nil, 0, engine.ErrMachineDown
 	}
-	sessions := a.st.sessions.appendTo(nil, sessionResultsMax)
-	if len(sessions) > infoBytesMax/2 {
-		return nil, 0, engine.ErrUnsupported.Because("the session table has %d bytes, more than a snapshot can hold: lower limits.sessions or limits.session_window", len(sessions))
+	table := a.st.sessions.Append(nil, sessionResultsMax)
+	if len(table) > infoBytesMax/2 {
+		return nil, 0, engine.ErrUnsupported.Because("the session table has %d bytes, more than a snapshot can hold: lower limits.sessions or limits.session_window", len(table))
 	}
 	a.state.begin(time.Now())
 	s, err := a.machine.Snapshot(a.ctx)
@@ -76,7 +76,7 @@ func (a *applier) capture(ctx context.Context) (*payloadWriter, engine.Position,
 	return &payloadWriter{ctx: ctx, machine: s, host: a.hostBytes(a.at), bytesPerSec: a.cfg.Snapshots.BytesPerSec, info: payloadInfo{
 		level: a.st.level, incarnation: a.st.incarnation, quota: a.st.quota, newestEvent: a.st.newestEvent, calls: a.calls.encode(),
 		number: a.st.number, time: a.st.time, history: a.st.history, active: a.st.active,
-		machineName: a.opened.Name, machineVersion: a.opened.Version, digest: digest, sessions: sessions,
+		machineName: a.opened.Name, machineVersion: a.opened.Version, digest: digest, sessions: table,
 		skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt,
 	}}, a.at, nil
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -438,7 +439,7 @@ func TestSessionTimesOut(t *testing.T) {
 func TestLeasesEndLateButNeverEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ls leases
-		s := &session{id: service.SessionID{1}, timeout: time.Minute, holding: &holding{}}
+		s := opened(time.Minute)
 		expires := func(term uint64) bool { ids, _, _ := ls.expire(term); return len(ids) > 0 }
 		ls.add(s)
 		if time.Sleep(time.Hour); expires(1) {
@@ -447,16 +448,16 @@ func TestLeasesEndLateButNeverEarly(t *testing.T) {
 		if time.Sleep(time.Minute); !expires(1) || expires(1) {
 			t.Error("the end is not proposed once")
 		}
-		if ls.extend(1, s.id, 0); ls.confirm(s.id, 0) == nil {
+		if ls.extend(1, s.ID, 0); ls.confirm(s.ID, 0) == nil {
 			t.Error("a keep-alive is confirmed although the end may be in the log")
 		}
 		if time.Sleep(patienceOfLeader); !expires(1) {
 			t.Error("the end is not proposed again")
 		}
-		if ls.extend(3, s.id, 0); ls.confirm(s.id, 0) == nil {
+		if ls.extend(3, s.ID, 0); ls.confirm(s.ID, 0) == nil {
 			t.Error("a keep-alive is confirmed although the end may still be proposed in the new term")
 		}
-		if time.Sleep(queuedAtMost); ls.confirm(s.id, 0) != nil || expires(3) {
+		if time.Sleep(queuedAtMost); ls.confirm(s.ID, 0) != nil || expires(3) {
 			t.Error("an end that was lost with its term counts")
 		}
 	})
@@ -506,7 +507,7 @@ func TestOutputsAreCompared(t *testing.T) {
 }
 
 func FuzzCallsInASnapshot(f *testing.F) {
-	table, s := newCallTable(), &session{holding: &holding{}}
+	table, s := newCallTable(), opened(0)
 	table.begin(1, s)
 	table.begin(2, s)
 	table.answer(1, callEnd{how: service.Answered, value: []byte("v")})
@@ -517,4 +518,10 @@ func FuzzCallsInASnapshot(f *testing.F) {
 			t.Error("the calls change from snapshot to snapshot")
 		}
 	})
+}
+
+func opened(timeout time.Duration) *sessions.Session {
+	table, id := sessions.New(service.Limits{}.WithDefaults()), service.SessionID{1}
+	_, _ = table.Open(id, service.SessionOptions{Timeout: timeout}) // an empty table refuses nothing
+	return table.Find(id)
 }

@@ -1,4 +1,4 @@
-package replica
+package sessions
 
 import (
 	"testing"
@@ -8,16 +8,16 @@ import (
 
 func TestSessionsTogetherKeepLimitedResults(t *testing.T) {
 	for short, room := range map[bool]int{false: keptBytes, true: keptStep} {
-		table := newSessionTable(service.Limits{}.WithDefaults())
+		table := New(service.Limits{}.WithDefaults())
 		long := make([]byte, table.resultMax)
-		execute := func(n int, result []byte) *session {
+		execute := func(n int, result []byte) *Session {
 			id := service.SessionID{byte(n), byte(n >> 8)}
-			if _, err := table.open(id, service.SessionOptions{}); err != nil {
+			if _, err := table.Open(id, service.SessionOptions{}); err != nil {
 				t.Fatal(err)
 			}
-			s, _, _ := table.admit(service.Session{ID: id, Seq: 1}, uint64(n))
-			if s.keep(1, result, "", table.resultMax); table.noteKept(len(result)) {
-				table.dropResults(short)
+			s, _, _ := table.Admit(service.Session{ID: id, Seq: 1}, uint64(n))
+			if table.Keep(s, 1, result, "") {
+				table.DropResults(short)
 			}
 			return s
 		}

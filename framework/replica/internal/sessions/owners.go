@@ -1,4 +1,4 @@
-package replica
+package sessions
 
 import (
 	"cmp"
@@ -6,46 +6,33 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/level"
 )
 
 var (
-	// For its sender the session does not exist. So a client whose token has got another name opens a
-	// new session, and does not repeat a command that may have happened.
-	errNotYours = engine.ErrSessionExpired.Because("this session belongs to another token or certificate: open one with another id. " +
+	// ErrNotYours says that for its sender the session does not exist. So a client whose token has got another name
+	// opens a new session, and does not repeat a command that may have happened.
+	ErrNotYours = engine.ErrSessionExpired.Because("this session belongs to another token or certificate: open one with another id. " +
 		"A new token keeps the sessions of an old one if it is added with 'diarchy access add --replaces'")
 	errTaken        = engine.ErrDenied.Because("a session with this id belongs to another token or certificate: choose 128 random bits as the id")
 	errOwnerUnknown = engine.ErrBusy.Because("the leader had not yet learned the group's feature level; retry")
 )
-
-// controlOwner reads the owner at the end of a control entry for a session. Earlier
-// releases ignore these bytes, so below the level this one does too.
-func (a *applier) controlOwner(d *codec.Decoder) service.Owner {
-	if a.st.level < level.SessionOwners || len(d.Rest) == 0 {
-		return 0
-	}
-	return service.Owner(d.Uint64())
-}
 
 // holding is the sessions of one owner, as a list. The list is sorted by the position of each session's
 // last entry in the log, the oldest first.
 type holding struct {
 	owner          service.Owner
 	count          int
-	oldest, newest *session
+	oldest, newest *Session
 	rank           int // the index in holdings.heap
 }
 
-// allows reports whether a sender may use these sessions.
-func (h *holding) allows(sender service.Owner) bool { return ownerAllows(h.owner, sender) }
-
-func ownerAllows(owner, sender service.Owner) bool {
+// Allows reports whether a sender may use an owner's session.
+func Allows(owner, sender service.Owner) bool {
 	return owner == sender || owner == 0 || sender == 0
 }
 
-func (h *holding) push(s *session) {
+func (h *holding) push(s *Session) {
 	s.prev, s.after = h.newest, nil
 	if h.newest != nil {
 		h.newest.after = s
@@ -55,7 +42,7 @@ func (h *holding) push(s *session) {
 	h.newest = s
 }
 
-func (h *holding) unlink(s *session) {
+func (h *holding) unlink(s *Session) {
 	if s.prev != nil {
 		s.prev.after = s.after
 	} else {
@@ -68,7 +55,7 @@ func (h *holding) unlink(s *session) {
 	}
 }
 
-func (h *holding) touch(s *session) {
+func (h *holding) touch(s *Session) {
 	if h.newest != s {
 		h.unlink(s)
 		h.push(s)
@@ -85,13 +72,14 @@ func largestFirst(a, b *holding) int {
 type holdings struct {
 	byOwner map[service.Owner]*holding
 	heap    holdingHeap
+	count   int // of the sessions
 }
 
 func (hs *holdings) sorted() []*holding {
 	return slices.SortedFunc(slices.Values(hs.heap), largestFirst)
 }
 
-func (hs *holdings) add(s *session, owner service.Owner) {
+func (hs *holdings) add(s *Session, owner service.Owner) {
 	h := hs.byOwner[owner]
 	if h == nil {
 		h = &holding{owner: owner}
@@ -101,12 +89,14 @@ func (hs *holdings) add(s *session, owner service.Owner) {
 	s.holding = h
 	h.push(s)
 	h.count++
+	hs.count++
 	heap.Fix(&hs.heap, h.rank)
 }
 
-func (hs *holdings) remove(s *session) {
+func (hs *holdings) remove(s *Session) {
 	h := s.holding
 	h.unlink(s)
+	hs.count--
 	if h.count--; h.count > 0 {
 		heap.Fix(&hs.heap, h.rank)
 		return
@@ -117,7 +107,7 @@ func (hs *holdings) remove(s *session) {
 
 // victim returns the session that makes room for a new one of the given owner: the oldest of the owner
 // with the most sessions. Nobody loses a session to an owner who has as many.
-func (hs *holdings) victim(opener service.Owner) *session {
+func (hs *holdings) victim(opener service.Owner) *Session {
 	most := hs.heap[0]
 	if own := hs.byOwner[opener]; own != nil && own.count == most.count {
 		return own.oldest

@@ -1,14 +1,14 @@
-package replica
+package sessions
 
 import (
 	"bytes"
 	"errors"
-	"io"
 	"maps"
 	"slices"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"pgregory.net/rapid"
 )
@@ -19,7 +19,7 @@ var smallLimits = service.Limits{Sessions: 5, SessionWindow: 4, SessionResultByt
 
 // modelSession is a session in the model of the table. The model keeps them in the order of their use.
 type modelSession struct {
-	id       service.SessionID
+	ID       service.SessionID
 	owner    service.Owner
 	executed map[uint64]bool
 }
@@ -28,7 +28,7 @@ type tableModel []*modelSession
 
 // use returns a session, or nil. If the sender may use it, it becomes the newest.
 func (m *tableModel) use(id service.SessionID, sender service.Owner) (s *modelSession, allowed bool) {
-	i := slices.IndexFunc(*m, func(s *modelSession) bool { return s.id == id })
+	i := slices.IndexFunc(*m, func(s *modelSession) bool { return s.ID == id })
 	if i < 0 {
 		return nil, false
 	}
@@ -62,7 +62,7 @@ func (m *tableModel) add(id service.SessionID, owner service.Owner) {
 func TestSessionTableAgainstAModel(t *testing.T) {
 	owners := []service.Owner{0, ann, ann, bob, service.OwnerOf("cat")}
 	rapid.Check(t, func(t *rapid.T) {
-		table, model := newSessionTable(smallLimits), tableModel{}
+		table, model := New(smallLimits), tableModel{}
 		for range rapid.IntRange(1, 200).Draw(t, "steps") {
 			id, sender := service.SessionID{rapid.Byte().Draw(t, "id")%9 + 1}, rapid.SampledFrom(owners).Draw(t, "sender")
 			switch rapid.IntRange(0, 9).Draw(t, "what") {
@@ -71,7 +71,7 @@ func TestSessionTableAgainstAModel(t *testing.T) {
 				if s == nil {
 					model.add(id, sender)
 				}
-				if _, err := table.open(id, service.SessionOptions{Ordered: id[0] == 1, Owner: sender}); (err == nil) != (s == nil || allowed) {
+				if _, err := table.Open(id, service.SessionOptions{Ordered: id[0] == 1, Owner: sender}); (err == nil) != (s == nil || allowed) {
 					t.Fatal(err)
 				}
 			case 3:
@@ -79,7 +79,7 @@ func TestSessionTableAgainstAModel(t *testing.T) {
 				if allowed {
 					model = model[:len(model)-1]
 				}
-				if _, err := table.close(id, sender); (err == nil) != (s == nil || allowed) {
+				if _, err := table.Close(id, sender); (err == nil) != (s == nil || allowed) {
 					t.Fatal(err)
 				}
 			case 4:
@@ -91,47 +91,46 @@ func TestSessionTableAgainstAModel(t *testing.T) {
 			}
 			checkTable(t, table)
 			for _, s := range model {
-				if got := table.byID[s.id]; got == nil || got.holding.owner != s.owner || len(table.byID) != len(model) {
-					t.Fatalf("session %d is %+v, expected one of owner %d", s.id[0], got, s.owner)
+				if got := table.byID[s.ID]; got == nil || got.holding.owner != s.owner || len(table.byID) != len(model) {
+					t.Fatalf("session %d is %+v, expected one of owner %d", s.ID[0], got, s.owner)
 				}
 			}
 		}
 	})
 }
 
-func decodedCopy(t *rapid.T, table *sessionTable) *sessionTable {
-	again := newSessionTable(smallLimits)
-	rest, err := again.readFrom(table.appendTo(nil, 1<<20))
-	if err != nil || len(rest) != 0 {
-		t.Fatal(err, rest)
+func decodedCopy(t *rapid.T, table *Table) *Table {
+	again := New(smallLimits)
+	if err := again.Decode(table.Append(nil, 1<<20)); err != nil {
+		t.Fatal(err)
 	}
-	if !bytes.Equal(again.appendTo(nil, 1<<20), table.appendTo(nil, 1<<20)) {
+	if !bytes.Equal(again.Append(nil, 1<<20), table.Append(nil, 1<<20)) {
 		t.Fatal("the decoded table differs")
 	}
 	return again
 }
 
-func admitAgainst(t *rapid.T, model *tableModel, table *sessionTable, c service.Session) {
+func admitAgainst(t *rapid.T, model *tableModel, table *Table, c service.Session) {
 	want, allowed := model.use(c.ID, c.Owner)
-	before := table.appendTo(nil, 1<<20)
-	s, v, err := table.admit(c, 1)
+	before := table.Append(nil, 1<<20)
+	s, v, err := table.Admit(c, 1)
 	switch {
-	case (v == refused) != (err != nil), allowed == errors.Is(err, engine.ErrSessionExpired):
+	case (v == Refused) != (err != nil), allowed == errors.Is(err, engine.ErrSessionExpired):
 		t.Fatal(v, err)
-	case !allowed && !bytes.Equal(before, table.appendTo(nil, 1<<20)):
+	case !allowed && !bytes.Equal(before, table.Append(nil, 1<<20)):
 		t.Fatal("a stranger has changed the table")
-	case v == execute && want.executed[c.Seq]:
+	case v == Execute && want.executed[c.Seq]:
 		t.Fatalf("%+v is executed twice", c)
-	case v == duplicate && !want.executed[c.Seq]:
+	case v == Duplicate && !want.executed[c.Seq]:
 		t.Fatalf("%+v is reported as a duplicate, but was never executed", c)
-	case v == execute:
+	case v == Execute:
 		want.executed[c.Seq] = true
-		s.keep(c.Seq, make([]byte, rapid.IntRange(0, 40).Draw(t, "result")), "", table.resultMax)
+		table.Keep(s, c.Seq, make([]byte, rapid.IntRange(0, 40).Draw(t, "result")), "")
 	}
 }
 
-// checkTable checks the invariants of sessionTable.
-func checkTable(t *rapid.T, table *sessionTable) {
+// checkTable checks the invariants of Table.
+func checkTable(t *rapid.T, table *Table) {
 	if len(table.byID) > table.limit {
 		t.Fatalf("%d sessions", len(table.byID))
 	}
@@ -162,35 +161,54 @@ func checkTable(t *rapid.T, table *sessionTable) {
 }
 
 func FuzzSessionTable(f *testing.F) {
-	table := newSessionTable(smallLimits)
-	_, _ = table.open(service.SessionID{1}, service.SessionOptions{Owner: ann})
-	s, _, _ := table.admit(service.Session{ID: service.SessionID{1}, Seq: 1}, 1)
-	s.keep(1, []byte("x"), "y", 30)
-	f.Add(table.appendTo(nil, 1<<20))
+	table := New(smallLimits)
+	_, _ = table.Open(service.SessionID{1}, service.SessionOptions{Owner: ann})
+	s, _, _ := table.Admit(service.Session{ID: service.SessionID{1}, Seq: 1}, 1)
+	table.Keep(s, 1, []byte("x"), "y")
+	f.Add(table.Append(nil, 1<<20))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		table := newSessionTable(smallLimits)
-		rest, err := table.readFrom(b)
-		if err == nil && len(rest) == 0 && len(b) > 1 {
-			again := newSessionTable(smallLimits)
-			if _, err := again.readFrom(table.appendTo(nil, 1<<20)); err != nil {
+		table := New(smallLimits)
+		if table.Decode(b) == nil && len(b) > 1 {
+			again := New(smallLimits)
+			if err := again.Decode(table.Append(nil, 1<<20)); err != nil {
 				t.Fatal(err)
 			}
 		}
 	})
 }
 
-func FuzzPayload(f *testing.F) {
-	var b bytes.Buffer
-	w := payloadWriter{ctx: f.Context(), machine: sumSnapshot{sum: 7}, info: payloadInfo{number: 3, machineName: "sum"}}
-	if _, err := w.WriteTo(&b); err != nil {
-		f.Fatal(err)
+// A leader that knows of no level with owners does not say who sent a command.
+func TestCommandWithoutASenderDoesNotReachAnOwnedSession(t *testing.T) {
+	table := New(smallLimits)
+	c := service.Command{Session: service.Session{ID: service.SessionID{1}, Seq: 1, Owner: bob}}
+	var h codec.Header
+	_, err := codec.DecodeEntry(codec.AppendEntry(nil, 1, 2, 3, &c, false), &h)
+	if _, refusal := table.Open(c.Session.ID, service.SessionOptions{Owner: ann}); errors.Join(err, refusal) != nil {
+		t.Fatal(err)
 	}
-	f.Add(b.Bytes())
-	f.Add([]byte(payloadMagic))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) < 1<<16 {
-			_ = checkPayload(bytes.NewReader(b), io.Discard) // it must return and not panic
-		}
-	})
+	if _, v, err := table.Admit(h.Session, 1); v != Refused || !errors.Is(err, engine.ErrBusy) {
+		t.Fatal(v, err)
+	}
+}
+
+// BenchmarkSessionCommand is what a command in a session costs outside the engine and the machine.
+func BenchmarkSessionCommand(b *testing.B) {
+	for name, withOwner := range map[string]bool{"without owner": false, "with owner": true} {
+		b.Run(name, func(b *testing.B) {
+			table, owner := New(service.Limits{}.WithDefaults()), ann*service.Owner(codec.BoolByte(withOwner))
+			for i := range byte(8) {
+				_, _ = table.Open(service.SessionID{i + 1}, service.SessionOptions{Owner: owner})
+			}
+			var h codec.Header
+			room := make([]byte, 0, 100)
+			for i := uint64(8); b.Loop(); i++ {
+				c := service.Command{Session: service.Session{ID: service.SessionID{byte(i%8) + 1}, Seq: i / 8, AckedBelow: i / 8, Owner: owner}}
+				_, _ = codec.DecodeEntry(codec.AppendEntry(room[:0:codec.EncodedBytes(&c, withOwner)], 1, 2, 3, &c, withOwner), &h)
+				if _, _, err := table.Admit(h.Session, i); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
 }

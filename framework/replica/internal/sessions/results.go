@@ -1,0 +1,93 @@
+package sessions
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file keeps results for retries, and limits those that all sessions of a table keep together. Each
+// session's own limit is not enough: with the default limits they could keep 625 MiB. A retry whose result
+// was dropped gets ErrResultGone, so replicas need not drop the same results.
+
+const (
+	// keptBytes is the least room for the results, unless the node is short of memory.
+	keptBytes = 64 << 20
+	// keptStep is how many bytes of results are added between two checks, and the room in a shortage.
+	keptStep = 4 << 20
+)
+
+// Keep stores a copy of an executed command's result in the command's record, if the record still exists.
+// Then it drops the session's oldest results until the others fit. It reports whether it is time for
+// DropResults, which visits all sessions, and so runs less often in a large table.
+func (t *Table) Keep(s *Session, seq uint64, value []byte, err string) (crowded bool) {
+	size := len(value) + len(err)
+	if at, found := s.find(seq); found && size <= t.resultMax {
+		r := &s.records[at]
+		r.kept, r.value, r.err = true, slices.Clone(value), err
+		s.resultBytes += size
+		s.dropOldest(t.resultMax)
+	}
+	t.unchecked += min(size, t.resultMax)
+	return t.unchecked >= max(keptStep, 256*len(t.byID))
+}
+
+// Receipt answers a retry of a command that was executed before in the given history.
+func (s *Session) Receipt(seq uint64, history engine.UUID) (service.Receipt, error) {
+	at, found := s.find(seq)
+	if !found {
+		return service.Receipt{}, errAcknowledged()
+	}
+	rec := &s.records[at]
+	if !rec.kept {
+		return service.Receipt{}, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: rec.number,
+			Message: fmt.Sprintf("the command happened, as number %d; its result is no longer kept: it was over limits.session_result_bytes, or over the limit for all sessions", rec.number)}
+	}
+	return service.Receipt{Token: service.Token{History: history, Number: rec.number}, Value: bytes.Clone(rec.value), Err: rec.err, Duplicate: true}, nil
+}
+
+func errAcknowledged() error {
+	return &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Message: "the command happened and its answer was acknowledged"}
+}
+
+// DropResults drops the results of the sessions that keep the most, until the others fit. So long results
+// cannot push out short ones.
+func (t *Table) DropResults(shortOfMemory bool) {
+	t.unchecked = 0
+	over := -max(keptBytes, 2*int64(t.resultMax), int64(t.limit)<<10)
+	if shortOfMemory {
+		over = -keptStep
+	}
+	for _, s := range t.byID {
+		over += int64(s.resultBytes)
+	}
+	if over <= 0 {
+		return
+	}
+	var keeping []*Session
+	for _, s := range t.byID {
+		if s.resultBytes > 0 {
+			keeping = append(keeping, s)
+		}
+	}
+	slices.SortFunc(keeping, func(a, b *Session) int {
+		return cmp.Or(cmp.Compare(b.resultBytes, a.resultBytes), bytes.Compare(a.ID[:], b.ID[:]))
+	})
+	for i := 0; over > 0; i++ {
+		over -= int64(keeping[i].resultBytes)
+		keeping[i].dropOldest(0)
+	}
+}
+
+// dropOldest drops the oldest results until the others fit into the given number of bytes.
+func (s *Session) dropOldest(bytesMax int) {
+	for i := 0; s.resultBytes > bytesMax; i++ {
+		old := &s.records[i]
+		s.resultBytes -= old.bytes()
+		old.kept, old.value, old.err = false, nil, ""
+	}
+}
