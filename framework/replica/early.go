@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/events"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -45,8 +46,8 @@ const earlyAnswerBytes = 4 * endsKeptBytes
 func (e *earlyOutputs) addEvent(o fsm.Output, bytesMax int) {
 	o.Data = bytes.Clone(o.Data)
 	e.events = append(e.events, earlyEvent{o, e.count})
-	for e.eventBytes += eventSize(&o); e.eventBytes > bytesMax && len(e.events) > 1; {
-		e.lost, e.eventBytes = e.events[0].count, e.eventBytes-eventSize(&e.events[0].Output)
+	for e.eventBytes += events.Size(&o); e.eventBytes > bytesMax && len(e.events) > 1; {
+		e.lost, e.eventBytes = e.events[0].count, e.eventBytes-events.Size(&e.events[0].Output)
 		e.events[0], e.events = earlyEvent{}, e.events[1:]
 	}
 }
@@ -87,7 +88,7 @@ func (a *applier) releaseOutputs(at service.EventPosition, groupTime int64) {
 	held := a.early
 	a.early = earlyOutputs{}
 	if at.Count = held.lost; held.lost != 0 {
-		a.events.skipTo(at)
+		a.events.SkipTo(at)
 	}
 	for i := range held.events {
 		at.Count = held.events[i].count

@@ -86,7 +86,7 @@ func (a *applier) admitOutput(made *fsm.Output, at service.EventPosition) (o fsm
 }
 
 func (a *applier) emit(o *fsm.Output, at service.EventPosition, groupTime int64) {
-	a.events.add(at, groupTime, o)
+	a.events.Add(at, groupTime, o)
 	a.st.newestEvent = at
 }
 
@@ -108,7 +108,7 @@ func limitOutput(o fsm.Output, resultBytes int) fsm.Output {
 // noteCapabilities is called for each new machine.
 func (a *applier) noteCapabilities() {
 	a.toldOf = map[string]bool{}
-	a.events.emits.Store(a.opened.Capabilities.Events)
+	a.emits.Store(a.opened.Capabilities.Events)
 	a.timekeeper.serve(a.opened.Capabilities)
 }
 
@@ -148,7 +148,7 @@ func (a *applier) missOutputs(to engine.Position) {
 
 func (a *applier) skipEvents() {
 	a.st.newestEvent.History = a.history
-	a.events.skipTo(a.st.newestEvent)
+	a.events.SkipTo(a.st.newestEvent)
 }
 
 func (a *applier) endNow(how service.CallEnding) callEnd {

@@ -1,7 +1,10 @@
 package replica
 
 import (
+	"sync/atomic"
+
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/events"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -15,7 +18,8 @@ import (
 type retained struct {
 	tail   *tail
 	leases leases
-	events eventFeed
+	events *events.Ring
+	emits  atomic.Bool // the machine has Capabilities.Events
 	calls  *callTable
 	// The events and calls have the outputs up to this position and this command. Only the applier uses these fields.
 	outputsAt     engine.Position
@@ -23,7 +27,7 @@ type retained struct {
 }
 
 func newRetained(q QueueLimits) *retained {
-	return &retained{tail: newTail(q.TailBytes), events: eventFeed{eventRing: eventRing{max: q.TailBytes}}, calls: newCallTable()}
+	return &retained{tail: newTail(q.TailBytes), events: events.NewRing(q.TailBytes), calls: newCallTable()}
 }
 
 // isNew reports whether this replica comes to a position for the first time since it was opened.
@@ -62,7 +66,7 @@ func (a *applier) retainSnapshot(info *payloadInfo, at engine.Position) error {
 // retainFrom is called when a machine has loaded the state at a position.
 func (a *applier) retainFrom(at engine.Position) {
 	if a.st.newestEvent.History = a.history; a.lacksOutputs(at) {
-		a.events.restartAt(a.st.newestEvent)
+		a.events.RestartAt(a.st.newestEvent)
 	} else if at == a.outputsAt { // otherwise the replica has been further, and still has these events
 		a.skipEvents()
 	}

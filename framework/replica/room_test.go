@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -34,11 +35,17 @@ func TestTailShrinksInAShortageOfMemory(t *testing.T) {
 	<-g.a.loaded
 	for i := range uint64(8) {
 		g.a.tail.add([]fsm.Entry{{Index: i + 1, Data: make([]byte, 100<<10)}})
-		g.a.events.add(service.EventPosition{History: g.a.progress.presentEvent().History, Number: i + 1}, 0, &fsm.Output{Data: make([]byte, 100<<10)})
+		g.a.events.Add(service.EventPosition{History: g.a.progress.presentEvent().History, Number: i + 1}, 0, &fsm.Output{Data: make([]byte, 100<<10)})
 	}
 	g.GiveUpRoom(t.Context(), 0)
-	if tail, events := g.a.tail.bytes, g.a.events.bytes; min(tail, events) == 0 || max(tail, events) > 128<<10 {
-		t.Errorf("the tail has %d bytes, and the events %d", tail, events)
+	if _, oldest := g.a.tail.from(1, nil); oldest != 8 {
+		t.Errorf("the tail begins at command %d of 8", oldest)
+	}
+	for after, want := range map[uint64]error{6: engine.ErrCompacted, 7: nil} {
+		q := service.EventQuery{After: service.EventPosition{History: g.a.progress.presentEvent().History, Number: after}}
+		if _, err := g.a.events.Next(q, g.a.progress.presentEvent, nil); !errors.Is(err, want) {
+			t.Errorf("the events after command %d of 8: %v", after, err)
+		}
 	}
 }
 

@@ -231,8 +231,8 @@ func TestWaiterOutlastsTheRing(t *testing.T) {
 		if _, err := r.page(service.EventQuery{Topic: "rare", After: from}); !errors.Is(err, engine.ErrCompacted) {
 			t.Errorf("an old position: %v", err)
 		}
-		if w := r.g.a.events.waiters; w.count+len(w.byTopic)+len(w.lengths) > 0 {
-			t.Errorf("left behind: %+v", w)
+		if r.g.a.events.IsAwaited() {
+			t.Error("a waiter is left behind")
 		}
 	})
 }

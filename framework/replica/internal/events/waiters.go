@@ -1,4 +1,4 @@
-package replica
+package events
 
 import (
 	"slices"
@@ -6,11 +6,11 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// eventWaiters finds the waiters for an event. The cost of an event grows with the number of different
-// lengths of the awaited topics, not with the number of waiters. The lock of the eventRing guards it.
-type eventWaiters struct {
+// waiters finds the waiters for an event. The cost of an event grows with the number of different
+// lengths of the awaited topics, not with the number of waiters. The lock of the Ring guards it.
+type waiters struct {
 	count   int
-	byTopic map[awaitedTopic]map[*eventWaiter]struct{}
+	byTopic map[awaitedTopic]map[*waiter]struct{}
 	lengths []topicLength // of the keys of byTopic
 }
 
@@ -25,7 +25,7 @@ type topicLength struct {
 	topics int
 }
 
-type eventWaiter struct {
+type waiter struct {
 	topic awaitedTopic
 	after service.EventPosition
 	// woken is closed when the waiter is no longer registered. It has "matched" unless it only got a new position.
@@ -33,13 +33,13 @@ type eventWaiter struct {
 	matched bool
 }
 
-func (ws *eventWaiters) add(q *service.EventQuery) *eventWaiter {
-	w := &eventWaiter{topic: awaitedTopic{q.Topic, q.Prefix}, after: q.After, woken: make(chan struct{})}
+func (ws *waiters) add(q *service.EventQuery) *waiter {
+	w := &waiter{topic: awaitedTopic{q.Topic, q.Prefix}, after: q.After, woken: make(chan struct{})}
 	if ws.byTopic == nil {
-		ws.byTopic = map[awaitedTopic]map[*eventWaiter]struct{}{}
+		ws.byTopic = map[awaitedTopic]map[*waiter]struct{}{}
 	}
 	if ws.byTopic[w.topic] == nil {
-		ws.byTopic[w.topic] = map[*eventWaiter]struct{}{}
+		ws.byTopic[w.topic] = map[*waiter]struct{}{}
 		ws.countLength(w.topic, 1)
 	}
 	ws.byTopic[w.topic][w] = struct{}{}
@@ -48,7 +48,7 @@ func (ws *eventWaiters) add(q *service.EventQuery) *eventWaiter {
 }
 
 // remove reports whether the waiter was still registered.
-func (ws *eventWaiters) remove(w *eventWaiter) bool {
+func (ws *waiters) remove(w *waiter) bool {
 	same := ws.byTopic[w.topic]
 	if _, ok := same[w]; !ok {
 		return false
@@ -61,7 +61,7 @@ func (ws *eventWaiters) remove(w *eventWaiter) bool {
 	return true
 }
 
-func (ws *eventWaiters) countLength(t awaitedTopic, change int) {
+func (ws *waiters) countLength(t awaitedTopic, change int) {
 	i := slices.IndexFunc(ws.lengths, func(l topicLength) bool { return l.bytes == len(t.text) && l.prefix == t.prefix })
 	if i < 0 {
 		i, ws.lengths = len(ws.lengths), append(ws.lengths, topicLength{bytes: len(t.text), prefix: t.prefix})
@@ -72,7 +72,7 @@ func (ws *eventWaiters) countLength(t awaitedTopic, change int) {
 }
 
 // wakeMatching wakes the waiters for a new event. It gets the position before that event.
-func (ws *eventWaiters) wakeMatching(topic string, before service.EventPosition) {
+func (ws *waiters) wakeMatching(topic string, before service.EventPosition) {
 	for i := len(ws.lengths) - 1; i >= 0; i-- { // backwards, because waking may remove the element
 		if l := ws.lengths[i]; l.bytes == len(topic) || l.prefix && l.bytes < len(topic) {
 			ws.wake(ws.byTopic[awaitedTopic{topic[:l.bytes], l.prefix}], before, true)
@@ -80,13 +80,13 @@ func (ws *eventWaiters) wakeMatching(topic string, before service.EventPosition)
 	}
 }
 
-func (ws *eventWaiters) wakeAll(last service.EventPosition, matched bool) {
+func (ws *waiters) wakeAll(last service.EventPosition, matched bool) {
 	for _, same := range ws.byTopic {
 		ws.wake(same, last, matched)
 	}
 }
 
-func (ws *eventWaiters) wake(same map[*eventWaiter]struct{}, last service.EventPosition, matched bool) {
+func (ws *waiters) wake(same map[*waiter]struct{}, last service.EventPosition, matched bool) {
 	for w := range same {
 		ws.remove(w)
 		w.after, w.matched = later(w.after, last), matched
