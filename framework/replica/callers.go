@@ -115,7 +115,7 @@ func (a *applier) giveUp(id service.SessionID, sender service.Owner, call uint64
 	default:
 		// The machine hears first, so that it can still answer.
 		if err = a.tell(fsm.Notice{Kind: fsm.CallGivenUp, Caller: s.Caller, Call: call}, at); err == nil && a.lacksOutputs(at) {
-			a.calls.giveUp(id, call, a.endNow(service.GivenUp))
+			a.calls.GiveUp(id, call, a.endNow(service.GivenUp))
 		}
 		return nil, err
 	}

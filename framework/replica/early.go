@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/replica/internal/events"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -35,12 +36,12 @@ type earlyEvent struct {
 
 type earlyAnswer struct {
 	call uint64
-	callEnd
+	end  calls.End
 }
 
 // earlyAnswerBytes bounds the answers of one step. Further calls end as unknown, as they soon would in the table,
-// which keeps endsKeptBytes.
-const earlyAnswerBytes = 4 * endsKeptBytes
+// which keeps calls.KeptBytes.
+const earlyAnswerBytes = 4 * calls.KeptBytes
 
 // addEvent drops the oldest events if they have more than the given size.
 func (e *earlyOutputs) addEvent(o fsm.Output, bytesMax int) {
@@ -53,17 +54,17 @@ func (e *earlyOutputs) addEvent(o fsm.Output, bytesMax int) {
 }
 
 // addAnswer keeps the first answer to a call.
-func (e *earlyOutputs) addAnswer(call uint64, end callEnd) {
+func (e *earlyOutputs) addAnswer(call uint64, end calls.End) {
 	if e.answered[call] {
 		return
 	}
 	if e.answered == nil {
 		e.answered = map[uint64]bool{}
 	}
-	if size := len(end.value) + len(end.err); e.answerBytes+size > earlyAnswerBytes {
-		end.how, end.value, end.err = service.Unknown, nil, ""
+	if size := len(end.Value) + len(end.Err); e.answerBytes+size > earlyAnswerBytes {
+		end.How, end.Value, end.Err = service.Unknown, nil, ""
 	} else {
-		end.value, e.answerBytes = bytes.Clone(end.value), e.answerBytes+size
+		end.Value, e.answerBytes = bytes.Clone(end.Value), e.answerBytes+size
 	}
 	e.answers, e.answered[call] = append(e.answers, earlyAnswer{call, end}), true
 }
@@ -77,7 +78,7 @@ func (a *applier) holdOutputs(out []fsm.Output, at service.EventPosition, groupT
 		case !counts:
 		case o.Call == 0:
 			a.early.addEvent(o, a.cfg.Queues.TailBytes)
-		case o.Call == at.Number || a.calls.isOpen(o.Call): // a command becomes a call only with its result
+		case o.Call == at.Number || a.calls.IsOpen(o.Call): // a command becomes a call only with its result
 			a.early.addAnswer(o.Call, answerAt(&o, at, groupTime))
 		}
 	}
@@ -95,6 +96,6 @@ func (a *applier) releaseOutputs(at service.EventPosition, groupTime int64) {
 		a.emit(&held.events[i].Output, at, groupTime)
 	}
 	for _, answer := range held.answers {
-		a.calls.answer(answer.call, answer.callEnd)
+		a.calls.Answer(answer.call, answer.end)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/portion"
@@ -164,10 +165,10 @@ func TestEarlyAnswersAreBounded(t *testing.T) {
 	var e earlyOutputs
 	value := make([]byte, earlyAnswerBytes/2+1)
 	for call := range uint64(2) {
-		e.addAnswer(call+1, callEnd{how: service.Answered, value: value})
+		e.addAnswer(call+1, calls.End{How: service.Answered, Value: value})
 	}
-	if first, second := e.answers[0], e.answers[1]; first.how != service.Answered || second.how != service.Unknown || second.value != nil {
-		t.Errorf("the calls end as %d and %d", first.how, second.how)
+	if first, second := e.answers[0].end, e.answers[1].end; first.How != service.Answered || second.How != service.Unknown || second.Value != nil {
+		t.Errorf("the calls end as %d and %d", first.How, second.How)
 	}
 }
 

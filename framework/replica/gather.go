@@ -35,7 +35,7 @@ func (a *applier) gather() {
 }
 
 func (s *shared) isAwaited() bool {
-	return s.pending.waiting() > 0 || s.progress.isAwaited() || s.events.IsAwaited() || s.calls.isAwaited()
+	return s.pending.waiting() > 0 || s.progress.isAwaited() || s.events.IsAwaited() || s.calls.IsAwaited()
 }
 
 // startGathering begins a time in which new entries do not wake the applier (see

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -57,7 +58,7 @@ func TestSnapshotsKeepTheirFormatBelowCallers(t *testing.T) {
 		payloadQuota:     {level: level.Callers - 1, incarnation: 7, quota: codec.Quota{Bytes: 100, At: 5}},
 		payloadCallers:   {level: level.Callers, incarnation: 7, quota: codec.Quota{Bytes: 100, At: 5}},
 	} {
-		info.newestEvent.Number, info.calls = 9, newCallTable().encode()
+		info.newestEvent.Number, info.calls = 9, calls.New().Encode()
 		var got payloadInfo
 		err := got.read(info.append(nil), format)
 		if err != nil || info.version() != format || got.incarnation != info.incarnation || got.quota != info.quota {

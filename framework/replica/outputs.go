@@ -5,6 +5,7 @@ import (
 	"sort"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -46,7 +47,7 @@ func (a *applier) beginCall(i int) {
 		// A replay does not repeat the ends of calls, so it must not bring back one that the table has dropped.
 		if b.entries[i].Index > a.outputsNumber {
 			own := sort.Search(len(b.steps), func(k int) bool { return b.steps[k].result > i }) - 1
-			a.calls.begin(b.entries[i].Index, b.steps[own].session)
+			a.calls.Begin(b.entries[i].Index, b.steps[own].session)
 		}
 		r.Value = nil
 	}
@@ -64,7 +65,7 @@ func (a *applier) passOn(out []fsm.Output, at service.EventPosition, groupTime i
 		case o.Call == 0:
 			a.emit(&o, at, groupTime)
 		default:
-			a.calls.answer(o.Call, answerAt(&o, at, groupTime))
+			a.calls.Answer(o.Call, answerAt(&o, at, groupTime))
 		}
 	}
 }
@@ -90,8 +91,8 @@ func (a *applier) emit(o *fsm.Output, at service.EventPosition, groupTime int64)
 	a.st.newestEvent = at
 }
 
-func answerAt(o *fsm.Output, at service.EventPosition, groupTime int64) callEnd {
-	return callEnd{how: service.Answered, after: at.Number, time: groupTime, value: o.Data, err: o.Err}
+func answerAt(o *fsm.Output, at service.EventPosition, groupTime int64) calls.End {
+	return calls.End{How: service.Answered, After: at.Number, Time: groupTime, Value: o.Data, Err: o.Err}
 }
 
 // limitOutput replaces data that is too long by an error, the same on every replica.
@@ -142,7 +143,7 @@ func (a *applier) missOutputs(to engine.Position) {
 	}
 	if a.lacksOutputs(to) {
 		a.skipEvents()
-		a.calls.endAll(a.endNow(service.Unknown))
+		a.calls.EndAll(a.endNow(service.Unknown))
 	}
 }
 
@@ -151,6 +152,6 @@ func (a *applier) skipEvents() {
 	a.events.SkipTo(a.st.newestEvent)
 }
 
-func (a *applier) endNow(how service.CallEnding) callEnd {
-	return callEnd{how: how, after: a.st.number, time: a.st.time}
+func (a *applier) endNow(how service.CallEnding) calls.End {
+	return calls.End{How: how, After: a.st.number, Time: a.st.time}
 }

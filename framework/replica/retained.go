@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/replica/internal/events"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
@@ -20,14 +21,14 @@ type retained struct {
 	leases leases
 	events *events.Ring
 	emits  atomic.Bool // the machine has Capabilities.Events
-	calls  *callTable
+	calls  *calls.Table
 	// The events and calls have the outputs up to this position and this command. Only the applier uses these fields.
 	outputsAt     engine.Position
 	outputsNumber uint64
 }
 
 func newRetained(q QueueLimits) *retained {
-	return &retained{tail: newTail(q.TailBytes), events: events.NewRing(q.TailBytes), calls: newCallTable()}
+	return &retained{tail: newTail(q.TailBytes), events: events.NewRing(q.TailBytes), calls: calls.New()}
 }
 
 // isNew reports whether this replica comes to a position for the first time since it was opened.
@@ -58,7 +59,7 @@ func (a *applier) retainSnapshot(info *payloadInfo, at engine.Position) error {
 		a.timekeeper.due.wake()
 	}
 	if a.lacksOutputs(at) {
-		return a.calls.replace(info.calls)
+		return a.calls.Replace(info.calls)
 	}
 	return nil
 }
@@ -81,7 +82,7 @@ func (a *applier) retainHistory(at engine.Position) {
 	}
 	a.skipEvents()
 	if a.quarantined.Load() { // the restore ends the quarantine
-		_ = a.calls.replace(nil) // no bytes, so no damage
+		_ = a.calls.Replace(nil) // no bytes, so no damage
 	}
 }
 
@@ -99,7 +100,7 @@ func (a *applier) releaseSession(id service.SessionID, at engine.Position) {
 		a.leases.remove(id)
 	}
 	if a.lacksOutputs(at) {
-		a.calls.endSession(id, a.endNow(service.SessionEnded))
+		a.calls.EndSession(id, a.endNow(service.SessionEnded))
 	}
 }
 
@@ -109,7 +110,7 @@ func (a *applier) releaseAllSessions(at engine.Position) {
 		a.leases.replace(a.st.sessions)
 	}
 	if a.lacksOutputs(at) {
-		a.calls.endAll(a.endNow(service.SessionEnded))
+		a.calls.EndAll(a.endNow(service.SessionEnded))
 	}
 }
 
@@ -117,6 +118,6 @@ func (a *applier) releaseAllSessions(at engine.Position) {
 // never answer the calls of the machine before it.
 func (a *applier) endUnanswerable(at engine.Position) {
 	if !a.opened.Capabilities.Callers && a.lacksOutputs(at) {
-		a.calls.endAll(a.endNow(service.Unknown))
+		a.calls.EndAll(a.endNow(service.Unknown))
 	}
 }

@@ -74,7 +74,7 @@ func (a *applier) capture(ctx context.Context) (*payloadWriter, engine.Position,
 		return nil, 0, err
 	}
 	return &payloadWriter{ctx: ctx, machine: s, host: a.hostBytes(a.at), bytesPerSec: a.cfg.Snapshots.BytesPerSec, info: payloadInfo{
-		level: a.st.level, incarnation: a.st.incarnation, quota: a.st.quota, newestEvent: a.st.newestEvent, calls: a.calls.encode(),
+		level: a.st.level, incarnation: a.st.incarnation, quota: a.st.quota, newestEvent: a.st.newestEvent, calls: a.calls.Encode(),
 		number: a.st.number, time: a.st.time, history: a.st.history, active: a.st.active,
 		machineName: a.opened.Name, machineVersion: a.opened.Version, digest: digest, sessions: table,
 		skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt,

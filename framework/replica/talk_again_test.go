@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -19,12 +20,12 @@ func TestReplayBringsNoEndedCallBack(t *testing.T) {
 		r.session(2)
 		old := r.say(1, "wait").Token.Number
 		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0))
-		time.Sleep(endsKeptFor + time.Second)
+		time.Sleep(calls.KeptFor + time.Second)
 		r.say(0, "answer", r.say(2, "wait").Token.Number)
 		r.say(0, "die")
 		synctest.Wait()
-		if end := r.await(1, old); end.How != service.Unknown || len(r.g.a.calls.open) > 0 {
-			t.Errorf("%+v; open: %v", end, r.g.a.calls.open)
+		if end := r.await(1, old); end.How != service.Unknown || r.g.a.calls.IsOpen(old) {
+			t.Errorf("%+v; open: %v", end, r.g.a.calls.IsOpen(old))
 		}
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -274,21 +275,21 @@ func TestCallsEnd(t *testing.T) {
 	talking(t, nil, func(t *testing.T, r *talkRig) {
 		r.session(1)
 		r.session(2)
-		var calls [4]uint64
-		for i := range calls {
+		var numbers [4]uint64
+		for i := range numbers {
 			got := r.say(1, "wait")
-			if calls[i] = got.Token.Number; !got.Later() {
+			if numbers[i] = got.Token.Number; !got.Later() {
 				t.Fatal(got)
 			}
 		}
 		r.say(2, "who")
-		r.say(0, "answer", calls[0], "early")
+		r.say(0, "answer", numbers[0], "early")
 		r.snapshot()
 		r.restart()
-		ends := make([]service.CallEnd, len(calls))
+		ends := make([]service.CallEnd, len(numbers))
 		var all sync.WaitGroup
-		for i := range calls {
-			all.Go(func() { ends[i] = r.await(1, calls[i]) })
+		for i := range numbers {
+			all.Go(func() { ends[i] = r.await(1, numbers[i]) })
 		}
 		synctest.Wait()
 		giveUp := func(session byte, call uint64, want service.CallEnding) {
@@ -297,11 +298,11 @@ func TestCallsEnd(t *testing.T) {
 				t.Errorf("give up %d: %+v, %v", call, end, err)
 			}
 		}
-		giveUp(2, calls[1], service.Unknown) // another session's
-		r.say(0, "answer", calls[1], "late")
-		giveUp(1, calls[1], service.Answered)
-		giveUp(1, calls[2], service.GivenUp)
-		r.say(0, "answer", calls[2], "ignored")
+		giveUp(2, numbers[1], service.Unknown) // another session's
+		r.say(0, "answer", numbers[1], "late")
+		giveUp(1, numbers[1], service.Answered)
+		giveUp(1, numbers[2], service.GivenUp)
+		r.say(0, "answer", numbers[2], "ignored")
 		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0))
 		all.Wait()
 		for i, want := range []string{"1 early", "1 late", "2 ", "3 "} {
@@ -309,16 +310,16 @@ func TestCallsEnd(t *testing.T) {
 				t.Errorf("call %d: %q, want %q", i, got, want)
 			}
 		}
-		if end := r.await(2, calls[0]); end.How != service.Unknown {
+		if end := r.await(2, numbers[0]); end.How != service.Unknown {
 			t.Errorf("another session gets %+v", end)
 		}
 		r.expectNotices(fsm.Notice{Kind: fsm.CallGivenUp, Caller: 5, Call: 2}, fsm.Notice{Kind: fsm.CallGivenUp, Caller: 1, Call: 3}, fsm.Notice{Kind: fsm.CallerEnded, Caller: 1})
 		if !slices.IsSorted(r.m.times) || len(slices.Compact(r.m.times)) != 3 {
 			t.Errorf("the ticks have the times %v", r.m.times)
 		}
-		time.Sleep(endsKeptFor + time.Second)
+		time.Sleep(calls.KeptFor + time.Second)
 		r.say(0, "answer", r.say(2, "wait").Token.Number)
-		if c := r.g.a.calls; len(c.byNumber) != 1 || len(c.open)+len(c.waiters) > 0 {
+		if c := r.g.a.calls; c.Encode()[0] != 1 || c.IsAwaited() { // the bytes begin with the number of calls
 			t.Errorf("left behind: %+v", c)
 		}
 	})
@@ -504,20 +505,6 @@ func TestOutputsAreCompared(t *testing.T) {
 	if len(sums) != len(outputs) {
 		t.Errorf("%d different outputs have %d digests", len(outputs), len(sums))
 	}
-}
-
-func FuzzCallsInASnapshot(f *testing.F) {
-	table, s := newCallTable(), opened(0)
-	table.begin(1, s)
-	table.begin(2, s)
-	table.answer(1, callEnd{how: service.Answered, value: []byte("v")})
-	f.Add(table.encode())
-	f.Fuzz(func(t *testing.T, b []byte) {
-		first, second := newCallTable(), newCallTable()
-		if first.replace(b) == nil && (second.replace(first.encode()) != nil || !bytes.Equal(first.encode(), second.encode())) {
-			t.Error("the calls change from snapshot to snapshot")
-		}
-	})
 }
 
 func opened(timeout time.Duration) *sessions.Session {
