@@ -72,7 +72,7 @@ var errNoState = eras.ErrNoState
 
 // Announce implements engine.Host.
 func (c *consensus) Announce(entries []engine.Entry, through engine.Position) {
-	c.shared.leases.noteCommitted(entries)
+	c.shared.leases.NoteCommitted(entries)
 	if c.ring.announce(entries, through) && c.pending.waiting() > 0 {
 		c.ring.endGathering()
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/replica/internal/events"
+	"github.com/diarchy/diarchy/framework/replica/internal/leases"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -18,7 +19,7 @@ import (
 // them wholly, and a rebuild makes every snapshot new to them (see lacksOutputs).
 type retained struct {
 	tail   *tail
-	leases leases
+	leases leases.Table
 	events *events.Ring
 	emits  atomic.Bool // the machine has Capabilities.Events
 	calls  *calls.Table
@@ -55,7 +56,7 @@ func (a *applier) discardOutputs() {
 // retainSnapshot is called when the applier has adopted a snapshot's sessions.
 func (a *applier) retainSnapshot(info *payloadInfo, at engine.Position) error {
 	if a.isNew(at) {
-		a.leases.replace(a.st.sessions)
+		a.leases.Replace(a.st.sessions)
 		a.timekeeper.due.wake()
 	}
 	if a.lacksOutputs(at) {
@@ -89,7 +90,7 @@ func (a *applier) retainHistory(at engine.Position) {
 // retainSession is called for a session with a timeout that was opened at a position.
 func (a *applier) retainSession(s *sessions.Session, at engine.Position) {
 	if a.isNew(at) {
-		a.leases.add(s)
+		a.leases.Add(s)
 		a.timekeeper.due.wake()
 	}
 }
@@ -97,7 +98,7 @@ func (a *applier) retainSession(s *sessions.Session, at engine.Position) {
 // releaseSession is called for a session that has ended at a position.
 func (a *applier) releaseSession(id service.SessionID, at engine.Position) {
 	if a.isNew(at) {
-		a.leases.remove(id)
+		a.leases.Remove(id)
 	}
 	if a.lacksOutputs(at) {
 		a.calls.EndSession(id, a.endNow(service.SessionEnded))
@@ -107,7 +108,7 @@ func (a *applier) releaseSession(id service.SessionID, at engine.Position) {
 // releaseAllSessions is called when the table of sessions was emptied at a position.
 func (a *applier) releaseAllSessions(at engine.Position) {
 	if a.isNew(at) {
-		a.leases.replace(a.st.sessions)
+		a.leases.Replace(a.st.sessions)
 	}
 	if a.lacksOutputs(at) {
 		a.calls.EndAll(a.endNow(service.SessionEnded))

@@ -16,7 +16,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
-	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -429,37 +428,10 @@ func TestSessionTimesOut(t *testing.T) {
 			t.Errorf("another owner: %v", err)
 		}
 		r.expectNotices()
-		time.Sleep(time.Millisecond + expiriesGap)
+		time.Sleep(11 * time.Millisecond) // the leader searches every 10 ms
 		r.expectNotices(fsm.Notice{Kind: fsm.CallerEnded, Caller: 1})
 		if err := r.g.KeepAlive(t.Context(), id, ann); !errors.Is(err, engine.ErrSessionExpired) {
 			t.Errorf("too late: %v", err)
-		}
-	})
-}
-
-func TestLeasesEndLateButNeverEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var ls leases
-		s := opened(time.Minute)
-		expires := func(term uint64) bool { ids, _, _ := ls.expire(term); return len(ids) > 0 }
-		ls.add(s)
-		if time.Sleep(time.Hour); expires(1) {
-			t.Error("a new leader has counted the time in which another led")
-		}
-		if time.Sleep(time.Minute); !expires(1) || expires(1) {
-			t.Error("the end is not proposed once")
-		}
-		if ls.extend(1, s.ID, 0); ls.confirm(s.ID, 0) == nil {
-			t.Error("a keep-alive is confirmed although the end may be in the log")
-		}
-		if time.Sleep(patienceOfLeader); !expires(1) {
-			t.Error("the end is not proposed again")
-		}
-		if ls.extend(3, s.ID, 0); ls.confirm(s.ID, 0) == nil {
-			t.Error("a keep-alive is confirmed although the end may still be proposed in the new term")
-		}
-		if time.Sleep(queuedAtMost); ls.confirm(s.ID, 0) != nil || expires(3) {
-			t.Error("an end that was lost with its term counts")
 		}
 	})
 }
@@ -505,10 +477,4 @@ func TestOutputsAreCompared(t *testing.T) {
 	if len(sums) != len(outputs) {
 		t.Errorf("%d different outputs have %d digests", len(outputs), len(sums))
 	}
-}
-
-func opened(timeout time.Duration) *sessions.Session {
-	table, id := sessions.New(service.Limits{}.WithDefaults()), service.SessionID{1}
-	_, _ = table.Open(id, service.SessionOptions{Timeout: timeout}) // an empty table refuses nothing
-	return table.Find(id)
 }
