@@ -168,8 +168,8 @@ func (a *applier) flush(to engine.Position) error {
 		a.st.digests.Blind = true
 		a.missOutputs(to)
 	}
-	a.tail.add(b.entries)
-	a.tail.charge(b.unexecuted)
+	a.tail.Add(b.entries)
+	a.tail.Charge(b.unexecuted)
 	a.at = max(a.at, to)
 	a.publish()
 	a.finish(b.steps[b.doneSteps:], isNew)

@@ -102,7 +102,7 @@ func (a *applier) skip() {
 	for i := range b.steps {
 		b.steps[i].verdict = sessions.Skipped
 	}
-	a.tail.skip(number)
+	a.tail.Skip(number)
 	clear(b.entries)
 	b.entries = b.entries[:0]
 	a.addSkipped(number)

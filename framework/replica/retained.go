@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/events"
 	"github.com/diarchy/diarchy/framework/replica/internal/leases"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
+	"github.com/diarchy/diarchy/framework/replica/internal/tail"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -18,7 +19,7 @@ import (
 // Events and calls are the outputs of a machine, and are as wrong as that is. So a snapshot that is new to them replaces
 // them wholly, and a rebuild makes every snapshot new to them (see lacksOutputs).
 type retained struct {
-	tail   *tail
+	tail   *tail.Buffer
 	leases leases.Table
 	events *events.Ring
 	emits  atomic.Bool // the machine has Capabilities.Events
@@ -29,7 +30,7 @@ type retained struct {
 }
 
 func newRetained(q QueueLimits) *retained {
-	return &retained{tail: newTail(q.TailBytes), events: events.NewRing(q.TailBytes), calls: calls.New()}
+	return &retained{tail: tail.New(q.TailBytes), events: events.NewRing(q.TailBytes), calls: calls.New()}
 }
 
 // isNew reports whether this replica comes to a position for the first time since it was opened.

@@ -63,7 +63,7 @@ func (g *Group) GiveUpRoom(ctx context.Context, free int64) {
 func (r *roomMaker) shrink(ctx context.Context, free int64) {
 	memory, volatile := r.cfg.shortOf(service.Memory)(), r.consensus.volatile()
 	if memory {
-		r.tail.trim(r.cfg.Queues.TailBytes / 8)
+		r.tail.Trim(r.cfg.Queues.TailBytes / 8)
 		r.events.Trim(r.cfg.Queues.TailBytes / 8)
 	}
 	if volatile && !memory || !volatile && !r.cfg.shortOf(service.Disk)() {

@@ -34,11 +34,11 @@ func TestTailShrinksInAShortageOfMemory(t *testing.T) {
 	}).g
 	<-g.a.loaded
 	for i := range uint64(8) {
-		g.a.tail.add([]fsm.Entry{{Index: i + 1, Data: make([]byte, 100<<10)}})
+		g.a.tail.Add([]fsm.Entry{{Index: i + 1, Data: make([]byte, 100<<10)}})
 		g.a.events.Add(service.EventPosition{History: g.a.progress.presentEvent().History, Number: i + 1}, 0, &fsm.Output{Data: make([]byte, 100<<10)})
 	}
 	g.GiveUpRoom(t.Context(), 0)
-	if _, oldest := g.a.tail.from(1, nil); oldest != 8 {
+	if _, oldest := g.a.tail.From(1, nil); oldest != 8 {
 		t.Errorf("the tail begins at command %d of 8", oldest)
 	}
 	for after, want := range map[uint64]error{6: engine.ErrCompacted, 7: nil} {

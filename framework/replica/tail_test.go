@@ -8,8 +8,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/fsm"
-	"pgregory.net/rapid"
 )
 
 func TestTailGivesEveryCommandInOrder(t *testing.T) {
@@ -55,7 +53,7 @@ func TestTailCountsCommandsThatWereNotExecuted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, oldest := r.g.a.tail.from(1, nil); oldest < 40 || oldest > 45 {
+	if _, oldest := r.g.a.tail.From(1, nil); oldest < 40 || oldest > 45 {
 		t.Errorf("the tail begins at command %d of 50", oldest)
 	}
 }
@@ -233,44 +231,4 @@ func TestSlowTailSubscriberIsDisconnected(t *testing.T) {
 	if err := <-failed; !errors.As(err, &e) || e.Code != engine.CodeBusy || e.Index != last+1 {
 		t.Errorf("%v after %d", err, last)
 	}
-}
-
-// The tail keeps the newest commands without gaps. It never has more than its limit, and drops at most
-// one block more than it must.
-func TestTailKeepsItsNewestCommands(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		limit := rapid.IntRange(1, 100_000).Draw(t, "limit")
-		tail := newTail(limit)
-		sizes := []int{0} // of the commands' data, by number
-		for _, batch := range rapid.SliceOfN(rapid.SliceOf(rapid.IntRange(0, 3000)), 1, 50).Draw(t, "batches") {
-			var entries []fsm.Entry
-			for _, size := range batch {
-				entries = append(entries, fsm.Entry{Index: uint64(len(sizes)), Time: 1, Data: make([]byte, size)})
-				sizes = append(sizes, size)
-			}
-			if tail.add(entries); len(batch) == 0 && len(sizes) > 1 {
-				tail.skip(uint64(len(sizes)))
-				sizes = append(sizes, 0)
-			}
-			buf := make([]service.TailEntry, 7)
-			_, oldest := tail.from(1, buf)
-			kept := 0
-			for next := max(oldest, 1); next < uint64(len(sizes)); {
-				n, _ := tail.from(next, buf)
-				if n == 0 {
-					t.Fatalf("command %d is missing; the oldest is %d", next, oldest)
-				}
-				for _, e := range buf[:n] {
-					if e.Number != next || len(e.Data) != sizes[next] {
-						t.Fatalf("got command %d with %d bytes, not %d with %d", e.Number, len(e.Data), next, sizes[next])
-					}
-					kept += sizes[next] + service.EntryOverhead
-					next++
-				}
-			}
-			if kept > limit || oldest > 0 && kept+max(limit/tailBlocks, sizes[oldest-1]+service.EntryOverhead) <= limit {
-				t.Fatalf("%d bytes are kept, from command %d on", kept, oldest)
-			}
-		}
-	})
 }

@@ -150,7 +150,7 @@ const (
 
 // rehearse lets both copies execute the recent commands, and compares their answers.
 func (r *trialRun) rehearse(ctx context.Context) {
-	recent := r.g.a.tail.newest(rehearsedMax)
+	recent := r.g.a.tail.Newest(rehearsedMax)
 	end := time.Now().Add(withinHalf(ctx, rehearsalMax))
 	for i, step := range sentAgain(recent, &r.state.info) {
 		what := script.ShownCommand(recent[i])
