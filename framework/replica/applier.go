@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -119,7 +120,7 @@ type replicatedState struct {
 	number   uint64
 	time     int64
 	history  engine.UUID // id of the history according to the log; users get another id (historyOf)
-	active   activeMachine
+	active   statefile.ActiveMachine
 	sessions *sessions.Table
 	digests  digests
 	quota    codec.Quota
@@ -135,14 +136,6 @@ type replicatedState struct {
 	// switchedAt has the positions of the newest commands and ticks for which the group
 	// switched to another machine. Both lists are sorted.
 	skippedAt, switchedAt []uint64
-}
-
-// activeMachine names the machine that executes a group's commands. It is read from the log,
-// or from the snapshot that replaced the log. So a replica that replays the log switches
-// machines at the same positions as the other replicas.
-type activeMachine struct {
-	name  string          // as in GroupSpec.Machine; "" for the group's first machine
-	since engine.Position // position of the upgrade entry, or of the command for which the group switched machines
 }
 
 func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func()) *shared {

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -28,16 +29,16 @@ func (noise) Release() {}
 
 // foreignArchive returns a valid backup whose machine has the given name. The backup's
 // snapshot has the given size in bytes.
-func foreignArchive(t *testing.T, g *Group, machine string, size int64) []byte {
+func foreignArchive(t *testing.T, machine string, size int64) []byte {
 	t.Helper()
 	var payload, archive bytes.Buffer
-	w := payloadWriter{ctx: t.Context(), machine: noise(size), info: payloadInfo{number: 1, machineName: machine, sessions: nil}}
+	w := statefile.PayloadWriter{Ctx: t.Context(), Machine: noise(size), Info: statefile.Info{Number: 1, MachineName: machine, Sessions: nil}}
 	n, err := w.WriteTo(&payload)
 	if err != nil {
 		t.Fatal(err)
 	}
 	sum := sha256.Sum256(payload.Bytes())
-	if err := g.a.writeArchive(&archive, service.SnapshotReport{Bytes: n}, &payload, sum[:]); err != nil {
+	if err := statefile.WriteBackup(&archive, statefile.BackupInfo{SnapshotReport: service.SnapshotReport{Bytes: n}}, &payload, sum[:]); err != nil {
 		t.Fatal(err)
 	}
 	return archive.Bytes()
@@ -46,11 +47,11 @@ func foreignArchive(t *testing.T, g *Group, machine string, size int64) []byte {
 func TestForeignBackupsAreRefused(t *testing.T) {
 	r := newRig(t, nil)
 	r.mustAdd(10, service.Session{})
-	valid := foreignArchive(t, r.g, "sum", 100)
+	valid := foreignArchive(t, "sum", 100)
 	for want, archive := range map[string][]byte{
-		`the backup is of machine "ledger", the group's machine is "sum"`: foreignArchive(t, r.g, "ledger", 100),
+		`the backup is of machine "ledger", the group's machine is "sum"`: foreignArchive(t, "ledger", 100),
 		"backup of format 9; this version reads format 1":                 bytes.Replace(valid, []byte(`"format": 1`), []byte(`"format": 9`), 1),
-		"snapshot of format 9; this version reads format 5":               bytes.Replace(valid, []byte(payloadMagic+"\x01"), []byte(payloadMagic+"\x09"), 1),
+		"snapshot of format 9; this version reads format 5":               bytes.Replace(valid, []byte(snapshotMagic+"\x01"), []byte(snapshotMagic+"\x09"), 1),
 		"not a backup": []byte(strings.Repeat("PK\x03\x04", 1000)),
 	} {
 		_, _, err := r.g.StageRestore(context.Background(), bytes.NewReader(archive))
@@ -97,7 +98,7 @@ func TestBackupLargerThanTheFreeSpace(t *testing.T) {
 	}
 	r := newRig(t, func(r *rig) { r.cfg.Dir = dir })
 	r.mustAdd(10, service.Session{})
-	_, _, err := r.g.StageRestore(context.Background(), bytes.NewReader(foreignArchive(t, r.g, "sum", 1<<20)))
+	_, _, err := r.g.StageRestore(context.Background(), bytes.NewReader(foreignArchive(t, "sum", 1<<20)))
 	if engine.HappenedOf(err) != engine.No || err == nil || !strings.Contains(err.Error(), "no space left on device; nothing was changed") {
 		t.Errorf("%v", err)
 	}
@@ -113,7 +114,7 @@ func TestBackupLargerThanTheFreeSpace(t *testing.T) {
 // Noise does not get shorter, so its payload is longer than the state.
 func TestReadBackupLimitsTheStateAndNotItsPayload(t *testing.T) {
 	const size = 1000
-	archive := foreignArchive(t, newRig(t, nil).g, "", size)
+	archive := foreignArchive(t, "", size)
 	if _, state, err := ReadBackup(bytes.NewReader(archive), "", size); err != nil || len(state) != size {
 		t.Errorf("at the limit: %d bytes, %v", len(state), err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -112,7 +113,7 @@ func TestDamagedBackupIsRefused(t *testing.T) {
 	for _, n := range []int{0, 10, 600, 1100, len(whole) / 2, len(whole) - 1600} {
 		try(fmt.Sprintf("cut to %d of %d bytes", n, len(whole)), whole[:n])
 	}
-	at := bytes.Index(whole, []byte(payloadMagic))
+	at := bytes.Index(whole, []byte(snapshotMagic))
 	for i := at; i < at+int(rep.Bytes); i += 7 {
 		b := bytes.Clone(whole)
 		b[i] ^= 0x10
@@ -134,16 +135,16 @@ func TestPayloadChecksumFindsEveryFlippedByte(t *testing.T) {
 		t.Fatal(err)
 	}
 	whole := r.engine.Snap
-	if err := checkPayload(bytes.NewReader(whole), io.Discard); err != nil {
+	if err := statefile.CheckPayload(bytes.NewReader(whole), io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	for i := range whole {
 		b := bytes.Clone(whole)
 		b[i] ^= 1
-		if checkPayload(bytes.NewReader(b), io.Discard) == nil {
+		if statefile.CheckPayload(bytes.NewReader(b), io.Discard) == nil {
 			t.Errorf("the flipped byte %d of %d was not found", i, len(whole))
 		}
-		if checkPayload(bytes.NewReader(whole[:i]), io.Discard) == nil {
+		if statefile.CheckPayload(bytes.NewReader(whole[:i]), io.Discard) == nil {
 			t.Errorf("a payload cut to %d of %d bytes passed the check", i, len(whole))
 		}
 	}

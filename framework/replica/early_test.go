@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/portion"
@@ -77,12 +78,12 @@ func flooding(t *testing.T, streams bool, events int, test func(*testing.T, *tal
 // outputsInSnapshot describes what the replicated state has of the outputs.
 func (r *talkRig) outputsInSnapshot() string {
 	r.snapshot()
-	p, err := openPayload(bytes.NewReader(r.engine.Snap))
+	p, err := statefile.OpenPayload(bytes.NewReader(r.engine.Snap))
 	r.must(err)
 	defer p.Close()
 	var d digests
-	r.must(d.decode(p.info.digest))
-	return fmt.Sprint(d.Sum, p.info.newestEvent.Count)
+	r.must(d.decode(p.Info.Digest))
+	return fmt.Sprint(d.Sum, p.Info.NewestEvent.Count)
 }
 
 // floodSteps are the ways to start a flood. Each makes command 2.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -43,7 +44,7 @@ func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotRe
 	if err := pass.check(); err != nil {
 		return rep, err
 	}
-	rep.Bytes, err = io.CopyBuffer(ctxWriter{ctx, w}, file, make([]byte, chunkBytes))
+	rep.Bytes, err = io.CopyBuffer(statefile.Within(ctx, w), file, make([]byte, statefile.ChunkBytes))
 	return rep, err
 }
 
@@ -108,20 +109,20 @@ func (x *exporter) copyFrom(ctx context.Context, open openState) (file *tempFile
 }
 
 func (x *exporter) write(ctx context.Context, at engine.Position, snapshot io.Reader, w io.Writer) (rep service.SnapshotReport, err error) {
-	var first payloadInfo
+	var first statefile.Info
 	if snapshot != nil {
 		var begun bytes.Buffer
-		p, err := openPayload(io.TeeReader(snapshot, &begun))
+		p, err := statefile.OpenPayload(io.TeeReader(snapshot, &begun))
 		if err != nil {
 			return rep, err
 		}
 		p.Close()
-		first, snapshot = p.info, io.MultiReader(&begun, snapshot)
+		first, snapshot = p.Info, io.MultiReader(&begun, snapshot)
 	}
 	head := x.describe(at, &first)
-	out := newExportWriter(&pacedWriter{ctx: ctx, w: ctxWriter{ctx, w}, perSec: x.cfg.Snapshots.BytesPerSec, start: time.Now()})
-	defer out.close()
-	if err := out.begin(head, snapshot); err != nil {
+	out := statefile.NewExportWriter(statefile.Paced(ctx, statefile.Within(ctx, w), x.cfg.Snapshots.BytesPerSec))
+	defer out.Close()
+	if err := out.Begin(head, snapshot); err != nil {
 		return rep, err
 	}
 	for next := at + 1; next <= head.Last; {
@@ -137,7 +138,7 @@ func (x *exporter) write(ctx context.Context, at engine.Position, snapshot io.Re
 		}
 		next = max(next, through+1)
 	}
-	return head.SnapshotReport, out.end()
+	return head.SnapshotReport, out.End()
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
@@ -151,7 +152,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // describe returns the head of an export that begins with the given state, and ends now. It has the entries
 // that are committed but not applied too, because the applier may have looked ahead at them.
-func (x *exporter) describe(at engine.Position, first *payloadInfo) *exportHead {
+func (x *exporter) describe(at engine.Position, first *statefile.Info) *statefile.ExportHead {
 	c := x.cfg
 	opened, _ := x.state.openedAs()
 	applied, number, groupTime, history := x.progress.get()
@@ -159,28 +160,28 @@ func (x *exporter) describe(at engine.Position, first *payloadInfo) *exportHead 
 		Number: number, Position: applied, History: history, MachineName: opened.Name, MachineVersion: opened.Version, Skipped: *x.skipped.Load(),
 	}
 	if applied < at { // the machine has not loaded the snapshot yet
-		rep, groupTime = x.snapshotReport(first, at), first.time
+		rep, groupTime = x.snapshotReport(first, at), first.Time
 	}
-	rep.Export = &service.ExportReport{AfterNumber: first.number, AfterTime: first.time, Time: groupTime, Unexecuted: x.committed > rep.Position}
-	return &exportHead{
+	rep.Export = &service.ExportReport{AfterNumber: first.Number, AfterTime: first.Time, Time: groupTime, Unexecuted: x.committed > rep.Position}
+	return &statefile.ExportHead{
 		Group: c.Identity.Name, GroupID: c.Identity.ID, Incarnation: c.Identity.Incarnation, SnapshotReport: rep,
-		First: at, Last: max(rep.Position, x.committed, x.ring.committed()), Active: first.active.name,
+		First: at, Last: max(rep.Position, x.committed, x.ring.committed()), Active: first.Active.Name,
 		FirstMachine: c.MachineName, FirstQuota: c.FirstQuota, CreatedLevel: c.CreatedLevel, Limits: c.Limits,
 	}
 }
 
 // writeEntry writes an entry, and with a restore its backup.
-func (x *exporter) writeEntry(out *exportWriter, e *engine.Entry) error {
+func (x *exporter) writeEntry(out *statefile.ExportWriter, e *engine.Entry) error {
 	hash, restores := codec.RestoredBy(e)
 	if !restores {
-		return out.entry(e, nil)
+		return out.Entry(e, nil)
 	}
 	backup, err := x.staged.open(hash)
 	if errors.Is(err, fs.ErrNotExist) && e.Position > x.consensus.status().Snapshot {
-		return out.entry(e, nil) // the restore was refused or is still to come, and no later state could begin the export
+		return out.Entry(e, nil) // the restore was refused or is still to come, and no later state could begin the export
 	} else if err != nil {
 		return fmt.Errorf("the backup that was restored at position %d: %w", e.Position, err)
 	}
 	defer backup.Close()
-	return out.entry(e, backup)
+	return out.Entry(e, backup)
 }

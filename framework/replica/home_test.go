@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
@@ -62,7 +63,7 @@ func TestReplicaInMemoryLeavesTheRealDiskAlone(t *testing.T) {
 func TestMachineDirectorySurvivesAPowerCut(t *testing.T) {
 	disk := memfs.New()
 	dirs := dirStore{home: home{disk, "."}}
-	dir, err := dirs.find(activeMachine{})
+	dir, err := dirs.find(statefile.ActiveMachine{})
 	if err != nil {
 		t.Fatal(err)
 	}

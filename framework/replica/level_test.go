@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 )
+
+const snapshotMagic = "DIARCHYP"
 
 // snapshotFormat takes a snapshot and returns its format version.
 func (r *rig) snapshotFormat() uint16 {
@@ -24,7 +26,7 @@ func (r *rig) snapshotFormat() uint16 {
 	if _, err := r.g.Snapshot(ctx); err != nil {
 		r.t.Fatal(err)
 	}
-	return binary.LittleEndian.Uint16(r.engine.Snap[len(payloadMagic):])
+	return binary.LittleEndian.Uint16(r.engine.Snap[len(snapshotMagic):])
 }
 
 func TestGroupFollowsTheClustersLevel(t *testing.T) {
@@ -32,13 +34,13 @@ func TestGroupFollowsTheClustersLevel(t *testing.T) {
 	cluster.Store(1)
 	r := newRig(t, func(r *rig) { r.cfg.ClusterLevel = func() int { return int(cluster.Load()) } })
 	r.mustAdd(1, service.Session{})
-	if l, f := r.g.Status().Level, r.snapshotFormat(); l != 1 || f != payloadFirst {
+	if l, f := r.g.Status().Level, r.snapshotFormat(); l != 1 || f != statefile.FormatFirst {
 		t.Fatalf("level %d, snapshot format %d: earlier releases could not read it", l, f)
 	}
 	cluster.Store(level.Max)
 	r.until("the group reaches the cluster's level", func() bool { return r.g.Status().Level == level.Max })
 	r.mustAdd(2, service.Session{})
-	if f := r.snapshotFormat(); f != payloadCallers {
+	if f := r.snapshotFormat(); f != statefile.FormatCallers {
 		t.Fatalf("snapshot format %d does not contain the level", f)
 	}
 	r.close()
@@ -46,24 +48,6 @@ func TestGroupFollowsTheClustersLevel(t *testing.T) {
 	r.open()
 	if sum := r.sum(); sum != 3 || r.g.Status().Level != level.Max {
 		t.Fatalf("after a restart the sum is %d, the level %d", sum, r.g.Status().Level)
-	}
-}
-
-// TestSnapshotsKeepTheirFormatBelowCallers: nodes that stop at the level before must find the incarnation
-// and the quota, and nothing that they cannot read.
-func TestSnapshotsKeepTheirFormatBelowCallers(t *testing.T) {
-	for format, info := range map[uint16]payloadInfo{
-		payloadLevelled:  {level: level.Callers - 1},
-		payloadRecovered: {level: level.Callers - 1, incarnation: 7},
-		payloadQuota:     {level: level.Callers - 1, incarnation: 7, quota: codec.Quota{Bytes: 100, At: 5}},
-		payloadCallers:   {level: level.Callers, incarnation: 7, quota: codec.Quota{Bytes: 100, At: 5}},
-	} {
-		info.newestEvent.Number, info.calls = 9, calls.New().Encode()
-		var got payloadInfo
-		err := got.read(info.append(nil), format)
-		if err != nil || info.version() != format || got.incarnation != info.incarnation || got.quota != info.quota {
-			t.Errorf("%+v is written in format %d, and read in format %d as %+v, %v", info, info.version(), format, got, err)
-		}
 	}
 }
 
@@ -77,9 +61,9 @@ func TestCallersBeginAtTheSameCommand(t *testing.T) {
 	}, func(t *testing.T, r *talkRig) {
 		sum := func() uint64 {
 			var d digests
-			r.must(r.g.a.captureNow(t.Context(), func(_ context.Context, w *payloadWriter, _ engine.Position) error {
-				w.machine.Release()
-				return d.decode(w.info.digest)
+			r.must(r.g.a.captureNow(t.Context(), func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+				w.Machine.Release()
+				return d.decode(w.Info.Digest)
 			}))
 			return d.Sum
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -35,7 +36,7 @@ type machineState struct {
 	nextPhase   chan struct{} // closed at the next change of the phase; nil unless a read waits for that
 	err         error
 	opened      fsm.Opened
-	active      activeMachine // the newest machine that was allowed to answer queries
+	active      statefile.ActiveMachine // the newest machine that was allowed to answer queries
 	upgrade     *pendingUpgrade
 	restarts    int
 	lost        error // why the previous machine was lost
@@ -46,8 +47,8 @@ type machineState struct {
 	rebuilds    uint64    // the calls of setUnproven
 	busy        time.Time // when the current call into the machine began
 	held        *heldMachine
-	quarantined string         // why the replica is quarantined, "" while it is not
-	snapshot    *payloadReader // the snapshot that is being restored; nil for none
+	quarantined string                   // why the replica is quarantined, "" while it is not
+	snapshot    *statefile.PayloadReader // the snapshot that is being restored; nil for none
 }
 
 // A machine's status can also show these two states, which are not phases.
@@ -136,7 +137,7 @@ func (s *machineState) attach(m fsm.Machine) {
 }
 
 // serve lets queries through to the attached machine.
-func (s *machineState) serve(o fsm.Opened, runs activeMachine) {
+func (s *machineState) serve(o fsm.Opened, runs statefile.ActiveMachine) {
 	s.mu.Lock()
 	s.opened, s.active = o, runs
 	if s.held != nil {
@@ -263,7 +264,7 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	defer s.mu.Unlock()
 	m := service.MachineStatus{
 		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version, Aside: s.aside,
-		Since: s.since, Restarts: s.restarts, Machine: s.active.name, UpgradedAt: s.active.since, Upgrade: s.upgrade.status(),
+		Since: s.since, Restarts: s.restarts, Machine: s.active.Name, UpgradedAt: s.active.Since, Upgrade: s.upgrade.status(),
 	}
 	if p := s.opened.Process; p != nil && s.held != nil && s.held.serving {
 		m.PID, m.SHA256, m.Started = p.PID, p.SHA256, p.Started
@@ -282,13 +283,13 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 		m.Err = s.err.Error()
 	}
 	if s.snapshot != nil {
-		m.Err = fmt.Sprintf("restoring its snapshot: %.1f MB read", float64(s.snapshot.bytesRead.Load())/1e6)
+		m.Err = fmt.Sprintf("restoring its snapshot: %.1f MB read", float64(s.snapshot.BytesRead.Load())/1e6)
 	}
 	return m
 }
 
 // setRestoring records the snapshot that is being restored; nil when the restore has ended.
-func (s *machineState) setRestoring(p *payloadReader) {
+func (s *machineState) setRestoring(p *statefile.PayloadReader) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.snapshot = p
@@ -320,9 +321,9 @@ func (s *machineState) pendingUpgrade() *pendingUpgrade {
 	return s.upgrade
 }
 
-// openedAs returns the newest machine's own description, and its activeMachine.name.
+// openedAs returns the newest machine's own description, and its statefile.ActiveMachine.Name.
 func (s *machineState) openedAs() (fsm.Opened, string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.opened, s.active.name
+	return s.opened, s.active.Name
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -50,13 +51,13 @@ func (h *dirStore) give(ctx context.Context, dir string) context.Context {
 	return fsm.WithDir(ctx, h.home.outside(dir))
 }
 
-func dirPrefixOf(runs activeMachine) string {
-	return fmt.Sprintf("%s%d-", machineDirPrefix, runs.since)
+func dirPrefixOf(runs statefile.ActiveMachine) string {
+	return fmt.Sprintf("%s%d-", machineDirPrefix, runs.Since)
 }
 
 // find returns the active machine's directory, and creates it if it does not exist yet. It
 // removes the directories of former machines.
-func (h *dirStore) find(runs activeMachine) (string, error) {
+func (h *dirStore) find(runs statefile.ActiveMachine) (string, error) {
 	all, err := listMachineDirs(h.home, machineDirPrefix)
 	if err != nil {
 		return "", err

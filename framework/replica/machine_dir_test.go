@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -174,7 +175,7 @@ func TestUpgradeOfADurableMachine(t *testing.T) {
 	if _, err := r.g.Snapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r.expectMachineDirs(dirPrefixOf(activeMachine{since: r.g.Status().Machine.UpgradedAt}))
+	r.expectMachineDirs(dirPrefixOf(statefile.ActiveMachine{Since: r.g.Status().Machine.UpgradedAt}))
 	r.mustAdd(1, service.Session{})
 	r.close()
 	before := all.restored.Load()
@@ -217,7 +218,7 @@ func TestRestartWhileTheOldMachineIsStillClosing(t *testing.T) {
 		t.Errorf("%d", got)
 	}
 	close(all.closing)
-	r.expectMachineDirs(dirPrefixOf(activeMachine{since: r.g.Status().Machine.UpgradedAt}))
+	r.expectMachineDirs(dirPrefixOf(statefile.ActiveMachine{Since: r.g.Status().Machine.UpgradedAt}))
 }
 
 // A group without a directory must not clear the working directory. A path with special

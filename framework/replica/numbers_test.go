@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -142,7 +143,7 @@ func TestNumbersJumpOncePerRecovery(t *testing.T) {
 
 	c.restore(archiveOf(t, 10))
 	jumped = uint64(c.micros.Load())
-	if f := c.snapshotFormat(); f != payloadRecovered {
+	if f := c.snapshotFormat(); f != statefile.FormatRecovered {
 		t.Fatalf("snapshot format %d", f)
 	}
 	c.restartIn(1 << 16)
@@ -182,7 +183,7 @@ func TestNoJumpForRecoveryAtEarlierLevel(t *testing.T) {
 	c.expectNext("at first", 1)
 	c.restartIn(1 << 16)
 	c.expectNext("after a recovery", 2)
-	if f := c.snapshotFormat(); f != payloadLevelled {
+	if f := c.snapshotFormat(); f != statefile.FormatLevelled {
 		t.Fatalf("snapshot format %d", f)
 	}
 	c.cluster.Store(level.NumbersJump)

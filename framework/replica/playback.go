@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -38,16 +39,16 @@ func OpenExport(ctx context.Context, file io.ReaderAt) (*Export, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer r.close()
-	x.Group, x.SnapshotReport = r.head.Group, r.head.SnapshotReport
+	defer r.Close()
+	x.Group, x.SnapshotReport = r.Head.Group, r.Head.SnapshotReport
 	if x.end = x.Position; x.Export.Unexecuted {
-		x.end = r.head.Last
+		x.end = r.Head.Last
 	}
 	var upgrades []engine.Entry
 	for ctx.Err() == nil {
-		e, err := r.next()
+		e, err := r.Next()
 		if err == io.EOF {
-			x.findMachines(&r.head, upgrades)
+			x.findMachines(&r.Head, upgrades)
 			return x, nil
 		} else if err != nil {
 			return nil, err
@@ -62,12 +63,12 @@ func OpenExport(ctx context.Context, file io.ReaderAt) (*Export, error) {
 	return nil, ctx.Err()
 }
 
-func (x *Export) read() (*exportReader, error) {
-	return openExportReader(io.NewSectionReader(x.file, 0, math.MaxInt64))
+func (x *Export) read() (*statefile.ExportReader, error) {
+	return statefile.OpenExport(io.NewSectionReader(x.file, 0, math.MaxInt64))
 }
 
 // findMachines sets the field Machines.
-func (x *Export) findMachines(head *exportHead, upgrades []engine.Entry) {
+func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entry) {
 	var guard poisonGuard
 	for i := range x.ahead {
 		if kind, d := codec.ControlOf(&x.ahead[i]); kind == codec.ControlDecision {
@@ -104,15 +105,15 @@ func (x *Export) findMachines(head *exportHead, upgrades []engine.Entry) {
 
 // recordedLog is the storedLog of a Playback.
 type recordedLog struct {
-	file  *exportReader
+	file  *statefile.ExportReader
 	ahead []engine.Entry
 }
 
 func (l recordedLog) openSnapshot() (engine.Position, io.ReadCloser, error) {
-	if l.file.head.First == 0 {
+	if l.file.Head.First == 0 {
 		return 0, nil, engine.ErrNoSnapshot
 	}
-	return l.file.head.First, io.NopCloser(&l.file.payload), nil
+	return l.file.Head.First, io.NopCloser(l.file.Payload()), nil
 }
 
 func (l recordedLog) scan(from engine.Position, visit func(*engine.Entry) bool) (engine.Position, error) {
@@ -142,7 +143,7 @@ type PlaybackConfig struct {
 // each call of Apply has one command or tick. It is not safe for concurrent use.
 type Playback struct {
 	a       *applier
-	file    *exportReader
+	file    *statefile.ExportReader
 	end     engine.Position
 	unwatch func() bool
 
@@ -158,7 +159,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 	if err != nil {
 		return nil, err
 	}
-	head := &file.head
+	head := &file.Head
 	cfg := &GroupConfig{
 		Identity: engine.GroupIdentity{ID: head.GroupID, Incarnation: head.Incarnation, Name: head.Group},
 		Limits:   head.Limits, FirstQuota: head.FirstQuota, CreatedLevel: head.CreatedLevel, MachineName: head.FirstMachine, Machines: c.Machines,
@@ -171,7 +172,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 		cfg.Machine, err = c.Machines(head.FirstMachine)
 	}
 	if err != nil {
-		file.close()
+		file.Close()
 		return nil, err
 	}
 	a := &applier{shared: newShared(cfg, drawOrigin(), h, staged, func() {}), stored: recordedLog{file, x.ahead}}
@@ -196,7 +197,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 }
 
 func (p *Playback) readNext() {
-	if p.next, p.nextErr = p.file.next(); p.nextErr == nil && p.next.Position > p.end {
+	if p.next, p.nextErr = p.file.Next(); p.nextErr == nil && p.next.Position > p.end {
 		p.nextErr = io.EOF
 	}
 }
@@ -222,7 +223,7 @@ func (p *Playback) Next() (note string, err error) {
 	a, at := p.a, p.next.Position
 	var unstaged error // it does not matter if the group has refused the restore
 	if hash, restores := codec.RestoredBy(&p.next); restores {
-		_, unstaged = a.staged.put(tempAccepted, checked(a.ctx, &p.file.payload, hash), func(io.Reader) error { return nil })
+		_, unstaged = a.staged.put(tempAccepted, checked(a.ctx, p.file.Payload(), hash), func(io.Reader) error { return nil })
 		defer a.staged.fs.Remove(a.staged.path(hash))
 	}
 	number, history, active, judged := a.st.number, a.st.history, a.st.active, a.st.digests.Judged
@@ -239,7 +240,7 @@ func (p *Playback) Next() (note string, err error) {
 	case st.history != history:
 		note = fmt.Sprintf("a backup is restored, and the numbers go on after %d", st.number)
 	case st.active != active:
-		note = "the group changes to machine " + st.active.name
+		note = "the group changes to machine " + st.active.Name
 	case slices.Contains(st.skippedAt, uint64(at)):
 		note = "the group has skipped " + service.CommandOrTick(number+1, st.number == number)
 	case st.number > number+1:
@@ -284,5 +285,5 @@ func (p *Playback) Close() {
 	p.a.cancel()
 	p.a.closeMachine()
 	p.a.closing.Wait()
-	p.file.close()
+	p.file.Close()
 }

@@ -3,7 +3,9 @@ package replica
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -16,12 +18,14 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
+	"github.com/klauspost/compress/zstd"
 )
 
 // Package internal/app/replay has the tests on real engines.
@@ -288,16 +292,16 @@ func TestMemoryOfAPlaybackDoesNotGrowWithTheFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer file.Close()
-		w := newExportWriter(file)
-		defer w.close()
-		err = w.begin(&exportHead{
+		w := statefile.NewExportWriter(file)
+		defer w.Close()
+		err = w.Begin(&statefile.ExportHead{
 			Last: engine.Position(commands), CreatedLevel: level.Max, Limits: service.Limits{}.WithDefaults(),
 			SnapshotReport: service.SnapshotReport{Position: engine.Position(commands), Export: &service.ExportReport{}},
 		}, nil)
 		for i := 1; i <= commands && err == nil; i++ {
-			err = w.entry(&engine.Entry{Position: engine.Position(i), Kind: engine.KindCommand, Data: entryOf(&codec.Header{Time: int64(i)}, kv.Put("k", make([]byte, 500), 0))}, nil)
+			err = w.Entry(&engine.Entry{Position: engine.Position(i), Kind: engine.KindCommand, Data: entryOf(&codec.Header{Time: int64(i)}, kv.Put("k", make([]byte, 500), 0))}, nil)
 		}
-		if err := errors.Join(err, w.end()); err != nil {
+		if err := errors.Join(err, w.End()); err != nil {
 			t.Fatal(err)
 		}
 		var last uint64
@@ -320,30 +324,30 @@ func TestMemoryOfAPlaybackDoesNotGrowWithTheFile(t *testing.T) {
 	}
 }
 
+// appendOnlyChunk appends a chunk and the end of all chunks, with right checksums.
+func appendOnlyChunk(b, chunk []byte) []byte {
+	table, add := crc32.MakeTable(crc32.Castagnoli), binary.LittleEndian.AppendUint32
+	sum := add(nil, crc32.Checksum(chunk, table))
+	return add(add(slices.Concat(add(b, uint32(len(chunk))), sum, chunk), 0), crc32.Checksum(sum, table))
+}
+
 // FuzzExport changes the file itself, and also its content under right checksums.
 func FuzzExport(f *testing.F) {
 	file := sampleExport(f)
-	r, err := newDecoder(&chunkReader{r: bytes.NewReader(file[len(exportMagic)+2:])})
-	if err != nil {
-		f.Fatal(err)
-	}
-	defer r.Close()
-	content, err := io.ReadAll(r)
+	const start = len("DIARCHYX") + 2
+	enc, _ := zstd.NewWriter(nil)
+	dec, _ := zstd.NewReader(nil)
+	defer dec.Close()
+	content, err := dec.DecodeAll(file[start+8:len(file)-8], nil) // the sample has one chunk
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(file)
 	f.Add(content)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		sealed := bytes.NewBuffer(bytes.Clone(file[:len(exportMagic)+2]))
-		w := newExportWriter(sealed)
-		defer w.close()
-		_, err := w.enc.Write(b)
-		if err := errors.Join(err, w.enc.Close(), w.chunks.finish()); err != nil {
-			t.Fatal(err)
-		}
+		sealed := appendOnlyChunk(bytes.Clone(file[:start]), enc.EncodeAll(b, nil))
 		_, _ = playAll(bytes.NewReader(b), lonelySum, func(*Playback) {})
-		if _, err := playAll(bytes.NewReader(sealed.Bytes()), lonelySum, func(*Playback) {}); err != nil && bytes.Equal(b, content) {
+		if _, err := playAll(bytes.NewReader(sealed), lonelySum, func(*Playback) {}); err != nil && bytes.Equal(b, content) {
 			t.Fatal(err)
 		}
 	})

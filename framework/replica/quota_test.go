@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -72,7 +73,7 @@ func TestQuotaIsReplicatedState(t *testing.T) {
 	r.restart() // the replay must refuse the 1,001 bytes again
 	expect("after a replay", changed)
 	r.snapshot()
-	if f := r.snapshotFormat(); f != payloadQuota {
+	if f := r.snapshotFormat(); f != statefile.FormatQuota {
 		t.Errorf("snapshot of format %d", f)
 	}
 	r.restart()

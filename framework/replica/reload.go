@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -73,7 +74,7 @@ func (a *applier) open() error {
 	if a.machineDir, err = a.machineDirs.find(a.st.active); err != nil {
 		return err
 	}
-	m, err := a.newMachine(a.ctx, a.st.active.name)
+	m, err := a.newMachine(a.ctx, a.st.active.Name)
 	if err != nil {
 		return fmt.Errorf("start machine: %w", err)
 	}
@@ -86,7 +87,7 @@ func (a *applier) open() error {
 	return nil
 }
 
-// newMachine starts the machine with the given name (see activeMachine). Only one call of
+// newMachine starts the machine with the given name (see statefile.ActiveMachine). Only one call of
 // a factory runs at a time.
 func (s *shared) newMachine(ctx context.Context, name string) (fsm.Machine, error) {
 	s.factoryMu.Lock()
@@ -141,18 +142,18 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 		return 0, fmt.Errorf("open snapshot: %w", err)
 	}
 	defer r.Close()
-	p, err := openPayload(r)
+	p, err := statefile.OpenPayload(r)
 	if err != nil {
 		return 0, fmt.Errorf("snapshot at %d: %w", at, err)
 	}
 	defer p.Close()
-	if err := a.adoptState(&p.info, at); err != nil {
+	if err := a.adoptState(&p.Info, at); err != nil {
 		return 0, err
 	}
 	if err := a.open(); err != nil {
 		return 0, err
 	}
-	if err := a.checkMachineName(&p.info); err != nil {
+	if err := a.checkMachineName(&p.Info); err != nil {
 		return 0, err
 	}
 	if a.machineStoredTo, err = a.machinePosition(); err != nil {
@@ -194,47 +195,47 @@ func (a *applier) machinePosition() (engine.Position, error) {
 }
 
 // adoptState takes over the replicated state from a snapshot.
-func (a *applier) adoptState(info *payloadInfo, at engine.Position) error {
-	a.st.number, a.st.time, a.st.active = info.number, info.time, info.active
-	a.setLevel(max(a.st.level, info.level))
-	a.st.skippedAt, a.st.switchedAt = info.skippedAt, info.switchedAt
-	a.addSkipped(info.skipped...)
-	a.setHistory(info.history)
-	a.setIncarnation(info.incarnation)
-	if info.quota.At != 0 {
-		a.st.quota = info.quota
+func (a *applier) adoptState(info *statefile.Info, at engine.Position) error {
+	a.st.number, a.st.time, a.st.active = info.Number, info.Time, info.Active
+	a.setLevel(max(a.st.level, info.Level))
+	a.st.skippedAt, a.st.switchedAt = info.SkippedAt, info.SwitchedAt
+	a.addSkipped(info.Skipped...)
+	a.setHistory(info.History)
+	a.setIncarnation(info.Incarnation)
+	if info.Quota.At != 0 {
+		a.st.quota = info.Quota
 	}
-	err := a.st.sessions.Decode(info.sessions)
-	if a.st.newestEvent = info.newestEvent; info.calls == nil { // an earlier format does not tell
-		a.st.newestEvent = service.EventPosition{Number: info.number, Tick: at, Count: service.AllOutputs}
+	err := a.st.sessions.Decode(info.Sessions)
+	if a.st.newestEvent = info.NewestEvent; info.Calls == nil { // an earlier format does not tell
+		a.st.newestEvent = service.EventPosition{Number: info.Number, Tick: at, Count: service.AllOutputs}
 	}
 	if err == nil {
 		err = a.retainSnapshot(info, at)
 	}
-	return errors.Join(err, a.st.digests.decode(info.digest))
+	return errors.Join(err, a.st.digests.decode(info.Digest))
 }
 
 func (a *applier) setHistory(agreed engine.UUID) {
 	a.st.history, a.history = agreed, historyOf(a.cfg.Identity, agreed)
 }
 
-func (a *applier) checkMachineName(info *payloadInfo) error {
-	if info.machineName != a.opened.Name {
-		return engine.ErrInvalid.Because("the snapshot is of machine %q, the group's machine is %q", info.machineName, a.opened.Name)
+func (a *applier) checkMachineName(info *statefile.Info) error {
+	if info.MachineName != a.opened.Name {
+		return engine.ErrInvalid.Because("the snapshot is of machine %q, the group's machine is %q", info.MachineName, a.opened.Name)
 	}
 	return nil
 }
 
-func (a *applier) restoreMachine(p *payloadReader, at engine.Position) error {
+func (a *applier) restoreMachine(p *statefile.PayloadReader, at engine.Position) error {
 	var host []byte
 	if a.opened.Capabilities.Durable {
 		host = a.hostBytes(at)
 	}
-	info := p.info
+	info := p.Info
 	if a.st.level >= level.NumbersJump {
 		// These differ only for a backup. The machine gets what the group's next snapshot will
 		// tell a replica that starts from it.
-		info.number, info.time = a.st.number, a.st.time
+		info.Number, info.Time = a.st.number, a.st.time
 	}
 	a.state.setRestoring(p)
 	defer a.state.setRestoring(nil)
@@ -242,12 +243,12 @@ func (a *applier) restoreMachine(p *payloadReader, at engine.Position) error {
 }
 
 // restoreFrom restores a machine from the state in r, which info describes.
-func restoreFrom(ctx context.Context, m fsm.Machine, info *payloadInfo, r io.Reader, host []byte) error {
+func restoreFrom(ctx context.Context, m fsm.Machine, info *statefile.Info, r io.Reader, host []byte) error {
 	i := fsm.SnapshotInfo{
-		Index: info.number, Time: info.time, Name: info.machineName, Version: info.machineVersion, Size: -1, Host: host,
+		Index: info.Number, Time: info.Time, Name: info.MachineName, Version: info.MachineVersion, Size: -1, Host: host,
 	}
 	if err := m.Restore(ctx, i, r); err != nil {
-		return lostIn(fmt.Sprintf("restore snapshot of command %d", info.number), err)
+		return lostIn(fmt.Sprintf("restore snapshot of command %d", info.Number), err)
 	}
 	// If the machine has not read everything, it may have missed damage at the end of
 	// the snapshot.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -87,7 +88,7 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 // the replica tries again.
 func (a *applier) switchMachine(d decision) error {
 	defer a.ring.notify() // notify again: switching may have consumed a wake-up that was meant for the method "run"
-	next, err := a.prepareSuccessor(activeMachine{d.machine, d.at}, false)
+	next, err := a.prepareSuccessor(statefile.ActiveMachine{Name: d.machine, Since: d.at}, false)
 	if err != nil {
 		return err
 	}
@@ -107,9 +108,9 @@ func (a *applier) switchMachine(d decision) error {
 // tryHalted tests whether the new machine m can execute the command at which the group's
 // machine is halted. The trial has started m and loaded it with w, a copy of the group's
 // state. There is nothing to test if the machine is not halted at the command t.At.
-func (t Trial) tryHalted(ctx context.Context, s *shared, m fsm.Machine, w *payloadWriter) error {
+func (t Trial) tryHalted(ctx context.Context, s *shared, m fsm.Machine, w *statefile.PayloadWriter) error {
 	stop := s.halted.Load()
-	if stop == nil || stop.Number != t.At || w.info.number+1 != t.At {
+	if stop == nil || stop.Number != t.At || w.Info.Number+1 != t.At {
 		return nil
 	}
 	entries, _, err := s.consensus.entries(stop.Position, 1)
@@ -125,12 +126,12 @@ func (t Trial) tryHalted(ctx context.Context, s *shared, m fsm.Machine, w *paylo
 	if err != nil {
 		return err
 	}
-	b := fsm.Batch{Time: max(w.info.time, h.Time), Host: w.host, Notices: stop.Notices}
+	b := fsm.Batch{Time: max(w.Info.Time, h.Time), Host: w.Host, Notices: stop.Notices}
 	if len(b.Notices) > 0 {
 		b.Time++ // see the method "tell"
 	}
 	if !stop.Tick {
-		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data, Quota: w.info.quota.Bytes, Caller: stop.Caller}}
+		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data, Quota: w.Info.Quota.Bytes, Caller: stop.Caller}}
 	}
 	if err := m.Apply(ctx, b, make([]fsm.Result, 1)); err != nil {
 		return fmt.Errorf("it dies on %s as well: %w", stop.What(), err)

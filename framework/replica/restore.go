@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -57,13 +58,13 @@ func (g *Group) checkStagedLevel(hash [32]byte) error {
 		return err
 	}
 	defer f.Close()
-	p, err := openPayload(f)
+	p, err := statefile.OpenPayload(f)
 	if err != nil {
 		return err
 	}
 	defer p.Close()
-	if now := int(g.a.level.Load()); p.info.level > now {
-		return engine.ErrInvalid.Because("the backup is at feature level %d and the group at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", p.info.level, now)
+	if now := int(g.a.level.Load()); p.Info.Level > now {
+		return engine.ErrInvalid.Because("the backup is at feature level %d and the group at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", p.Info.Level, now)
 	}
 	return nil
 }
@@ -102,12 +103,12 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 	}
 	defer f.Close()
 	a.staged.noteUse(hash, at)
-	p, err := openPayload(f)
+	p, err := statefile.OpenPayload(f)
 	if err != nil {
 		return err
 	}
 	defer p.Close()
-	if err := a.checkMachineName(&p.info); err != nil {
+	if err := a.checkMachineName(&p.Info); err != nil {
 		return err
 	}
 	if at > a.machineStoredTo { // otherwise a durable machine has stored the restored state already
@@ -117,7 +118,7 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 		}
 	}
 	a.st = replicatedState{
-		level: a.st.level, incarnation: a.st.incarnation, number: max(a.st.number, p.info.number), time: max(a.st.time, p.info.time),
+		level: a.st.level, incarnation: a.st.incarnation, number: max(a.st.number, p.Info.Number), time: max(a.st.time, p.Info.Time),
 		quota: a.st.quota, active: a.st.active, skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt, sessions: sessions.New(a.limits),
 	}
 	if a.st.level >= level.NumbersJump {
@@ -127,7 +128,7 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 		a.st.time = clock
 	}
 	a.st.digests.restart(at, a.st.number)
-	a.addSkipped(p.info.skipped...)
+	a.addSkipped(p.Info.Skipped...)
 	a.setHistory(history)
 	if at <= a.machineStoredTo {
 		return nil

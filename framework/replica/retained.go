@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/events"
 	"github.com/diarchy/diarchy/framework/replica/internal/leases"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/replica/internal/tail"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -55,13 +56,13 @@ func (a *applier) discardOutputs() {
 }
 
 // retainSnapshot is called when the applier has adopted a snapshot's sessions.
-func (a *applier) retainSnapshot(info *payloadInfo, at engine.Position) error {
+func (a *applier) retainSnapshot(info *statefile.Info, at engine.Position) error {
 	if a.isNew(at) {
 		a.leases.Replace(a.st.sessions)
 		a.timekeeper.due.wake()
 	}
 	if a.lacksOutputs(at) {
-		return a.calls.Replace(info.calls)
+		return a.calls.Replace(info.Calls)
 	}
 	return nil
 }

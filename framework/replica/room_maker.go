@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -114,11 +115,11 @@ var errDoesNotFit = errors.New("it does not fit on the disk")
 // checkSnapshotFits makes a snapshot without storing it. Nothing else tells its size: it is compressed,
 // and the state may have shrunk since the last one.
 func (r *roomMaker) checkSnapshotFits(ctx context.Context, room int64) error {
-	return r.captureNow(ctx, func(ctx context.Context, w *payloadWriter, _ engine.Position) error {
-		defer w.machine.Release()
+	return r.captureNow(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+		defer w.Machine.Release()
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		w.ctx, w.progress = ctx, func(written int64) {
+		w.Ctx, w.Progress = ctx, func(written int64) {
 			if written > room {
 				cancel(errDoesNotFit)
 			}

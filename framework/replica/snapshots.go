@@ -5,11 +5,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"io"
 	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -49,12 +49,12 @@ func (a *applier) snapshotIfDue() {
 
 // capture captures the current state, between two batches. Only the applier's goroutine may
 // call it. The caller must call machine.Release on the result.
-func (a *applier) capture(ctx context.Context) (*payloadWriter, engine.Position, error) {
+func (a *applier) capture(ctx context.Context) (*statefile.PayloadWriter, engine.Position, error) {
 	if a.machine == nil {
 		return nil, 0, engine.ErrMachineDown
 	}
 	table := a.st.sessions.Append(nil, sessionResultsMax)
-	if len(table) > infoBytesMax/2 {
+	if len(table) > statefile.InfoBytesMax/2 {
 		return nil, 0, engine.ErrUnsupported.Because("the session table has %d bytes, more than a snapshot can hold: lower limits.sessions or limits.session_window", len(table))
 	}
 	a.state.begin(time.Now())
@@ -73,11 +73,11 @@ func (a *applier) capture(ctx context.Context) (*payloadWriter, engine.Position,
 		s.Release()
 		return nil, 0, err
 	}
-	return &payloadWriter{ctx: ctx, machine: s, host: a.hostBytes(a.at), bytesPerSec: a.cfg.Snapshots.BytesPerSec, info: payloadInfo{
-		level: a.st.level, incarnation: a.st.incarnation, quota: a.st.quota, newestEvent: a.st.newestEvent, calls: a.calls.Encode(),
-		number: a.st.number, time: a.st.time, history: a.st.history, active: a.st.active,
-		machineName: a.opened.Name, machineVersion: a.opened.Version, digest: digest, sessions: table,
-		skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt,
+	return &statefile.PayloadWriter{Ctx: ctx, Machine: s, Host: a.hostBytes(a.at), BytesPerSec: a.cfg.Snapshots.BytesPerSec, Info: statefile.Info{
+		Level: a.st.level, Incarnation: a.st.incarnation, Quota: a.st.quota, NewestEvent: a.st.newestEvent, Calls: a.calls.Encode(),
+		Number: a.st.number, Time: a.st.time, History: a.st.history, Active: a.st.active,
+		MachineName: a.opened.Name, MachineVersion: a.opened.Version, Digest: digest, Sessions: table,
+		Skipped: a.st.skipped, SkippedAt: a.st.skippedAt, SwitchedAt: a.st.switchedAt,
 	}}, a.at, nil
 }
 
@@ -87,30 +87,30 @@ func (a *applier) capture(ctx context.Context) (*payloadWriter, engine.Position,
 const sessionResultsMax = 256 << 20
 
 // storeSnapshot passes a captured state to the engine and waits until it is durable.
-func (s *shared) storeSnapshot(ctx context.Context, w *payloadWriter, at engine.Position) (service.SnapshotReport, error) {
-	defer w.machine.Release()
+func (s *shared) storeSnapshot(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) (service.SnapshotReport, error) {
+	defer w.Machine.Release()
 	defer s.snapshotBytes.Store(-1)
 	s.snapshotBytes.Store(0)
-	w.progress = s.snapshotBytes.Store
+	w.Progress = s.snapshotBytes.Store
 	if err := s.consensus.storeSnapshot(ctx, at, w); err != nil {
 		return service.SnapshotReport{}, err
 	}
 	s.metrics.snapshots.Inc()
 	s.staged.prune(at, s.consensus.status().First)
-	rep := s.snapshotReport(&w.info, at)
+	rep := s.snapshotReport(&w.Info, at)
 	rep.Bytes = s.snapshotBytes.Load()
 	return rep, nil
 }
 
-func (s *shared) snapshotReport(info *payloadInfo, at engine.Position) service.SnapshotReport {
+func (s *shared) snapshotReport(info *statefile.Info, at engine.Position) service.SnapshotReport {
 	return service.SnapshotReport{
-		Number: info.number, Position: at, History: historyOf(s.cfg.Identity, info.history),
-		MachineName: info.machineName, MachineVersion: info.machineVersion, Skipped: info.skipped,
+		Number: info.Number, Position: at, History: historyOf(s.cfg.Identity, info.History),
+		MachineName: info.MachineName, MachineVersion: info.MachineVersion, Skipped: info.Skipped,
 	}
 }
 
 // A captureFunc gets a captured state, and must release it.
-type captureFunc func(context.Context, *payloadWriter, engine.Position) error
+type captureFunc func(context.Context, *statefile.PayloadWriter, engine.Position) error
 
 // captureNow captures the current state and calls the given function with it. No other
 // snapshot is written until the function returns. The function's context ends when ctx ends
@@ -158,7 +158,7 @@ type captureJob struct {
 }
 
 type captured struct {
-	w   *payloadWriter
+	w   *statefile.PayloadWriter
 	at  engine.Position
 	err error
 }
@@ -178,14 +178,14 @@ func (j *captureJob) run(a *applier) {
 		return
 	}
 	if c.w != nil {
-		c.w.machine.Release()
+		c.w.Machine.Release()
 	}
 	<-j.s.snapshotSlot
 }
 
 // Snapshot takes a snapshot now and returns when it is durable.
 func (g *Group) Snapshot(ctx context.Context) (rep service.SnapshotReport, err error) {
-	err = g.a.captureNow(ctx, func(ctx context.Context, w *payloadWriter, at engine.Position) error {
+	err = g.a.captureNow(ctx, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
 		rep, err = g.a.storeSnapshot(ctx, w, at)
 		return err
 	})
@@ -195,30 +195,17 @@ func (g *Group) Snapshot(ctx context.Context) (rep service.SnapshotReport, err e
 // Checksum hashes the machine's current state. The result also has the number of the last
 // command that the machine has executed.
 func (g *Group) Checksum(ctx context.Context) (sum service.Checksum, err error) {
-	err = g.a.captureNow(ctx, func(ctx context.Context, w *payloadWriter, _ engine.Position) error {
-		defer w.machine.Release()
+	err = g.a.captureNow(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+		defer w.Machine.Release()
 		h := sha256.New()
-		if _, err := w.machine.WriteTo(ctxWriter{ctx, h}); err != nil {
+		if _, err := w.Machine.WriteTo(statefile.Within(ctx, h)); err != nil {
 			return err
 		}
 		sum = service.Checksum{
-			Number: w.info.number, History: historyOf(g.cfg.Identity, w.info.history),
+			Number: w.Info.Number, History: historyOf(g.cfg.Identity, w.Info.History),
 			SHA256: hex.EncodeToString(h.Sum(nil)),
 		}
 		return nil
 	})
 	return sum, err
-}
-
-// ctxWriter fails when its context ends, so that a long write stops.
-type ctxWriter struct {
-	ctx context.Context
-	w   io.Writer
-}
-
-func (c ctxWriter) Write(b []byte) (int, error) {
-	if err := c.ctx.Err(); err != nil {
-		return 0, err
-	}
-	return c.w.Write(b)
 }

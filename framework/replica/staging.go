@@ -17,6 +17,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -110,7 +111,7 @@ func checked(ctx context.Context, r io.Reader, want [32]byte) func(io.Writer) ([
 	return func(w io.Writer) (got [32]byte, err error) {
 		sum := sha256.New()
 		from := &source{r: r}
-		if err := checkPayload(io.TeeReader(from, io.MultiWriter(ctxWriter{ctx, w}, sum)), io.Discard); err != nil {
+		if err := statefile.CheckPayload(io.TeeReader(from, io.MultiWriter(statefile.Within(ctx, w), sum)), io.Discard); err != nil {
 			return got, cmp.Or(from.err, err)
 		}
 		if copy(got[:], sum.Sum(nil)); got != want {
@@ -197,13 +198,13 @@ const (
 )
 
 func (s *shared) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byte, rep service.SnapshotReport, err error) {
-	var meta BackupInfo
+	var meta statefile.BackupInfo
 	kind := tempRestore
 	if how == onItsOwnMachine {
 		kind = tempAccepted
 	}
 	hash, err = s.staged.put(kind, func(w io.Writer) (h [32]byte, err error) {
-		meta, h, err = readArchive(r, ctxWriter{ctx, w}, io.Discard)
+		meta, h, err = statefile.ReadBackup(r, statefile.Within(ctx, w), io.Discard)
 		return h, err
 	}, func(r io.Reader) error { return s.tryPayload(ctx, r, how) })
 	return hash, meta.SnapshotReport, stagingError(err)
@@ -264,19 +265,19 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) error {
 		return engine.ErrMachineDown.Because("this replica's machine has not started yet, so the backup cannot be tried on it")
 	}
 	opened, machine := s.state.openedAs()
-	p, err := openPayload(r)
+	p, err := statefile.OpenPayload(r)
 	if err != nil {
 		return err
 	}
 	defer p.Close()
-	if opened.Name != p.info.machineName {
-		return engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q", p.info.machineName, opened.Name)
+	if opened.Name != p.Info.MachineName {
+		return engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q", p.Info.MachineName, opened.Name)
 	}
-	if err := checkVersion(opened.Version, &p.info); err != nil && how == onGroupsMachine {
+	if err := checkVersion(opened.Version, &p.Info); err != nil && how == onGroupsMachine {
 		return err
 	}
 	if how == onItsOwnMachine {
-		machine = p.info.active.name
+		machine = p.Info.Active.Name
 	}
 	dir, err := s.machineDirs.create(trialDirPrefix)
 	if err != nil {
@@ -291,7 +292,7 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) error {
 	if _, err := m.Open(s.machineDirs.give(ctx, dir)); err != nil {
 		return fmt.Errorf("open a machine to try the backup on: %w", err)
 	}
-	if err := restoreFrom(ctx, m, &p.info, p, make([]byte, codec.HostHeadSize)); err != nil {
+	if err := restoreFrom(ctx, m, &p.Info, p, make([]byte, codec.HostHeadSize)); err != nil {
 		return engine.ErrInvalid.Because("the machine cannot restore this backup: %v", err)
 	}
 	return nil

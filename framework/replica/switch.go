@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -102,8 +103,8 @@ func (g *Group) FinishEra(ctx context.Context, in service.Era) error {
 
 // CheckSnapshots returns ErrUnsupported if the machine has no snapshots.
 func (g *Group) CheckSnapshots(ctx context.Context) error {
-	return g.a.captureNow(ctx, func(_ context.Context, w *payloadWriter, _ engine.Position) error {
-		w.machine.Release()
+	return g.a.captureNow(ctx, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+		w.Machine.Release()
 		return nil
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/census"
@@ -30,7 +31,7 @@ type Trial struct {
 // Run returns ErrInvalid if the replica should not switch to the machine. A dry run returns that only if
 // the machine cannot load the state, and reports its other faults.
 func (t Trial) Run(ctx context.Context, g *Group) (opened fsm.Opened, rep service.TrialReport, err error) {
-	err = g.a.captureNow(ctx, func(ctx context.Context, w *payloadWriter, _ engine.Position) error {
+	err = g.a.captureNow(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 		r := &trialRun{Trial: t, g: g, state: *w}
 		defer r.close()
 		err := r.run(ctx)
@@ -51,7 +52,7 @@ func (t Trial) Run(ctx context.Context, g *Group) (opened fsm.Opened, rep servic
 type trialRun struct {
 	Trial
 	g         *Group
-	state     payloadWriter
+	state     statefile.PayloadWriter
 	old, next script.Player // "old" only in a dry run
 	rep       service.TrialReport
 	cleanups  []func()
@@ -65,16 +66,16 @@ func (r *trialRun) close() {
 
 func (r *trialRun) run(ctx context.Context) (err error) {
 	if r.DryRun { // a snapshot is written only once, so the state passes through the old version's copy
-		if r.old, err = r.start(ctx, r.state.info.active.name); err == nil {
-			r.state.machine, err = r.old.Machine.Snapshot(ctx)
+		if r.old, err = r.start(ctx, r.state.Info.Active.Name); err == nil {
+			r.state.Machine, err = r.old.Machine.Snapshot(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("copy the running version: %w", err)
 		}
 	}
-	before := &countedSnapshot{Snapshot: r.state.machine}
+	before := &countedSnapshot{Snapshot: r.state.Machine}
 	if r.CompareFields {
-		r.state.machine = before
+		r.state.Machine = before
 	}
 	if r.next, err = r.start(ctx, r.Machine); err != nil {
 		return err
@@ -93,7 +94,7 @@ func (r *trialRun) run(ctx context.Context) (err error) {
 
 // start starts a machine with the state, and releases the snapshot: an Apply of its machine may wait for that.
 func (r *trialRun) start(ctx context.Context, machine string) (p script.Player, err error) {
-	defer r.state.machine.Release()
+	defer r.state.Machine.Release()
 	dir, err := r.g.a.machineDirs.create(trialDirPrefix)
 	if err != nil {
 		return p, err
@@ -123,10 +124,10 @@ func (r *trialRun) compareFields(ctx context.Context, before *census.Census) err
 		return err
 	}
 	defer s.Release()
-	after, _, err := census.While(s, ctxWriter{ctx, io.Discard})
+	after, _, err := census.While(s, statefile.Within(ctx, io.Discard))
 	r.rep.FieldsCompared = after != nil
 	// Before its first command, a group has only the old version's defaults to lose.
-	if lost := census.Compare(before, after, r.DropFields); lost != nil && r.state.info.number > 0 {
+	if lost := census.Compare(before, after, r.DropFields); lost != nil && r.state.Info.Number > 0 {
 		r.rep.Faults = append(r.rep.Faults, lost.Error())
 	}
 	return err
@@ -152,7 +153,7 @@ const (
 func (r *trialRun) rehearse(ctx context.Context) {
 	recent := r.g.a.tail.Newest(rehearsedMax)
 	end := time.Now().Add(withinHalf(ctx, rehearsalMax))
-	for i, step := range sentAgain(recent, &r.state.info) {
+	for i, step := range sentAgain(recent, &r.state.Info) {
 		what := script.ShownCommand(recent[i])
 		result, err := r.next.Step(ctx, step)
 		if !r.goesOn("after "+what, err) {
@@ -176,9 +177,9 @@ func (r *trialRun) rehearse(ctx context.Context) {
 }
 
 // sentAgain returns commands as if new callers sent them after the given state, with the same pauses.
-func sentAgain(recent []fsm.Entry, after *payloadInfo) (s script.Script) {
+func sentAgain(recent []fsm.Entry, after *statefile.Info) (s script.Script) {
 	for i, e := range recent {
-		e.Index, e.Time, e.Quota = after.number+1+uint64(i), after.time+e.Time-recent[0].Time, after.quota.Bytes
+		e.Index, e.Time, e.Quota = after.Number+1+uint64(i), after.Time+e.Time-recent[0].Time, after.Quota.Bytes
 		s = append(s, script.Step{Kind: script.Command, Entry: e})
 	}
 	return s.WithNewCallers()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/script"
@@ -78,7 +79,7 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 	if d.Bad || up.Machine == "" {
 		return nil, unknownEntry(at, errUnknownControl)
 	}
-	if up.Machine == a.st.active.name {
+	if up.Machine == a.st.active.Name {
 		return nil, nil // this upgrade is already done
 	}
 	ahead := outcomeScanner{log: a.stored, upgrade: at, next: at + 1}
@@ -88,7 +89,7 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 	}
 	defer a.ring.notify() // notify again: the wait for the outcome may have consumed a wake-up that was meant for the method "run"
 	defer a.state.setUpgrade(nil)
-	next, err := a.prepareSuccessor(activeMachine{up.Machine, at}, outcome == outcomePending)
+	next, err := a.prepareSuccessor(statefile.ActiveMachine{Name: up.Machine, Since: at}, outcome == outcomePending)
 	if err != nil {
 		return nil, err
 	}
@@ -183,9 +184,9 @@ func (s *outcomeScanner) read(e *engine.Entry) upgradeOutcome {
 // fields belong to the preparing goroutine until the channel "done" is closed. The function
 // "cancel" ends the preparation.
 type successor struct {
-	active  activeMachine
-	dir     string      // where the new machine keeps its data
-	state   payloadInfo // of the state that it takes over
+	active  statefile.ActiveMachine
+	dir     string         // where the new machine keeps its data
+	state   statefile.Info // of the state that it takes over
 	machine fsm.Machine
 	opened  fsm.Opened
 	err     error
@@ -210,7 +211,7 @@ func (a *applier) discardSuccessor(s *successor) {
 // prepareSuccessor captures the machine's state and starts to copy it to a new
 // machine. An error means that the old machine is lost. With "check", the new machine's invariant must
 // hold, because the state has changed since its trial. Once the group has decided, it no longer counts.
-func (a *applier) prepareSuccessor(runs activeMachine, check bool) (*successor, error) {
+func (a *applier) prepareSuccessor(runs statefile.ActiveMachine, check bool) (*successor, error) {
 	for claimed := false; !claimed; {
 		select {
 		case a.snapshotSlot <- struct{}{}: // only one state is written at a time
@@ -236,7 +237,7 @@ func (a *applier) prepareSuccessor(runs activeMachine, check bool) (*successor, 
 	ctx, s.cancel = context.WithCancel(a.ctx)
 	if err == nil {
 		if s.dir, err = a.machineDirs.create(dirPrefixOf(runs)); err != nil {
-			w.machine.Release()
+			w.Machine.Release()
 		}
 	}
 	if err != nil { // the machine has no snapshots, or the disk is full
@@ -248,9 +249,9 @@ func (a *applier) prepareSuccessor(runs activeMachine, check bool) (*successor, 
 	go func() {
 		defer close(s.done)
 		defer func() { <-a.snapshotSlot }()
-		defer w.machine.Release()
-		s.machine, s.opened, s.err = a.startSuccessor(ctx, runs.name, s.dir, w)
-		if s.state = w.info; s.err == nil && check {
+		defer w.Machine.Release()
+		s.machine, s.opened, s.err = a.startSuccessor(ctx, runs.Name, s.dir, w)
+		if s.state = w.Info; s.err == nil && check {
 			s.err = script.Player{Machine: s.machine, Opened: s.opened}.Check(ctx, fsm.Step{})
 		}
 	}()
@@ -259,7 +260,7 @@ func (a *applier) prepareSuccessor(runs activeMachine, check bool) (*successor, 
 
 // startSuccessor starts a machine and restores a captured state into it. After an
 // error the machine is closed.
-func (s *shared) startSuccessor(ctx context.Context, name, dir string, w *payloadWriter) (m fsm.Machine, opened fsm.Opened, err error) {
+func (s *shared) startSuccessor(ctx context.Context, name, dir string, w *statefile.PayloadWriter) (m fsm.Machine, opened fsm.Opened, err error) {
 	if m, err = s.newMachine(ctx, name); err != nil {
 		return nil, opened, fmt.Errorf("start machine %s: %w", name, err)
 	}
@@ -273,8 +274,8 @@ func (s *shared) startSuccessor(ctx context.Context, name, dir string, w *payloa
 		return m, opened, fmt.Errorf("open machine %s: %w", name, err)
 	}
 	switch {
-	case opened.Name != w.info.machineName:
-		return m, opened, engine.ErrInvalid.Because("%s is the machine %q, the group's machine is %q", name, opened.Name, w.info.machineName)
+	case opened.Name != w.Info.MachineName:
+		return m, opened, engine.ErrInvalid.Because("%s is the machine %q, the group's machine is %q", name, opened.Name, w.Info.MachineName)
 	case opened.Capabilities.Durable && s.home.outside(dir) == "":
 		return m, opened, engine.ErrUnsupported.Because("%s keeps its state on disk, and this replica has no directory for it", name)
 	}
@@ -282,20 +283,20 @@ func (s *shared) startSuccessor(ctx context.Context, name, dir string, w *payloa
 }
 
 // copyState restores a captured state into another machine.
-func copyState(ctx context.Context, from *payloadWriter, to fsm.Machine, durable bool) error {
+func copyState(ctx context.Context, from *statefile.PayloadWriter, to fsm.Machine, durable bool) error {
 	var host []byte
 	if durable {
-		host = from.host
+		host = from.Host
 	}
 	r, w := io.Pipe()
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
-		b := bufio.NewWriterSize(ctxWriter{ctx, w}, chunkBytes)
-		_, err := from.machine.WriteTo(b)
+		b := bufio.NewWriterSize(statefile.Within(ctx, w), statefile.ChunkBytes)
+		_, err := from.Machine.WriteTo(b)
 		_ = w.CloseWithError(cmp.Or(err, b.Flush()))
 	}()
-	err := restoreFrom(ctx, to, &from.info, r, host)
+	err := restoreFrom(ctx, to, &from.Info, r, host)
 	_ = r.CloseWithError(cmp.Or(err, io.ErrClosedPipe))
 	<-written
 	return err
@@ -305,14 +306,14 @@ func copyState(ctx context.Context, from *payloadWriter, to fsm.Machine, durable
 // state is saved (upgrade_kept.go) and its queries have ended.
 func (a *applier) activate(s *successor) {
 	old, remove := a.state.replace(s.machine, s.opened), a.machineDirs.abandon(a.machineDir)
-	previous, kept := a.machine, &keptState{since: s.active.since, done: make(chan struct{})}
+	previous, kept := a.machine, &keptState{since: s.active.Since, done: make(chan struct{})}
 	a.kept.Store(kept)
 	a.machineDir = s.dir
 	a.machine, a.opened, a.st.active, a.noSnapshots = s.machine, s.opened, s.active, false
 	a.noteCapabilities()
-	a.endUnanswerable(s.active.since)
+	a.endUnanswerable(s.active.Since)
 	a.sinceSnapshot.entries = a.cfg.Snapshots.Entries // take a snapshot soon, so that the old machine is not needed any more
-	a.log.Info("another machine has taken over", "machine", s.active.name, "version", s.opened.Version, "number", a.st.number)
+	a.log.Info("another machine has taken over", "machine", s.active.Name, "version", s.opened.Version, "number", a.st.number)
 	a.closing.Go(func() {
 		kept.save(a.shared, previous, s.state)
 		a.closeHeld(old)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/fsm"
 )
 
@@ -40,10 +41,10 @@ func (k *keptState) isUnfinished() bool {
 }
 
 // save writes the backup of a machine that was replaced at the state that info describes.
-func (k *keptState) save(s *shared, old fsm.Machine, info payloadInfo) {
+func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
 	defer s.ring.notify() // a snapshot is due
 	defer close(k.done)
-	if info.number == 0 || s.cfg.Dir == "" || s.consensus.volatile() || s.checkGate(forExport) != nil {
+	if info.Number == 0 || s.cfg.Dir == "" || s.consensus.volatile() || s.checkGate(forExport) != nil {
 		return
 	}
 	select {
@@ -52,7 +53,7 @@ func (k *keptState) save(s *shared, old fsm.Machine, info payloadInfo) {
 	case <-s.ctx.Done():
 		return
 	}
-	path := s.home.path(fmt.Sprintf(keptName, info.number, k.since))
+	path := s.home.path(fmt.Sprintf(keptName, info.Number, k.since))
 	if _, err := s.home.fs.Stat(path); err != nil { // otherwise this is a replay
 		if err := k.write(s, path, old, info); err != nil {
 			s.log.Warn("the state from before the upgrade is not kept", "err", err)
@@ -64,18 +65,18 @@ func (k *keptState) save(s *shared, old fsm.Machine, info payloadInfo) {
 	pruneKept(s.home)
 }
 
-func (k *keptState) write(s *shared, path string, old fsm.Machine, info payloadInfo) error {
+func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefile.Info) error {
 	file, err := s.staged.temp(tempKeptState)
 	if err != nil {
 		return err
 	}
 	defer file.remove()
-	_, err = s.archiveOf(ctxWriter{s.ctx, file}, tempKeptState, false, func(write captureFunc) error {
+	_, err = s.archiveOf(statefile.Within(s.ctx, file), tempKeptState, false, func(write captureFunc) error {
 		state, err := old.Snapshot(s.ctx)
 		if err != nil {
 			return err
 		}
-		return write(s.ctx, &payloadWriter{ctx: s.ctx, info: info, machine: state, bytesPerSec: s.cfg.Snapshots.BytesPerSec}, k.since-1)
+		return write(s.ctx, &statefile.PayloadWriter{Ctx: s.ctx, Info: info, Machine: state, BytesPerSec: s.cfg.Snapshots.BytesPerSec}, k.since-1)
 	})
 	if err != nil {
 		return err

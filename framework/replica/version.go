@@ -3,9 +3,9 @@ package replica
 import (
 	"strings"
 
-	"golang.org/x/mod/semver"
-
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"golang.org/x/mod/semver"
 )
 
 // readsVersion reports whether a machine must be able to restore the snapshots of another version:
@@ -20,11 +20,11 @@ func readsVersion(machine, wrote string) bool {
 }
 
 // checkVersion refuses a backup that the group's machine might misread without an error.
-func checkVersion(machine string, info *payloadInfo) error {
-	if readsVersion(machine, info.machineVersion) {
+func checkVersion(machine string, info *statefile.Info) error {
+	if readsVersion(machine, info.MachineVersion) {
 		return nil
 	}
 	return engine.ErrUnsupported.Because("version %q of machine %q wrote the backup, and the group runs version %q, which may misread it; nothing was changed. "+
 		"Change the group to version %[1]q with 'diarchy group upgrade', or restore with --any-version (HTTP: any_version=true) if version %[3]q can read it",
-		info.machineVersion, info.machineName, machine)
+		info.MachineVersion, info.MachineName, machine)
 }

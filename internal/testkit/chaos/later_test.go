@@ -48,11 +48,11 @@ var laterChanges = []edit{
 		}
 `},
 
-	{"framework/replica/payload.go", "		b = binary.AppendUvarint(b, uint64(p.level))\n", `		if p.level == LATER {
+	{"framework/replica/internal/statefile/info.go", "		b = binary.AppendUvarint(b, uint64(p.Level))\n", `		if p.Level == LATER {
 			b = append(b, 42)
 		}
 `},
-	{"framework/replica/payload.go", "		p.level = int(min(d.Uvarint(), math.MaxInt32))\n", `		if p.level == LATER && d.Byte() != 42 {
+	{"framework/replica/internal/statefile/info.go", "		p.Level = int(min(d.Uvarint(), math.MaxInt32))\n", `		if p.Level == LATER && d.Byte() != 42 {
 			d.Bad = true
 		}
 `},

@@ -1,4 +1,4 @@
-package replica
+package statefile
 
 import (
 	"bufio"
@@ -23,7 +23,7 @@ import (
 //
 // Decompressed, the stream contains:
 //
-//	uvarint length, exportHead as JSON
+//	uvarint length, ExportHead as JSON
 //	chunks    the snapshot's payload; nothing for the state of a new group
 //	for each entry:
 //	  1 byte kind, uvarint distance from the position before, uvarint length, the data
@@ -34,8 +34,8 @@ const (
 	exportFormat = 1
 )
 
-// exportHead has what an applier needs besides the log.
-type exportHead struct {
+// ExportHead has what an applier needs besides the log.
+type ExportHead struct {
 	Group       string      `json:"group"`
 	GroupID     engine.UUID `json:"group_id"`
 	Incarnation uint32      `json:"incarnation"`
@@ -43,7 +43,7 @@ type exportHead struct {
 	// First is the position of the snapshot, and Last the highest that an entry can have.
 	First engine.Position `json:"first"`
 	Last  engine.Position `json:"last"`
-	// Active is the snapshot's activeMachine.name. The other fields are those of GroupConfig.
+	// Active is the snapshot's ActiveMachine.Name. The other fields are those of replica.GroupConfig.
 	Active       string         `json:"active"`
 	FirstMachine string         `json:"first_machine"`
 	FirstQuota   int64          `json:"first_quota"`
@@ -51,7 +51,8 @@ type exportHead struct {
 	Limits       service.Limits `json:"limits"`
 }
 
-type exportWriter struct {
+// An ExportWriter writes an export: Begin, then Entry for each entry, then End.
+type ExportWriter struct {
 	file   io.Writer
 	chunks chunkWriter
 	enc    *zstd.Encoder
@@ -59,18 +60,21 @@ type exportWriter struct {
 	buf    []byte
 }
 
-func newExportWriter(w io.Writer) *exportWriter {
-	x := &exportWriter{file: w, chunks: chunkWriter{w: w}, enc: encoders.Get().(*zstd.Encoder)}
+// NewExportWriter returns a writer, which must be closed.
+func NewExportWriter(w io.Writer) *ExportWriter {
+	x := &ExportWriter{file: w, chunks: chunkWriter{w: w}, enc: encoders.Get().(*zstd.Encoder)}
 	x.enc.Reset(&x.chunks)
 	return x
 }
 
-func (x *exportWriter) close() {
+// Close frees the writer. The file is whole only after End.
+func (x *ExportWriter) Close() {
 	x.enc.Reset(nil)
 	encoders.Put(x.enc)
 }
 
-func (x *exportWriter) begin(head *exportHead, snapshot io.Reader) error {
+// Begin writes the head and the first state, which is nil for a new group.
+func (x *ExportWriter) Begin(head *ExportHead, snapshot io.Reader) error {
 	text, err := json.Marshal(head)
 	if err != nil {
 		return err
@@ -86,7 +90,7 @@ func (x *exportWriter) begin(head *exportHead, snapshot io.Reader) error {
 }
 
 // payload writes a payload, which may be nil.
-func (x *exportWriter) payload(r io.Reader) error {
+func (x *ExportWriter) payload(r io.Reader) error {
 	chunks := &chunkWriter{w: x.enc}
 	if r != nil {
 		if _, err := io.Copy(chunks, r); err != nil {
@@ -96,7 +100,8 @@ func (x *exportWriter) payload(r io.Reader) error {
 	return chunks.finish()
 }
 
-func (x *exportWriter) entry(e *engine.Entry, restored io.Reader) error {
+// Entry writes an entry. With a restore it gets the restored payload, or nil.
+func (x *ExportWriter) Entry(e *engine.Entry, restored io.Reader) error {
 	x.buf = codec.AppendBytes(binary.AppendUvarint(append(x.buf[:0], byte(e.Kind)), uint64(e.Position-x.at)), e.Data)
 	x.at = e.Position
 	if _, err := x.enc.Write(x.buf); err != nil {
@@ -108,7 +113,8 @@ func (x *exportWriter) entry(e *engine.Entry, restored io.Reader) error {
 	return nil
 }
 
-func (x *exportWriter) end() error {
+// End completes the file.
+func (x *ExportWriter) End() error {
 	if _, err := x.enc.Write([]byte{0}); err != nil {
 		return err
 	}
@@ -118,15 +124,14 @@ func (x *exportWriter) end() error {
 	return x.chunks.finish()
 }
 
-// exportReader reads an export from its start. It returns only bytes whose checksum it has verified.
-type exportReader struct {
-	head   exportHead
-	file   *watchedFile
-	chunks chunkReader
-	dec    *zstd.Decoder
-	stream *bufio.Reader
-	at     engine.Position
-	// payload is that of the snapshot or restore that was read last, until the next call of the method "next".
+// ExportReader reads an export from its start. It returns only bytes whose checksum it has verified.
+type ExportReader struct {
+	Head    ExportHead
+	file    *watchedFile
+	chunks  chunkReader
+	dec     *zstd.Decoder
+	stream  *bufio.Reader
+	at      engine.Position
 	payload chunkReader
 }
 
@@ -153,11 +158,12 @@ func (f *watchedFile) fault() error {
 	return fmt.Errorf("read the export: %w", f.err)
 }
 
-func openExportReader(file io.Reader) (_ *exportReader, err error) {
+// OpenExport reads the head. The caller must close the result.
+func OpenExport(file io.Reader) (_ *ExportReader, err error) {
 	buffered := bufio.NewReader(file)
-	x := &exportReader{file: &watchedFile{r: buffered}}
+	x := &ExportReader{file: &watchedFile{r: buffered}}
 	if start, err := buffered.Peek(buffered.Size()); !bytes.HasPrefix(start, []byte(exportMagic)) && !bytes.HasPrefix([]byte(exportMagic), start) {
-		if what, _ := DescribeFile(start); what != "" {
+		if what, _ := Describe(start); what != "" {
 			return nil, fmt.Errorf("it is no export, but %s", what)
 		}
 		return nil, errors.New("it is no export, or its first bytes are damaged: 'diarchy group export' makes one")
@@ -177,23 +183,27 @@ func openExportReader(file io.Reader) (_ *exportReader, err error) {
 	}
 	x.stream = bufio.NewReader(x.dec)
 	text, err := x.bytes(metaBytesMax)
-	if err != nil || json.Unmarshal(text, &x.head) != nil || !x.head.isValid() {
-		x.close()
+	if err != nil || json.Unmarshal(text, &x.Head) != nil || !x.Head.isValid() {
+		x.Close()
 		return nil, x.file.fault()
 	}
-	x.at, x.payload = x.head.First, chunkReader{r: x.stream}
+	x.at, x.payload = x.Head.First, chunkReader{r: x.stream}
 	return x, nil
 }
 
-func (h *exportHead) isValid() bool {
+func (h *ExportHead) isValid() bool {
 	l := &h.Limits
 	return h.Export != nil && h.First <= h.Last && min(l.CommandBytes, l.ResultBytes, l.Sessions, l.SessionWindow, l.SessionResultBytes) > 0
 }
 
-func (x *exportReader) close() { x.dec.Close() }
+// Payload returns that of the snapshot or restore that was read last. It is valid until the next call of Next.
+func (x *ExportReader) Payload() io.Reader { return &x.payload }
+
+// Close frees the reader; it does not close the file.
+func (x *ExportReader) Close() { x.dec.Close() }
 
 // bytes reads a length and so many bytes. Memory grows with the bytes that arrive, so a wrong length costs none.
-func (x *exportReader) bytes(most int) (b []byte, err error) {
+func (x *ExportReader) bytes(most int) (b []byte, err error) {
 	n, err := binary.ReadUvarint(x.stream)
 	if err != nil || n > uint64(max(most, 0)) {
 		return nil, x.file.fault()
@@ -206,8 +216,8 @@ func (x *exportReader) bytes(most int) (b []byte, err error) {
 	return b, err
 }
 
-// next returns the next entry, or io.EOF if the file has ended as it should.
-func (x *exportReader) next() (e engine.Entry, err error) {
+// Next returns the next entry, or io.EOF if the file has ended as it should.
+func (x *ExportReader) Next() (e engine.Entry, err error) {
 	if !x.payload.ended {
 		if _, err := io.Copy(io.Discard, &x.payload); err != nil {
 			return e, x.file.fault()
@@ -220,12 +230,12 @@ func (x *exportReader) next() (e engine.Entry, err error) {
 		return e, x.checkEnd()
 	}
 	distance, err := binary.ReadUvarint(x.stream)
-	if e.Kind = engine.Kind(kind); err != nil || distance == 0 || distance > uint64(x.head.Last-x.at) || e.Kind > engine.KindControl {
+	if e.Kind = engine.Kind(kind); err != nil || distance == 0 || distance > uint64(x.Head.Last-x.at) || e.Kind > engine.KindControl {
 		return e, x.file.fault()
 	}
 	x.at += engine.Position(distance)
 	e.Position = x.at
-	if e.Data, err = x.bytes(x.head.Limits.EntryBytesMax()); err != nil {
+	if e.Data, err = x.bytes(x.Head.Limits.EntryBytesMax()); err != nil {
 		return e, x.file.fault()
 	}
 	if _, restores := codec.RestoredBy(&e); restores {
@@ -234,7 +244,7 @@ func (x *exportReader) next() (e engine.Entry, err error) {
 	return e, nil
 }
 
-func (x *exportReader) checkEnd() error {
+func (x *ExportReader) checkEnd() error {
 	if _, err := x.stream.ReadByte(); err != io.EOF || !x.chunks.ended {
 		return x.file.fault()
 	}
