@@ -10,7 +10,9 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
+	"github.com/diarchy/diarchy/framework/internal/helm"
 	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/rollcall"
 	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
@@ -29,7 +31,6 @@ type Node struct {
 	nodeEnv
 
 	// What this node has, and what it knows.
-	rollCall *rollCall   // node_rollcall.go
 	replicas *replicaSet // node_replicas.go
 	survey   *survey     // node_survey.go
 
@@ -67,8 +68,6 @@ type nodeEnv struct {
 	log     *slog.Logger
 	ctx     context.Context // ends when Close begins
 	changed *notify.Signal  // notifies of changes of this node's replicas, cluster and registration
-	// neighbours tells each replica how busy the others are.
-	neighbours *replica.Neighbours
 
 	dir      *datadir.Dir     // the data directory
 	identity *identity        // the node's cluster and feature level: node_identity.go
@@ -76,6 +75,7 @@ type nodeEnv struct {
 	gossip   *gossip.Listener // which nodes are alive
 	others   *others.Nodes    // short calls to other nodes, and their answers
 	room     *room.Watch      // which nodes are short of memory or disk
+	rollCall *rollcall.Caller // the cluster's time, and recoveries without this node
 }
 
 // newNode connects the parts of a node. It opens no file and starts nothing.
@@ -84,7 +84,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	limits.WithDefaults()
 	peers := peer.NewPool(c.Streams, peer.Limits{Ops: limits.Queues.Proposals, Bytes: limits.Queues.ProposalBytes})
 
-	env := nodeEnv{cfg: c, log: c.Logger.With("node", c.Name), ctx: ctx, changed: notify.New(), neighbours: replica.NewNeighbours(), views: view.NewLatest()}
+	env := nodeEnv{cfg: c, log: c.Logger.With("node", c.Name), ctx: ctx, changed: notify.New(), views: view.NewLatest()}
 	if env.dir = datadir.At(c.FS, c.DataDir, env.log); c.DataDir == "" {
 		env.dir = datadir.InMemory(env.log)
 	}
@@ -96,10 +96,12 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 		ID: c.ID, Name: c.Name, Memory: c.Memory, DiskFaults: c.DiskFaults, StallAfter: c.StallAfter,
 		Dir: env.dir, Replicas: replicas, Others: env.others.Heard.Shortages, Log: env.log,
 	})
+	env.rollCall = rollcall.New(rollcall.Config{
+		ID: c.ID, Tick: c.Tick, Now: c.Now, Views: env.views, Gossip: env.gossip, Peers: peers,
+		Cluster: env.identity.cluster, Hosted: replicas.groups, Changed: env.changed, Log: env.log,
+	})
 
 	n := &Node{nodeEnv: env, replicas: replicas, watcher: &watcher{nodeEnv: env}, creating: make(chan struct{}, 1)}
-	n.rollCall = &rollCall{nodeEnv: env, leapt: make(chan struct{}, 1), recovered: newRecoveries(), replicas: replicas.all}
-	replicas.replicaHost = &replicaHost{nodeEnv: env, rollCall: n.rollCall}
 	n.survey = &survey{nodeEnv: env, replicas: n.replicas}
 	n.router = &router{nodeEnv: env, replicas: n.replicas, survey: n.survey}
 	n.catalogue = &catalogueClient{nodeEnv: env, replicas: n.replicas, router: n.router}
@@ -110,7 +112,11 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.mover = &mover{env, n.replicas, n.survey, n.router, n.catalogue}
 	n.planner = &planner{env, n.replicas, n.survey, n.catalogue, n.registration, n.mover}
 	n.readiness = &readiness{nodeEnv: env, replicas: n.replicas, survey: n.survey, registration: n.registration, started: time.Now()}
-	peers.Leads, n.replicas.catalogue = n.router.currentLeader, n.catalogue
+	replicas.replicaHost = &replicaHost{env, replica.NewNeighbours(), &helm.Config{
+		ID: c.ID, Tick: c.Tick, CallTimeout: c.CallTimeout, Driver: c.driver,
+		Dir: env.dir, Views: env.views, Others: env.others, Change: n.catalogue.change, Log: env.log,
+	}}
+	peers.Leads = n.router.currentLeader
 	return n
 }
 
@@ -150,7 +156,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	var loops sync.WaitGroup
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
-		n.rollCall.run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders,
+		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders,
 		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.giveUpRoom, (&aside{nodeEnv: n.nodeEnv, replicas: n.replicas, survey: n.survey}).run,
 	} {
 		loops.Go(func() { loop(running) })

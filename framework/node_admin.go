@@ -17,14 +17,7 @@ import (
 // options and machine.
 func (n *Node) CheckSpec(spec service.GroupSpec) error {
 	spec = spec.WithDefaults()
-	if err := spec.Validate(); err != nil {
-		return err
-	}
-	driver, ok := n.cfg.Engines[spec.Engine]
-	if !ok {
-		return n.cfg.unknownEngine(spec.Name, spec.Engine)
-	}
-	if err := spec.CheckEngine(driver, n.cfg.Heartbeat, n.cfg.Election); err != nil {
+	if err := n.cfg.checkEngine(spec); err != nil {
 		return err
 	}
 	if spec.Machine == catalogue.MachineName {

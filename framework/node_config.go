@@ -149,9 +149,23 @@ func (c *NodeConfig) withDefaults() error {
 	return nil
 }
 
-// unknownEngine is the error for an engine that this node does not have. The error lists
-// the engines that the node has.
-func (c *NodeConfig) unknownEngine(group, name string) error {
-	return engine.ErrInvalid.Because("group %q: engine %q is not known here: expected one of %s", group, name,
+// driver finds a group's engine. The error lists the engines that the node has.
+func (c *NodeConfig) driver(group, name string) (engine.Driver, error) {
+	if d, ok := c.Engines[name]; ok {
+		return d, nil
+	}
+	return engine.Driver{}, engine.ErrInvalid.Because("group %q: engine %q is not known here: expected one of %s", group, name,
 		strings.Join(slices.Sorted(maps.Keys(c.Engines)), ", "))
+}
+
+// checkEngine validates a group's settings, and those of its engine.
+func (c *NodeConfig) checkEngine(spec service.GroupSpec) error {
+	if err := spec.Validate(); err != nil {
+		return err
+	}
+	driver, err := c.driver(spec.Name, spec.Engine)
+	if err != nil {
+		return err
+	}
+	return spec.CheckEngine(driver, c.Heartbeat, c.Election)
 }

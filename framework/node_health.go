@@ -63,7 +63,7 @@ func (rd *readiness) unready(ctx context.Context, q service.Question) (why []str
 		}
 	}
 	for name, r := range rd.replicas.all().byName {
-		s := r.report().Status
+		s := r.Report().Status
 		if all++; s.Leader != "" {
 			led++
 		}
@@ -113,7 +113,7 @@ func (rd *readiness) notBack() (why restartHolds) {
 		groups = append(groups, g)
 		nodes := slices.DeleteFunc(slices.Clone(g.Placed), func(id engine.NodeID) bool { return s.Successor(id) != "" })
 		if r := rd.replicas.get(g.ID); r != nil {
-			if leader := r.report().Status.Leader; leader != "" {
+			if leader := r.Report().Status.Leader; leader != "" {
 				nodes = service.SortedIDs([]engine.NodeID{rd.cfg.ID, leader})
 			}
 		}

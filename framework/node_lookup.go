@@ -76,7 +76,7 @@ func (r *router) notHereError(t target, leader engine.NodeID) error {
 	known := health.Reports{}
 	for _, id := range info.Placed {
 		if h := r.replicas.get(info.ID); h != nil && id == r.cfg.ID {
-			known[id] = h.report()
+			known[id] = h.Report()
 		} else if s, ok := r.others.Heard.Replica(info.ID, id); ok {
 			known[id] = health.Report{Status: s}
 		}

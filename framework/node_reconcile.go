@@ -169,7 +169,7 @@ var errLeftByRecovery = errors.New("the group was recovered without this replica
 // if its tombstone may have been dropped (see hasDestroyed), the replica is stopped and its
 // data is kept.
 func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hosted) {
-	record := r.currentRecord()
+	record := r.Record()
 	switch t := v.State.Tombstone(r.id); {
 	case t == nil:
 	case slices.Contains(t.Nodes, rc.cfg.ID):
@@ -200,7 +200,7 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hos
 		rc.retire(ctx, r, record)
 	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt ||
 		g.Supersedes(&record.Group.Eras) && record.TakesEras(&g.Eras, r.applied()):
-		if err := r.changeRecord(func(now *datadir.Record) { now.Adopt(g, r.applied()) }); err != nil {
+		if err := r.ChangeRecord(func(now *datadir.Record) { now.Adopt(g, r.applied()) }); err != nil {
 			rc.log.Error("a change of a group could not be stored", "group", g.Name, "err", err)
 		}
 		if rc.replicas.all().byName[g.Name] != r { // this replica was added to the table before its group's name was known
@@ -229,7 +229,7 @@ func (rc *reconciler) retire(ctx context.Context, r *hosted, record datadir.Reco
 	case why != nil:
 		err = rc.dir.SetAside(record.Group, "unfit", why)
 	default:
-		if err = r.changeRecord(func(now *datadir.Record) { now.Removed = true }); err != nil {
+		if err = r.ChangeRecord(func(now *datadir.Record) { now.Removed = true }); err != nil {
 			rc.leftovers.unmarked[r.id] = true
 		}
 	}
@@ -328,5 +328,16 @@ func (rc *reconciler) announceUpgrade(ctx context.Context, r *hosted, g *catalog
 	}
 	if live.EngineStatus().Role == engine.RoleLeader {
 		rc.catalogue.tellUpgrade(ctx, &g.GroupInfo, live.Status().Machine)
+	}
+}
+
+// announceEras tells a catalogue that has lost some of a group's switches.
+func (rc *reconciler) announceEras(ctx context.Context, v *view.View, own *service.GroupInfo) {
+	if v.State.Number < own.ErasAt { // this copy is old: after a recovery the numbers are higher than before
+		return
+	}
+	cmd := catalogue.Command{Op: catalogue.OpSwitch, Stage: catalogue.Reached, ID: own.ID, Incarnation: own.Incarnation, Spec: &own.GroupSpec, Eras: &own.Eras}
+	if _, err := rc.catalogue.propose(ctx, cmd, nil); err != nil {
+		rc.log.Debug("the catalogue could not be told of a switch of engines yet", "group", own.Name, "err", err)
 	}
 }

@@ -200,3 +200,12 @@ func (rg *registration) isDrained() bool {
 func (s *peerService) Depart(ctx context.Context, _ *peerpb.Empty) (*peerpb.Empty, error) {
 	return &peerpb.Empty{}, peer.WireStatus(s.registration.depart(ctx))
 }
+
+// Greet implements peerpb.PeerServer.
+func (s *peerService) Greet(ctx context.Context, g *peerpb.Greeting) (own *peerpb.Greeting, err error) {
+	from, err := callerOf(ctx)
+	if err == nil {
+		own, err = s.rollCall.Answer(from, g)
+	}
+	return own, peer.WireStatus(err)
+}

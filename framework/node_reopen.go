@@ -60,13 +60,13 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 	}
 }
 
-// awaitFailure waits until the engine has failed and the replica can be opened again (canReopen),
+// awaitFailure waits until the engine has failed and the replica can be opened again (CanReopen),
 // or until its logGate asks for that, and returns the cause. It returns nil once the replica is halted. Meanwhile the replica follows its
 // group's switches.
 func (r *hosted) awaitFailure(g *replica.Group) error {
 	told := false
 	ctx, cancel := context.WithCancel(r.ctx)
-	steering := r.steer(ctx, g)
+	steering := r.helm.Steer(ctx, g)
 	defer func() {
 		if cancel(); steering != nil {
 			<-steering
@@ -80,7 +80,7 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 			again = time.After(reopenMax)
 		}
 		switch {
-		case r.canReopen(&s):
+		case r.CanReopen(&s):
 			return s.Err
 		case s.Err != nil && !told:
 			told = true
@@ -100,10 +100,10 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 		case <-steering:
 			steering = nil
 		case <-erasChanged:
-			steering = r.steer(ctx, g)
+			steering = r.helm.Steer(ctx, g)
 		case <-machineChanged: // also at each of its attempts to start
 			if g.LacksState() { // the snapshots have turned out to be damaged
-				steering = r.steer(ctx, g)
+				steering = r.helm.Steer(ctx, g)
 			}
 		case <-r.stop:
 			return nil
@@ -111,9 +111,9 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 	}
 }
 
-// canReopen reports whether the engine has failed and the replica can be opened again. A
+// CanReopen reports whether the engine has failed and the replica can be opened again. A
 // replica without a disk cannot be reopened: it would have lost everything.
-func (r *hosted) canReopen(s *engine.Status) bool {
+func (r *hosted) CanReopen(s *engine.Status) bool {
 	return s.Role == engine.RoleStopped && s.Err != nil && !s.Forgot && !engine.IsContradicted(s.Err) && !r.dir.Volatile
 }
 
@@ -225,8 +225,8 @@ func (r *hosted) failure() error {
 	return r.err
 }
 
-// report never blocks.
-func (r *hosted) report() (rep health.Report) {
+// Report never blocks.
+func (r *hosted) Report() (rep health.Report) {
 	r.mu.Lock()
 	g := r.group
 	r.mu.Unlock()
@@ -254,11 +254,11 @@ func (r *hosted) reportOf(g *replica.Group) health.Report {
 		rep.Status.Impaired, rep.Status.Warning = true, "it is being stopped"
 	}
 	rep.Status.Latency, rep.Stuck = g.Latency(), r.stuckFollowers()
-	rep.Status.Name, rep.Status.Era, rep.SwitchFor = r.cfg.Name, r.eraStatus(g), r.switchFor()
+	rep.Status.Name, rep.Status.Era, rep.SwitchFor = r.cfg.Name, r.helm.Status(g), r.helm.SwitchFor()
 	if es.Err != nil {
 		rep.Status.Err = failureText(group, es.Err)
 	}
-	if r.canReopen(&es) {
+	if r.CanReopen(&es) {
 		rep.Status.Retry = &service.Retry{Tries: tries}
 	}
 	return rep
@@ -291,7 +291,7 @@ func (r *hosted) reportDown() health.Report {
 
 // knownReports returns this replica's report, and the latest that the node has polled of the other members.
 func (r *hosted) knownReports() health.Reports {
-	own := r.report()
+	own := r.Report()
 	reports := health.Reports{r.cfg.ID: own}
 	for _, m := range own.Membership.Members {
 		if s, ok := r.others.Heard.Replica(r.id, m.ID); ok {
@@ -299,4 +299,13 @@ func (r *hosted) knownReports() health.Reports {
 		}
 	}
 	return reports
+}
+
+// leftBehindBy returns a node that knows of a recovery without this replica, or "".
+func (r *hosted) leftBehindBy() engine.NodeID {
+	return r.rollCall.Witness(r.id, r.info().Incarnation)
+}
+
+func leftBehindText(witness string) string {
+	return fmt.Sprintf("it acknowledges nothing, because node %s says that the group was recovered without it (see \"Former members return\" in docs/troubleshooting.md)", witness)
 }

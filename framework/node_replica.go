@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
+	"github.com/diarchy/diarchy/framework/internal/helm"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -20,12 +21,11 @@ import (
 	"github.com/diarchy/diarchy/storage"
 )
 
-// replicaHost is what all replicas of a node get from its other parts.
+// replicaHost is what all replicas of a node share.
 type replicaHost struct {
 	nodeEnv
-	rollCall *rollCall
-	// catalogue is a part of the node that is made later, but before any replica starts.
-	catalogue *catalogueClient
+	neighbours *replica.Neighbours // tells each replica how busy the others are
+	helms      *helm.Config
 }
 
 // hosted is this node's replica of one group. It exists from the time when the group is
@@ -39,11 +39,12 @@ type hosted struct {
 	done        chan struct{} // closed when the method "run" has returned
 	once        sync.Once
 	erasChanged chan struct{} // buffers one signal that the record has other eras
-	recordMu    sync.Mutex    // held by changeRecord
+	recordMu    sync.Mutex    // held by ChangeRecord
 	// live has the same value as the field "group" while the replica takes requests, and is
 	// nil otherwise.
 	live    atomic.Pointer[replica.Group]
 	logGate logGate
+	helm    *helm.Helm
 
 	mu         sync.Mutex
 	record     datadir.Record
@@ -54,17 +55,9 @@ type hosted struct {
 	nextTry    time.Time                // when the replica is opened again after a failure
 	noRetry    bool                     // the replica stays closed until the node restarts
 	stuck      map[engine.NodeID]string // on a leader: the followers that make no progress, each with the reason; never modified
-	unprepared struct {                 // the era whose engine cannot start here
-		era uint64
-		why string
-	}
-	switchSeen struct { // when this replica has learned of a switch to the era
-		era uint64
-		at  time.Time
-	}
-	halted   bool
-	closeCtx context.Context // limits how long closing may take
-	metrics  *scopedMetrics  // the group's metrics; accessed only by the method "run"
+	halted     bool
+	closeCtx   context.Context // limits how long closing may take
+	metrics    *scopedMetrics  // the group's metrics; accessed only by the method "run"
 
 	contradictionStored bool // the contradiction is durable; accessed only by the method "run"
 
@@ -76,6 +69,7 @@ func (rs *replicaSet) newReplica(record datadir.Record) *hosted {
 		replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{}),
 		erasChanged: make(chan struct{}, 1), logGate: logGate{restart: make(chan struct{}, 1)},
 	}
+	r.helm = helm.New(rs.helms, r.id, r)
 	if len(record.Founders) > 0 && !record.Started {
 		r.newUntil = time.Now().Add(health.NewFor)
 	}
@@ -98,7 +92,8 @@ func (r *hosted) running() (*replica.Group, error) {
 	return nil, engine.ErrStopped.Because("this node's replica of group %q is starting", r.record.Group.Name)
 }
 
-func (r *hosted) currentRecord() datadir.Record {
+// Record returns the content of group.json.
+func (r *hosted) Record() datadir.Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.record
@@ -146,7 +141,7 @@ func (r *hosted) open(ctx context.Context) (*replica.Group, error) {
 }
 
 func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
-	record := r.currentRecord()
+	record := r.Record()
 	if record.Unreadable {
 		var err error
 		if record, err = r.rereadRecord(); err != nil {
@@ -171,7 +166,7 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 		return nil, err
 	}
 	if !record.Started && dir != "" {
-		if err := r.changeRecord(func(now *datadir.Record) { now.Started = true; now.NoteRan(record.Group.Era.ID) }); err != nil {
+		if err := r.ChangeRecord(func(now *datadir.Record) { now.Started = true; now.NoteRan(record.Group.Era.ID) }); err != nil {
 			r.closeFully(g)
 			return nil, err
 		}
@@ -181,9 +176,9 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 
 func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (replica.GroupConfig, error) {
 	info := record.Group
-	driver, ok := r.cfg.Engines[info.Engine]
-	if !ok {
-		return replica.GroupConfig{}, r.cfg.unknownEngine(info.Name, info.Engine)
+	driver, err := r.cfg.driver(info.Name, info.Engine)
+	if err != nil {
+		return replica.GroupConfig{}, err
 	}
 	machine, err := r.machine(info)
 	if err != nil {
@@ -209,8 +204,8 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours, TempBudget: r.room.Temp,
 		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
 		ClusterTime: func(now time.Time) (time.Time, bool) {
-			now, ok := r.rollCall.clusterTime(now, r.live.Load())
-			return now, ok && r.rollCall.recovered.witness(id, info.Incarnation) == ""
+			now, ok := r.rollCall.ClusterTime(now, r.live.Load())
+			return now, ok && r.rollCall.Witness(id, info.Incarnation) == ""
 		},
 		Machines:  func(name string) (fsm.Factory, error) { return r.cfg.Machines(info.Name, name) },
 		PeerState: func(peer engine.NodeID) (service.ReplicaStatus, bool) { return r.others.Heard.Replica(id, peer) },
@@ -251,11 +246,11 @@ func (h *replicaHost) machine(info service.GroupInfo) (fsm.Factory, error) {
 	}, nil
 }
 
-// changeRecord changes the record, durably.
-func (r *hosted) changeRecord(change func(*datadir.Record)) error {
+// ChangeRecord changes the record, durably.
+func (r *hosted) ChangeRecord(change func(*datadir.Record)) error {
 	r.recordMu.Lock()
 	defer r.recordMu.Unlock()
-	record := r.currentRecord()
+	record := r.Record()
 	before := record.Group.Eras
 	change(&record)
 	err := r.writeRecord(record)
@@ -317,4 +312,12 @@ func (r *hosted) rereadRecord() (datadir.Record, error) {
 	defer r.mu.Unlock()
 	r.record = *found
 	return *found, nil
+}
+
+// applied returns the position that the replica's machine has reached, or 0 if the replica does not run.
+func (r *hosted) applied() engine.Position {
+	if g := r.live.Load(); g != nil {
+		return g.Status().Applied
+	}
+	return 0
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
@@ -174,3 +175,12 @@ func (rs *replicaSet) giveUpRoom(ctx context.Context) {
 
 // IDs implements room.Replicas.
 func (rs *replicaSet) IDs() iter.Seq[engine.UUID] { return maps.Keys(rs.all().byID) }
+
+// groups yields the replicas' groups, as their records have them.
+func (rs *replicaSet) groups(yield func(service.GroupInfo) bool) {
+	for _, r := range rs.all().byID {
+		if !yield(r.info()) {
+			return
+		}
+	}
+}

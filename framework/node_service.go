@@ -134,5 +134,5 @@ func (n *Node) LocalStatus(group string) (service.ReplicaStatus, error) {
 	if r == nil {
 		return service.ReplicaStatus{}, engine.ErrNoSuchGroup.Because("this node has no replica of group %q", group)
 	}
-	return r.report().Status, nil
+	return r.Report().Status, nil
 }

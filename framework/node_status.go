@@ -4,8 +4,10 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -93,4 +95,14 @@ func (n *Node) Secrets(ctx context.Context) map[engine.NodeID]*service.NodeSecre
 		}
 	}
 	return out
+}
+
+// Now returns the cluster's time. That is this node's clock, unless it is far from the others'. The second
+// result is false while the node compares them, after its start or after its clock was set.
+func (n *Node) Now() (time.Time, bool) {
+	var system *replica.Group
+	if r := n.replicas.get(n.identity.systemID()); r != nil {
+		system = r.live.Load()
+	}
+	return n.rollCall.ClusterTime(n.cfg.Now(), system)
 }

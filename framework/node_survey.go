@@ -33,7 +33,7 @@ func (sv *survey) self() service.NodeInfo {
 		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade, Disk: sv.room.DiskStatus(),
 	}
 	info.Short, info.Engines = sv.room.Lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
-	info.ClockAhead = sv.replicas.rollCall.clockAhead()
+	info.ClockAhead = sv.rollCall.ClockAhead()
 	info.StandsAside = !sv.dir.Volatile
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
@@ -88,7 +88,7 @@ func (sv *survey) askUntil(ctx context.Context, group engine.UUID, nodes []engin
 	for _, id := range nodes {
 		if id == sv.cfg.ID {
 			if r := sv.replicas.get(group); r != nil {
-				out[id] = r.report()
+				out[id] = r.Report()
 			}
 			continue
 		}
@@ -148,7 +148,7 @@ func (sv *survey) askOne(ctx context.Context, node engine.NodeID, groups []engin
 	own.CatalogueIsNew = time.Since(sv.views.Get().Seen) < health.NewFor
 	for _, id := range groups {
 		if r := sv.replicas.get(id); r != nil {
-			own.Reports[id] = r.report()
+			own.Reports[id] = r.Report()
 		}
 	}
 	return own

@@ -20,7 +20,7 @@ import (
 var _ service.Switcher = (*Node)(nil)
 
 // SwitchEngine implements service.Switcher. It only enters the switch into the catalogue. The replicas do the
-// rest: see node_eras.go.
+// rest: see package helm.
 func (n *Node) SwitchEngine(ctx context.Context, group string, r service.SwitchRequest) (service.SwitchReport, error) {
 	asking, cancel := withDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -75,14 +75,7 @@ func (n *Node) checkSettings(info *service.GroupInfo, to service.EngineSettings)
 	}
 	spec := info.GroupSpec
 	spec.SetEngineSettings(to)
-	if err := spec.Validate(); err != nil {
-		return err
-	}
-	driver, ok := n.cfg.Engines[to.Engine]
-	if !ok {
-		return n.cfg.unknownEngine(spec.Name, to.Engine)
-	}
-	return spec.CheckEngine(driver, n.cfg.Heartbeat, n.cfg.Election)
+	return n.cfg.checkEngine(spec)
 }
 
 // obstacles returns what stands in the way of a switch at present.

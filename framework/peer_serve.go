@@ -113,7 +113,7 @@ func (s *peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerp
 		if r == nil {
 			continue
 		}
-		b, err := json.Marshal(r.report())
+		b, err := json.Marshal(r.Report())
 		if err != nil {
 			return nil, peer.WireStatus(err)
 		}

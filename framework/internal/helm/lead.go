@@ -1,4 +1,4 @@
-package framework
+package helm
 
 import (
 	"context"
@@ -32,59 +32,59 @@ type decision struct {
 
 // leadDecision decides a switch or calls it off, and seals the era once it is decided. The parameter
 // "begun" says whether the next era works.
-func (h *helm) leadDecision(ctx context.Context, info *service.GroupInfo, begun bool) error {
-	s, w := h.g.EngineStatus(), info.Switch
+func (c *course) leadDecision(ctx context.Context, info *service.GroupInfo, begun bool) error {
+	s, w := c.g.EngineStatus(), info.Switch
 	if s.Role != engine.RoleLeader {
-		delete(h.since, "prepare")
+		delete(c.since, "prepare")
 		return nil
 	}
-	leadsBoth := h.g.Eras().NextStatus.Role == engine.RoleLeader
-	ready := begun && (h.waited(w.To.ID, "align") > alignWithin || leadsBoth)
+	leadsBoth := c.g.Eras().NextStatus.Role == engine.RoleLeader
+	ready := begun && (c.waited(w.To.ID, "align") > alignWithin || leadsBoth)
 	if w.Decided {
-		return h.leadSeal(ctx, info, s.Term, begun, ready)
+		return c.leadSeal(ctx, info, s.Term, begun, ready)
 	}
-	lacks, hopeless := unprepared(w, s.Membership, h.memberEras(ctx, w.Members), h.views.Get().State.NameOf)
+	lacks, hopeless := unprepared(w, s.Membership, c.memberEras(ctx, w.Members), c.cfg.Views.Get().State.NameOf)
 	if lacks == "" && !ready {
 		lacks = "the new engine has not found a leader"
 	}
 	switch {
 	case lacks == "":
 		// Another leader may have changed the members before it heard of the switch.
-		if err := h.confirmLead(ctx, s.Term); err != nil {
+		if err := c.confirmLead(ctx, s.Term); err != nil {
 			return err
 		}
-		return h.decide(ctx, info, s.Term)
-	case hopeless || h.waited(w.To.ID, "prepare") > prepareWithin:
-		h.log.Warn("the switch of engines is called off", "group", info.Name, "because", lacks)
-		return h.tell(ctx, catalogue.Command{Stage: catalogue.CalledOff, Eras: &service.Eras{Switch: w, CalledOff: fmt.Sprintf("%.500s", lacks)}})
+		return c.decide(ctx, info, s.Term)
+	case hopeless || c.waited(w.To.ID, "prepare") > prepareWithin:
+		c.cfg.Log.Warn("the switch of engines is called off", "group", info.Name, "because", lacks)
+		return c.tell(ctx, catalogue.Command{Stage: catalogue.CalledOff, Eras: &service.Eras{Switch: w, CalledOff: fmt.Sprintf("%.500s", lacks)}})
 	}
 	return nil
 }
 
 // leadSeal ends a decided switch: with the seal, or by calling it off if the next era does not work any more.
 // An era in memory never works again once a majority has restarted.
-func (h *helm) leadSeal(ctx context.Context, info *service.GroupInfo, term engine.Term, begun, ready bool) error {
+func (c *course) leadSeal(ctx context.Context, info *service.GroupInfo, term engine.Term, begun, ready bool) error {
 	era := info.Switch.To.ID
 	if begun {
-		delete(h.since, "prepare")
+		delete(c.since, "prepare")
 	}
 	switch {
-	case ready && h.decided != decision{era, term}:
-		return h.decide(ctx, info, term)
+	case ready && c.decided != decision{era, term}:
+		return c.decide(ctx, info, term)
 	case ready:
-		ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
+		ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout)
 		defer cancel()
-		return h.g.SealEra(ctx)
-	case !begun && h.waited(era, "prepare") > prepareWithin:
-		return h.revoke(ctx, info)
+		return c.g.SealEra(ctx)
+	case !begun && c.waited(era, "prepare") > prepareWithin:
+		return c.revoke(ctx, info)
 	}
 	return nil
 }
 
-func (h *helm) decide(ctx context.Context, info *service.GroupInfo, term engine.Term) error {
-	err := h.tell(ctx, catalogue.Command{Stage: catalogue.Decided, Eras: &info.Eras})
+func (c *course) decide(ctx context.Context, info *service.GroupInfo, term engine.Term) error {
+	err := c.tell(ctx, catalogue.Command{Stage: catalogue.Decided, Eras: &info.Eras})
 	if err == nil {
-		h.decided = decision{info.Switch.To.ID, term}
+		c.decided = decision{info.Switch.To.ID, term}
 	}
 	return err
 }
@@ -92,26 +92,26 @@ func (h *helm) decide(ctx context.Context, info *service.GroupInfo, term engine.
 // revoke calls a decided switch off. Nobody will seal then. The leaders whose decisions came before info.ErasAt
 // are this one, which forgets its own, and earlier ones, whose seals its entry rules out. If a decision comes
 // after that, the catalogue refuses either that decision or this command.
-func (h *helm) revoke(ctx context.Context, info *service.GroupInfo) error {
-	if err := h.views.Get().NeedsLevel("calling off a decided switch whose engine does not work", level.SwitchesEnd); err != nil {
+func (c *course) revoke(ctx context.Context, info *service.GroupInfo) error {
+	if err := c.cfg.Views.Get().NeedsLevel("calling off a decided switch whose engine does not work", level.SwitchesEnd); err != nil {
 		return err
 	}
-	h.decided = decision{}
-	committing, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
+	c.decided = decision{}
+	committing, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout)
 	defer cancel()
-	at, err := h.g.CommitUnsealed(committing, info.Era)
+	at, err := c.g.CommitUnsealed(committing, info.Era)
 	if err != nil {
 		return err
 	}
 	const why = "the new engine has stopped working before it took over"
-	h.log.Warn("the switch of engines is called off", "group", info.Name, "because", why)
-	return h.tell(ctx, catalogue.Command{Stage: catalogue.CalledOff, Eras: &service.Eras{Switch: info.Switch, CalledOff: why, Unsealed: at, ErasAt: info.ErasAt}})
+	c.cfg.Log.Warn("the switch of engines is called off", "group", info.Name, "because", why)
+	return c.tell(ctx, catalogue.Command{Stage: catalogue.CalledOff, Eras: &service.Eras{Switch: info.Switch, CalledOff: why, Unsealed: at, ErasAt: info.ErasAt}})
 }
 
-func (h *helm) confirmLead(ctx context.Context, term engine.Term) error {
-	ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
+func (c *course) confirmLead(ctx context.Context, term engine.Term) error {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout)
 	defer cancel()
-	return h.g.ConfirmLead(ctx, term)
+	return c.g.ConfirmLead(ctx, term)
 }
 
 // unprepared returns why a switch cannot be decided yet, or "", and whether waiting is in vain.
@@ -138,17 +138,17 @@ func unprepared(w *service.Switch, now engine.Membership, members map[engine.Nod
 }
 
 // leadFinish finishes a switch when the old era is no longer needed.
-func (h *helm) leadFinish(ctx context.Context, info *service.GroupInfo, in service.Era) error {
-	if h.g.EngineStatus().Role != engine.RoleLeader {
+func (c *course) leadFinish(ctx context.Context, info *service.GroupInfo, in service.Era) error {
+	if c.g.EngineStatus().Role != engine.RoleLeader {
 		return nil
 	}
-	majority, all := anchored(info.Switch, h.memberEras(ctx, info.Switch.Members))
-	if !majority || !all && h.waited(in.ID, "anchor") < anchorWithin {
+	majority, all := anchored(info.Switch, c.memberEras(ctx, info.Switch.Members))
+	if !majority || !all && c.waited(in.ID, "anchor") < anchorWithin {
 		return nil
 	}
 	spec := info.GroupSpec
 	spec.SetEngineSettings(info.Switch.Settings)
-	return h.tell(ctx, catalogue.Command{Stage: catalogue.Reached, Spec: &spec, Eras: &service.Eras{Era: in, ErasAt: info.ErasAt}})
+	return c.tell(ctx, catalogue.Command{Stage: catalogue.Reached, Spec: &spec, Eras: &service.Eras{Era: in, ErasAt: info.ErasAt}})
 }
 
 // anchored reports whether a majority of the voters has a snapshot in the new era, and whether all members
@@ -176,18 +176,18 @@ type memberEra struct {
 }
 
 // memberEras asks the members how far they have come. Those that do not answer, or do not run, are missing.
-func (h *helm) memberEras(ctx context.Context, members []engine.Member) map[engine.NodeID]memberEra {
-	ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout/2)
+func (c *course) memberEras(ctx context.Context, members []engine.Member) map[engine.NodeID]memberEra {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout/2)
 	defer cancel()
 	answers := make(chan service.ReplicaStatus, len(members))
 	for _, m := range members {
 		go func() {
-			if m.ID == h.cfg.ID {
-				answers <- h.report().Status
+			if m.ID == c.cfg.ID {
+				answers <- c.hosted.Report().Status
 				return
 			}
-			reports, _ := h.others.AskStatus(ctx, m.ID, []engine.UUID{h.id})
-			answers <- reports[h.id].Status
+			reports, _ := c.cfg.Others.AskStatus(ctx, m.ID, []engine.UUID{c.id})
+			answers <- reports[c.id].Status
 		}()
 	}
 	out := map[engine.NodeID]memberEra{}
@@ -199,10 +199,10 @@ func (h *helm) memberEras(ctx context.Context, members []engine.Member) map[engi
 	return out
 }
 
-func (h *helm) tell(ctx context.Context, c catalogue.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, h.cfg.CallTimeout)
+func (c *course) tell(ctx context.Context, cmd catalogue.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout)
 	defer cancel()
-	c.Op, c.ID, c.Incarnation = catalogue.OpSwitch, h.id, h.info().Incarnation
-	_, err := h.catalogue.change(ctx, c)
+	cmd.Op, cmd.ID, cmd.Incarnation = catalogue.OpSwitch, c.id, c.hosted.Record().Group.Incarnation
+	_, err := c.cfg.Change(ctx, cmd)
 	return err
 }

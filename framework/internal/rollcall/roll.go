@@ -1,4 +1,4 @@
-package framework
+package rollcall
 
 import (
 	"maps"
@@ -6,7 +6,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/others"
 )
 
 // roll decides whom a roll call greets next, and when it has waited enough. It calls nobody and reads no clock.
@@ -40,11 +39,14 @@ type reply struct {
 	ahead    *time.Duration // how far that node's clock is ahead; nil if it has not said
 }
 
+// againAfter is how many times its patience a roll call leaves a node alone that has answered.
+const againAfter = 10
+
 func newRoll(now time.Time, patience time.Duration) *roll {
 	return &roll{patience: patience, began: now, nodes: map[engine.NodeID]*called{}}
 }
 
-// advance takes the result of rollCall.otherNodes, and returns the nodes to greet now.
+// advance takes the result of Caller.otherNodes, and returns the nodes to greet now.
 func (r *roll) advance(now time.Time, nodes map[engine.NodeID]presence) (greet []engine.NodeID) {
 	maps.DeleteFunc(r.nodes, func(id engine.NodeID, _ *called) bool { _, known := nodes[id]; return !known })
 	all, patience := true, r.patience
@@ -77,7 +79,7 @@ func (r *roll) note(now time.Time, a reply) {
 		r.firstAnswer = now
 	}
 	if a.ahead == nil || a.ahead.Abs() <= health.ClockFar { // otherwise one of the two clocks may be set soon
-		c.next = now.Add(others.QuietPolls * r.patience)
+		c.next = now.Add(againAfter * r.patience)
 	}
 }
 

@@ -1,7 +1,7 @@
-package framework
+package rollcall
 
 import (
-	"fmt"
+	"iter"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -11,11 +11,12 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // The members that a recovery has left behind may be a majority of the old group, and of the old system
 // group too. If they return, neither their engines nor their catalogue know of the recovery. So each
-// greeting between two nodes lists the recoveries that they know of (node_rollcall.go), and a replica
+// greeting between two nodes lists the recoveries that they know of, and a replica
 // of an earlier incarnation acknowledges nothing. Its node then has no system group to trust, and fetches the new
 // catalogue. Only that retires the replica, so a recovery that never gets a leader costs no data.
 
@@ -38,7 +39,7 @@ func newRecoveries() *recoveries {
 }
 
 // knownRecoveries returns what this node tells the others.
-func knownRecoveries(v *view.View, own *replicaTable) (out []*peerpb.Recovery) {
+func knownRecoveries(v *view.View, hosted iter.Seq[service.GroupInfo]) (out []*peerpb.Recovery) {
 	tell := func(id engine.UUID, incarnation uint32) {
 		if incarnation > 0 {
 			out = append(out, &peerpb.Recovery{Group: append([]byte(nil), id[:]...), Incarnation: incarnation})
@@ -49,8 +50,8 @@ func knownRecoveries(v *view.View, own *replicaTable) (out []*peerpb.Recovery) {
 	}
 	// A recovery that the catalogue lacks may be an attempt that never gets a leader. It must not
 	// stop the next attempt, with other peers.
-	for id, r := range own.byID {
-		tell(id, catalogue.LeastRival(r.info().Incarnation))
+	for g := range hosted {
+		tell(g.ID, catalogue.LeastRival(g.Incarnation))
 	}
 	return out
 }
@@ -98,19 +99,10 @@ func (rs *recoveries) publish() {
 	rs.latest.Store(&latest)
 }
 
-// witness returns a node that knows of a later incarnation of a group, or "". It takes no lock.
-func (rs *recoveries) witness(group engine.UUID, incarnation uint32) engine.NodeID {
-	if t := (*rs.latest.Load())[group]; t.incarnation > incarnation {
+// Witness returns a node that knows of a later incarnation of a group, or "". It takes no lock.
+func (rc *Caller) Witness(group engine.UUID, incarnation uint32) engine.NodeID {
+	if t := (*rc.recovered.latest.Load())[group]; t.incarnation > incarnation {
 		return t.witness
 	}
 	return ""
-}
-
-// leftBehindBy returns a node that knows of a recovery without this replica, or "".
-func (r *hosted) leftBehindBy() engine.NodeID {
-	return r.rollCall.recovered.witness(r.id, r.info().Incarnation)
-}
-
-func leftBehindText(witness string) string {
-	return fmt.Sprintf("it acknowledges nothing, because node %s says that the group was recovered without it (see \"Former members return\" in docs/troubleshooting.md)", witness)
 }

@@ -1,38 +1,59 @@
-package framework
+package rollcall
 
 import (
 	"context"
+	"iter"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/gossip"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
 
-// rollCall is the part of a node that asks the other nodes what no quorum of a group can tell: whether
-// this node's clock is right, and whether a group was recovered without it (node_recovered.go).
-//
-// A node acknowledges nothing until the others have answered, or have had their time. That holds after
-// its start, and after each leap of its clock, which means that the clock was set or the process was
-// paused. Elections and replication go on meanwhile. Afterwards the node asks again now and then.
-type rollCall struct {
-	nodeEnv
-	recovered *recoveries
-	// replicas returns a part of the node that is made later.
-	replicas func() *replicaTable
+// Config is what a Caller needs of its node.
+type Config struct {
+	// These are the fields of framework.NodeConfig with the same names.
+	ID   engine.NodeID
+	Tick time.Duration
+	Now  func() time.Time
 
-	bearings atomic.Pointer[bearings] // nil until run has begun
+	Views  *view.Latest
+	Gossip *gossip.Listener
+	Peers  *peer.Pool
+	// Cluster is zero until the node is in one. Hosted yields the groups of the node's replicas, as their
+	// records have them. Changed is raised when either has changed.
+	Cluster func() engine.UUID
+	Hosted  iter.Seq[service.GroupInfo]
+	Changed *notify.Signal
+	Log     *slog.Logger
+}
+
+// Caller holds one node's roll calls. It is safe for concurrent use.
+type Caller struct {
+	cfg       Config
+	recovered *recoveries
+
+	bearings atomic.Pointer[bearings] // nil until Run has begun
 	leapt    chan struct{}            // buffers one signal that a request has found the bearings outdated
 	// agreed is the last time that a majority agreed on, and agreedAt the moment by the monotonic clock.
-	// Only run uses them.
+	// Only Run uses them.
 	agreed, agreedAt time.Time
+}
+
+// New returns a caller that lets no replica acknowledge anything until it runs.
+func New(c Config) *Caller {
+	return &Caller{cfg: c, recovered: newRecoveries(), leapt: make(chan struct{}, 1)}
 }
 
 // bearings are the result of a roll call so far. They are renewed every second, and never modified.
@@ -53,9 +74,9 @@ func (b *bearings) holdAt(now time.Time) bool {
 // greetingTimeout is long, because a node behind a slow link needs an answer too.
 const greetingTimeout = 10 * time.Second
 
-// clusterTime turns a reading of this node's clock into the cluster's time, and reports whether a replica may
+// ClusterTime turns a reading of this node's clock into the cluster's time, and reports whether a replica may
 // acknowledge requests. A group's only voter may do so even if no other node answers. The replica may be nil.
-func (rc *rollCall) clusterTime(now time.Time, g *replica.Group) (_ time.Time, ok bool) {
+func (rc *Caller) ClusterTime(now time.Time, g *replica.Group) (_ time.Time, ok bool) {
 	b := rc.bearings.Load()
 	if !b.holdAt(now) {
 		notify.Poke(rc.leapt)
@@ -68,39 +89,30 @@ func (rc *rollCall) clusterTime(now time.Time, g *replica.Group) (_ time.Time, o
 	return now, b.answered || b.asked && g != nil && g.EngineStatus().Membership.Voters() == 1
 }
 
-// clockAhead is NodeInfo.ClockAhead.
-func (rc *rollCall) clockAhead() time.Duration {
+// ClockAhead is NodeInfo.ClockAhead.
+func (rc *Caller) ClockAhead() time.Duration {
 	if b := rc.bearings.Load(); b != nil {
 		return -b.correction
 	}
 	return 0
 }
 
-// Now returns the cluster's time. That is this node's clock, unless it is far from the others'. The second
-// result is false while the node compares them, after its start or after its clock was set.
-func (n *Node) Now() (time.Time, bool) {
-	var system *replica.Group
-	if r := n.replicas.get(n.identity.systemID()); r != nil {
-		system = r.live.Load()
-	}
-	return n.rollCall.clusterTime(n.cfg.Now(), system)
-}
-
-func (rc *rollCall) run(ctx context.Context) {
+// Run holds one roll call after the other, until ctx ends.
+func (rc *Caller) Run(ctx context.Context) {
 	for rc.callUntilLeap(ctx); ctx.Err() == nil; rc.callUntilLeap(ctx) {
-		rc.log.Warn("this node's clock was set, or its process was paused: it asks the other nodes before it acknowledges more")
+		rc.cfg.Log.Warn("this node's clock was set, or its process was paused: it asks the other nodes before it acknowledges more")
 	}
 }
 
 // callUntilLeap is one roll call. It returns when the clock leaps, which outdates all answers.
-func (rc *rollCall) callUntilLeap(ctx context.Context) {
+func (rc *Caller) callUntilLeap(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r, replies := newRoll(time.Now(), min(rc.cfg.Tick, time.Second)), make(chan reply)
 	for now := rc.cfg.Now(); ; {
-		views, own, members := rc.views.Changed(), rc.changed.Wait(), rc.gossip.Changed()
+		views, own, members := rc.cfg.Views.Changed(), rc.cfg.Changed.Wait(), rc.cfg.Gossip.Changed()
 		nodes := rc.otherNodes()
 		rc.recovered.forget(func(id engine.NodeID) bool { _, known := nodes[id]; return !known })
 		for _, id := range r.advance(time.Now(), nodes) {
@@ -130,7 +142,7 @@ func (rc *rollCall) callUntilLeap(ctx context.Context) {
 }
 
 // publish renews the bearings.
-func (rc *rollCall) publish(r *roll, now time.Time) {
+func (rc *Caller) publish(r *roll, now time.Time) {
 	now, clocks := now.Round(0), r.clocks()
 	if !rc.agreedAt.IsZero() {
 		clocks.Agreed = new(rc.agreed.Add(time.Since(rc.agreedAt)).Sub(now))
@@ -142,16 +154,16 @@ func (rc *rollCall) publish(r *roll, now time.Time) {
 	if !r.asked { // too few have answered to blame a clock
 		correction = 0
 	}
-	if correction != 0 && rc.clockAhead() == 0 {
-		rc.log.Warn("this node's clock is far from the cluster's time, and is not used: check the time service", "ahead", -correction.Round(time.Second))
+	if correction != 0 && rc.ClockAhead() == 0 {
+		rc.cfg.Log.Warn("this node's clock is far from the cluster's time, and is not used: check the time service", "ahead", -correction.Round(time.Second))
 	}
 	rc.bearings.Store(&bearings{at: now.UnixNano(), correction: correction, agreed: agreed, sole: clocks.Nodes == 1, asked: r.asked, answered: r.answered})
 }
 
 // otherNodes returns the nodes to ask. The catalogue may be old or missing, so gossip and the replicas' records
 // count too.
-func (rc *rollCall) otherNodes() map[engine.NodeID]presence {
-	nodes, v, cluster := map[engine.NodeID]presence{}, rc.views.Get(), rc.identity.cluster()
+func (rc *Caller) otherNodes() map[engine.NodeID]presence {
+	nodes, v, cluster := map[engine.NodeID]presence{}, rc.cfg.Views.Get(), rc.cfg.Cluster()
 	if cluster == (engine.UUID{}) {
 		return nil
 	}
@@ -160,17 +172,17 @@ func (rc *rollCall) otherNodes() map[engine.NodeID]presence {
 			nodes[id] = presence{}
 		}
 	}
-	for _, r := range rc.replicas().byID {
-		for _, id := range r.info().Placed {
+	for g := range rc.cfg.Hosted {
+		for _, id := range g.Placed {
 			nodes[id] = presence{}
 		}
 	}
-	for _, m := range rc.gossip.Members() {
+	for _, m := range rc.cfg.Gossip.Members() {
 		if m.Cluster == cluster && m.Status == "alive" && !v.IsPast(m.ID) {
 			nodes[m.ID] = presence{alive: true}
 		}
 	}
-	for _, id := range rc.gossip.Strangers() {
+	for _, id := range rc.cfg.Gossip.Strangers() {
 		if _, listed := nodes[id]; !v.IsPast(id) {
 			nodes[id] = presence{alive: true, outsider: !listed}
 		}
@@ -179,13 +191,13 @@ func (rc *rollCall) otherNodes() map[engine.NodeID]presence {
 	return nodes
 }
 
-func (rc *rollCall) greeting() *peerpb.Greeting {
-	return &peerpb.Greeting{Recoveries: knownRecoveries(rc.views.Get(), rc.replicas()), ClockNs: rc.cfg.Now().UnixNano()}
+func (rc *Caller) greeting() *peerpb.Greeting {
+	return &peerpb.Greeting{Recoveries: knownRecoveries(rc.cfg.Views.Get(), rc.cfg.Hosted), ClockNs: rc.cfg.Now().UnixNano()}
 }
 
 // greet calls one node. What that says of recoveries is in force when greet returns.
-func (rc *rollCall) greet(ctx context.Context, id engine.NodeID) reply {
-	p, err := rc.others.Peers.Get(id)
+func (rc *Caller) greet(ctx context.Context, id engine.NodeID) reply {
+	p, err := rc.cfg.Peers.Get(id)
 	if err != nil {
 		return reply{from: id}
 	}
@@ -194,7 +206,7 @@ func (rc *rollCall) greet(ctx context.Context, id engine.NodeID) reply {
 	own := rc.greeting()
 	theirs, err := p.Greet(ctx, own)
 	if err != nil {
-		if rc.gossip.Gone(id) { // so that to stop a node ends a recovery that was a mistake
+		if rc.cfg.Gossip.Gone(id) { // so that to stop a node ends a recovery that was a mistake
 			rc.recovered.forget(func(other engine.NodeID) bool { return other == id })
 		}
 		return reply{from: id, answered: status.Code(err) == codes.Unimplemented} // an earlier release
@@ -204,21 +216,17 @@ func (rc *rollCall) greet(ctx context.Context, id engine.NodeID) reply {
 }
 
 // hear notes the recoveries in a greeting, unless its sender has left the cluster or was replaced.
-func (rc *rollCall) hear(from engine.NodeID, g *peerpb.Greeting) error {
-	if rc.views.Get().IsPast(from) {
+func (rc *Caller) hear(from engine.NodeID, g *peerpb.Greeting) error {
+	if rc.cfg.Views.Get().IsPast(from) {
 		return nil
 	}
 	return rc.recovered.put(from, g.Recoveries)
 }
 
-// Greet implements peerpb.PeerServer.
-func (s *peerService) Greet(ctx context.Context, g *peerpb.Greeting) (*peerpb.Greeting, error) {
-	from, err := callerOf(ctx)
-	if err == nil {
-		err = s.replicas.rollCall.hear(from, g)
+// Answer hears another node's greeting, and returns this node's.
+func (rc *Caller) Answer(from engine.NodeID, g *peerpb.Greeting) (*peerpb.Greeting, error) {
+	if err := rc.hear(from, g); err != nil {
+		return nil, err
 	}
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	return s.replicas.rollCall.greeting(), nil
+	return rc.greeting(), nil
 }

@@ -1,0 +1,18 @@
+// Package rollcall asks the other nodes what no quorum of a group can tell: whether this node's clock
+// is right, and whether a group was recovered without it.
+//
+// A node acknowledges nothing until the others have answered, or have had their time. That holds after
+// its start, and after each leap of its clock, which means that the clock was set or the process was
+// paused. Elections and replication go on meanwhile. Afterwards the node asks again now and then.
+//
+// It stops no replica and sets no clock. Replicas ask it before they acknowledge, and package health
+// has the rule by which clocks are compared.
+//
+// Invariants:
+//   - Caller.Witness takes no lock and Caller.ClusterTime never waits, because requests ask them;
+//   - no answer outlives a leap of the clock;
+//   - what a node says of recoveries is in force before its answer counts.
+//
+// Read caller.go first. roll.go decides whom to greet and how long to wait, and recoveries.go keeps
+// what the others have said.
+package rollcall
