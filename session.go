@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 	"github.com/diarchy/diarchy/internal/protocol/window"
 )
@@ -202,23 +203,11 @@ func (n *Node) persist(ctx context.Context, executes bool, call func() error) (i
 		if e.Code == engine.CodeNoRoom && !inDoubt {
 			short += pause
 		}
-		if isFinal(e.Code) || short > shortageWithin || !n.sleep(ctx, pause) {
+		if isFinal(e.Code) || short > shortageWithin || !notify.SleepWhile(ctx, n.retrying, pause) {
 			return inDoubt, verdict(ctx, &e, inDoubt)
 		}
 		inDoubt = inDoubt || e.Happened == engine.Maybe
 	}
-}
-
-func (n *Node) sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-	case <-n.retrying.Done():
-	}
-	return false
 }
 
 // verdict returns the last error. If an earlier try may have executed the command, the error

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // An address that the client has learned may belong to another cluster by now. So every request to
@@ -67,7 +68,7 @@ func (n *node) noteCluster(id string) {
 // awaitCluster asks a node that had no cluster when the stream was opened, until it has one.
 func (n *node) awaitCluster(ctx context.Context) {
 	for k := 0; n.forming.Load(); k++ {
-		if !sleep(ctx, n.c.ctx, backoff(n.c.cfg.PauseMin, n.c.cfg.PauseMax, k)) {
+		if !notify.SleepWhile(ctx, n.c.ctx, backoff(n.c.cfg.PauseMin, n.c.cfg.PauseMax, k)) {
 			return
 		}
 		n.speaksGRPC(ctx) // the answer passes noteCluster

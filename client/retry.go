@@ -7,6 +7,8 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // try is the state of one call and its retries.
@@ -150,7 +152,7 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 		t.tryAnother(n)
 	}
 	c.probeSilent()
-	if !sleep(ctx, c.ctx, backoff(c.cfg.PauseMin, c.cfg.PauseMax, min(t.tries, 16))) {
+	if !notify.SleepWhile(ctx, c.ctx, backoff(c.cfg.PauseMin, c.cfg.PauseMax, min(t.tries, 16))) {
 		return t.giveUp(ctx)
 	}
 	return nil
@@ -292,19 +294,6 @@ func (t *try) giveUp(ctx context.Context) *Error {
 		}
 	}
 	return t.finalError(out)
-}
-
-// sleep returns false if the caller's context or the client ended first.
-func sleep(ctx, life context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-	case <-life.Done():
-	}
-	return false
 }
 
 // callStream runs one command or query, with retries. All commands and queries share one

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // watchCredit is how many bytes of answers wait for a watch whose caller does not read, besides the last.
@@ -74,10 +75,7 @@ func (w *watchCalls) run(c *watchCall, n *node) *Error {
 		for _, a := range m.Answers {
 			if in := c.inboxes[a.Id]; in != nil {
 				in.answers = append(in.answers, a)
-				select {
-				case in.arrived <- struct{}{}:
-				default:
-				}
+				notify.Poke(in.arrived)
 			}
 		}
 		w.mu.Unlock()

@@ -3,6 +3,8 @@ package compare
 import (
 	"context"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // costOf returns the cost per operation, from the nodes' usage before and after a round. A
@@ -74,12 +76,7 @@ func watchLag(ctx context.Context, c Cluster) func() *float64 {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for {
-			select {
-			case <-time.After(lagEvery):
-			case <-ctx.Done():
-				return
-			}
+		for notify.Sleep(ctx, lagEvery) {
 			if n, ok := l.lag(ctx); ok && (most == nil || n > *most) {
 				most = &n
 			}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // faultKind is one fault that --fault offers.
@@ -163,9 +165,9 @@ type moment struct {
 // cluster to recover. When it returns, the clients have stopped.
 func (k *faultKind) make(ctx context.Context, c Breakable, t *traffic, seen *observer) (h totals, marks []moment, err error) {
 	defer func() { h = t.stopAfter(ctx, 0) }()
-	for until := time.Now().Add(wholeWithin); !seen.hears() && time.Now().Before(until) && wait(ctx, 20*time.Millisecond); {
+	for until := time.Now().Add(wholeWithin); !seen.hears() && time.Now().Before(until) && notify.Sleep(ctx, 20*time.Millisecond); {
 	}
-	if !wait(ctx, calmBefore) {
+	if !notify.Sleep(ctx, calmBefore) {
 		return h, nil, nil
 	}
 	undo, err := c.Break(ctx, k.name, seen.markFault)
@@ -182,7 +184,7 @@ func (k *faultKind) make(ctx context.Context, c Breakable, t *traffic, seen *obs
 	marks = []moment{{seen.faultAt, k.made}}
 	if k.hold > 0 {
 		seen.inPlace()
-		if !wait(ctx, k.hold) {
+		if !notify.Sleep(ctx, k.hold) {
 			return h, nil, nil
 		}
 	}
@@ -204,16 +206,6 @@ func (k *faultKind) make(ctx context.Context, c Breakable, t *traffic, seen *obs
 	if k.hold > 0 {
 		marks = append(marks, moment{time.Now(), "all have caught up"})
 	}
-	wait(ctx, calmAfter)
+	notify.Sleep(ctx, calmAfter)
 	return h, marks, nil
-}
-
-// wait waits for d. It returns false if ctx ended first.
-func wait(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

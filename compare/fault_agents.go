@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
@@ -223,7 +224,7 @@ func (v *targets) change(ctx context.Context, op pb.ChangeOp) error {
 		if err == nil {
 			return nil
 		}
-		if !wait(ctx, 50*time.Millisecond) {
+		if !notify.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("change the membership: %w", err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // suffers implements Contestant.Suffers for InProcess. Nodes in this process cannot be
@@ -105,7 +106,7 @@ func (c *localCluster) Whole(ctx context.Context) error {
 		if err == nil && here == len(c.nodes) {
 			return nil
 		}
-		if !wait(ctx, 20*time.Millisecond) {
+		if !notify.Sleep(ctx, 20*time.Millisecond) {
 			return errors.Join(err, fmt.Errorf("%d of %d replicas have caught up: %s", here, len(c.nodes), strings.Join(s.Problems, "; ")))
 		}
 	}

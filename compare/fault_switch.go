@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // switcher is the fault switch-engine. The group must come back, because the next fault uses it.
@@ -42,7 +43,7 @@ func (s switcher) switchTo(ctx context.Context, to client.SwitchOptions, ready f
 			return err
 		} else if len(rep.Obstacles) == 0 {
 			break
-		} else if !wait(ctx, 50*time.Millisecond) {
+		} else if !notify.Sleep(ctx, 50*time.Millisecond) {
 			return errors.Join(ctx.Err(), fmt.Errorf("the group cannot switch to %s: %s", to.Engine, strings.Join(rep.Obstacles, "; ")))
 		}
 	}

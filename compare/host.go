@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -90,10 +91,7 @@ func filesystemOf(dir string) string {
 // busyNow returns the share of all cores that is in use while this program only waits.
 func busyNow(ctx context.Context) float64 {
 	idle1, all1, ok1 := cpuTimes()
-	select {
-	case <-time.After(300 * time.Millisecond):
-	case <-ctx.Done():
-	}
+	notify.Sleep(ctx, 300*time.Millisecond)
 	idle2, all2, ok2 := cpuTimes()
 	if !ok1 || !ok2 || all2 <= all1 {
 		return 0

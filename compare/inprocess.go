@@ -19,6 +19,8 @@ import (
 	"github.com/diarchy/diarchy/server"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // InProcess is an engine whose nodes all run in this process. It starts quickly, and it is
@@ -125,7 +127,7 @@ func (c *localCluster) awaitLeader(ctx context.Context) error {
 		if err == nil && s.Leader != "" {
 			return nil
 		}
-		if !wait(ctx, 20*time.Millisecond) {
+		if !notify.Sleep(ctx, 20*time.Millisecond) {
 			return errors.Join(err, errors.New("the group has no leader"))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/lab/cputime"
 )
 
@@ -110,10 +111,7 @@ func (r *run) step() float64 {
 
 // stopAfter stops the load after d, or earlier if ctx ends.
 func (t *traffic) stopAfter(ctx context.Context, d time.Duration) totals {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
+	notify.Sleep(ctx, d)
 	return t.stop()
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 const (
@@ -198,10 +199,7 @@ func (t *traffic) counts() bool { return t.offered.Rate > 0 || !t.stopped.Load()
 func backOff(ctx context.Context, began time.Time) {
 	const least = 5 * time.Millisecond
 	if time.Since(began) < least {
-		select {
-		case <-time.After(least):
-		case <-ctx.Done():
-		}
+		notify.Sleep(ctx, least)
 	}
 }
 

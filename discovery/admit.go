@@ -5,6 +5,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // refusal is the reason why a node is not admitted.
@@ -30,7 +32,7 @@ func (h *memberTable) NotifyAlive(n *memberlist.Node) error {
 		if no.reason == refusedName {
 			h.noteStranger(r)
 		}
-		notify(h.dirty)
+		notify.Poke(h.dirty)
 		return no
 	}
 	return nil
@@ -148,7 +150,7 @@ func (h *memberTable) NotifyMerge(peers []*memberlist.Node) error {
 			}
 		}
 		h.metrics.refused[conflict.reason].Inc()
-		notify(h.dirty)
+		notify.Poke(h.dirty)
 		return conflict
 	}
 	if foreign != nil && len(friends) == 0 {
@@ -169,7 +171,7 @@ func (h *memberTable) NotifyConflict(existing, other *memberlist.Node) {
 	defer h.mu.Unlock()
 	if known := h.byName[existing.Name]; known != nil && known.status == Alive {
 		h.checkConflict(&r, known)
-		notify(h.dirty)
+		notify.Poke(h.dirty)
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Status is a member's state according to gossip.
@@ -98,19 +100,12 @@ func newMemberTable(self record, t Timing, met *metrics) (*memberTable, error) {
 	return h, err
 }
 
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // membersChanged announces a change of Members. The caller holds mu.
 func (h *memberTable) membersChanged() {
 	close(h.changed)
 	h.changed = make(chan struct{})
 	h.count.Store(int64(len(h.byName)))
-	notify(h.dirty)
+	notify.Poke(h.dirty)
 }
 
 func recordOf(n *memberlist.Node) (record, error) {
@@ -310,7 +305,7 @@ func (h *memberTable) setMeta(m Meta) error {
 	}
 	h.self.meta, h.encoded = m, b
 	h.membersChanged()
-	notify(h.publish)
+	notify.Poke(h.publish)
 	return nil
 }
 

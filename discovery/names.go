@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Gossip carries IP addresses. So a node that advertises host names keeps resolving them, and announces
@@ -103,8 +105,8 @@ func (p *Pool) announce(gossip netip.AddrPort, peerIP netip.Addr) error {
 	if err := p.appear(gossip); err != nil {
 		return err
 	}
-	notify(p.members.publish) // publishLoop may have given a change to the old presence
-	notify(p.search.again)
+	notify.Poke(p.members.publish) // publishLoop may have given a change to the old presence
+	notify.Poke(p.search.again)
 	return old.Shutdown()
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/hlog"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -319,7 +320,7 @@ func (p *Pool) publishLoop() {
 		case <-p.members.publish:
 			rounds := publishRounds + 1 + rand.IntN(publishRounds)
 			if p.list.Load().UpdateNode(time.Duration(rounds)*p.cfg.Timing.GossipInterval) != nil {
-				notify(p.members.publish)
+				notify.Poke(p.members.publish)
 			}
 		}
 	}

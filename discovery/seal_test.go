@@ -16,6 +16,8 @@ import (
 
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Two nodes understand each other if and only if they have at least one key in common, in
@@ -122,7 +124,7 @@ func TestKeyFileIsFollowed(t *testing.T) {
 	has := func(want ...string) {
 		t.Helper()
 		shows(t, fmt.Sprintf("the node uses %v", want), func() (bool, string) {
-			notify(p.members.dirty)
+			notify.Poke(p.members.dirty)
 			return slices.Equal(p.Keys(), want), fmt.Sprint(p.Keys())
 		})
 	}
@@ -131,7 +133,7 @@ func TestKeyFileIsFollowed(t *testing.T) {
 	has(name(k2), name(k1))
 	writeFile(t, c.KeyFile, k2+"\nnonsense!")
 	shows(t, "the log says why the file is not used", func() (bool, string) {
-		notify(p.members.dirty)
+		notify.Poke(p.members.dirty)
 		return strings.Contains(log.String(), "line 2: not base64"), log.String()
 	})
 	has(name(k2), name(k1))

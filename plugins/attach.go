@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/plugins/internal/wire"
 )
 
@@ -127,10 +128,8 @@ func (a *Attacher) dial(ctx context.Context) (net.Conn, error) {
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		select {
-		case <-ctx.Done():
+		if !notify.Sleep(ctx, attachEvery) {
 			return nil, context.Cause(ctx)
-		case <-time.After(attachEvery):
 		}
 	}
 }

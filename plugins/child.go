@@ -256,6 +256,11 @@ func (c *child) quit(grace time.Duration) {
 		askForStacks(c.pid)
 	}
 	c.mu.Unlock()
+	c.await(grace)
+}
+
+// await waits until the process has ended, for at most the given time.
+func (c *child) await(grace time.Duration) {
 	timer := time.NewTimer(grace)
 	defer timer.Stop()
 	select {

@@ -204,12 +204,7 @@ func oneLine(err error) string {
 func (p *process) explain(cause error) error {
 	who := fmt.Sprintf("plugin %s (pid %s)", p.spec.ID(), p.child.ID())
 	if status.Code(cause) == codes.Unavailable { // the connection broke, perhaps because the process ended
-		timer := time.NewTimer(deathGrace)
-		select {
-		case <-p.child.done:
-		case <-timer.C:
-		}
-		timer.Stop()
+		p.child.await(deathGrace)
 	}
 	select {
 	case <-p.child.done:
@@ -234,12 +229,7 @@ func (p *process) stop(closed bool) {
 	p.stopOnce.Do(func() {
 		p.child.closeStdin()
 		if closed {
-			timer := time.NewTimer(closeGrace)
-			select {
-			case <-p.child.done:
-			case <-timer.C:
-			}
-			timer.Stop()
+			p.child.await(closeGrace)
 		}
 		p.child.end()
 		p.client.Kill()

@@ -9,6 +9,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/base/hlog"
 	"github.com/hashicorp/raft"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // startRaft starts raft on the engine's storage and transport.
@@ -85,7 +87,7 @@ var repeatedPeerLogs = []string{
 }
 
 // wake makes watchRaft look at raft's state again. Any goroutine may call it.
-func (e *replica) wake() { signal(e.wakeUp) }
+func (e *replica) wake() { notify.Poke(e.wakeUp) }
 
 // markerRetry is how long a leader waits for raft to accept a marker before it proposes another
 // one. A marker is an entry without a command (doc.go).
@@ -129,7 +131,7 @@ func (e *replica) watchRaft() {
 		case e.needsMarker() || e.transferTried.Load():
 			retry.Reset(markerRetry)
 		}
-		signal(e.readWake)
+		notify.Poke(e.readWake)
 		e.publishStatus()
 	}
 }
@@ -193,7 +195,7 @@ func (e *replica) requestMarker() {
 	e.Inbox.Lock()
 	e.feeding.marker = !e.Inbox.IsRefusing() // while commands are refused, the marker would wait until the next term
 	e.Inbox.Unlock()
-	signal(e.feedWake)
+	notify.Poke(e.feedWake)
 }
 
 func (e *replica) notLeader(why string) *engine.Error {

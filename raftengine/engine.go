@@ -17,6 +17,8 @@ import (
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/metrics"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // replica is one replica of a group on hashicorp/raft.
@@ -137,8 +139,8 @@ func newEngine(c *engine.Config, set settings) *replica {
 	e.Lifecycle = enginekit.NewLifecycle("raft", c.Logger, e.end)
 	e.committed = newCommitNote(e.dir, c.Group.Incarnation, c.Logger)
 	e.fsm = &committedFSM{e: e}
-	e.Inbox = enginekit.NewInbox(c, set.entryBytes, func() { signal(e.feedWake) })
-	e.reads.waiting = enginekit.NewReads(func() { signal(e.readWake) })
+	e.Inbox = enginekit.NewInbox(c, set.entryBytes, func() { notify.Poke(e.feedWake) })
+	e.reads.waiting = enginekit.NewReads(func() { notify.Poke(e.readWake) })
 	return e
 }
 
@@ -321,12 +323,4 @@ func (e *replica) Close(ctx context.Context) error {
 		e.finishProposals(e.pend.sweep(0, 0, e.errMaybe, e.errMaybe, nil))
 	}
 	return err
-}
-
-// signal wakes the receiver of a channel of size one. It never blocks.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/diarchy/diarchy/internal/base/flow/recent"
 	"github.com/hashicorp/raft"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 var (
@@ -184,7 +186,7 @@ func (p *pipeline) receive() {
 		case p.responses <- f:
 		case <-p.closed:
 		}
-		signal(p.answered)
+		notify.Poke(p.answered)
 	}
 }
 

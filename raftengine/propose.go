@@ -6,6 +6,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/base/flow/callers"
 	"github.com/hashicorp/raft"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // feeding says what may be proposed to raft. The inbox's lock guards it.
@@ -96,7 +98,7 @@ func (e *replica) onDispatch(logs []*raft.Log) (inBackground bool) {
 		e.Inbox.Lock()
 		e.feeding.holding = e.feeding.holding && e.transferring.Load()
 		e.Inbox.Unlock()
-		signal(e.feedWake)
+		notify.Poke(e.feedWake)
 	}
 	c, _ := e.confs.latest()
 	return own == len(logs) && !e.set.stock && !isOnlyVoter(c.conf, e.id)
@@ -111,7 +113,7 @@ func (e *replica) holdProposals(marker bool) {
 	e.Inbox.Unlock()
 	e.Inbox.Open()
 	if marker {
-		signal(e.feedWake)
+		notify.Poke(e.feedWake)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
 	"github.com/hashicorp/raft"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // reads serves ReadIndex in rounds. A round serves all calls that are waiting when it starts: it
@@ -123,7 +125,7 @@ func (e *replica) beginRound(term uint64) {
 
 func (e *replica) onProbeFailed() {
 	e.reads.verify.Store(true)
-	signal(e.readWake)
+	notify.Poke(e.readWake)
 }
 
 // endRounds answers the rounds that a majority has confirmed, and refuses those of another term than the given one.

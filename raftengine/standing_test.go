@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/raftengine/internal/idle"
 )
 
@@ -133,7 +134,7 @@ func TestStoppedLeaderLeavesNoStandingHeartbeat(t *testing.T) {
 		tap := func(c net.Conn, shared bool, b []byte) (int, error) {
 			for i := heartbeatFrameBytes; shared && i+heartbeatBytes <= len(b); i += heartbeatBytes {
 				if kind, group := b[i+4], engine.UUID(b[i+5:]); group == ending && kind == beatStanding {
-					signal(sent)
+					notify.Poke(sent)
 				}
 			}
 			return c.Write(b)

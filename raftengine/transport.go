@@ -13,6 +13,8 @@ import (
 	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/hashicorp/raft"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // transport is raft's NetworkTransport over engine.Streams (streams.go). It changes what this
@@ -85,7 +87,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	log := e.log
 	t := &transport{
 		admitted: make(chan raft.RPC), lostEnd: &e.healer.LostEnd, stock: e.set.stock, raft: &e.raft, terms: e.store.terms,
-		withhold: c.Withhold, snapshotFits: c.SnapshotFits, layer: layer, peers: newPeers(func() { signal(e.readWake) }), logEnd: newLogEnd(),
+		withhold: c.Withhold, snapshotFits: c.SnapshotFits, layer: layer, peers: newPeers(func() { notify.Poke(e.readWake) }), logEnd: newLogEnd(),
 		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		onStart: func() { e.store.scanning.Store(false) },
 	}

@@ -11,6 +11,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
@@ -291,7 +292,7 @@ func (b *batches) swap() (done *outcomes, pings, left int) {
 	}
 	left = b.inFlight
 	b.mu.Unlock()
-	notify(b.room)
+	notify.Poke(b.room)
 	return done, pings, left
 }
 
@@ -334,5 +335,5 @@ func (b *batches) ping() {
 	b.mu.Lock()
 	b.pings++
 	b.mu.Unlock()
-	notify(b.wake)
+	notify.Poke(b.wake)
 }

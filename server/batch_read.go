@@ -5,6 +5,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // read passes the queries of a pb.Run to the framework. A query that fails a check is
@@ -85,7 +86,7 @@ func (b *batches) askAgain(r repeat) {
 
 // repeatReads runs until b.again is empty. A read stays in that list until it has started.
 func (b *batches) repeatReads() {
-	defer notify(b.room)
+	defer notify.Poke(b.room)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for len(b.again) > 0 {

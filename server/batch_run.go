@@ -7,6 +7,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
@@ -278,7 +279,7 @@ func (r *run) finish(i int, o outcome) {
 	last := r.finishLocked(i, o)
 	b.mu.Unlock()
 	if first {
-		notify(b.wake)
+		notify.Poke(b.wake)
 	}
 	if last {
 		r.cancelExpiry()
@@ -368,7 +369,7 @@ func (r *run) expire() {
 		r.finishLocked(i, outcome{err: errNoResult})
 	}
 	b.mu.Unlock()
-	notify(b.wake)
+	notify.Poke(b.wake)
 	r.cancel()
 }
 

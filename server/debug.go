@@ -16,6 +16,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // debugSecondsMax limits how long the processor is profiled.
@@ -83,12 +85,7 @@ func cpuProfile(r *request, d time.Duration) ([]byte, error) {
 	if err := pprof.StartCPUProfile(&b); err != nil {
 		return nil, err // another profile is being taken
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-r.Context().Done():
-	}
+	notify.Sleep(r.Context(), d)
 	pprof.StopCPUProfile()
 	return b.Bytes(), nil
 }

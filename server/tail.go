@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
@@ -103,7 +104,7 @@ func (p *tailBuffer) put(ctx context.Context, e service.TailEntry) error {
 			p.bytes += size
 			p.entries = append(p.entries, e)
 			p.mu.Unlock()
-			notify(p.wake)
+			notify.Poke(p.wake)
 			return nil
 		}
 		p.mu.Unlock()
@@ -141,7 +142,7 @@ func (p *tailBuffer) end(err error) {
 	p.mu.Lock()
 	p.err, p.done = err, true
 	p.mu.Unlock()
-	notify(p.wake)
+	notify.Poke(p.wake)
 }
 
 func (p *tailBuffer) take() (entries []service.TailEntry, leases []*budget.Lease, done bool, err error) {
@@ -150,15 +151,8 @@ func (p *tailBuffer) take() (entries []service.TailEntry, leases []*budget.Lease
 	leases, p.leases, p.leased = p.leases, nil, 0
 	done, err = p.done, p.err
 	p.mu.Unlock()
-	notify(p.room)
+	notify.Poke(p.room)
 	return entries, leases, done, err
-}
-
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // tailLine is one line of getTail's response; the field "data" is in base64.

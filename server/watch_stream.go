@@ -14,6 +14,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/protocol/kvwatch"
 	"github.com/diarchy/diarchy/server/internal/budget"
 )
@@ -87,7 +88,7 @@ func (w *watchStream) receive(ctx context.Context, next func() (*pb.WatchKeysReq
 			known.end()
 		default:
 			known.credit.Add(int64(m.Credit))
-			notify(known.credited)
+			notify.Poke(known.credited)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
@@ -95,10 +96,7 @@ func (h *hub) setAwake(e *replica, on bool) {
 	first := on && len(h.awake) == 1 // while another replica is awake, the hub sleeps only briefly
 	h.mu.Unlock()
 	if first {
-		select {
-		case h.awoken <- struct{}{}:
-		default:
-		}
+		notify.Poke(h.awoken)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
@@ -150,12 +151,7 @@ func (l *lane) put(p outgoing) bool {
 }
 
 // notify makes the lane's goroutine send the queue.
-func (l *lane) notify() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
+func (l *lane) notify() { notify.Poke(l.wake) }
 
 // trySend sends the queue if that needs no waiting, and otherwise leaves it to the
 // lane's goroutine.
@@ -401,15 +397,5 @@ func (b *bucket) wait(ctx context.Context, n, perSecond int) bool {
 	}
 	pause := b.free.Sub(now)
 	b.free = b.free.Add(time.Duration(float64(n) / float64(perSecond) * float64(time.Second)))
-	if pause <= 0 {
-		return true
-	}
-	t := time.NewTimer(pause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return pause <= 0 || notify.Sleep(ctx, pause)
 }

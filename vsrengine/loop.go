@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
@@ -36,12 +37,7 @@ type arrival struct {
 const mailBytesMax = 64 << 20
 
 // wake makes the loop check its mail, its inbox and the waiting reads.
-func (e *replica) wake() {
-	select {
-	case e.wakeUp <- struct{}{}:
-	default:
-	}
-}
+func (e *replica) wake() { notify.Poke(e.wakeUp) }
 
 // enqueue makes the loop run f. It returns false if the loop has ended.
 func (e *replica) enqueue(f func()) bool {

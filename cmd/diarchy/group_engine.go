@@ -14,6 +14,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
 
@@ -150,12 +151,7 @@ func (s *switching) carryOut(ctx context.Context) (switchRow, error) {
 // showProgress prints each step of a switch that it sees, until ctx ends.
 func showProgress(ctx context.Context, g *client.Group, w io.Writer) {
 	began := time.Now()
-	for shown := ""; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(min(max(time.Since(began)/10, 20*time.Millisecond), time.Second)):
-		}
+	for shown := ""; notify.Sleep(ctx, min(max(time.Since(began)/10, 20*time.Millisecond), time.Second)); {
 		if status, _ := g.Status(ctx); status.GetSwitchProgress() != "" && status.GetSwitchProgress() != shown { // the request itself reports failures
 			shown = status.GetSwitchProgress()
 			fmt.Fprintf(w, "[%4.1fs] %s\n", time.Since(began).Seconds(), shown)

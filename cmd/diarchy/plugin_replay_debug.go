@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/replay"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // debugged is like the method "choice", but one machine runs under a debugger: the last one that the
@@ -65,10 +66,7 @@ func (d *debugging) accompany(ctx context.Context, io stdio) (_ context.Context,
 		default:
 			fmt.Fprintln(io.err, "The replay needs a new process here, as after a restore.")
 		}
-		select {
-		case needed <- struct{}{}:
-		default:
-		}
+		notify.Poke(needed)
 	}
 	go func() {
 		defer close(ended)

@@ -12,6 +12,8 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/spf13/cobra"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 func readyCommand(stdio) *cobra.Command {
@@ -105,13 +107,8 @@ func (t *target) awaitReady(ctx context.Context, path string, wait bool) error {
 		if reason == nil || ctx.Err() == nil {
 			reason = err // when ctx has ended, the previous error is more useful
 		}
-		if !wait {
+		if !wait || !notify.Sleep(ctx, readyPause) {
 			return reason
-		}
-		select {
-		case <-ctx.Done():
-			return reason
-		case <-time.After(readyPause):
 		}
 	}
 }

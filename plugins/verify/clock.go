@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
@@ -59,12 +60,8 @@ func checkClock(ctx context.Context, v *verifier, list [][]byte) (string, error)
 	if err != nil {
 		return "", err
 	}
-	pause := time.NewTimer(clockPause)
-	defer pause.Stop()
-	select {
-	case <-ctx.Done():
+	if !notify.Sleep(ctx, clockPause) {
 		return "", ctx.Err()
-	case <-pause.C:
 	}
 	return "", feedDated(ctx, second, date, list, func(entries []fsm.Entry, results []fsm.Result) error {
 		before := answers[:len(results)]

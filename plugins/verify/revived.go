@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/machine/script"
 )
@@ -175,12 +176,8 @@ func (w *recorder) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result)
 // seconds gets a different time than before.
 func nextSecond(ctx context.Context) error {
 	now := time.Now()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(now.Truncate(time.Second).Add(time.Second).Sub(now)):
-		return nil
-	}
+	notify.Sleep(ctx, now.Truncate(time.Second).Add(time.Second).Sub(now))
+	return ctx.Err()
 }
 
 func (r *revived) replay(ctx context.Context, from int) error {

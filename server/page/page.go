@@ -23,6 +23,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Source is where the page gets its data: a part of service.Service. If it also has the method
@@ -164,20 +165,13 @@ func (p *Page) Whole(w http.ResponseWriter, r *http.Request) error {
 // Refresh polls and redraws at once. Call it after a change that viewers should see.
 func (p *Page) Refresh() {
 	p.redraw()
-	notify(p.pollNow)
+	notify.Poke(p.pollNow)
 }
 
 func (p *Page) redraw() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for v := range p.viewers {
-		notify(v)
-	}
-}
-
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		notify.Poke(v)
 	}
 }

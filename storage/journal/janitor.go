@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -102,14 +103,14 @@ func (j *Journal) prepare() bool {
 			j.setFull(err)
 			// The writer may be waiting for this segment. Wake it, because it must stop waiting
 			// if the journal is closing.
-			signal(j.prepared)
+			notify.Poke(j.prepared)
 			return false
 		}
 		j.mu.Lock()
 		j.ready = append(j.ready, g)
 		j.nextBase = g.end()
 		j.mu.Unlock()
-		signal(j.prepared)
+		notify.Poke(j.prepared)
 		j.askAgain()
 	}
 }
@@ -135,7 +136,7 @@ func (j *Journal) Admits(bytes int) bool {
 		return true
 	}
 	if !j.largeWanted.Swap(true) {
-		signal(j.janitorWake)
+		notify.Poke(j.janitorWake)
 	}
 	return false
 }
@@ -222,7 +223,7 @@ func (j *Journal) trim(w *vsr.Write) {
 		j.index.trim(j.segs[0].firstSeq)
 	}
 	j.mu.Unlock()
-	signal(j.janitorWake)
+	notify.Poke(j.janitorWake)
 }
 
 // damageIn reports whether a segment has damaged records, and whether one of them is unplaced. A
@@ -356,7 +357,7 @@ func (j *Journal) fail(err error) {
 	first := j.failure == nil
 	j.failure = cmp.Or(j.failure, err)
 	j.mu.Unlock()
-	signal(j.prepared)
+	notify.Poke(j.prepared)
 	if first {
 		j.c.Failed(fmt.Errorf("journal: %w: nothing more is written; restart the replica when the disk works again", err))
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -127,8 +128,8 @@ func (j *Journal) Close() error {
 	if again {
 		return nil
 	}
-	signal(j.writerWake)
-	signal(j.prepared) // the writer may be waiting for a segment that never comes: wake it
+	notify.Poke(j.writerWake)
+	notify.Poke(j.prepared) // the writer may be waiting for a segment that never comes: wake it
 	wait := time.NewTimer(j.c.CloseWait)
 	defer wait.Stop()
 	done := make(chan error, 1)

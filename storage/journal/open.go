@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -339,5 +340,5 @@ func (j *Journal) begin() {
 		go j.scrub()
 	}
 	j.register(true)
-	signal(j.janitorWake)
+	notify.Poke(j.janitorWake)
 }

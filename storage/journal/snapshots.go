@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -135,7 +136,7 @@ func (j *Journal) installSnapshot(w *snapWriter, s *vsr.Snapshot, readBack bool)
 	j.snaps = append(j.snaps, made)
 	slices.SortFunc(j.snaps, func(a, b *snapshotFile) int { return cmp.Compare(a.op, b.op) })
 	j.dropUnreadable(s.Header.Op)
-	signal(j.janitorWake)
+	notify.Poke(j.janitorWake)
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
@@ -40,7 +41,7 @@ func (j *Journal) Append(ws []vsr.Write) {
 	}
 	j.bytes.Add(int64(bytes))
 	j.mu.Unlock()
-	signal(j.writerWake)
+	notify.Poke(j.writerWake)
 }
 
 // costOf is the memory that queued writes use, in bytes.
@@ -49,14 +50,6 @@ func costOf(ws []vsr.Write) (bytes int) {
 		bytes += 128 + len(ws[i].Entry.Body) + len(ws[i].Data)
 	}
 	return bytes
-}
-
-// signal sends on a channel with a buffer of one, unless a signal is already waiting.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // Queued returns the size of the writes that are not durable yet, and when the oldest
@@ -382,7 +375,7 @@ var errStoppedWaiting = errors.New("the disk is full, and the replica is stoppin
 // that can call Close only when its writes have ended.
 func (j *Journal) StopWaitingForRoom() {
 	j.impatient.Store(true)
-	signal(j.prepared)
+	notify.Poke(j.prepared)
 }
 
 // outOfRoom reports whether the journal is closing and will get no further segment, because the
@@ -399,7 +392,7 @@ func (j *Journal) nextSegment() bool {
 	if len(j.ready) == 0 {
 		j.mu.Unlock()
 		if !j.full.Load() { // if the disk is full, the janitor retries by itself
-			signal(j.janitorWake)
+			notify.Poke(j.janitorWake)
 		}
 		return false
 	}
@@ -414,7 +407,7 @@ func (j *Journal) nextSegment() bool {
 	<-j.filling
 	j.sizeNextSegment()
 	j.cur, j.at = g, g.base+block
-	signal(j.janitorWake)
+	notify.Poke(j.janitorWake)
 	return true
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 )
 
@@ -156,13 +157,4 @@ func (w *World) Fail(check, format string, args ...any) {
 func (w *World) Failed() <-chan struct{} { return w.failed }
 
 // Sleep waits for simulated time to pass. It returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
-}
+func Sleep(ctx context.Context, d time.Duration) bool { return notify.Sleep(ctx, d) }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // RestoreOptions are the settings of Restore and Verify.
@@ -300,13 +301,8 @@ func (r *restorer) retry(ctx context.Context, f func() error) error {
 	defer cancel()
 	for {
 		err := f()
-		if err == nil || !isTransient(err) && !r.mayBeNew(err) {
+		if err == nil || !isTransient(err) && !r.mayBeNew(err) || !notify.Sleep(wait, retryPause) {
 			return err
-		}
-		select {
-		case <-wait.Done():
-			return err
-		case <-time.After(retryPause):
 		}
 	}
 }

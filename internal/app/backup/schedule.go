@@ -13,6 +13,7 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Schedule saves a cluster regularly. Every node has a Schedule, but only the node for
@@ -70,11 +71,11 @@ func (s *Schedule) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if !s.Leads() {
 			due, retry, failures = time.Time{}, time.Time{}, 0
-			sleep(ctx, lookEvery)
+			notify.Sleep(ctx, lookEvery)
 			continue
 		}
 		if wait := max(time.Until(due), time.Until(retry)); wait > 0 {
-			sleep(ctx, min(wait, lookEvery))
+			notify.Sleep(ctx, min(wait, lookEvery))
 			continue
 		}
 		next, err := s.step(ctx, due)
@@ -110,15 +111,6 @@ func (s *Schedule) step(ctx context.Context, due time.Time) (time.Time, error) {
 		return watched(ctx, s, "list the groups", s.firstDue)
 	}
 	return s.runOnce(ctx)
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }
 
 // firstDue finds out from the store when the next backup is due.
@@ -171,7 +163,7 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 	defer looking.Wait()
 	defer cancel(nil)
 	looking.Go(func() {
-		for sleep(ctx, lookEvery); ctx.Err() == nil; sleep(ctx, lookEvery) {
+		for notify.Sleep(ctx, lookEvery); ctx.Err() == nil; notify.Sleep(ctx, lookEvery) {
 			if !s.Leads() {
 				cancel(errNotLeading)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // executor executes a host's commands in a goroutine of its own, as a group must. It has no sessions,
@@ -51,10 +52,7 @@ func (x *executor) add(entries []engine.Entry, through engine.Position) {
 	x.mu.Lock()
 	x.queue, x.through = append(x.queue, entries...), through
 	x.mu.Unlock()
-	select {
-	case x.wake <- struct{}{}:
-	default:
-	}
+	notify.Poke(x.wake)
 }
 
 func (x *executor) run() {

@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
@@ -89,10 +90,8 @@ func (cl *Cluster) AwaitGroup(ctx context.Context, group string, ok func(*pb.Gro
 		if missing == nil || ctx.Err() == nil { // after the deadline, err is only about the request: keep the earlier reason
 			missing = err
 		}
-		select {
-		case <-ctx.Done():
+		if !notify.Sleep(ctx, 50*time.Millisecond) {
 			return nil, missing
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -178,10 +177,8 @@ func compareNodes(ctx context.Context, nodes []*Node, group string) (number uint
 		if same {
 			return first.GetNumber(), first.GetSha256(), nil
 		}
-		select {
-		case <-ctx.Done():
+		if !notify.Sleep(ctx, 50*time.Millisecond) {
 			return 0, "", fmt.Errorf("the replicas did not reach the same command number: %w", ctx.Err())
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
@@ -101,10 +102,8 @@ func (s *subject) switchTo(ctx context.Context, to client.SwitchOptions) error {
 			return err
 		}
 		if to.DryRun = len(rep.GetObstacles()) > 0; to.DryRun {
-			select {
-			case <-ctx.Done():
+			if !notify.Sleep(ctx, 50*time.Millisecond) {
 				return fmt.Errorf("it cannot switch to %s: %s", to.Engine, strings.Join(rep.GetObstacles(), "; "))
-			case <-time.After(50 * time.Millisecond):
 			}
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Remote reaches a session's group. Its methods retry as the table of errors says, until ctx ends.
@@ -146,7 +148,7 @@ func (l *Line) join(f func()) bool {
 // persist repeats a request after the errors that a session outlasts.
 func persist(ctx context.Context, request func() *Failure) *Failure {
 	for {
-		if f := request(); f == nil || !isOutlasted(f) || !pause(ctx) {
+		if f := request(); f == nil || !isOutlasted(f) || !notify.Sleep(ctx, persistPause) {
 			return f
 		}
 	}
@@ -159,13 +161,3 @@ func isOutlasted(f *Failure) bool {
 
 // persistPause is the time between two attempts.
 const persistPause = 500 * time.Millisecond
-
-// pause returns false if ctx has ended first.
-func pause(ctx context.Context) bool {
-	select {
-	case <-time.After(persistPause):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

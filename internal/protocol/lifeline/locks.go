@@ -3,6 +3,8 @@ package lifeline
 import (
 	"context"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // This file has the two rules by which a lock outlasts errors. The cases of sdks/suite hold the clients of
@@ -23,7 +25,7 @@ func Contend(ctx context.Context, ask func() *Failure) {
 		if !placeLost && !(again && isOutlasted(f)) {
 			return
 		}
-		pause(ctx)
+		notify.Sleep(ctx, persistPause)
 	}
 }
 
@@ -34,7 +36,7 @@ const guardRound = 15 * time.Second
 // "watch" reads the lock's key at once and after each change. It returns true if the key is no longer the
 // holder's, and false after any error. Guard then calls it again.
 func Guard(ctx context.Context, watch func(context.Context) (taken bool)) (taken bool) {
-	for ; ctx.Err() == nil; pause(ctx) {
+	for ; ctx.Err() == nil; notify.Sleep(ctx, persistPause) {
 		round, cancel := context.WithTimeout(ctx, guardRound)
 		taken := watch(round)
 		if cancel(); taken {

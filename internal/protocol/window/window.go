@@ -8,6 +8,8 @@ import (
 	"context"
 	"errors"
 	"sync"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Window is safe for concurrent use.
@@ -73,7 +75,7 @@ func (w *Window) take() (seq, ackedBelow uint64, err error) {
 	w.done[seq%size] = false
 	w.next++
 	if w.next-w.low < size {
-		w.notify() // wake the next waiting caller, because there is still room
+		notify.Poke(w.room) // wake the next waiting caller, because there is still room
 	}
 	return seq, w.low, nil
 }
@@ -92,7 +94,7 @@ func (w *Window) Leave(seq uint64) {
 		close(w.moved)
 		w.moved = nil
 	}
-	w.notify()
+	notify.Poke(w.room)
 }
 
 // Await waits until all commands up to seq are finished, or End is called. It returns false if ctx ends
@@ -135,12 +137,5 @@ func (w *Window) End(err error) {
 	if w.endErr == nil {
 		w.endErr = err
 		close(w.ended)
-	}
-}
-
-func (w *Window) notify() {
-	select {
-	case w.room <- struct{}{}:
-	default:
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
@@ -133,10 +134,7 @@ func (q *queries) receive() {
 		}
 	}
 	if errors.Is(err, errEnded) {
-		select {
-		case <-q.c.life.Done():
-		case <-time.After(causeGrace):
-		}
+		notify.Sleep(q.c.life, causeGrace)
 	}
 	if q.c.closed.Load() {
 		err = fmt.Errorf("%w: %w", fsm.ErrLost, errClosed) // not c.failed: it would mark the machine as lost, and Close would then hide the machine's own error

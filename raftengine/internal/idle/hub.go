@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // nodeHubs has the hubs of this process. It is global, because New gets only the
@@ -42,10 +43,7 @@ func joinHub(g *Group, streams engine.Streams, log *slog.Logger) *hub {
 	h.mu.Lock()
 	h.groups[g.group.ID] = g
 	h.mu.Unlock()
-	select {
-	case h.joined <- struct{}{}:
-	default:
-	}
+	notify.Poke(h.joined)
 	return h
 }
 

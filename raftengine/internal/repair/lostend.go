@@ -10,6 +10,8 @@ import (
 
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // LostEnd remembers where the log ended before its last entries were lost. The replica may have
@@ -110,12 +112,7 @@ func (d *LostEnd) OnAppend(end entryID) error {
 	return d.clearIfReached(end)
 }
 
-func (d *LostEnd) askSoon() {
-	select {
-	case d.appended <- struct{}{}:
-	default:
-	}
-}
+func (d *LostEnd) askSoon() { notify.Poke(d.appended) }
 
 // clearIfReached ends the restrictions when the log has reached its old end.
 func (d *LostEnd) clearIfReached(end entryID) error {

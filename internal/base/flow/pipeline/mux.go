@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"sync"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Config describes a stream of requests of type Q.
@@ -159,7 +161,7 @@ func (m *Mux[Q, A]) tell(results []result[A]) {
 			r.caller.tell(r.id, r.answer, r.err)
 		}
 	}
-	signal(m.room)
+	notify.Poke(m.room)
 }
 
 // Fail fails the open requests that "which" selects, oldest first. "which" runs under the lock. It is

@@ -14,6 +14,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/diarchy/diarchy/internal/base/flow/callers"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Cluster is a leader and its followers, all in this process.
@@ -140,7 +141,7 @@ func (c *Cluster) end(err error) {
 		_ = p.Close() // the leader has stopped already, so this error does not matter
 	}
 	c.vote(0, err)
-	signal(c.wake)
+	notify.Poke(c.wake)
 }
 
 func newBatch(commands [][]byte) *batch {
@@ -164,7 +165,7 @@ func (c *Cluster) Apply(data []byte) error {
 	}
 	c.mu.Unlock()
 	if first {
-		signal(c.wake)
+		notify.Poke(c.wake)
 	}
 	if answer == nil {
 		<-b.done
@@ -182,13 +183,6 @@ func (b *batch) end() {
 	close(b.done)
 	for _, a := range b.answers {
 		a <- struct{}{}
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 
@@ -273,7 +267,7 @@ func (c *Cluster) vote(seq uint64, err error) {
 	}
 	c.flying, b.err = nil, err
 	b.end()
-	signal(c.agreed)
+	notify.Poke(c.agreed)
 }
 
 func (c *Cluster) readAcks(i int) {
