@@ -3,13 +3,17 @@
 import { inspect } from "node:util";
 
 import { AbortError, Conflict, DiarchyError } from "../errors.js";
-import { blob, type Bytes, Code, If, outcomeOf, pack } from "./encoding.js";
+import { blob, type Bytes, Code, If, type Item, outcomeOf, pack } from "./encoding.js";
 import type { Group } from "./group.js";
-import type { KV } from "./kv.js";
 import { OUTLASTED } from "./retry.js";
 import type { Session } from "./session.js";
 import type { RequestOptions, Token } from "./values.js";
 import { Limit, milliseconds, onAbort, sleep, within } from "./waiting.js";
+
+/** What a lock needs of its store. */
+interface Keys {
+  get(key: Bytes, options: RequestOptions): Promise<Item | undefined>;
+}
 
 // The rules of locks, as in internal/protocol/lifeline/locks.go.
 const PLACE_LOST = new Set(["session_expired", "result_gone", "other_history"]);
@@ -45,7 +49,7 @@ export class Lock implements AsyncDisposable {
   }
 
   /** @internal A waiter has done nothing under the lock. So when it has lost its place in the queue, it takes a new one. */
-  static async acquire(group: Group, kv: KV, key: Bytes, options: LockOptions): Promise<Lock> {
+  static async acquire(group: Group, kv: Keys, key: Bytes, options: LockOptions): Promise<Lock> {
     const { value = "", ttlMs = 15_000, waitMs = Infinity, signal } = options;
     const command = pack(Code.Lock, blob(key), waitMs !== 0, blob(value));
     const waiting = new Limit(milliseconds("waitMs", waitMs), signal);
@@ -106,7 +110,7 @@ export class Lock implements AsyncDisposable {
   }
 
   /** Reads the key after each of its events. In case these fail, it also does so after each error and each round. */
-  async #guard(group: Group, kv: KV, granted: Token): Promise<void> {
+  async #guard(group: Group, kv: Keys, granted: Token): Promise<void> {
     for (let after: Token | undefined = granted; !this.signal.aborted; after = undefined) {
       const round = new AbortController();
       const follow = async (): Promise<void> => {
@@ -119,7 +123,7 @@ export class Lock implements AsyncDisposable {
     }
   }
 
-  async #checkKey(kv: KV): Promise<void> {
+  async #checkKey(kv: Keys): Promise<void> {
     const item = await kv.get(this.#key, { signal: this.signal, timeoutMs: GUARD_ROUND_MS });
     if (item?.revision === this.token || this.signal.aborted) return;
     this.#session.end(new Conflict(`lock ${inspect(this.#key)} is lost: its key was deleted, or its session was ended`));

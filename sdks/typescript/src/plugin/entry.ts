@@ -1,7 +1,6 @@
 // What a machine gets in place of a clock, unique ids and random numbers.
 
 import { OVER_QUOTA, Refused } from "../errors.js";
-import type { Notice } from "./calls.js";
 import { Random } from "./random.js";
 
 export const MILLISECOND = 1_000_000n;
@@ -60,15 +59,6 @@ export interface Output {
   readonly call: number;
   readonly data: Buffer;
   readonly error: string;
-}
-
-/** A command or tick with all that came of it. */
-export interface Step {
-  readonly entry: Entry;
-  readonly notices: readonly Notice[];
-  value: Buffer;
-  error: string;
-  readonly outputs: Output[];
 }
 
 /** What runs now. One variable is enough, because a machine never awaits. A query has no outputs. */

@@ -14,11 +14,11 @@ import { installGuard } from "./guard.js";
 
 export { Refused } from "../errors.js";
 export { Calls, Notice, type Call } from "./calls.js";
-export { Entry, type Output, type Step } from "./entry.js";
+export { Entry, type Output } from "./entry.js";
 export { NotDeterministic } from "./guard.js";
 export { command, query, type Handler, type Schema } from "./handlers.js";
 export type { Json } from "./json.js";
-export { Machine, type Opening } from "./machine.js";
+export { Machine, type Opening, type Step } from "./machine.js";
 export { Random } from "./random.js";
 export { serve } from "./server.js";
 export { Timers, type Timer } from "./timers.js";

@@ -2,12 +2,21 @@
 
 import { Refused } from "../errors.js";
 import type { Call, Notice } from "./calls.js";
-import { currentEntry, executing, NO_BYTES, type Entry, type Output, type Step } from "./entry.js";
+import { currentEntry, executing, NO_BYTES, type Entry, type Output } from "./entry.js";
 import { dispatch, Handler } from "./handlers.js";
 import { dump } from "./json.js";
 import type { Random } from "./random.js";
 import { readState, writeState, type Classes } from "./state.js";
 import { Timers, type Timer } from "./timers.js";
+
+/** A command or tick with all that came of it. */
+export interface Step {
+  readonly entry: Entry;
+  readonly notices: readonly Notice[];
+  value: Buffer;
+  error: string;
+  readonly outputs: Output[];
+}
 
 /** What a node tells a machine at its start. In a test there is no directory, and the limits are 0. */
 export interface Opening {

@@ -1,8 +1,8 @@
 import { Refused } from "../errors.js";
 import { Calls, Notice } from "./calls.js";
-import { during, NO_BYTES, type Entry, type Output, type Step } from "./entry.js";
+import { during, NO_BYTES, type Entry, type Output } from "./entry.js";
 import { dump } from "./json.js";
-import { Machine, outcome } from "./machine.js";
+import { Machine, outcome, type Step } from "./machine.js";
 import { Timers } from "./timers.js";
 
 // A field with one of these names would be taken for the method.

@@ -10,10 +10,10 @@ import { inspect, isDeepStrictEqual } from "node:util";
 import { parse } from "../client/json.js";
 import { LATER, Refused } from "../errors.js";
 import { Notice } from "./calls.js";
-import { Entry, MILLISECOND, NO_BYTES, type Output, type Step } from "./entry.js";
+import { Entry, MILLISECOND, NO_BYTES, type Output } from "./entry.js";
 import type { Handler, Kind } from "./handlers.js";
 import { asBuffer, request, type Json } from "./json.js";
-import type { Machine } from "./machine.js";
+import type { Machine, Step } from "./machine.js";
 import { Random } from "./random.js";
 import { Runner } from "./runner.js";
 
