@@ -1,6 +1,7 @@
 // Package journal stores one replica on disk: its log, its view record, its snapshots,
 // and the identity of their owner. Both engines use it. It speaks in the value types of
-// package vsr, because the files hold entries as VSR sends them.
+// package vsr, because the files hold entries, view records and memberships as VSR sends them.
+// These types stay there: their methods choose a view's primary and begin an epoch, which is protocol.
 //
 // Writes that were reported durable survive a power cut at any moment. At start the journal
 // distinguishes three kinds of records: intact ones, those whose write a power cut
