@@ -128,9 +128,7 @@ func (c *Config) member() (conf member.Config, err error) {
 		return conf, fmt.Errorf("Config.Gossip = %q: expected \"host:port\"", c.Gossip)
 	}
 	c.Peer = cmp.Or(c.Peer, net.JoinHostPort(host, "0"))
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	if c.Nodes == 0 && len(c.Join) == 0 {
 		c.Nodes = 1
 	}

@@ -41,6 +41,8 @@ func (c *Client) AddAccess(ctx context.Context, a *pb.Access, token string) erro
 
 // ChangeAccess replaces the rules of an existing token or certificate. Its rate limit stays. If the
 // answer is lost, retry.
+//
+// Deprecated: use [Client.UpdateAccess].
 func (c *Client) ChangeAccess(ctx context.Context, name string, rules []*pb.AccessRule) error {
 	return c.UpdateAccess(ctx, &pb.Access{Name: name, Rules: rules})
 }

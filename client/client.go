@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/url"
@@ -85,9 +87,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c, nil
 }
 
@@ -167,10 +167,7 @@ func (c *Client) Close() error {
 		return nil
 	}
 	c.closed = true
-	groups := make([]*Group, 0, len(c.groups))
-	for _, g := range c.groups {
-		groups = append(groups, g)
-	}
+	groups := slices.Collect(maps.Values(c.groups))
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(c.ctx, closeTimeout)
 	var wg sync.WaitGroup
@@ -237,7 +234,7 @@ func (c *Client) Group(name string) *Group {
 	defer c.mu.Unlock()
 	g := c.groups[name]
 	if g == nil {
-		g = newGroup(c, name)
+		g = &Group{c: c, name: name}
 		c.groups[name] = g
 	}
 	return g
@@ -245,7 +242,7 @@ func (c *Client) Group(name string) *Group {
 
 // nodeAt returns the i-th known node, or the next one that is not silent. Clients start
 // at a random index, so that many clients spread over the nodes.
-func (c *Client) nodeAt(i uint32) (*node, error) {
+func (c *Client) nodeAt(i uint32) (*node, *Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	known := c.nodeCountLocked()
@@ -276,7 +273,7 @@ func (c *Client) probeSilent() {
 }
 
 // firstNode is the node at Config.Addresses[0].
-func (c *Client) firstNode() (*node, error) { return c.node(c.cfg.Addresses[0]) }
+func (c *Client) firstNode() (*node, *Error) { return c.node(c.cfg.Addresses[0]) }
 
 func (c *Client) addrLocked(i int) string {
 	if i < len(c.cfg.Addresses) {
@@ -297,13 +294,13 @@ func (c *Client) nodeCount() int {
 func (c *Client) hasOthers() bool { return c.nodeCount() > 1 }
 
 // node returns the node at addr, creating it if needed.
-func (c *Client) node(addr string) (*node, error) {
+func (c *Client) node(addr string) (*node, *Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nodeLocked(addr)
 }
 
-func (c *Client) nodeLocked(addr string) (*node, error) {
+func (c *Client) nodeLocked(addr string) (*node, *Error) {
 	if c.nodes == nil {
 		return nil, errClosed
 	}

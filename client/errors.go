@@ -150,8 +150,7 @@ var (
 // HappenedOf tells whether the request that failed with err took effect. It returns Maybe for
 // an error of another package.
 func HappenedOf(err error) Happened {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Happened
 	}
 	return Maybe
@@ -159,8 +158,7 @@ func HappenedOf(err error) Happened {
 
 // CodeOf returns err's code, or "" for an error of another package.
 func CodeOf(err error) string {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
 	return ""
@@ -190,8 +188,7 @@ func errorFrom(m *pb.Error) *Error {
 
 // fromConnect converts the error of a unary call.
 func fromConnect(err error) *Error {
-	var own *Error
-	if errors.As(err, &own) {
+	if own, ok := errors.AsType[*Error](err); ok {
 		return own
 	}
 	var c *connect.Error
@@ -214,8 +211,7 @@ func fromConnect(err error) *Error {
 
 // fromStatus converts the error that ended a stream.
 func fromStatus(err error) *Error {
-	var own *Error
-	if errors.As(err, &own) {
+	if own, ok := errors.AsType[*Error](err); ok {
 		return own
 	}
 	st, ok := status.FromError(err)

@@ -70,11 +70,8 @@ func (g *Group) Events(ctx context.Context, topic string, o EventOptions) iter.S
 // eventsOnce reads from one node until the stream ends, and advances the request's position. It returns
 // nil if the caller has stopped the iteration.
 func (g *Group) eventsOnce(ctx context.Context, t *try, req *pb.EventsRequest, yield func(TopicEvent) bool) *Error {
-	n, _, e := t.pick(g.c)
+	n, e := t.reach(ctx, g.c)
 	if e != nil {
-		return e
-	}
-	if _, e := n.reach(ctx, !g.c.hasOthers()); e != nil {
 		return e
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -95,8 +96,6 @@ type Group struct {
 	sessions []*Session // opened by Propose
 	next     int
 }
-
-func newGroup(c *Client, name string) *Group { return &Group{c: c, name: name} }
 
 // Name is the group's name.
 func (g *Group) Name() string { return g.name }
@@ -209,7 +208,7 @@ func (g *Group) ownSession(ctx context.Context) (*Session, error) {
 		}
 	}
 	if len(g.sessions) < g.c.cfg.SessionsMax {
-		s, err := newSession(g, SessionOptions{})
+		s, err := g.OpenSession(SessionOptions{})
 		if err == nil {
 			g.sessions = append(g.sessions, s)
 		}
@@ -225,12 +224,7 @@ func (g *Group) ownSession(ctx context.Context) (*Session, error) {
 func (g *Group) dropSession(s *Session) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for i, x := range g.sessions {
-		if x == s {
-			g.sessions = append(g.sessions[:i:i], g.sessions[i+1:]...)
-			return
-		}
-	}
+	g.sessions = slices.DeleteFunc(g.sessions, func(x *Session) bool { return x == s })
 }
 
 // closeSessions closes the sessions in the group. Sessions left open stay in the

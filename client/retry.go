@@ -67,34 +67,35 @@ func (c *Client) newTry(g *Group, toLeader, retrySafe bool) *try {
 // pick chooses the next node to try. If noForward is true, that node must not forward the
 // request.
 func (t *try) pick(c *Client) (n *node, noForward bool, e *Error) {
-	var err error
 	if t.firstNodeOnly {
-		n, err = c.firstNode()
-		return n, false, asError(err)
+		n, e = c.firstNode()
+		return n, false, e
 	}
 	if t.prefer != "" && t.tries == 0 {
-		if n, err = c.node(t.prefer); err != nil || n.silence() == 0 {
-			return n, false, asError(err)
+		if n, e = c.node(t.prefer); e != nil || n.silence() == 0 {
+			return n, false, e
 		}
 	}
 	if t.toLeader && !t.forward {
 		if addr := t.g.leaderAddr(); addr != "" {
-			if n, err = c.node(addr); err != nil || n.silence() == 0 || !c.hasOthers() {
-				return n, true, asError(err)
+			if n, e = c.node(addr); e != nil || n.silence() == 0 || !c.hasOthers() {
+				return n, true, e
 			}
 			t.g.dropLeader(addr)
 		}
 		noForward = !t.g.forwarding()
 	}
-	n, err = c.nodeAt(t.nodeIndex)
-	return n, noForward, asError(err)
+	n, e = c.nodeAt(t.nodeIndex)
+	return n, noForward, e
 }
 
-func asError(err error) *Error {
-	if err == nil {
-		return nil
+// reach picks the node for a call that streams, and waits until that node answers.
+func (t *try) reach(ctx context.Context, c *Client) (*node, *Error) {
+	n, _, e := t.pick(c)
+	if e == nil {
+		_, e = n.reach(ctx, !c.hasOthers())
 	}
-	return fromConnect(err)
+	return n, e
 }
 
 func (t *try) succeeded(c *Client, n *node, noForward bool) {

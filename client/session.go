@@ -49,17 +49,13 @@ type Session struct {
 
 // OpenSession makes a session. You need one only for its options, because Group.Propose manages
 // sessions by itself.
-func (g *Group) OpenSession(o SessionOptions) (*Session, error) { return newSession(g, o) }
-
-func newSession(g *Group, o SessionOptions) (*Session, error) {
+func (g *Group) OpenSession(o SessionOptions) (*Session, error) {
 	if f := lifeline.CheckTimeout(o.Timeout); f != nil {
 		return nil, errorOf(f, No)
 	}
 	s := &Session{g: g, ordered: o.Ordered, timeout: o.Timeout, window: window.New(g.c.cfg.SessionWindow), turn: make(chan struct{}, 1)}
 	s.line = g.c.lines.New(remote{s})
-	if _, err := rand.Read(s.id[:]); err != nil {
-		return nil, fmt.Errorf("client: no random session id: %w", err)
-	}
+	_, _ = rand.Read(s.id[:]) // never fails
 	return s, nil
 }
 
@@ -219,10 +215,7 @@ func (s *Session) enter(ctx context.Context) (seq, ackedBelow uint64, _ *Error) 
 	if errors.Is(err, window.ErrClosed) {
 		return 0, 0, errClosed
 	}
-	// errors.As takes the address of this variable, so Go allocates it on the heap. It is declared
-	// here, and is not a named result, so that successful calls allocate nothing.
-	var ended *Error
-	if errors.As(err, &ended) {
+	if ended, ok := errors.AsType[*Error](err); ok {
 		return 0, 0, ended
 	}
 	return 0, 0, &Error{Code: pb.CodeDeadline, cause: err,

@@ -62,13 +62,13 @@ func (g *Group) download(ctx context.Context, w io.Writer, ask askFile) (*pb.Sna
 // Config.Addresses[0]. It needs no quorum and may lack acknowledged commands. After an error
 // the data in w is incomplete.
 func (g *Group) SaveStaleSnapshot(ctx context.Context, w io.Writer) (*pb.SnapshotReport, error) {
-	n, err := g.c.firstNode()
-	if err != nil {
-		return nil, err
+	n, e := g.c.firstNode()
+	if e != nil {
+		return nil, e
 	}
 	_, rep, err := g.saveFrom(ctx, n, w, g.askBackup(true), true)
 	if err != nil {
-		e := fromConnect(err)
+		e = fromConnect(err)
 		e.Happened = No
 		return nil, e
 	}
@@ -115,16 +115,17 @@ func (g *Group) RestoreSnapshot(ctx context.Context, r io.Reader) (*pb.SnapshotR
 	return g.Restore(ctx, r, RestoreOptions{})
 }
 
-// RestoreEmpty works like RestoreSnapshot, but only if the group has never executed a
-// command. Otherwise the error's code is CodeConflict, and nothing is changed. Nodes of
-// earlier releases do not check this.
+// RestoreEmpty works like RestoreSnapshot, but only if the group has never executed a command.
+//
+// Deprecated: use [Group.Restore] with RestoreOptions.OnlyEmpty.
 func (g *Group) RestoreEmpty(ctx context.Context, r io.Reader) (*pb.SnapshotReport, error) {
 	return g.Restore(ctx, r, RestoreOptions{OnlyEmpty: true})
 }
 
 // RestoreOptions are the settings of Group.Restore.
 type RestoreOptions struct {
-	// OnlyEmpty refuses the restore like RestoreEmpty.
+	// OnlyEmpty restores only if the group has never executed a command. Otherwise the error's code
+	// is CodeConflict, and nothing is changed. Nodes of earlier releases do not check this.
 	OnlyEmpty bool
 	// AnyVersion restores a backup whichever version of the machine wrote it. Without it, a backup
 	// of a newer version than the group's is refused with CodeUnsupported, and so is one whose

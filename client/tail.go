@@ -68,13 +68,10 @@ func (g *Group) followTry() *try {
 // tailOnce reads from one node until the stream ends. The result "more" is false if the caller
 // stopped the iteration.
 func (g *Group) tailOnce(ctx context.Context, t *try, next *Token, yield func(Entry, error) bool) (e *Error, more bool) {
-	n, _, e := t.pick(g.c)
-	if e != nil {
-		return e, true
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if _, e := n.reach(ctx, !g.c.hasOthers()); e != nil {
+	n, e := t.reach(ctx, g.c)
+	if e != nil {
 		return e, true
 	}
 	s, err := n.rpc.Tail(ctx, &pb.TailRequest{Group: g.name, From: next.Number, History: next.History[:]})

@@ -31,22 +31,13 @@ type WatchOptions struct {
 // position of this change.
 func (k KV) WatchPrefix(ctx context.Context, prefix string, o WatchOptions) iter.Seq2[kv.Change, error] {
 	return func(yield func(kv.Change, error) bool) {
-		var after kv.Position
-		watch := kv.NewWatch(prefix, o.KeysOnly)
-		if o.From != "" {
-			var err error
-			if after, err = kv.ParsePosition(o.From); err != nil {
-				yield(kv.Change{}, &Error{Code: pb.CodeInvalid, Message: err.Error()})
-				return
-			}
-			watch = kv.ContinueWatch(prefix, o.KeysOnly, after)
-		}
-		if err := kv.CheckQuery(watch.Query()); err != nil {
+		watch, after, err := kvwatch.Open(prefix, o.KeysOnly, o.From)
+		if err != nil {
 			yield(kv.Change{}, &Error{Code: pb.CodeInvalid, Message: err.Error()})
 			return
 		}
 		w := &watcher{g: k.g, watch: watch, last: Token{Number: kvwatch.StartsAfter(after)}, yield: yield}
-		err := w.receive(ctx)
+		err = w.receive(ctx)
 		if errors.Is(err, ErrUnsupported) {
 			err = kvwatch.Run(ctx, watch, w, func(step kvwatch.Step) error { return w.pass(step.Changes) })
 		}
@@ -116,10 +107,7 @@ func (w *watcher) receive(ctx context.Context) error {
 
 // receiveOnce reads from one node. It returns that node's failure, or why the watch has ended.
 func (w *watcher) receiveOnce(ctx context.Context, t *try) (failure *Error, end error) {
-	n, _, e := t.pick(w.g.c)
-	if e == nil {
-		_, e = n.reach(ctx, !w.g.c.hasOthers())
-	}
+	n, e := t.reach(ctx, w.g.c)
 	if e != nil {
 		return e, nil
 	}

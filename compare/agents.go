@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -47,10 +48,7 @@ func (a Agents) Contestant() Contestant {
 
 // settingsOf returns a group's settings, to show in the results.
 func settingsOf(driver, durability string, options, timeouts map[string]string) map[string]string {
-	s := map[string]string{"engine": driver, "durability": "disk"}
-	if durability != "" {
-		s["durability"] = durability
-	}
+	s := map[string]string{"engine": driver, "durability": cmp.Or(durability, "disk")}
 	maps.Copy(s, timeouts)
 	maps.Copy(s, options)
 	return s
@@ -128,12 +126,7 @@ func (a Agents) group(w Work) string {
 // Client implements Cluster.
 func (c *agentCluster) Client() (Client, error) { return newGroupClient(groupName, c.addrs(), c.tls) }
 
-func (c *agentCluster) addrs() (addrs []string) {
-	for _, n := range c.nodes.Nodes {
-		addrs = append(addrs, n.ClientAddr())
-	}
-	return addrs
-}
+func (c *agentCluster) addrs() []string { return c.nodes.ClientAddrs() }
 
 // Trouble implements Cluster.
 func (c *agentCluster) Trouble() string {

@@ -80,7 +80,6 @@ func (y *tally) addByKind(write bool, took time.Duration) {
 type totals struct {
 	took    time.Duration
 	done    int64
-	failed  int64
 	refused int64 // number of answered operations that the machine refused
 	retries int64
 	errors  map[string]int64
@@ -106,7 +105,6 @@ func (t *traffic) sum(took time.Duration) totals {
 		h.refused += y.refused
 		for kind, n := range y.errors {
 			h.errors[kind] += n
-			h.failed += n
 		}
 		for i, k := range y.ticks[:min(len(y.ticks), len(h.ticks))] {
 			into := &h.ticks[i]

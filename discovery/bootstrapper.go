@@ -92,12 +92,8 @@ func StartBootstrap(c BootstrapConfig) (*Bootstrapper, error) {
 	if err := CheckExpect(c.Expect); err != nil {
 		return nil, err
 	}
-	if c.Settle == 0 {
-		c.Settle = settleDefault
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Settle = cmp.Or(c.Settle, settleDefault)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	self, err := engine.ParseUUID(string(c.ID))
 	if err != nil {
 		return nil, invalid("the node's id is %v", err)
@@ -147,9 +143,7 @@ func (b *Bootstrapper) Status() BootstrapStatus {
 	defer b.mu.Unlock()
 	s := b.status
 	s.Phase, s.Cluster, s.Set = b.agreement.Phase, b.agreement.Cluster, nodeIDs(b.agreement.Set)
-	if s.Complaint == "" {
-		s.Complaint = b.failure
-	}
+	s.Complaint = cmp.Or(s.Complaint, b.failure)
 	return s
 }
 

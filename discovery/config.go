@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -136,9 +137,7 @@ func timingOf(c *memberlist.Config) Timing {
 // StartBootstrap replaces a zero Settle by the same value.
 func (t Timing) withDefaults() Timing {
 	d := LAN()
-	if t.SuspicionMult == 0 {
-		t.SuspicionMult = d.SuspicionMult
-	}
+	t.SuspicionMult = cmp.Or(t.SuspicionMult, d.SuspicionMult)
 	for _, f := range []struct{ v, d *time.Duration }{
 		{&t.ProbeInterval, &d.ProbeInterval}, {&t.ProbeTimeout, &d.ProbeTimeout},
 		{&t.GossipInterval, &d.GossipInterval}, {&t.PushPullInterval, &d.PushPullInterval},

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -235,9 +236,7 @@ func (c *collector) names(source string, addrs []string) {
 			c.failed(source, a, err)
 			continue
 		}
-		if host == "" {
-			host = "localhost"
-		}
+		host = cmp.Or(host, "localhost")
 		ctx, cancel := context.WithTimeout(c.ctx, dnsTimeout)
 		ips, err := lookup(ctx, c.p.cfg.Resolver, host)
 		cancel()

@@ -96,12 +96,8 @@ func (t *tasks) end() {
 // prepare validates the configuration before any socket is opened.
 func prepare(c Config) (*Pool, error) {
 	c.Timing = c.Timing.withDefaults()
-	if c.Resolver == nil {
-		c.Resolver = net.DefaultResolver
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Resolver = cmp.Or(c.Resolver, net.DefaultResolver)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if err := c.check(); err != nil {
 		return nil, err
 	}

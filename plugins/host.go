@@ -63,9 +63,7 @@ func New(o Options) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.StartTimeout = cmp.Or(o.StartTimeout, startTimeout)
 	h := &Host{options: o, log: o.Logger, index: x, staged: map[string]staged{}, running: map[*process]struct{}{}}
 	if err := h.admit(x.specs); err != nil {

@@ -1,6 +1,7 @@
 package raftengine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,9 +108,7 @@ func start(ctx context.Context, c engine.Config, s testHooks) (*replica, error) 
 	if err := checkMembers(c.Bootstrap, c.Self); c.Bootstrap != nil && err != nil {
 		return nil, fmt.Errorf("bootstrap: %w", err)
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	e := newEngine(&c, set)
 	if err := e.open(ctx, &c, s); err != nil {
 		e.Stop(nil)

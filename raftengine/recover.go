@@ -43,9 +43,7 @@ func recoverReplica(ctx context.Context, c engine.Config, members []engine.Membe
 	if err := checkMembers(members, c.Self); err != nil {
 		return rep, err
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	dir := directoryOf(&c)
 	lock, err := dir.lock(c.Self)
 	if err != nil {

@@ -199,8 +199,7 @@ func listItemOf(it kv.Item, keysOnly bool) listItem {
 		l.Key, l.KeyBase64 = "", base64.StdEncoding.EncodeToString([]byte(it.Key))
 	}
 	if !keysOnly {
-		v := base64.StdEncoding.EncodeToString(it.Value)
-		l.Value = &v
+		l.Value = new(base64.StdEncoding.EncodeToString(it.Value))
 	}
 	if it.Expires != 0 {
 		l.Expires = time.Unix(0, it.Expires).UTC().Format(time.RFC3339Nano)

@@ -102,8 +102,7 @@ func opResultOf(o kv.Outcome) opResult {
 	case kv.OpAdd, kv.OpAppend:
 		out.Number = &o.Number
 	case kv.OpGet:
-		item := foundItem(o.Item, o.OK)
-		out.Item = &item
+		out.Item = new(foundItem(o.Item, o.OK))
 	}
 	return out
 }
@@ -112,6 +111,5 @@ func foundItem(it kv.Item, found bool) *listItem {
 	if !found {
 		return nil
 	}
-	item := listItemOf(it, false)
-	return &item
+	return new(listItemOf(it, false))
 }

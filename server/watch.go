@@ -33,19 +33,11 @@ func (s *Server) watchKeys(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	prefix, from := r.query.Get("prefix"), r.resumeAt("from")
-	watch, after := kv.NewWatch(prefix, keysOnly), kv.Position{}
-	if from != "" {
-		if after, err = kv.ParsePosition(from); err != nil {
-			return engine.ErrInvalid.Because("%s", err)
-		}
-		watch = kv.ContinueWatch(prefix, keysOnly, after)
-	}
-	q := watch.Query()
-	if err := kv.CheckQuery(q); err != nil {
+	watch, after, err := kvwatch.Open(r.query.Get("prefix"), keysOnly, r.resumeAt("from"))
+	if err != nil {
 		return engine.ErrInvalid.Because("%s", err)
 	}
-	if err := s.checkWait(r, q); err != nil {
+	if err := s.checkWait(r, watch.Query()); err != nil {
 		return err
 	}
 	if err := tabOf(r.Context()).park(); err != nil {

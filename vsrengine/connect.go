@@ -97,8 +97,7 @@ func (l *lane) backOff(err error) {
 	defer l.mu.Unlock()
 	l.dialFailed.Store(true)
 	l.backoff = min(max(2*l.backoff, dialBackoffMin), dialBackoffMax)
-	var refused *engine.RefusedError
-	if errors.As(err, &refused) {
+	if _, ok := errors.AsType[*engine.RefusedError](err); ok {
 		l.backoff = dialBackoffRefused // the peer is up but not ready; its first message resets the backoff
 	}
 	l.dialAt = time.Now().Add(l.backoff)

@@ -1,6 +1,7 @@
 package vsrengine
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -160,9 +161,7 @@ func start(c engine.Config, all *enginekit.Hubs[*hub], s seams) (*replica, error
 			return nil, fmt.Errorf("bootstrap: %w", err)
 		}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	e := newEngine(&c, set)
 	if err := e.open(s); err != nil {
 		return nil, err

@@ -45,8 +45,7 @@ func (r *reader) serve() {
 	if h.Context().Err() != nil {
 		return
 	}
-	var corrupt *wire.CorruptError
-	if errors.As(err, &corrupt) {
+	if _, ok := errors.AsType[*wire.CorruptError](err); ok {
 		h.log.Warn("a frame from another replica is damaged; the connection is dropped", "peer", from, "err", err)
 	}
 	if r.used {

@@ -189,15 +189,13 @@ func accessListCommand(stdio) *cobra.Command {
 		Use: "list", Short: "List the tokens and certificates with their rules",
 		Example: "  diarchy access list\n  diarchy access list -o json",
 		Args:    exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				list, err := t.ListAccess(ctx)
-				if err != nil {
-					return err
-				}
-				return printAccess(cmd, list)
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
+			list, err := t.ListAccess(ctx)
+			if err != nil {
+				return err
+			}
+			return printAccess(cmd, list)
+		}),
 	}
 }
 
@@ -244,13 +242,11 @@ func accessRemoveCommand(stdio) *cobra.Command {
 		Long:    "Revoke a token or client certificate. Each node refuses it, and ends its open streams,\nas soon as the change reaches the node.",
 		Example: "  diarchy access remove billing",
 		Args:    exactly("NAME"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				if err := t.RemoveAccess(ctx, args[0]); err != nil {
-					return err
-				}
-				return done(cmd, map[string]string{"name": args[0]}, "access %s is removed", args[0])
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
+			if err := t.RemoveAccess(ctx, args[0]); err != nil {
+				return err
+			}
+			return done(cmd, map[string]string{"name": args[0]}, "access %s is removed", args[0])
+		}),
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -15,10 +16,7 @@ import (
 // addressesOf returns the addresses of --addr or else DIARCHY_ADDR, each once, as HOST:PORT. The
 // scheme is "" if none of them is a URL.
 func addressesOf(cmd *cobra.Command) (addrs []string, scheme string, err error) {
-	list := setting(cmd, "addr", "DIARCHY_ADDR")
-	if list == "" {
-		list = config.DefaultClient
-	}
+	list := cmp.Or(setting(cmd, "addr", "DIARCHY_ADDR"), config.DefaultClient)
 	for a := range strings.SplitSeq(list, ",") {
 		a = strings.TrimSpace(a)
 		s, hostPort, isURL := strings.Cut(a, "://")

@@ -258,7 +258,7 @@ func TestCommands(t *testing.T) {
 		{"node drain n3", 1, `no other node can take the replica of group "orders".*--shrink`},
 		{"node drain n3 --cancel", 0, `n3 stays`},
 		{"group list", 0, `orders +` + engine + ` +builtin:kv +3 +disk +n\d,n\d,n\d`},
-		{"group status orders", 0, `(?s)orders: builtin:kv, engine ` + engine + `, leader n\d, ` + regexp.QuoteMeta(strings.Fields(termText(engine, 1))[0]) + ` \d+\n.*leader +voter`},
+		{"group status orders", 0, `(?s)orders: builtin:kv, engine ` + engine + `, leader n\d, ` + regexp.QuoteMeta(strings.Fields(termOf(engine, 1))[0]) + ` \d+\n.*leader +voter`},
 		{"group status nothing", 1, `no such group: "nothing"`},
 		{"group peers orders", 0, `(?s)n\d +voter +leader`},
 		{"kv put a 1 --group orders", 0, `^revision \d+\n$`},

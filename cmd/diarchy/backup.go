@@ -130,8 +130,8 @@ func saveBackup(ctx context.Context, cmd *cobra.Command, t *target, p backupPlac
 		if s, err = backup.OpenStore(p.location, p.s3); err != nil {
 			return err
 		}
-	} else if _, err := os.Lstat(path); err == nil {
-		return fmt.Errorf("%s exists: choose another file, or remove it first", path)
+	} else if err := checkAbsent(path); err != nil {
+		return err
 	}
 	f, sum, err := backup.SaveTo(ctx, clusterClient{t}, s, o)
 	if err != nil {

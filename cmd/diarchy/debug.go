@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -85,21 +86,18 @@ func (t *target) debugParts(ctx context.Context, nodes []*pb.NodeInfo, seconds i
 			cluster = n.GetCluster()
 		}
 	}
-	ended := make(chan struct{})
+	var all sync.WaitGroup
 	for i, n := range nodes {
-		go func() {
-			defer func() { ended <- struct{}{} }()
+		all.Go(func() {
 			addr := n.GetClientAddr()
 			if n.GetSelf() {
 				addr = t.addr
 			}
 			parts[i].node = cmp.Or(n.GetName(), n.GetId())
 			parts[i].data, parts[i].err = t.debugPart(ctx, cluster, addr, seconds)
-		}()
+		})
 	}
-	for range nodes {
-		<-ended
-	}
+	all.Wait()
 	return parts
 }
 

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -36,22 +35,20 @@ func groupCommand(io stdio) *cobra.Command {
 func groupListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the cluster's groups", Example: "  diarchy group list", Args: exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				groups, err := t.Groups(ctx)
-				if err != nil {
-					return err
-				}
-				names := t.nodeNames(ctx)
-				value, rows := make([]groupRow, 0, len(groups)), [][]string{}
-				for _, g := range groups {
-					r := groupRowOf(g, names)
-					value = append(value, r)
-					rows = append(rows, []string{r.Name, r.engineText(), r.Machine, fmt.Sprint(r.Replicas), r.Durability, orDash(strings.Join(r.Nodes, ","))})
-				}
-				return table(cmd, value, []string{"NAME", "ENGINE", "MACHINE", "REPLICAS", "DURABILITY", "NODES"}, rows)
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
+			groups, err := t.Groups(ctx)
+			if err != nil {
+				return err
+			}
+			names := t.nodeNames(ctx)
+			value, rows := make([]groupRow, 0, len(groups)), [][]string{}
+			for _, g := range groups {
+				r := groupRowOf(g, names)
+				value = append(value, r)
+				rows = append(rows, []string{r.Name, r.engineText(), r.Machine, fmt.Sprint(r.Replicas), r.Durability, orDash(strings.Join(r.Nodes, ","))})
+			}
+			return table(cmd, value, []string{"NAME", "ENGINE", "MACHINE", "REPLICAS", "DURABILITY", "NODES"}, rows)
+		}),
 	}
 }
 
@@ -107,27 +104,20 @@ func (t *target) nodeNames(ctx context.Context) func(string) string {
 			names[n.GetId()] = n.GetName()
 		}
 	}
-	return func(id string) string {
-		if n := names[id]; n != "" {
-			return n
-		}
-		return id
-	}
+	return func(id string) string { return cmp.Or(names[id], id) }
 }
 
 func groupStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "status GROUP", Short: "Show a group's leader, term, replicas and problems",
 		Example: "  diarchy group status orders\n  diarchy group status orders -o json", Args: exactly("GROUP"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				a, err := t.Group(args[0]).Status(ctx)
-				if err != nil {
-					return err
-				}
-				return printStatus(cmd, a, t.nodeNames(ctx))
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
+			a, err := t.Group(args[0]).Status(ctx)
+			if err != nil {
+				return err
+			}
+			return printStatus(cmd, a, t.nodeNames(ctx))
+		}),
 	}
 }
 
@@ -182,21 +172,14 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 	s.Problems = append(s.Problems, a.GetProblems()...)
 	s.Health, s.Usage = groupHealthOf(a.GetHealth()), groupUsage(a)
 	for _, r := range a.GetReplicas() {
-		name := r.GetName()
-		if name == "" {
-			name = names(r.GetNode())
-		}
-		problem := errors.Join(errorOf(r.GetError()), errorOf(r.GetWarning()), errorOf(r.GetMachine().GetError()))
-		row := replicaRow{
-			Node: name, ID: r.GetNode(), Reachable: r.GetReachable(), Role: r.GetRole(), Suffrage: r.GetSuffrage(),
+		problems := slices.DeleteFunc([]string{r.GetError(), r.GetWarning(), r.GetMachine().GetError()}, func(p string) bool { return p == "" })
+		s.Replicas = append(s.Replicas, replicaRow{
+			Node: cmp.Or(r.GetName(), names(r.GetNode())), ID: r.GetNode(), Reachable: r.GetReachable(), Role: r.GetRole(), Suffrage: r.GetSuffrage(),
 			Commit: r.GetCommit(), Applied: r.GetApplied(), Number: r.GetNumber(), Snapshot: r.GetSnapshot(), Lag: r.GetLag(),
 			Machine: r.GetMachine().GetState(), Restarts: r.GetMachine().GetRestarts(), Details: machineRowOf(r.GetMachine()),
 			Skipped: r.GetSkipped(), Condition: r.GetCondition(), CatchUp: time.Duration(r.GetCatchUp()),
-		}
-		if problem != nil {
-			row.Problem = strings.ReplaceAll(problem.Error(), "\n", "; ")
-		}
-		s.Replicas = append(s.Replicas, row)
+			Problem: strings.ReplaceAll(strings.Join(problems, "; "), "\n", "; "),
+		})
 	}
 	slices.SortFunc(s.Replicas, func(a, b replicaRow) int { return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.ID, b.ID)) })
 	return s
@@ -216,13 +199,6 @@ func groupHealthOf(m *pb.GroupHealth) *service.GroupHealth {
 		})
 	}
 	return h
-}
-
-func errorOf(s string) error {
-	if s == "" {
-		return nil
-	}
-	return errors.New(s)
 }
 
 // leaderPlace describes the preferred node or zone of a group's leader; "" if the operator
@@ -328,14 +304,6 @@ func (s *statusRow) short(problem string) string {
 	return problem
 }
 
-// termText formats a term in the engine's own terminology.
-func termText(engine string, term uint64) string {
-	if text, ok := terms[engine]; ok {
-		return text(term)
-	}
-	return fmt.Sprintf("term %d", term)
-}
-
 // inMemory returns a remark for groups with durability "memory", which do not survive a
 // power cut.
 func inMemory(durability string) string {
@@ -348,15 +316,13 @@ func inMemory(durability string) string {
 func groupPeersCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "peers GROUP", Short: "List a group's members", Example: "  diarchy group peers orders", Args: exactly("GROUP"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				a, err := t.Group(args[0]).Status(ctx)
-				if err != nil {
-					return err
-				}
-				return printPeers(cmd, a, t.nodeNames(ctx))
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
+			a, err := t.Group(args[0]).Status(ctx)
+			if err != nil {
+				return err
+			}
+			return printPeers(cmd, a, t.nodeNames(ctx))
+		}),
 	}
 }
 

@@ -80,14 +80,12 @@ func changeCommand(verb string, op pb.ChangeOp, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: verb + " GROUP NODE", Short: short,
 		Example: "  diarchy group " + verb + " orders n4", Args: exactly("GROUP", "NODE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				if err := t.Group(args[0]).ChangeMembership(ctx, op, args[1], basedOn, force); err != nil {
-					return err
-				}
-				return done(cmd, map[string]string{"group": args[0], "node": args[1], "done": verb}, "%s %s in group %s: done", verb, args[1], args[0])
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
+			if err := t.Group(args[0]).ChangeMembership(ctx, op, args[1], basedOn, force); err != nil {
+				return err
+			}
+			return done(cmd, map[string]string{"group": args[0], "node": args[1], "done": verb}, "%s %s in group %s: done", verb, args[1], args[0])
+		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "proceed even if the group may lose its quorum and stop serving")
 	cmd.Flags().Uint64Var(&basedOn, "based-on", 0, "proceed only if the membership's number is still this one ('group peers -o json' shows it)")
@@ -103,14 +101,12 @@ func groupReplaceCommand() *cobra.Command {
 			"new node. If OLD and NEW are the same node, its stopped replica is removed, the\n" +
 			"replica's data is set aside, and an empty replica is added in its place.",
 		Example: "  diarchy group replace orders n3 n4\n  diarchy group replace orders n3 n3\n  diarchy group replace orders 3f0c2a9e-1b7d-4a53-8d0e-5f6a7b8c9d0e n3", Args: exactly("GROUP", "OLD", "NEW"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				if err := t.Group(args[0]).Replace(ctx, args[1], args[2], force); err != nil {
-					return err
-				}
-				return done(cmd, map[string]string{"group": args[0], "old": args[1], "new": args[2]}, "group %s: replaced %s by %s", args[0], args[1], args[2])
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
+			if err := t.Group(args[0]).Replace(ctx, args[1], args[2], force); err != nil {
+				return err
+			}
+			return done(cmd, map[string]string{"group": args[0], "old": args[1], "new": args[2]}, "group %s: replaced %s by %s", args[0], args[1], args[2])
+		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "proceed even if the group may lose its quorum meanwhile")
 	return cmd

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -42,11 +43,15 @@ var inspectors = map[string]inspector{
 
 // terms has a function for each engine that uses another word for "term", such as VSR's
 // "view". The function formats a term with that word.
-var terms = map[string]func(uint64) string{
-	"vsr": func(term uint64) string { return vsrengine.TermText(engine.Term(term)) },
-}
+var terms = map[string]func(engine.Term) string{"vsr": vsrengine.TermText}
 
-func termOf(engine string, t engine.Term) string { return termText(engine, uint64(t)) }
+// termOf names a term in the words of its engine.
+func termOf(engine string, t engine.Term) string {
+	if text, ok := terms[engine]; ok {
+		return text(t)
+	}
+	return fmt.Sprintf("term %d", t)
+}
 
 // builtins are the state machines that run inside the node's process.
 var builtins = map[string]fsm.Factory{

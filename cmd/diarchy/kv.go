@@ -57,16 +57,19 @@ func (t *target) kvGroup(ctx context.Context, cmd *cobra.Command) (string, error
 }
 
 // onGroup returns an argument for the functions "call" and "follow": a function that finds the
-// group and calls f with the group's name.
-func onGroup(cmd *cobra.Command, f func(ctx context.Context, t *target, group string) error) func(context.Context, *target) error {
+// group and calls f with it.
+func onGroup(cmd *cobra.Command, choose groupChoice, f func(context.Context, *client.Group) error) func(context.Context, *target) error {
 	return func(ctx context.Context, t *target) error {
-		group, err := t.kvGroup(ctx, cmd)
+		group, err := choose(t, ctx, cmd)
 		if err != nil {
 			return err
 		}
-		return f(ctx, t, group)
+		return f(ctx, t.Group(group))
 	}
 }
+
+// groupChoice is target.kvGroup or target.checkedKVGroup.
+type groupChoice func(*target, context.Context, *cobra.Command) (string, error)
 
 // checkKey returns a usage error for an invalid key, before anything is sent.
 func checkKey(key string) error {
@@ -81,11 +84,8 @@ func change(cmd *cobra.Command, command []byte) error {
 	if err := kv.CheckCommand(command); err != nil {
 		return &usageError{err.Error()}
 	}
-	return call(cmd, onGroup(cmd, func(ctx context.Context, t *target, group string) error {
-		if !t.isKV(ctx, group) {
-			return t.notKV(ctx, group)
-		}
-		r, err := t.Group(group).Propose(ctx, command)
+	return call(cmd, onGroup(cmd, (*target).checkedKVGroup, func(ctx context.Context, g *client.Group) error {
+		r, err := g.Propose(ctx, command)
 		if err != nil {
 			return err
 		}
@@ -152,8 +152,8 @@ func kvGetCommand() *cobra.Command {
 			if watch {
 				return watchKey(cmd, args[0])
 			}
-			return call(cmd, onGroup(cmd, func(ctx context.Context, t *target, group string) error {
-				item, found, _, err := t.Group(group).KV().Get(ctx, args[0], client.ReadOptions{Consistency: consistency})
+			return call(cmd, onGroup(cmd, (*target).kvGroup, func(ctx context.Context, g *client.Group) error {
+				item, found, _, err := g.KV().Get(ctx, args[0], client.ReadOptions{Consistency: consistency})
 				if err != nil {
 					return err
 				}
@@ -169,20 +169,24 @@ func kvGetCommand() *cobra.Command {
 	return cmd
 }
 
-// notKV returns the error for a key-value command to a group that does not exist or runs
-// another machine.
-func (t *target) notKV(ctx context.Context, group string) error {
+// checkedKVGroup is kvGroup, but fails unless the group runs the key-value machine. Another machine must not
+// get its commands.
+func (t *target) checkedKVGroup(ctx context.Context, cmd *cobra.Command) (string, error) {
+	group, err := t.kvGroup(ctx, cmd)
+	if err != nil || t.isKV(ctx, group) {
+		return group, err
+	}
 	s, err := t.Group(group).Status(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
-	return &client.Error{Code: pb.CodeInvalid, Message: fmt.Sprintf("group %s runs machine %s, not the key-value machine: use 'diarchy propose' and 'diarchy query'", group, s.GetInfo().GetSpec().GetMachine())}
+	return "", &client.Error{Code: pb.CodeInvalid, Message: fmt.Sprintf("group %s runs machine %s, not the key-value machine: use 'diarchy propose' and 'diarchy query'", group, s.GetInfo().GetSpec().GetMachine())}
 }
 
 // watchKey prints a key now and after each change.
 func watchKey(cmd *cobra.Command, key string) error {
-	return follow(cmd, onGroup(cmd, func(ctx context.Context, t *target, group string) error {
-		for e, err := range t.Group(group).KV().Watch(ctx, key) {
+	return follow(cmd, onGroup(cmd, (*target).kvGroup, func(ctx context.Context, g *client.Group) error {
+		for e, err := range g.KV().Watch(ctx, key) {
 			if err != nil {
 				return unlessInterrupted(ctx, err)
 			}
@@ -245,8 +249,8 @@ func kvListCommand() *cobra.Command {
 			if err := kv.CheckQuery(kv.ListQuery(q)); err != nil {
 				return &usageError{err.Error()}
 			}
-			return call(cmd, onGroup(cmd, func(ctx context.Context, t *target, group string) error {
-				items, more, err := t.Group(group).KV().List(ctx, q, client.ReadOptions{Consistency: consistency})
+			return call(cmd, onGroup(cmd, (*target).kvGroup, func(ctx context.Context, g *client.Group) error {
+				items, more, err := g.KV().List(ctx, q, client.ReadOptions{Consistency: consistency})
 				if err != nil {
 					return err
 				}
@@ -283,8 +287,7 @@ func itemRowOf(i kv.Item) itemRow {
 		r.Bytes = i.Value
 	}
 	if i.Expires != 0 {
-		at := time.Unix(0, i.Expires)
-		r.Expires = &at
+		r.Expires = new(time.Unix(0, i.Expires))
 	}
 	return r
 }
@@ -330,12 +333,7 @@ func printable(s string) string {
 }
 
 func printOutcome(cmd *cobra.Command, o kv.Outcome, number uint64) error {
-	if jsonOutput(cmd) {
-		printJSON(cmd.OutOrStdout(), outcomeJSON(o, number))
-		return nil
-	}
-	_, err := fmt.Fprintln(cmd.OutOrStdout(), outcomeText(o))
-	return err
+	return done(cmd, outcomeJSON(o, number), "%s", outcomeText(o))
 }
 
 func outcomeJSON(o kv.Outcome, number uint64) map[string]any {

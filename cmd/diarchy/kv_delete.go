@@ -58,12 +58,9 @@ func deletePrefix(cmd *cobra.Command, prefix string) error {
 	return follow(cmd, func(ctx context.Context, t *target) error {
 		brief, cancel := context.WithTimeout(ctx, t.timeout)
 		defer cancel()
-		group, err := t.kvGroup(brief, cmd)
+		group, err := t.checkedKVGroup(brief, cmd)
 		if err != nil {
 			return err
-		}
-		if !t.isKV(brief, group) {
-			return t.notKV(brief, group)
 		}
 		n, err := t.Group(group).KV().DeletePrefix(ctx, prefix, client.DeleteOptions{All: prefix == "", StepTimeout: t.timeout})
 		if err != nil {

@@ -39,11 +39,8 @@ func kvTxnCommand(io stdio) *cobra.Command {
 			if err != nil {
 				return &usageError{err.Error()}
 			}
-			return call(cmd, onGroup(cmd, func(ctx context.Context, t *target, group string) error {
-				if !t.isKV(ctx, group) {
-					return t.notKV(ctx, group)
-				}
-				r, token, err := t.Group(group).KV().Transact(ctx, txn)
+			return call(cmd, onGroup(cmd, (*target).checkedKVGroup, func(ctx context.Context, g *client.Group) error {
+				r, token, err := g.KV().Transact(ctx, txn)
 				if err != nil {
 					return err
 				}
@@ -100,12 +97,9 @@ func kvWatchCommand() *cobra.Command {
 			if _, err := kv.ParsePosition(o.From); o.From != "" && err != nil {
 				return &usageError{err.Error()}
 			}
-			return follow(cmd, onGroup(cmd, func(ctx context.Context, t *target, group string) error {
-				if !t.isKV(ctx, group) {
-					return t.notKV(ctx, group)
-				}
+			return follow(cmd, onGroup(cmd, (*target).checkedKVGroup, func(ctx context.Context, g *client.Group) error {
 				var last kv.Position
-				for c, err := range t.Group(group).KV().WatchPrefix(ctx, prefix, o) {
+				for c, err := range g.KV().WatchPrefix(ctx, prefix, o) {
 					if err != nil {
 						if last != (kv.Position{}) && mayContinue(err) {
 							fmt.Fprintf(cmd.ErrOrStderr(), "to continue: --from %s\n", last)
@@ -139,8 +133,7 @@ func printChange(cmd *cobra.Command, c kv.Change, keysOnly bool) error {
 			Position string `json:"position,omitempty"`
 		}{Change: c.Kind.String()}
 		if c.Kind != kv.Progress {
-			item := itemRowOf(c.Item)
-			row.itemRow = &item
+			row.itemRow = new(itemRowOf(c.Item))
 		}
 		if c.Position != (kv.Position{}) {
 			row.Position = c.Position.String()

@@ -190,12 +190,9 @@ func (r *lockRun) acquire(ctx context.Context, cmd *cobra.Command, t *target) (*
 	}
 	short, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	group, err := t.kvGroup(short, cmd)
+	group, err := t.checkedKVGroup(short, cmd)
 	if err != nil {
 		return nil, err
-	}
-	if !t.isKV(short, group) {
-		return nil, t.notKV(short, group)
 	}
 	store, o := t.Group(group).KV(), client.LockOptions{Value: []byte(r.value), Timeout: r.timeout}
 	var lock *client.Lock

@@ -23,15 +23,13 @@ func membersCommand(stdio) *cobra.Command {
 // withMembers returns the RunE function of a command that prints data about the members of
 // the gossip pool.
 func withMembers(print func(*cobra.Command, []*pb.PoolMember) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, _ []string) error {
-		return call(cmd, func(ctx context.Context, t *target) error {
-			members, err := t.Members(ctx)
-			if err != nil {
-				return err
-			}
-			return print(cmd, members)
-		})
-	}
+	return calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
+		members, err := t.Members(ctx)
+		if err != nil {
+			return err
+		}
+		return print(cmd, members)
+	})
 }
 
 func printMembers(cmd *cobra.Command, members []*pb.PoolMember) error {
@@ -159,13 +157,11 @@ func forceLeaveCommand(stdio) *cobra.Command {
 		Long:    "If a node has failed for good, remove it from the gossip pool. Its replicas stay\nmembers of their groups: 'diarchy group replace GROUP OLD NEW' moves them.",
 		Example: "  diarchy force-leave n3",
 		Args:    exactly("NODE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				if err := t.ForceLeave(ctx, args[0]); err != nil {
-					return err
-				}
-				return done(cmd, map[string]string{"gone": args[0]}, "%s is removed from the gossip pool", args[0])
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
+			if err := t.ForceLeave(ctx, args[0]); err != nil {
+				return err
+			}
+			return done(cmd, map[string]string{"gone": args[0]}, "%s is removed from the gossip pool", args[0])
+		}),
 	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -68,12 +69,7 @@ func done(cmd *cobra.Command, value any, format string, args ...any) error {
 }
 
 // orDash shows an empty string as a dash.
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
+func orDash(s string) string { return cmp.Or(s, "-") }
 
 // age formats a duration for people: rounded, and "unknown" if negative.
 func age(d time.Duration) string {

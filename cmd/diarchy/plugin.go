@@ -14,30 +14,26 @@ func pluginCommand(stdio) *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Short: "List the plugins that the node may run",
 		Example: "  diarchy plugin list", Args: exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				t.nameNode(cmd)
-				all, err := t.Plugins(ctx)
-				if err != nil {
-					return err
-				}
-				return printPlugins(cmd, all)
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
+			t.nameNode(cmd)
+			all, err := t.Plugins(ctx)
+			if err != nil {
+				return err
+			}
+			return printPlugins(cmd, all)
+		}),
 	}
 	info := &cobra.Command{
 		Use: "info NAME", Short: "Show one plugin and its processes",
 		Example: "  diarchy plugin info orders", Args: exactly("NAME"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				t.nameNode(cmd)
-				p, err := t.Plugin(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				return printPlugin(cmd, p)
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
+			t.nameNode(cmd)
+			p, err := t.Plugin(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return printPlugin(cmd, p)
+		}),
 	}
 	return parent(&cobra.Command{Use: "plugin", Short: "Create, verify, replay and list plugins (state machines in their own processes)", Example: "  diarchy plugin new orders\n  diarchy plugin verify ./orders\n  diarchy plugin list"},
 		pluginNewCommand(), pluginBuildCommand(), pluginVerifyCommand(), pluginReplayCommand(), targetFlags(list), targetFlags(info))

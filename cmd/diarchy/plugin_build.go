@@ -46,12 +46,7 @@ func pluginBuildCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if jsonOutput(cmd) {
-				printJSON(cmd.OutOrStdout(), map[string]string{"path": file, "sha256": sum})
-			} else {
-				fmt.Fprintf(cmd.OutOrStdout(), "plugin %q {\n  path   = %s\n  sha256 = %q\n}\n", name, dev.Quote(file), sum)
-			}
-			return nil
+			return done(cmd, map[string]string{"path": file, "sha256": sum}, "plugin %q {\n  path   = %s\n  sha256 = %q\n}", name, dev.Quote(file), sum)
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", "", "the file to write (default DIR/bin/NAME)")

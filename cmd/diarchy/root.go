@@ -72,8 +72,7 @@ func run(args []string, io stdio) int {
 	if err == nil {
 		return exitDone
 	}
-	var printed *silent
-	if !errors.As(err, &printed) {
+	if _, printed := errors.AsType[*silent](err); !printed {
 		report(io.err, cmd, secretsGiven(cmd, args).HideIn(err))
 	}
 	return exitCode(err)
@@ -91,9 +90,7 @@ func exitCode(err error) int {
 
 // isUsage distinguishes a malformed command line from a command that failed.
 func isUsage(err error) bool {
-	var usage *usageError
-	var failed *failure
-	return errors.As(err, &usage) || !errors.As(err, &failed)
+	return errors.As(err, new(*usageError)) || !errors.As(err, new(*failure))
 }
 
 // report prints an error, as JSON or as text. As text, an error about wrong usage also names the

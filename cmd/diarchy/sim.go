@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -55,7 +56,7 @@ func simCommand(stdio) *cobra.Command {
 	fs.BoolVar(&f.heartbeats, "heartbeats", false, "show heartbeats in the diagram")
 	fs.StringVar(&f.done, "done", "", "file that lists finished seeds: they are skipped, and new ones are added")
 	fs.IntVar(&f.workers, "workers", runtime.GOMAXPROCS(0), "number of runs in parallel")
-	_ = cmd.RegisterFlagCompletionFunc("lane", cobra.FixedCompletions(append(names, "all"), cobra.ShellCompDirectiveNoFileComp))
+	complete(cmd, "lane", append(names, "all")...)
 	return cmd
 }
 
@@ -150,10 +151,7 @@ func drawSim(events []vsrsim.Event, lane vsrsim.Lane, f *simFlags) error {
 	err = diagram.Write(file, events, diagram.Options{
 		From: f.from, To: f.to, Heartbeats: f.heartbeats, Title: fmt.Sprintf("seed %d, lane %s", f.seed, lane),
 	})
-	if closed := file.Close(); err == nil {
-		err = closed
-	}
-	return err
+	return cmp.Or(err, file.Close())
 }
 
 // columns prints name=value pairs in four columns.

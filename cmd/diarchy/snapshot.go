@@ -205,10 +205,7 @@ func snapshotRestoreCommand() *cobra.Command {
 
 // catalogueText says what was restored from a backup of the system group.
 func catalogueText(c *pb.CatalogueReport) string {
-	created := fmt.Sprintf("%d groups created again", len(c.GetCreated()))
-	if len(c.GetCreated()) == 1 {
-		created = "1 group created again"
-	}
+	created := countOf(len(c.GetCreated()), "group") + " created again"
 	if len(c.GetCreated()) > 0 {
 		created += ": " + strings.Join(c.GetCreated(), ", ")
 	}

@@ -26,23 +26,21 @@ func statusCommand(stdio) *cobra.Command {
 			"or that passes by itself, and does not count.",
 		Example: "  diarchy status\n  diarchy status --addr n1.internal:7960,n2.internal:7960 -o json",
 		Args:    exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				h, err := t.clusterHealth(ctx)
-				if err != nil {
-					return err
-				}
-				if jsonOutput(cmd) {
-					printJSON(cmd.OutOrStdout(), h)
-				} else if err := printCluster(cmd.OutOrStdout(), h); err != nil {
-					return err
-				}
-				if !h.Well {
-					return &silent{errors.New("the cluster has problems")}
-				}
-				return nil
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
+			h, err := t.clusterHealth(ctx)
+			if err != nil {
+				return err
+			}
+			if jsonOutput(cmd) {
+				printJSON(cmd.OutOrStdout(), h)
+			} else if err := printCluster(cmd.OutOrStdout(), h); err != nil {
+				return err
+			}
+			if !h.Well {
+				return &silent{errors.New("the cluster has problems")}
+			}
+			return nil
+		}),
 	})
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -73,10 +74,8 @@ type (
 // setting returns the value of a flag. If the flag is not given, it returns the value of
 // the environment variable.
 func setting(cmd *cobra.Command, flag, variable string) string {
-	if v, _ := cmd.Flags().GetString(flag); v != "" {
-		return v
-	}
-	return os.Getenv(variable)
+	v, _ := cmd.Flags().GetString(flag)
+	return cmp.Or(v, os.Getenv(variable))
 }
 
 // targetOf builds a target from flags and environment variables. It does not connect.
@@ -116,10 +115,7 @@ func tokenOf(cmd *cobra.Command) (string, error) {
 	if token := strings.TrimSpace(os.Getenv("DIARCHY_TOKEN")); file == "" && token != "" {
 		return token, nil
 	}
-	if file == "" {
-		file = os.Getenv("DIARCHY_TOKEN_FILE")
-	}
-	if file == "" {
+	if file = cmp.Or(file, os.Getenv("DIARCHY_TOKEN_FILE")); file == "" {
 		return "", nil
 	}
 	token, err := textfile.ReadSecret(file)
@@ -169,6 +165,13 @@ func call(cmd *cobra.Command, f func(ctx context.Context, t *target) error) erro
 		defer cancel()
 		return f(ctx, t)
 	})
+}
+
+// calling returns the body of a command that has nothing to check or prepare before its call.
+func calling(f func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return call(cmd, func(ctx context.Context, t *target) error { return f(ctx, cmd, t, args) })
+	}
 }
 
 // follow connects to the node and runs f, like the function "call", but without a timeout.
@@ -240,8 +243,7 @@ func errorJSON(err error) any {
 		Happened string `json:"happened,omitempty"`
 		Leader   string `json:"leader,omitempty"`
 	}{Error: err.Error(), Code: client.CodeOf(err)}
-	var e *client.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*client.Error](err); ok {
 		out.Happened, out.Leader = e.Happened.String(), e.LeaderAddr
 	}
 	return out

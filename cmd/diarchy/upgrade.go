@@ -30,15 +30,13 @@ func upgradeStatusCommand(stdio) *cobra.Command {
 		Use: "status", Short: "Show each node's release, what holds the upgrade back, and which node can stop now",
 		Example: "  diarchy upgrade status\n  diarchy upgrade status -o json",
 		Args:    exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				s, err := t.ReleaseStatus(ctx)
-				if err != nil {
-					return fromEarlierRelease(err)
-				}
-				return printReleases(cmd, s)
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
+			s, err := t.ReleaseStatus(ctx)
+			if err != nil {
+				return fromEarlierRelease(err)
+			}
+			return printReleases(cmd, s)
+		}),
 	}
 }
 
@@ -107,18 +105,16 @@ func upgradeFinishCommand(stdio) *cobra.Command {
 			"with manual_upgrade = true. Afterwards no node can go back to the earlier release.",
 		Example: "  diarchy upgrade finish",
 		Args:    exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return call(cmd, func(ctx context.Context, t *target) error {
-				if err := t.FinishUpgrade(ctx); err != nil {
-					return fromEarlierRelease(err)
-				}
-				s, err := t.ReleaseStatus(ctx)
-				if err != nil {
-					return err
-				}
-				return done(cmd, map[string]uint32{"level": s.GetLevel()}, "the cluster is at feature level %d", s.GetLevel())
-			})
-		},
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
+			if err := t.FinishUpgrade(ctx); err != nil {
+				return fromEarlierRelease(err)
+			}
+			s, err := t.ReleaseStatus(ctx)
+			if err != nil {
+				return err
+			}
+			return done(cmd, map[string]uint32{"level": s.GetLevel()}, "the cluster is at feature level %d", s.GetLevel())
+		}),
 	}
 }
 

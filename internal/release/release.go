@@ -3,6 +3,7 @@
 package release
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -89,8 +90,6 @@ func of(build *debug.BuildInfo, number string) Info {
 	if released, ok := strings.CutPrefix(version, "v"); ok && i.Version == "" && !i.Changed {
 		i.Version = released
 	}
-	if i.Version == "" {
-		i.Version = next + "-dev"
-	}
+	i.Version = cmp.Or(i.Version, next+"-dev")
 	return i
 }

@@ -1,6 +1,7 @@
 package scaffold
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -42,9 +43,7 @@ func originOf(o Options) (origin, error) {
 		if dir := ownCheckout(); dir != "" {
 			return checkout(dir)
 		}
-		if version == "" {
-			version = o.Version
-		}
+		version = cmp.Or(version, o.Version)
 	}
 	if version != "" {
 		if found, err := published(version); err == nil {

@@ -8,7 +8,6 @@ package sdk
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 	"github.com/diarchy/diarchy/plugins/internal/wire"
 )
@@ -124,22 +124,9 @@ func printUsage(w io.Writer) {
 	path, sum := os.Args[0], "its SHA-256"
 	if p, err := os.Executable(); err == nil {
 		path = p
-		if s, err := hashFile(p); err == nil {
+		if s, err := filehash.SHA256(p); err == nil {
 			sum = s
 		}
 	}
 	fmt.Fprintf(w, usageText, path, filepath.Base(path), sum)
-}
-
-func hashFile(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	h := sha256.New()
-	if _, err := io.Copy(h, f); err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("%x", h.Sum(nil)), nil
 }

@@ -12,6 +12,7 @@
 package page
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -104,9 +105,7 @@ func New(c Config) *Page {
 	if c.ViewersMax <= 0 {
 		c.ViewersMax = 64
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if numbers := c.Numbers; c.NumbersOf == nil && numbers != nil {
 		c.NumbersOf = func(ctx context.Context, _ []string) map[string]uint64 { return numbers(ctx) }
 	}

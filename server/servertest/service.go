@@ -2,6 +2,7 @@ package servertest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -258,9 +259,7 @@ func (n *Node) LocalStatus(group string) (service.ReplicaStatus, error) {
 	n.mu.Lock()
 	state := n.unready
 	n.mu.Unlock()
-	if state == "" {
-		state = "running"
-	}
+	state = cmp.Or(state, "running")
 	c := n.c
 	c.mu.Lock()
 	defer c.mu.Unlock()

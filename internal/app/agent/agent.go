@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -257,8 +258,8 @@ func (a *Agent) closeParts() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
 	defer cancel()
 	var errs []error
-	for i := len(a.undo) - 1; i >= 0; i-- {
-		errs = append(errs, a.undo[i](ctx))
+	for _, undo := range slices.Backward(a.undo) {
+		errs = append(errs, undo(ctx))
 	}
 	a.undo = nil
 	return errors.Join(errs...)

@@ -82,8 +82,7 @@ func checkCertificates(c *config.Config) (string, error) {
 			err = config.Warning(v.Warning(time.Now()))
 		}
 	}
-	var file *certs.FileError
-	if errors.As(err, &file) {
+	if file, ok := errors.AsType[*certs.FileError](err); ok {
 		return "tls." + file.Setting, err
 	}
 	return "tls.cert_file", err

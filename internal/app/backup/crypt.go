@@ -81,8 +81,7 @@ func decrypt(r io.Reader, keys []age.Identity) (io.Reader, error) {
 		return nil, ErrNoKey
 	}
 	plain, err := age.Decrypt(b, keys...)
-	var none *age.NoIdentityMatchError
-	if errors.As(err, &none) {
+	if _, ok := errors.AsType[*age.NoIdentityMatchError](err); ok {
 		return nil, ErrWrongKey
 	}
 	return plain, err

@@ -163,7 +163,7 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 	defer looking.Wait()
 	defer cancel(nil)
 	looking.Go(func() {
-		for notify.Sleep(ctx, lookEvery); ctx.Err() == nil; notify.Sleep(ctx, lookEvery) {
+		for notify.Sleep(ctx, lookEvery) {
 			if !s.Leads() {
 				cancel(errNotLeading)
 			}

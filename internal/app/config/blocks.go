@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -153,9 +154,7 @@ func MemoryRisk(replicas int) string {
 }
 
 func (k *checker) engine(g *Group, at func(string) Place, refuse func(string, string, ...any)) {
-	if g.Engine == "" {
-		g.Engine = k.known.DefaultEngine
-	}
+	g.Engine = cmp.Or(g.Engine, k.known.DefaultEngine)
 	names := strings.Join(slices.Sorted(maps.Keys(k.known.Engines)), ", ")
 	check, ok := k.known.Engines[g.Engine]
 	switch {

@@ -113,8 +113,7 @@ func extension(name string) string { return strings.ToLower(filepath.Ext(name)) 
 
 // reason returns an error's text without the path, which the message already names.
 func reason(err error) string {
-	var pe *fs.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err.Error()
 	}
 	return err.Error()

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -57,9 +58,7 @@ type LeafOptions struct {
 // may read the certificate, but only the files' owner may read the key. CreateCA never
 // overwrites a file.
 func CreateCA(out Pair, o CAOptions) error {
-	if o.Name == "" {
-		o.Name = "Diarchy CA"
-	}
+	o.Name = cmp.Or(o.Name, "Diarchy CA")
 	t, err := template(pkix.Name{CommonName: o.Name}, o.Now, o.Valid, CAValidity)
 	if err != nil {
 		return err
@@ -126,9 +125,7 @@ func template(subject pkix.Name, now time.Time, valid, byDefault time.Duration) 
 	if valid < 0 {
 		return nil, fmt.Errorf("the validity %v is negative", valid)
 	}
-	if valid == 0 {
-		valid = byDefault
-	}
+	valid = cmp.Or(valid, byDefault)
 	if now.IsZero() {
 		now = time.Now()
 	}
@@ -199,8 +196,7 @@ func writeNew(path, kind string, der []byte, mode os.FileMode) (err error) {
 
 // pathCause returns an error without its path, for messages that already name the path.
 func pathCause(err error) error {
-	var pe *fs.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err
 	}
 	return err

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
@@ -70,9 +71,7 @@ type Source struct {
 
 // Load reads the files. Its errors name the file and the problem. The logger may be nil.
 func Load(f Files, logger *slog.Logger) (*Source, error) {
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
+	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
 	m, err := read(f, time.Now())
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@
 package hlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,9 +22,7 @@ import (
 // would log them, because the components log a lot. The last arguments are messages that only
 // repeat what another log line reports. They are logged at debug level.
 func New(l *slog.Logger, name string, minLevel slog.Level, repeated ...string) hclog.Logger {
-	if l == nil {
-		l = slog.New(slog.DiscardHandler)
-	}
+	l = cmp.Or(l, slog.New(slog.DiscardHandler))
 	return &logger{out: l, name: name, minLevel: minLevel, repeated: repeated}
 }
 

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,9 +74,7 @@ var benchGroup = engine.GroupIdentity{ID: engine.UUID{2}, Name: "bench"}
 // StartEngines starts the replicas of a group. They stop when the benchmark ends.
 func StartEngines(b *testing.B, c EnginesConfig) *Engines {
 	b.Helper()
-	if c.Replicas == 0 {
-		c.Replicas = 3
-	}
+	c.Replicas = cmp.Or(c.Replicas, 3)
 	s := &Engines{b: b, c: c, dir: b.TempDir(), calls: newCalls(), book: testnet.OverTCP()}
 	for i := range c.Replicas {
 		s.members = append(s.members, engine.Member{ID: nodeID(i)})

@@ -69,14 +69,8 @@ func (g *Group) FillLog() error {
 	return fillLog(g)
 }
 
-// StartGroup starts a group with its data on disk. The group stops when the benchmark ends. The
-// function "machine" returns the factory for the state machine of each replica.
-func StartGroup(b *testing.B, driver engine.Driver, machine func(member int) fsm.Factory) *Group {
-	b.Helper()
-	return StartGroupOn(b, EnginesConfig{Driver: driver}, machine)
-}
-
-// StartGroupOn is StartGroup with the engine, durability and other settings of c.
+// StartGroupOn starts a group with the engine, durability and other settings of c. The group stops when
+// the benchmark ends. The function "machine" returns the factory for the state machine of each replica.
 func StartGroupOn(b *testing.B, c EnginesConfig, machine func(member int) fsm.Factory) *Group {
 	b.Helper()
 	dir := b.TempDir()

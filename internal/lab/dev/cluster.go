@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -87,11 +88,17 @@ type Node struct {
 // ClientAddr returns the address of the node's client port.
 func (n *Node) ClientAddr() string { return Loopback(n.Client) }
 
+// ClientAddrs returns the addresses of all nodes' client ports.
+func (cl *Cluster) ClientAddrs() (addrs []string) {
+	for _, n := range cl.Nodes {
+		addrs = append(addrs, n.ClientAddr())
+	}
+	return addrs
+}
+
 // NewCluster chooses ports and writes the configurations. It starts nothing.
 func NewCluster(c ClusterConfig) (*Cluster, error) {
-	if c.LogLevel == "" {
-		c.LogLevel = "info"
-	}
+	c.LogLevel = cmp.Or(c.LogLevel, "info")
 	if err := sameNodes(c.Dir, c.Nodes); err != nil {
 		if c.DebugSocket != "" {
 			err = fmt.Errorf("%s holds several nodes, and debugging needs one: save its group with 'diarchy group export', and debug 'diarchy plugin replay'", c.Dir)

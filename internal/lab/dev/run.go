@@ -318,10 +318,7 @@ func (r *Run) introduce(ctx context.Context, statuses []*pb.GroupStatusResponse,
 		}
 	}
 	_ = w.Flush()
-	var addrs []string
-	for _, n := range r.cluster.Nodes {
-		addrs = append(addrs, n.ClientAddr())
-	}
+	addrs := r.cluster.ClientAddrs()
 	fmt.Fprintf(r.Out, "\nHTTP     http://%s/v1/status  (metrics: /metrics)\nlogs     %s\n", addrs[0], r.Dir+"/n*/node.log")
 	fmt.Fprintf(r.Out, "\nIn another shell:\n\n  export DIARCHY_ADDR=%s\n", strings.Join(addrs, ","))
 	for _, c := range r.commands(lab) {

@@ -22,11 +22,7 @@ type store struct {
 }
 
 func openStore(cl *Cluster, group, sabotage string) (*store, error) {
-	var addrs []string
-	for _, n := range cl.Nodes {
-		addrs = append(addrs, n.ClientAddr())
-	}
-	c, err := client.New(client.Config{Addresses: addrs})
+	c, err := client.New(client.Config{Addresses: cl.ClientAddrs()})
 	if err != nil {
 		return nil, err
 	}

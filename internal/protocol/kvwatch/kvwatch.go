@@ -30,6 +30,19 @@ type Source interface {
 	Wait(ctx context.Context, w *kv.Watch) (confirm bool, err error)
 }
 
+// Open returns the watch that a user has asked for. If "from" is empty, it begins with the items that
+// exist. Otherwise it continues after that position. An error means that the request is invalid.
+func Open(prefix string, keysOnly bool, from string) (w *kv.Watch, after kv.Position, err error) {
+	if from == "" {
+		w = kv.NewWatch(prefix, keysOnly)
+	} else if after, err = kv.ParsePosition(from); err != nil {
+		return nil, after, err
+	} else {
+		w = kv.ContinueWatch(prefix, keysOnly, after)
+	}
+	return w, after, kv.CheckQuery(w.Query())
+}
+
 // StartsAfter returns the number of the command that a Source's first answer must include, for a
 // watch that continues at a position. It is 0 if the position names its history. Then the first
 // answer includes the command because it is fresh, or it is from another history, which may never

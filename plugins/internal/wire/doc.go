@@ -15,6 +15,8 @@
 package wire
 
 import (
+	"cmp"
+
 	"google.golang.org/grpc"
 
 	"github.com/diarchy/diarchy/plugins/fsmpb"
@@ -31,9 +33,7 @@ const (
 // DialOptions returns the options for a connection to a plugin. replyBytesMax is the
 // largest message that the plugin may send; 0 means fsmpb.ReplyBytesMax.
 func DialOptions(replyBytesMax int) []grpc.DialOption {
-	if replyBytesMax == 0 {
-		replyBytesMax = fsmpb.ReplyBytesMax
-	}
+	replyBytesMax = cmp.Or(replyBytesMax, fsmpb.ReplyBytesMax)
 	return []grpc.DialOption{
 		grpc.WithDefaultCallOptions(
 			grpc.ForceCodecV2(newCodec()),

@@ -33,8 +33,7 @@ func Read(path string, bytesMax int64) (string, error) {
 	}
 	defer f.Close()
 	fail := func(err error) (string, error) {
-		var pe *fs.PathError
-		if errors.As(err, &pe) {
+		if _, ok := errors.AsType[*fs.PathError](err); ok {
 			return "", err
 		}
 		return "", &fs.PathError{Op: "read", Path: path, Err: err}

@@ -68,8 +68,7 @@ func (s *source) get(ctx context.Context, addr, path string, limit time.Duration
 	}
 	resp, err := s.client.Do(r)
 	if err != nil {
-		var u *url.Error
-		if errors.As(err, &u) {
+		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err // leave out the address, because the page shows it anyway
 		}
 		return err
