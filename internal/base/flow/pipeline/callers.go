@@ -3,8 +3,6 @@ package pipeline
 import (
 	"context"
 	"sync/atomic"
-
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Do sends a request and waits for its result. While the limits are reached, it waits for room. It
@@ -71,7 +69,7 @@ func (m *Mux[Q, A]) add(e *entry[Q, A]) (id uint64, err error) {
 // addWithRoom adds a request as soon as the limits allow it. A result wakes only one of the waiting
 // callers, and each that is done wakes the next.
 func (m *Mux[Q, A]) addWithRoom(ctx context.Context, e *entry[Q, A]) (uint64, error) {
-	defer notify.Poke(m.room)
+	defer signal(m.room)
 	for {
 		select {
 		case <-m.room:

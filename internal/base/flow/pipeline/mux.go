@@ -5,8 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Config describes a stream of requests of type Q.
@@ -161,7 +159,7 @@ func (m *Mux[Q, A]) tell(results []result[A]) {
 			r.caller.tell(r.id, r.answer, r.err)
 		}
 	}
-	notify.Poke(m.room)
+	signal(m.room)
 }
 
 // Fail fails the open requests that "which" selects, oldest first. "which" runs under the lock. It is

@@ -3,8 +3,6 @@ package pipeline
 import (
 	"runtime"
 	"sync"
-
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Sender decides which goroutine writes to a stream, and when. Many goroutines queue something, and
@@ -40,7 +38,7 @@ func (s *Sender) Run(stop <-chan struct{}) {
 // caller sends, which is faster. Otherwise it wakes Run, and does not block.
 func (s *Sender) Send(itself bool) {
 	if !itself || !s.sending.TryLock() {
-		notify.Poke(s.wake)
+		signal(s.wake)
 		return
 	}
 	defer s.sending.Unlock()
@@ -50,3 +48,11 @@ func (s *Sender) Send(itself bool) {
 // yield lets other goroutines run before a message is made. Answers wake many at once, and each soon
 // queues something. If they run first, one message carries it all.
 func yield() { runtime.Gosched() }
+
+// signal puts a value into a channel of capacity 1, unless it has one.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
