@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -84,7 +85,7 @@ type shared struct {
 	ring      *ring
 	pending   *pending
 	home      home
-	staged    *staging
+	staged    *staging.Store
 	ctx       context.Context
 	cancel    context.CancelFunc
 	done      chan struct{}
@@ -138,7 +139,7 @@ type replicatedState struct {
 	skippedAt, switchedAt []uint64
 }
 
-func newShared(c *GroupConfig, origin uint64, h home, st *staging, changed func()) *shared {
+func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed func()) *shared {
 	s := &shared{
 		cfg: c, limits: c.Limits, log: c.Logger, origin: origin, openedAt: c.Now(),
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), retained: newRetained(c.Queues),

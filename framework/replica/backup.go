@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -46,17 +47,17 @@ func (g *Group) BackupHere(ctx context.Context, w io.Writer) (rep service.Snapsh
 // archive writes the state. A backup leaves out the digests, so that it has the same
 // bytes on every engine. An archive for another replica includes them.
 func (g *Group) archive(ctx context.Context, w io.Writer, withDigests bool) (rep service.SnapshotReport, err error) {
-	return g.a.archiveOf(w, tempBackup, withDigests, func(write captureFunc) error { return g.a.captureNow(ctx, write) })
+	return g.a.archiveOf(w, staging.Backup, withDigests, func(write captureFunc) error { return g.a.captureNow(ctx, write) })
 }
 
 // archiveOf writes the state that the function "capture" passes to its argument.
-func (s *shared) archiveOf(w io.Writer, kind tempKind, withDigests bool, capture func(captureFunc) error) (rep service.SnapshotReport, err error) {
+func (s *shared) archiveOf(w io.Writer, kind staging.Kind, withDigests bool, capture func(captureFunc) error) (rep service.SnapshotReport, err error) {
 	// tar needs the size first, so write the payload to a temporary file.
-	spool, err := s.staged.temp(kind)
+	spool, err := s.staged.Temp(kind)
 	if err != nil {
 		return rep, fmt.Errorf("backup: %w", err)
 	}
-	defer spool.remove()
+	defer spool.Remove()
 	sum := sha256.New()
 	err = capture(func(_ context.Context, pw *statefile.PayloadWriter, at engine.Position) error {
 		defer pw.Machine.Release()
@@ -69,9 +70,9 @@ func (s *shared) archiveOf(w io.Writer, kind tempKind, withDigests bool, capture
 		return err
 	})
 	if err != nil {
-		return rep, spool.blame(err)
+		return rep, spool.Blame(err)
 	}
-	if err := spool.rewind(); err != nil {
+	if err := spool.Rewind(); err != nil {
 		return rep, fmt.Errorf("backup: %w", err)
 	}
 	info := BackupInfo{Group: s.cfg.Identity.Name, GroupID: s.cfg.Identity.ID, Taken: s.cfg.Now().UTC(), SnapshotReport: rep}

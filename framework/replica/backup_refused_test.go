@@ -122,3 +122,33 @@ func TestReadBackupLimitsTheStateAndNotItsPayload(t *testing.T) {
 		t.Errorf("over the limit: %v", err)
 	}
 }
+
+func TestEveryTemporaryFileIsInTheBudget(t *testing.T) {
+	archive := archiveOf(t, 3)
+	from, hash := stagedElsewhere(t, archive)
+	r := newRig(t, func(r *rig) {
+		r.cfg.TempBudget = NewTempBudget(func() service.Room { return service.Room{Size: 1000, Free: 20, Reserve: 100} })
+	})
+	r.mustAdd(1, service.Session{})
+	var sent bytes.Buffer
+	download := func(f func(context.Context, io.Writer) (service.SnapshotReport, error)) error {
+		_, err := f(t.Context(), &sent)
+		return err
+	}
+	payload, err := from.OpenStaged(hash)
+	r.must(err)
+	defer payload.Close()
+	_, _, restore := r.g.StageRestore(t.Context(), bytes.NewReader(archive))
+	for what, err := range map[string]error{
+		"backup": download(r.g.Backup), "stale backup": download(r.g.BackupHere), "state": download(r.g.GiveState), "export": download(r.g.Export),
+		"restore": restore, "payload": r.g.StagePayload(t.Context(), hash, payload),
+	} {
+		if !errors.Is(err, engine.ErrNoRoom) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	if sent.Len() > 0 || len(r.staged()) > 0 {
+		t.Errorf("%d bytes were sent, and %v are left", sent.Len(), r.staged())
+	}
+	r.mustAdd(1, service.Session{})
+}

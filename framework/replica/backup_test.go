@@ -323,7 +323,7 @@ func TestOldStagedPayloadsAreRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if left := r.staged(); len(left) != stagedKept {
+	if left := r.staged(); len(left) != 2 {
 		t.Errorf("%d payloads left", len(left))
 	}
 }

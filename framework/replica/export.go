@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -40,7 +41,7 @@ func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotRe
 	if err != nil {
 		return rep, err
 	}
-	defer file.remove()
+	defer file.Remove()
 	if err := pass.check(); err != nil {
 		return rep, err
 	}
@@ -58,7 +59,7 @@ type exporter struct {
 type openState func() (engine.Position, io.ReadCloser, error)
 
 // copyOldest tries the states that this replica may have, the oldest first.
-func (x *exporter) copyOldest(ctx context.Context) (_ *tempFile, rep service.SnapshotReport, failure error) {
+func (x *exporter) copyOldest(ctx context.Context) (_ *staging.File, rep service.SnapshotReport, failure error) {
 	select {
 	case x.exportSlot <- struct{}{}:
 		defer func() { <-x.exportSlot }()
@@ -84,7 +85,7 @@ func (x *exporter) copyOldest(ctx context.Context) (_ *tempFile, rep service.Sna
 	return nil, rep, engine.ErrConflict.Because("the leader cannot read or copy its log (%s): 'diarchy group transfer' makes another replica the leader", failure)
 }
 
-func (x *exporter) copyFrom(ctx context.Context, open openState) (file *tempFile, rep service.SnapshotReport, err error) {
+func (x *exporter) copyFrom(ctx context.Context, open openState) (file *staging.File, rep service.SnapshotReport, err error) {
 	at, snapshot, err := open()
 	if err != nil {
 		return nil, rep, err
@@ -95,14 +96,14 @@ func (x *exporter) copyFrom(ctx context.Context, open openState) (file *tempFile
 	if _, _, err := x.consensus.entries(at+1, 1); err != nil { // before the snapshot is copied in vain
 		return nil, rep, err
 	}
-	if file, err = x.staged.temp(tempExport); err != nil {
+	if file, err = x.staged.Temp(staging.Export); err != nil {
 		return nil, rep, err
 	}
 	if rep, err = x.write(ctx, at, snapshot, file); err == nil {
-		err = file.rewind()
+		err = file.Rewind()
 	}
 	if err != nil {
-		file.remove()
+		file.Remove()
 		return nil, rep, err
 	}
 	return file, rep, nil
@@ -176,7 +177,7 @@ func (x *exporter) writeEntry(out *statefile.ExportWriter, e *engine.Entry) erro
 	if !restores {
 		return out.Entry(e, nil)
 	}
-	backup, err := x.staged.open(hash)
+	backup, err := x.staged.Open(hash)
 	if errors.Is(err, fs.ErrNotExist) && e.Position > x.consensus.status().Snapshot {
 		return out.Entry(e, nil) // the restore was refused or is still to come, and no later state could begin the export
 	} else if err != nil {

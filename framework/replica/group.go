@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -189,7 +190,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	if err := removeMachineDirs(h, trialDirPrefix); err != nil { // left by a crash
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
-	staged, err := newStaging(h, c.TempBudget)
+	staged, err := staging.New(h.fs, h.path(stagedDir), c.TempBudget)
 	if err != nil {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}

@@ -33,3 +33,6 @@ func (h home) outside(path string) string {
 	}
 	return path
 }
+
+// stagedDir is the directory of package staging, within the home.
+const stagedDir = "staged"

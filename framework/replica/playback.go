@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -167,7 +168,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 	}
 	cfg.WithDefaults()
 	h := newHome(&GroupConfig{Dir: c.Dir}) // without cfg.Dir, an upgrade keeps no backup
-	staged, err := newStaging(h, nil)
+	staged, err := staging.New(h.fs, h.path(stagedDir), nil)
 	if err == nil {
 		cfg.Machine, err = c.Machines(head.FirstMachine)
 	}
@@ -223,8 +224,8 @@ func (p *Playback) Next() (note string, err error) {
 	a, at := p.a, p.next.Position
 	var unstaged error // it does not matter if the group has refused the restore
 	if hash, restores := codec.RestoredBy(&p.next); restores {
-		_, unstaged = a.staged.put(tempAccepted, checked(a.ctx, p.file.Payload(), hash), func(io.Reader) error { return nil })
-		defer a.staged.fs.Remove(a.staged.path(hash))
+		unstaged = a.staged.PutPayload(a.ctx, p.file.Payload(), hash, nil)
+		defer a.staged.Remove(hash)
 	}
 	number, history, active, judged := a.st.number, a.st.history, a.st.active, a.st.digests.Judged
 	switch err := a.applyBatch([]engine.Entry{p.next}, at); {
@@ -270,7 +271,7 @@ func (p *Playback) Agreement() (agreed, differs uint64) { return p.agreed, p.dif
 
 // Backup writes the present state as Group.Backup does.
 func (p *Playback) Backup(w io.Writer) (service.SnapshotReport, error) {
-	return p.a.archiveOf(w, tempBackup, false, func(write captureFunc) error {
+	return p.a.archiveOf(w, staging.Backup, false, func(write captureFunc) error {
 		state, at, err := p.a.capture(p.a.ctx)
 		if err != nil {
 			return err

@@ -208,7 +208,7 @@ func TestExportBeginsAfterARestoreWhoseBackupIsGone(t *testing.T) {
 			if _, sum := r.playedSum(file); sum != 3 || rep.Export.AfterNumber != after {
 				t.Errorf("the sum is %d: %+v; expected it to begin after %d", sum, rep.Export, after)
 			}
-			_ = os.Remove(r.g.a.staged.path(hash))
+			r.g.a.staged.Remove(hash)
 		}
 	})
 }

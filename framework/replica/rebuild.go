@@ -92,15 +92,15 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 		return err
 	}
 	defer func() {
-		t.staged.discard(hash)
+		t.staged.Discard(hash)
 		if s := t.consensus.status(); t.aside.Load() { // it takes no snapshot, which would prune
-			t.staged.prune(s.Snapshot, s.First)
+			t.staged.Prune(s.Snapshot, s.First)
 		}
 	}()
 	if err := t.awaitCommitted(ctx, at); err != nil {
 		return err
 	}
-	f, err := t.staged.openWhole(hash)
+	f, err := t.staged.OpenWhole(hash)
 	if err != nil {
 		return fmt.Errorf("open the state fetched: %w", err)
 	}

@@ -102,7 +102,7 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 		return err
 	}
 	defer f.Close()
-	a.staged.noteUse(hash, at)
+	a.staged.NoteUse(hash, at)
 	p, err := statefile.OpenPayload(f)
 	if err != nil {
 		return err

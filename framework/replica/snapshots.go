@@ -96,7 +96,7 @@ func (s *shared) storeSnapshot(ctx context.Context, w *statefile.PayloadWriter, 
 		return service.SnapshotReport{}, err
 	}
 	s.metrics.snapshots.Inc()
-	s.staged.prune(at, s.consensus.status().First)
+	s.staged.Prune(at, s.consensus.status().First)
 	rep := s.snapshotReport(&w.Info, at)
 	rep.Bytes = s.snapshotBytes.Load()
 	return rep, nil

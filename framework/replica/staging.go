@@ -1,177 +1,29 @@
 package replica
 
 import (
-	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"path/filepath"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
 )
 
-// staging stores the payloads of restores, by their hash. The replica's temporary files are there too.
-type staging struct {
-	budget *TempBudget
-	fs     storage.FS
-	dir    string
-	mu     sync.Mutex
-	used   map[[32]byte]engine.Position // position of the newest restore entry with this payload
-}
+// A TempBudget shares a node's disk among the temporary files of all its replicas: backups and exports that are being
+// sent, states that are kept at an upgrade, and staged restores. A nil budget limits nothing.
+type TempBudget = staging.Budget
 
-const stagingTemp = "tmp-"
-
-func newStaging(h home, budget *TempBudget) (*staging, error) {
-	s := &staging{budget: budget, fs: h.fs, dir: h.path("staged"), used: map[[32]byte]engine.Position{}}
-	if err := storage.MkdirAll(s.fs, s.dir, 0o700); err != nil {
-		return s, err
-	}
-	files, err := s.fs.List(s.dir)
-	for _, f := range files {
-		if strings.HasPrefix(f.Name(), stagingTemp) {
-			_ = s.fs.Remove(filepath.Join(s.dir, f.Name())) // an earlier process was still writing it
-		}
-	}
-	return s, err
-}
-
-func (s *staging) path(hash [32]byte) string {
-	return filepath.Join(s.dir, hex.EncodeToString(hash[:]))
-}
-
-func (s *staging) temp(kind tempKind) (*tempFile, error) {
-	stream, err := storage.CreateTemp(s.fs, s.dir, stagingTemp)
-	if err != nil {
-		return nil, err
-	}
-	return &tempFile{budget: s.budget, kind: kind, fs: s.fs, stream: stream}, nil
-}
-
-func (s *staging) open(hash [32]byte) (*storage.Stream, error) {
-	return storage.Open(s.fs, s.path(hash))
-}
-
-// openWhole opens a payload after checking all its bytes. A damaged file is removed
-// and reported as missing.
-func (s *staging) openWhole(hash [32]byte) (*storage.Stream, error) {
-	f, err := s.open(hash)
-	if err != nil {
-		return nil, err
-	}
-	sum := sha256.New()
-	if _, err = io.Copy(sum, f); err == nil {
-		_, err = f.Seek(0, io.SeekStart)
-	}
-	switch {
-	case err != nil:
-	case [32]byte(sum.Sum(nil)) != hash:
-		err = errors.Join(codec.Damaged("a staged payload"), fs.ErrNotExist, s.fs.Remove(f.Name()))
-	default:
-		return f, nil
-	}
-	return nil, errors.Join(err, f.Close())
-}
-
-// put stores a payload durably. The first function writes the payload and returns its hash,
-// which becomes the file's name. The second function tests the payload: if it returns an
-// error, nothing is stored.
-func (s *staging) put(kind tempKind, fill func(io.Writer) ([32]byte, error), try func(io.Reader) error) (hash [32]byte, err error) {
-	f, err := s.temp(kind)
-	if err != nil {
-		return hash, err
-	}
-	defer f.remove()
-	if hash, err = fill(f); err != nil {
-		return hash, f.blame(err)
-	}
-	if err := f.rewind(); err != nil {
-		return hash, err
-	}
-	if err := try(f); err != nil {
-		return hash, err
-	}
-	return hash, f.keepAs(s.path(hash))
-}
-
-// checked returns a function that can fill a payload in the method put. The returned
-// function copies a payload from r and checks the payload's hash.
-func checked(ctx context.Context, r io.Reader, want [32]byte) func(io.Writer) ([32]byte, error) {
-	return func(w io.Writer) (got [32]byte, err error) {
-		sum := sha256.New()
-		from := &source{r: r}
-		if err := statefile.CheckPayload(io.TeeReader(from, io.MultiWriter(statefile.Within(ctx, w), sum)), io.Discard); err != nil {
-			return got, cmp.Or(from.err, err)
-		}
-		if copy(got[:], sum.Sum(nil)); got != want {
-			return got, codec.Damaged("the payload has another hash than the restore names")
-		}
-		return got, nil
-	}
-}
-
-// noteUse records that the log has a restore of this payload at a position.
-func (s *staging) noteUse(hash [32]byte, at engine.Position) {
-	s.mu.Lock()
-	s.used[hash] = at
-	s.mu.Unlock()
-}
-
-// discard removes a payload, unless a restore uses it.
-func (s *staging) discard(hash [32]byte) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if _, used := s.used[hash]; !used {
-		_ = s.fs.Remove(s.path(hash)) // or else prune does
-	}
-}
-
-// stagedKept is how many payloads are kept even if this replica no longer needs them: a
-// replica that was down may still fetch them from this replica.
-const stagedKept = 2
-
-// prune removes old payloads. It keeps the newest payloads (stagedKept), and the payload
-// of each restore that a replica may still replay.
-func (s *staging) prune(snapshot, first engine.Position) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	files, err := s.fs.List(s.dir)
-	if err != nil {
-		return // harmless: old payloads stay on disk until the next call
-	}
-	age := func(e fs.DirEntry) int64 {
-		if i, err := e.Info(); err == nil {
-			return i.ModTime().UnixNano()
-		}
-		return 0
-	}
-	slices.SortFunc(files, func(a, b fs.DirEntry) int { return cmp.Compare(age(b), age(a)) })
-	kept := 0
-	for _, f := range files {
-		var hash [32]byte
-		if len(f.Name()) != 2*len(hash) {
-			continue // this payload is still being written
-		}
-		if _, err := hex.Decode(hash[:], []byte(f.Name())); err != nil {
-			continue
-		}
-		if kept++; kept > stagedKept && s.used[hash] <= snapshot && s.used[hash] < first {
-			_ = s.fs.Remove(filepath.Join(s.dir, f.Name()))
-			delete(s.used, hash)
-		}
-	}
-}
+// NewTempBudget returns the value of GroupConfig.TempBudget for all replicas of a node. The function
+// measures the disk anew, with the borrowed bytes as free. It is called for every write.
+func NewTempBudget(disk func() service.Room) *TempBudget { return staging.NewBudget(disk) }
 
 // StageRestore reads and checks an archive, stores its payload under its hash and
 // describes it. The group does not change. It returns ErrUnsupported if the group's machine might
@@ -198,23 +50,18 @@ const (
 )
 
 func (s *shared) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byte, rep service.SnapshotReport, err error) {
-	var meta statefile.BackupInfo
-	kind := tempRestore
+	kind := staging.Restore
 	if how == onItsOwnMachine {
-		kind = tempAccepted
+		kind = staging.Accepted
 	}
-	hash, err = s.staged.put(kind, func(w io.Writer) (h [32]byte, err error) {
-		meta, h, err = statefile.ReadBackup(r, statefile.Within(ctx, w), io.Discard)
-		return h, err
-	}, func(r io.Reader) error { return s.tryPayload(ctx, r, how) })
-	return hash, meta.SnapshotReport, stagingError(err)
+	info, hash, err := s.staged.PutBackup(ctx, kind, r, func(r io.Reader) error { return s.tryPayload(ctx, r, how) })
+	return hash, info.SnapshotReport, stagingError(err)
 }
 
 // StagePayload stores a payload fetched from another node, after checking it against
 // hash. The leader has already accepted the payload's version.
 func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) error {
-	_, err := g.a.staged.put(tempAccepted, checked(ctx, r, hash), func(r io.Reader) error { return g.a.tryPayload(ctx, r, afterTheLeader) })
-	return stagingError(err)
+	return stagingError(g.a.staged.PutPayload(ctx, r, hash, func(r io.Reader) error { return g.a.tryPayload(ctx, r, afterTheLeader) }))
 }
 
 // stagingError adds "nothing was changed" to an error.
@@ -233,7 +80,7 @@ func stagingError(err error) error {
 
 // OpenStaged opens a staged payload for another node to fetch.
 func (g *Group) OpenStaged(hash [32]byte) (io.ReadCloser, error) {
-	f, err := g.a.staged.open(hash)
+	f, err := g.a.staged.Open(hash)
 	if err != nil {
 		return nil, engine.ErrInvalid.Because("payload %x is not here", hash[:4])
 	}
@@ -301,7 +148,7 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) error {
 // openOrFetch opens a payload that a restore entry names. If this replica has not stored
 // the payload, it fetches the payload from another member.
 func (s *shared) openOrFetch(hash [32]byte) (*storage.Stream, error) {
-	f, err := s.staged.openWhole(hash)
+	f, err := s.staged.OpenWhole(hash)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return f, err
 	}
@@ -322,7 +169,7 @@ func (s *shared) openOrFetch(hash [32]byte) (*storage.Stream, error) {
 			errs = append(errs, fmt.Errorf("fetch from %s: %w", id, err))
 			continue
 		}
-		return s.staged.open(hash)
+		return s.staged.Open(hash)
 	}
 	return nil, errors.Join(append(errs, errors.New("it is not staged here, and no other member could provide it"))...)
 }
@@ -333,20 +180,5 @@ func (s *shared) fetch(from engine.NodeID, hash [32]byte) error {
 		return err
 	}
 	defer r.Close()
-	_, err = s.staged.put(tempAccepted, checked(s.ctx, r, hash), func(io.Reader) error { return nil })
-	return err
-}
-
-// source keeps its first error, so that a broken connection is not reported as damaged input.
-type source struct {
-	r   io.Reader
-	err error
-}
-
-func (s *source) Read(b []byte) (int, error) {
-	n, err := s.r.Read(b)
-	if err != io.EOF && err != io.ErrUnexpectedEOF { // input that ends early is damaged
-		s.err = cmp.Or(s.err, err)
-	}
-	return n, err
+	return s.staged.PutPayload(s.ctx, r, hash, nil)
 }

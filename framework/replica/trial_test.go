@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -46,7 +47,7 @@ func (c *snapshotCounts) newRig(t *testing.T, shortOfDisk func() bool) *rig {
 				return countingMachine{m, c}, err
 			}, nil
 		}
-		r.cfg.TempBudget = NewTempBudget(func() service.Room {
+		r.cfg.TempBudget = staging.NewBudget(func() service.Room {
 			if !shortOfDisk() {
 				return service.Room{}
 			}

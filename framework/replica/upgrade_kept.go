@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -66,12 +67,12 @@ func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
 }
 
 func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefile.Info) error {
-	file, err := s.staged.temp(tempKeptState)
+	file, err := s.staged.Temp(staging.KeptState)
 	if err != nil {
 		return err
 	}
-	defer file.remove()
-	_, err = s.archiveOf(statefile.Within(s.ctx, file), tempKeptState, false, func(write captureFunc) error {
+	defer file.Remove()
+	_, err = s.archiveOf(statefile.Within(s.ctx, file), staging.KeptState, false, func(write captureFunc) error {
 		state, err := old.Snapshot(s.ctx)
 		if err != nil {
 			return err
@@ -81,7 +82,7 @@ func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefil
 	if err != nil {
 		return err
 	}
-	return file.keepAs(path)
+	return file.KeepAs(path)
 }
 
 // pruneKept removes the older backups. What it cannot remove stays until the next upgrade.

@@ -1,4 +1,4 @@
-package replica
+package staging
 
 import (
 	"slices"
@@ -10,30 +10,31 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// A tempKind says what a temporary file is for, and so how much of the disk it may take.
-type tempKind uint8
+// A Kind says what a temporary file is for, and so how much of the disk it may take.
+type Kind uint8
 
+// The kinds of temporary files.
 const (
-	tempBackup    tempKind = iota // also the state for another replica
-	tempExport                    // which, unlike a backup, can wait until a shortage is over
-	tempKeptState                 // from before an upgrade
-	tempRestore                   // a client's backup, on the leader
-	tempAccepted                  // a state that the group has accepted, or that this replica is rebuilt from
+	Backup    Kind = iota // also the state for another replica
+	Export                // which, unlike a backup, can wait until a shortage is over
+	KeptState             // from before an upgrade
+	Restore               // a client's backup, on the leader
+	Accepted              // a state that the group has accepted, or that this replica is rebuilt from
 )
 
 // isDownload reports whether the file is only there to be sent. Its reader decides how long that takes.
-func (k tempKind) isDownload() bool { return k == tempBackup || k == tempExport }
+func (k Kind) isDownload() bool { return k == Backup || k == Export }
 
 // bytesMax returns how large a file may be. The disk is as it would be without that file and without downloads.
 // For a download, "older" is the size of those that began before it.
-func (k tempKind) bytesMax(disk service.Room, older int64) int64 {
+func (k Kind) bytesMax(disk service.Room, older int64) int64 {
 	all := disk.Free - min(disk.Free/2, disk.Reserve/2, 128<<20) // the logs grow between two looks
 	switch {
 	case older > 0:
 		return (disk.Left() - older) / 2 // so that something is left for the next
-	case k == tempBackup, k == tempAccepted:
+	case k == Backup, k == Accepted:
 		return all
-	case k == tempRestore: // it stays on the disk, but a small one may be the way out of a shortage
+	case k == Restore: // it stays on the disk, but a small one may be the way out of a shortage
 		return min(all, max(disk.Left(), disk.Reserve/4))
 	}
 	return disk.Left()
@@ -47,29 +48,29 @@ const (
 	slowAfter       = 10 * time.Second
 )
 
-// A TempBudget shares a node's disk among the temporary files of all its replicas: backups and exports that
+// A Budget shares a node's disk among the temporary files of all its replicas: backups and exports that
 // are being sent (downloads), states that are kept at an upgrade, and staged restores.
 //
 // Downloads only borrow their room, as a cache does. The node counts it as free, so they never make it
 // short, and the budget removes them when the room is needed. Their readers then get an error.
 //
 // Nothing is limited by a nil budget, or on a disk whose size is unknown.
-type TempBudget struct {
+type Budget struct {
 	disk     func() service.Room
 	borrowed atomic.Int64 // by the downloads that are still on the disk
 
-	mu        sync.Mutex  // never held during a call to the disk
-	downloads []*tempFile // by the time of their first byte
-	looking   bool        // the method "look" will run again
+	mu        sync.Mutex // never held during a call to the disk
+	downloads []*File    // by the time of their first byte
+	looking   bool       // the method "look" will run again
 }
 
-// NewTempBudget returns the value of GroupConfig.TempBudget for all replicas of a node. The function
+// NewBudget returns the budget for all replicas of a node. The function
 // measures the disk anew, with the borrowed bytes as free. It is called for every write.
-func NewTempBudget(disk func() service.Room) *TempBudget { return &TempBudget{disk: disk} }
+func NewBudget(disk func() service.Room) *Budget { return &Budget{disk: disk} }
 
 // Borrowed returns the bytes that count as free although downloads have them. Call it before the disk is
 // measured: otherwise a download that ends in between would be missing in both.
-func (b *TempBudget) Borrowed() int64 {
+func (b *Budget) Borrowed() int64 {
 	if b == nil {
 		return 0
 	}
@@ -77,7 +78,7 @@ func (b *TempBudget) Borrowed() int64 {
 }
 
 // grow makes room for n more bytes of a file, or says why there is none.
-func (b *TempBudget) grow(f *tempFile, n int64) error {
+func (b *Budget) grow(f *File, n int64) error {
 	if b == nil {
 		return nil
 	}
@@ -87,7 +88,7 @@ func (b *TempBudget) grow(f *tempFile, n int64) error {
 	}
 	b.mu.Lock()
 	var err error
-	var losers []loser
+	var losers []*File
 	if f.kind.isDownload() {
 		losers, err = b.growDownload(f, n, disk)
 	} else if err = f.kind.check(f.size+n, freeing(disk, f.size), 0); err == nil {
@@ -106,7 +107,7 @@ func freeing(disk service.Room, bytes int64) service.Room {
 }
 
 // check returns an error if a file of that size is too large.
-func (k tempKind) check(size int64, disk service.Room, older int64) error {
+func (k Kind) check(size int64, disk service.Room, older int64) error {
 	switch {
 	case size <= k.bytesMax(disk, older):
 		return nil
@@ -122,20 +123,15 @@ var (
 	errNoTempRoom       = engine.ErrNoRoom.Because("the replica's node would be short of disk with the temporary file that this needs: free some, or see 'diarchy group transfer'")
 )
 
-// A loser is a download that must leave the disk.
-type loser struct {
-	file *tempFile
-	why  error
-}
-
-func evict(losers []loser) {
-	for _, l := range losers {
-		l.file.end(l.why)
+// evict removes the downloads that the budget has taken out of its list. Their field "lost" no longer changes.
+func evict(losers []*File) {
+	for _, f := range losers {
+		f.end(f.lost)
 	}
 }
 
 // growDownload lets slow downloads make way, the oldest first. So readers cannot keep the room from others.
-func (b *TempBudget) growDownload(f *tempFile, n int64, disk service.Room) (losers []loser, err error) {
+func (b *Budget) growDownload(f *File, n int64, disk service.Room) (losers []*File, err error) {
 	if f.lost != nil {
 		return nil, f.lost
 	}
@@ -151,11 +147,11 @@ func (b *TempBudget) growDownload(f *tempFile, n int64, disk service.Room) (lose
 		if err = f.kind.check(f.size+n, disk, older); err == nil {
 			break
 		}
-		slow := slices.IndexFunc(before, (*tempFile).isSlow)
+		slow := slices.IndexFunc(before, (*File).isSlow)
 		if err != errTooManyDownloads || slow < 0 {
 			return losers, err
 		}
-		losers = append(losers, before[slow].lose(errDownloadIsSlow))
+		losers, before[slow].lost = append(losers, before[slow]), errDownloadIsSlow
 		b.downloads = slices.Delete(b.downloads, slow, slow+1)
 	}
 	f.size += n
@@ -168,12 +164,12 @@ func (b *TempBudget) growDownload(f *tempFile, n int64, disk service.Room) (lose
 }
 
 // takeExcess takes the downloads out that no longer fit.
-func (b *TempBudget) takeExcess(disk service.Room) (losers []loser) {
+func (b *Budget) takeExcess(disk service.Room) (losers []*File) {
 	older := int64(0)
-	b.downloads = slices.DeleteFunc(b.downloads, func(f *tempFile) bool {
+	b.downloads = slices.DeleteFunc(b.downloads, func(f *File) bool {
 		err := f.kind.check(f.size, disk, older)
 		if err != nil {
-			losers = append(losers, f.lose(err))
+			losers, f.lost = append(losers, f), err
 		} else {
 			older += f.size
 		}
@@ -184,7 +180,7 @@ func (b *TempBudget) takeExcess(disk service.Room) (losers []loser) {
 
 // GiveWay removes the downloads that will not fit once the groups have taken so many more bytes. It is for
 // a file that takes its room at once.
-func (b *TempBudget) GiveWay(bytes int64) {
+func (b *Budget) GiveWay(bytes int64) {
 	if b.Borrowed() == 0 {
 		return
 	}
@@ -197,7 +193,7 @@ func (b *TempBudget) GiveWay(bytes int64) {
 }
 
 // look gives the room of downloads to the groups, which take it without asking.
-func (b *TempBudget) look() {
+func (b *Budget) look() {
 	b.mu.Lock()
 	b.looking = len(b.downloads) > 0
 	again := b.looking
@@ -210,12 +206,12 @@ func (b *TempBudget) look() {
 }
 
 // release forgets a file that has left the disk.
-func (b *TempBudget) release(f *tempFile) {
+func (b *Budget) release(f *File) {
 	if b == nil || !f.kind.isDownload() {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.downloads = slices.DeleteFunc(b.downloads, func(d *tempFile) bool { return d == f })
+	b.downloads = slices.DeleteFunc(b.downloads, func(d *File) bool { return d == f })
 	b.borrowed.Add(-f.size)
 }

@@ -1,4 +1,4 @@
-package replica
+package staging
 
 import (
 	"cmp"
@@ -12,11 +12,11 @@ import (
 	"github.com/diarchy/diarchy/storage"
 )
 
-// A tempFile is written within a TempBudget, and then read or kept. One goroutine uses it, and must call
-// the method "remove" in the end. The budget may remove a download earlier, from any goroutine.
-type tempFile struct {
-	budget *TempBudget
-	kind   tempKind
+// A File is written within a Budget, and then read or kept. One goroutine uses it, and must call
+// Remove in the end. The budget may remove a download earlier, from any goroutine.
+type File struct {
+	budget *Budget
+	kind   Kind
 	fs     storage.FS
 
 	// Under budget.mu:
@@ -32,7 +32,7 @@ type tempFile struct {
 }
 
 // do calls the disk, unless the file has failed before.
-func (f *tempFile) do(call func() error) error {
+func (f *File) do(call func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.failure != nil {
@@ -45,7 +45,8 @@ func (f *tempFile) do(call func() error) error {
 	return err
 }
 
-func (f *tempFile) Write(b []byte) (n int, err error) {
+// Write fails if the budget has no room.
+func (f *File) Write(b []byte) (n int, err error) {
 	refusal := f.budget.grow(f, int64(len(b)))
 	err = f.do(func() (err error) {
 		if refusal != nil {
@@ -57,17 +58,17 @@ func (f *tempFile) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// blame returns the file's own failure in place of an error, so that a full disk is not reported as damaged
+// Blame returns the file's own failure in place of an error, so that a full disk is not reported as damaged
 // input or as a fault of the machine.
-func (f *tempFile) blame(err error) error {
+func (f *File) Blame(err error) error {
 	if err == nil {
 		return nil
 	}
 	return cmp.Or(f.do(func() error { return nil }), err)
 }
 
-// rewind ends the writing.
-func (f *tempFile) rewind() error {
+// Rewind ends the writing.
+func (f *File) Rewind() error {
 	f.slowAt.Store(new(time.Now().Add(slowAfter)))
 	return f.do(func() error {
 		_, err := f.stream.Seek(0, io.SeekStart)
@@ -75,8 +76,8 @@ func (f *tempFile) rewind() error {
 	})
 }
 
-// Read may be called after the method "rewind".
-func (f *tempFile) Read(b []byte) (n int, err error) {
+// Read may be called after Rewind.
+func (f *File) Read(b []byte) (n int, err error) {
 	err = f.do(func() (err error) {
 		n, err = f.stream.Read(b)
 		return err
@@ -85,13 +86,13 @@ func (f *tempFile) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (f *tempFile) isSlow() bool {
+func (f *File) isSlow() bool {
 	at := f.slowAt.Load()
 	return at != nil && time.Now().After(*at)
 }
 
-// keepAs gives the file a name under which it stays, durably.
-func (f *tempFile) keepAs(path string) error {
+// KeepAs gives the file a name under which it stays, durably.
+func (f *File) KeepAs(path string) error {
 	return f.do(func() error {
 		if err := cmp.Or(f.stream.Sync(), f.stream.Close()); err != nil {
 			return err
@@ -103,16 +104,10 @@ func (f *tempFile) keepAs(path string) error {
 	})
 }
 
-// remove leaves what it cannot remove to the replica's next start.
-func (f *tempFile) remove() { f.end(fs.ErrClosed) }
+// Remove leaves what it cannot remove to the replica's next start.
+func (f *File) Remove() { f.end(fs.ErrClosed) }
 
-// lose is called under budget.mu, when the file leaves the budget's list.
-func (f *tempFile) lose(why error) loser {
-	f.lost = why
-	return loser{f, why}
-}
-
-func (f *tempFile) end(why error) {
+func (f *File) end(why error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.removed {

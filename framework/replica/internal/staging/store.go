@@ -1,0 +1,203 @@
+package staging
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/storage"
+)
+
+// Store stores the payloads of restores, by their hash. The replica's temporary files are there too.
+type Store struct {
+	budget *Budget
+	fs     storage.FS
+	dir    string
+	mu     sync.Mutex
+	used   map[[32]byte]engine.Position // position of the newest restore entry with this payload
+}
+
+const stagingTemp = "tmp-"
+
+// New makes the directory, and removes the temporary files of an earlier process. The budget may be nil.
+func New(fsys storage.FS, dir string, budget *Budget) (*Store, error) {
+	s := &Store{budget: budget, fs: fsys, dir: dir, used: map[[32]byte]engine.Position{}}
+	if err := storage.MkdirAll(s.fs, s.dir, 0o700); err != nil {
+		return s, err
+	}
+	files, err := s.fs.List(s.dir)
+	for _, f := range files {
+		if strings.HasPrefix(f.Name(), stagingTemp) {
+			_ = s.fs.Remove(filepath.Join(s.dir, f.Name())) // an earlier process was still writing it
+		}
+	}
+	return s, err
+}
+
+func (s *Store) path(hash [32]byte) string {
+	return filepath.Join(s.dir, hex.EncodeToString(hash[:]))
+}
+
+// Temp creates a temporary file.
+func (s *Store) Temp(kind Kind) (*File, error) {
+	stream, err := storage.CreateTemp(s.fs, s.dir, stagingTemp)
+	if err != nil {
+		return nil, err
+	}
+	return &File{budget: s.budget, kind: kind, fs: s.fs, stream: stream}, nil
+}
+
+// Open opens a payload without checking it.
+func (s *Store) Open(hash [32]byte) (*storage.Stream, error) {
+	return storage.Open(s.fs, s.path(hash))
+}
+
+// OpenWhole opens a payload after checking all its bytes. A damaged file is removed
+// and reported as missing.
+func (s *Store) OpenWhole(hash [32]byte) (*storage.Stream, error) {
+	f, err := s.Open(hash)
+	if err != nil {
+		return nil, err
+	}
+	sum := sha256.New()
+	if _, err = io.Copy(sum, f); err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	switch {
+	case err != nil:
+	case [32]byte(sum.Sum(nil)) != hash:
+		err = errors.Join(codec.Damaged("a staged payload"), fs.ErrNotExist, s.fs.Remove(f.Name()))
+	default:
+		return f, nil
+	}
+	return nil, errors.Join(err, f.Close())
+}
+
+// PutBackup stores the payload of a backup, and returns its hash. For the function, see the method "put".
+func (s *Store) PutBackup(ctx context.Context, kind Kind, r io.Reader, try func(io.Reader) error) (info statefile.BackupInfo, hash [32]byte, err error) {
+	hash, err = s.put(kind, func(w io.Writer) (h [32]byte, err error) {
+		info, h, err = statefile.ReadBackup(r, statefile.Within(ctx, w), io.Discard)
+		return h, err
+	}, try)
+	return info, hash, err
+}
+
+// put stores a payload durably. The first function writes the payload and returns its hash,
+// which becomes the file's name. The second function tests the payload: if it returns an
+// error, nothing is stored. It may be nil.
+func (s *Store) put(kind Kind, fill func(io.Writer) ([32]byte, error), try func(io.Reader) error) (hash [32]byte, err error) {
+	f, err := s.Temp(kind)
+	if err != nil {
+		return hash, err
+	}
+	defer f.Remove()
+	if hash, err = fill(f); err != nil {
+		return hash, f.Blame(err)
+	}
+	if err := f.Rewind(); err != nil {
+		return hash, err
+	}
+	if try != nil {
+		if err := try(f); err != nil {
+			return hash, err
+		}
+	}
+	return hash, f.KeepAs(s.path(hash))
+}
+
+// PutPayload stores a payload that the group has accepted, after checking it against its hash. For the function, see
+// the method "put".
+func (s *Store) PutPayload(ctx context.Context, r io.Reader, want [32]byte, try func(io.Reader) error) error {
+	_, err := s.put(Accepted, func(w io.Writer) (got [32]byte, err error) {
+		sum := sha256.New()
+		from := &source{r: r}
+		if err := statefile.CheckPayload(io.TeeReader(from, io.MultiWriter(statefile.Within(ctx, w), sum)), io.Discard); err != nil {
+			return got, cmp.Or(from.err, err)
+		}
+		if copy(got[:], sum.Sum(nil)); got != want {
+			return got, codec.Damaged("the payload has another hash than the restore names")
+		}
+		return got, nil
+	}, try)
+	return err
+}
+
+// NoteUse records that the log has a restore of this payload at a position.
+func (s *Store) NoteUse(hash [32]byte, at engine.Position) {
+	s.mu.Lock()
+	s.used[hash] = at
+	s.mu.Unlock()
+}
+
+// Remove removes a payload, even if a restore uses it.
+func (s *Store) Remove(hash [32]byte) { _ = s.fs.Remove(s.path(hash)) } // or else Prune does
+
+// Discard removes a payload, unless a restore uses it.
+func (s *Store) Discard(hash [32]byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, used := s.used[hash]; !used {
+		s.Remove(hash)
+	}
+}
+
+// stagedKept is how many payloads are kept even if this replica no longer needs them: a
+// replica that was down may still fetch them from this replica.
+const stagedKept = 2
+
+// Prune removes old payloads. It keeps the newest payloads (stagedKept), and the payload
+// of each restore that a replica may still replay.
+func (s *Store) Prune(snapshot, first engine.Position) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	files, err := s.fs.List(s.dir)
+	if err != nil {
+		return // harmless: old payloads stay on disk until the next call
+	}
+	age := func(e fs.DirEntry) int64 {
+		if i, err := e.Info(); err == nil {
+			return i.ModTime().UnixNano()
+		}
+		return 0
+	}
+	slices.SortFunc(files, func(a, b fs.DirEntry) int { return cmp.Compare(age(b), age(a)) })
+	kept := 0
+	for _, f := range files {
+		var hash [32]byte
+		if len(f.Name()) != 2*len(hash) {
+			continue // this payload is still being written
+		}
+		if _, err := hex.Decode(hash[:], []byte(f.Name())); err != nil {
+			continue
+		}
+		if kept++; kept > stagedKept && s.used[hash] <= snapshot && s.used[hash] < first {
+			_ = s.fs.Remove(filepath.Join(s.dir, f.Name()))
+			delete(s.used, hash)
+		}
+	}
+}
+
+// source keeps its first error, so that a broken connection is not reported as damaged input.
+type source struct {
+	r   io.Reader
+	err error
+}
+
+func (s *source) Read(b []byte) (int, error) {
+	n, err := s.r.Read(b)
+	if err != io.EOF && err != io.ErrUnexpectedEOF { // input that ends early is damaged
+		s.err = cmp.Or(s.err, err)
+	}
+	return n, err
+}
