@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/eras"
+	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,18 +25,18 @@ import (
 type consensus struct {
 	log     *eras.Log
 	shared  *shared
-	ring    *ring    // gets the committed entries
-	pending *pending // gets the outcomes of proposals
-	turns   *turns   // gets the proposals first
+	ring    *ring        // gets the committed entries
+	pending *pending     // gets the outcomes of proposals
+	turns   *turns.Queue // gets the proposals first
 }
 
 // startConsensus starts the engine of a replica. The engine may report before this function returns.
 func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
 	c, cfg := &consensus{shared: s, ring: s.ring, pending: s.pending}, s.cfg
-	c.turns = &turns{
-		ctx: s.ctx, node: cmp.Or(cfg.Neighbours, NewNeighbours()), pending: s.pending, settled: make(chan struct{}, 1),
-		engine: func(batch []engine.Proposal) { c.log.Propose(batch) },
-	}
+	c.turns = turns.New(s.ctx, turns.Config{
+		Node: cmp.Or(cfg.Neighbours, turns.NewNeighbours()), Engine: func(batch []engine.Proposal) { c.log.Propose(batch) },
+		KeepAwaited: s.pending.keepAwaited, AwaitedMax: cfg.Queues.Proposals, AwaitedBytesMax: cfg.Queues.ProposalBytes,
+	})
 	var err error
 	first := c.era(EraConfig{Era: cfg.Era, Driver: cfg.Engine, Durability: cfg.Durability, Options: cfg.EngineOptions, Bootstrap: cfg.Bootstrap})
 	first.MayEnd = cfg.Switching
@@ -76,7 +77,7 @@ func (c *consensus) Announce(entries []engine.Entry, through engine.Position) {
 	if c.ring.announce(entries, through) && c.pending.waiting() > 0 {
 		c.ring.endGathering()
 	}
-	c.turns.committed(entries)
+	c.turns.Committed(entries)
 }
 
 // Install implements engine.Host.
@@ -85,7 +86,7 @@ func (c *consensus) Install(at engine.Position) { c.ring.announceInstall(at) }
 // Resolve implements engine.Host.
 func (c *consensus) Resolve(outcomes []engine.Outcome) {
 	c.pending.committed(outcomes)
-	c.turns.resolved(len(outcomes))
+	c.turns.Resolved(len(outcomes))
 	for i := range outcomes {
 		if outcomes[i].Err == nil {
 			continue // the caller is answered when the entry is applied
@@ -96,7 +97,7 @@ func (c *consensus) Resolve(outcomes []engine.Outcome) {
 	}
 }
 
-func (c *consensus) propose(batch []engine.Proposal) { c.turns.propose(batch) }
+func (c *consensus) propose(batch []engine.Proposal) { c.turns.Propose(batch) }
 
 // readIndex asks a quorum for the position of a linearizable read, and returns at once. It calls the
 // given function once, at the latest when ctx ends. The function must not block.

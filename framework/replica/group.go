@@ -16,6 +16,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
+	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -112,6 +113,12 @@ type GroupConfig struct {
 	// Metrics registers the group's metrics, labelled with the group; nil for none.
 	Metrics prometheus.Registerer
 }
+
+// Neighbours is what the replicas of one node know of each other's load.
+type Neighbours = turns.Neighbours
+
+// NewNeighbours returns the value of GroupConfig.Neighbours for all replicas of a node.
+func NewNeighbours() *Neighbours { return turns.NewNeighbours() }
 
 // SnapshotPolicy says when a replica takes snapshots by itself. A field that is zero gets
 // the default value, which is at the end of the field's comment.
@@ -240,7 +247,7 @@ func (g *Group) relayChanges(ctx context.Context) {
 		c := g.consensus.changed()
 		s := g.consensus.status()
 		g.leaders.observe(&s, g.Eras().Now.TermBase(), time.Now())
-		g.consensus.turns.setLeads(s.Role == engine.RoleLeader)
+		g.consensus.turns.SetLeads(s.Role == engine.RoleLeader)
 		g.following.pays.Store(g.consensus.readsAtFollowers() && oneQuestionIsEnough(&s, g.cfg.Self))
 		g.changes.Raise()
 		select {

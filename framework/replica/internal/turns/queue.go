@@ -1,4 +1,4 @@
-package replica
+package turns
 
 import (
 	"context"
@@ -12,17 +12,6 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
-// A group that writes as much as it can fills the queues of processors, disks and networks, and each
-// small command of another group waits in all of them. A smaller share of the bytes would not help the
-// other group: it needs times at which those queues are empty. So a heavy group takes turns with its
-// busy neighbours. Its leader proposes for turnLength, waits until all is committed, and then pauses as
-// long as that took. Meanwhile its commands wait, in their order.
-//
-// Heavy groups do not pause for each other. But they keep equally little in flight, so that neither the
-// number of writers nor the engine decides their shares.
-//
-// Every replica sees what its group commits, so a leader knows its neighbours wherever they are led.
-// It does not know groups that have no replica on its node.
 const (
 	// A group is heavy while it is heavyBytes ahead of heavyBytesPerSec. So a group that turns have
 	// slowed to that rate takes no more of them. backlogBytesMax limits how long a group stays heavy.
@@ -51,7 +40,7 @@ type Neighbours struct {
 	delay atomic.Int64
 }
 
-// NewNeighbours returns the value of GroupConfig.Neighbours for all replicas of a node.
+// NewNeighbours returns the value for all replicas of a node.
 func NewNeighbours() *Neighbours {
 	return &Neighbours{since: time.Now().Add(-time.Hour)} // so that the time 0 is long ago
 }
@@ -97,16 +86,25 @@ func (p pause) advance(now, busyAt, heavyAt time.Duration) (next pause, over boo
 	return p, p.given >= p.turn || silent || now-p.began >= 4*p.turn
 }
 
-// turns passes a group's proposals to its engine: at once, or in turns.
+// Config is what a Queue needs of its replica.
+type Config struct {
+	Node *Neighbours
+	// Engine gets the proposals, and must not block.
+	Engine func([]engine.Proposal)
+	// KeepAwaited removes the proposals whose callers have given up. The others are at most AwaitedMax, with at most
+	// AwaitedBytesMax bytes.
+	KeepAwaited                 func([]engine.Proposal) []engine.Proposal
+	AwaitedMax, AwaitedBytesMax int
+}
+
+// Queue passes a group's proposals to its engine: at once, or in turns.
 //
 // Invariants:
 //   - While "holding" is true, one goroutine runs the method "take", and only it proposes.
 //   - The field "held" is empty unless "holding" is true.
-type turns struct {
+type Queue struct {
 	ctx     context.Context
-	node    *Neighbours
-	pending *pending
-	engine  func([]engine.Proposal)
+	cfg     Config
 	settled chan struct{} // capacity 1; wakes the method "take" when inFlight or "follows" changes
 
 	mu        sync.Mutex
@@ -123,8 +121,13 @@ type turns struct {
 	heldBytes int
 }
 
-// committed records the entries that the group has committed, on any replica.
-func (t *turns) committed(entries []engine.Entry) {
+// New returns a queue that waits for nothing once ctx has ended.
+func New(ctx context.Context, c Config) *Queue {
+	return &Queue{ctx: ctx, cfg: c, settled: make(chan struct{}, 1)}
+}
+
+// Committed records the entries that the group has committed, on any replica.
+func (t *Queue) Committed(entries []engine.Entry) {
 	bytes := 0
 	for i := range entries {
 		if entries[i].Kind == engine.KindCommand {
@@ -136,43 +139,43 @@ func (t *turns) committed(entries []engine.Entry) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now := t.node.now()
-	busy := now-t.load.at < t.node.busyWithin()
+	now := t.cfg.Node.now()
+	busy := now-t.load.at < t.cfg.Node.busyWithin()
 	if t.load = t.load.add(now, bytes); t.load.isHeavy(now) {
-		if last := time.Duration(t.node.heavyAt.Swap(int64(now))); last != t.heavyAt {
+		if last := time.Duration(t.cfg.Node.heavyAt.Swap(int64(now))); last != t.heavyAt {
 			t.rivalAt = last
 		}
 		t.heavyAt = now
 	} else if busy {
 		t.noticed = now
-		t.node.busyAt.Store(int64(now))
+		t.cfg.Node.busyAt.Store(int64(now))
 	}
 }
 
 // proposed records that the engine gets n proposals. The caller holds mu.
-func (t *turns) proposed(n int) {
+func (t *Queue) proposed(n int) {
 	t.inFlight += n
 	if t.timedIn <= 0 && t.load.backlog > heavyBytes {
-		t.timedAt, t.timedIn = t.node.now(), t.inFlight
+		t.timedAt, t.timedIn = t.cfg.Node.now(), t.inFlight
 	}
 }
 
-// resolved records that the engine has reported n outcomes.
-func (t *turns) resolved(n int) {
+// Resolved records that the engine has reported n outcomes.
+func (t *Queue) Resolved(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.timedIn > 0 {
 		if t.timedIn -= n; t.timedIn <= 0 {
-			t.node.delay.Store(int64(t.node.now() - t.timedAt))
+			t.cfg.Node.delay.Store(int64(t.cfg.Node.now() - t.timedAt))
 		}
 	}
 	t.inFlight -= n
 	t.wake()
 }
 
-// setLeads records whether the replica leads. If it does not, the engine refuses the held proposals at
+// SetLeads records whether the replica leads. If it does not, the engine refuses the held proposals at
 // once. Otherwise the later commands of their streams would reach the next leader long before them.
-func (t *turns) setLeads(leads bool) {
+func (t *Queue) SetLeads(leads bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.follows = !leads
@@ -180,7 +183,7 @@ func (t *turns) setLeads(leads bool) {
 }
 
 // wake must be called with mu held.
-func (t *turns) wake() {
+func (t *Queue) wake() {
 	if t.holding {
 		notify.Wake(t.settled)
 	}
@@ -196,37 +199,37 @@ const (
 )
 
 // duty returns what the group owes now. The caller holds mu.
-func (t *turns) duty() duty {
+func (t *Queue) duty() duty {
 	if t.follows || t.load.backlog <= heavyBytes {
 		return owesNothing // without a look at the clock
 	}
-	switch now, busyAt := t.node.now(), time.Duration(t.node.busyAt.Load()); {
+	switch now, busyAt := t.cfg.Node.now(), time.Duration(t.cfg.Node.busyAt.Load()); {
 	case !t.load.isHeavy(now):
 		return owesNothing
 	case busyAt > t.noticed && now-busyAt < busyWithin:
 		return owesPauses
-	case now-t.rivalAt < t.node.busyWithin():
+	case now-t.rivalAt < t.cfg.Node.busyWithin():
 		return owesSteps
 	}
 	return owesNothing
 }
 
-// propose does not block.
-func (t *turns) propose(batch []engine.Proposal) {
+// Propose does not block.
+func (t *Queue) Propose(batch []engine.Proposal) {
 	t.mu.Lock()
 	owed := t.duty()
 	if !t.holding && owed == owesNothing {
 		t.proposed(len(batch))
 		t.mu.Unlock()
-		t.engine(batch)
+		t.cfg.Engine(batch)
 		return
 	}
 	defer t.mu.Unlock()
 	t.held = append(t.held, batch...)
 	t.heldBytes += proposalBytes(batch)
-	// The table "pending" limits the proposals whose callers wait. The others need not be proposed.
-	if limit := &t.pending.limit; len(t.held) > 2*limit.Proposals || t.heldBytes > 2*limit.ProposalBytes {
-		t.held = t.pending.keepAwaited(t.held)
+	// The proposals whose callers wait are limited. The others need not be proposed.
+	if len(t.held) > 2*t.cfg.AwaitedMax || t.heldBytes > 2*t.cfg.AwaitedBytesMax {
+		t.held = t.cfg.KeepAwaited(t.held)
 		t.heldBytes = proposalBytes(t.held)
 	}
 	if !t.holding {
@@ -244,12 +247,12 @@ func proposalBytes(batch []engine.Proposal) (n int) {
 
 // take takes turns until no proposal is held. If "begun" is true, the proposals that the engine has
 // already count as the first turn.
-func (t *turns) take(begun bool) {
+func (t *Queue) take(begun bool) {
 	if begun {
-		t.endTurn(t.node.now())
+		t.endTurn(t.cfg.Node.now())
 	}
 	for {
-		began := t.node.now()
+		began := t.cfg.Node.now()
 		t.mu.Lock()
 		if len(t.held) == 0 {
 			t.holding, t.held = false, nil
@@ -262,7 +265,7 @@ func (t *turns) take(begun bool) {
 			t.pass(math.MaxInt)
 			continue
 		}
-		for t.node.now()-began < turnLength {
+		for t.cfg.Node.now()-began < turnLength {
 			n, bytes := t.pass(stepBytes)
 			if n == 0 {
 				break
@@ -276,7 +279,7 @@ func (t *turns) take(begun bool) {
 }
 
 // pass gives held proposals to the engine until they have the wanted bytes. It returns their number and size.
-func (t *turns) pass(wanted int) (n, bytes int) {
+func (t *Queue) pass(wanted int) (n, bytes int) {
 	t.mu.Lock()
 	for ; n < len(t.held) && bytes < wanted; n++ {
 		bytes += len(t.held[n].Data)
@@ -287,15 +290,15 @@ func (t *turns) pass(wanted int) (n, bytes int) {
 	t.proposed(n)
 	t.mu.Unlock()
 	if n > 0 {
-		t.engine(batch)
+		t.cfg.Engine(batch)
 	}
 	return n, bytes
 }
 
 // awaitOutcomes waits until the engine has at most n proposals, the turn has lasted turnMax, or the replica
 // does not lead.
-func (t *turns) awaitOutcomes(n int, began time.Duration) {
-	timeout := time.NewTimer(began + turnMax - t.node.now())
+func (t *Queue) awaitOutcomes(n int, began time.Duration) {
+	timeout := time.NewTimer(began + turnMax - t.cfg.Node.now())
 	defer timeout.Stop()
 	for {
 		t.mu.Lock()
@@ -315,9 +318,9 @@ func (t *turns) awaitOutcomes(n int, began time.Duration) {
 }
 
 // endTurn waits for the end of a turn, and then for the end of its pause.
-func (t *turns) endTurn(began time.Duration) {
+func (t *Queue) endTurn(began time.Duration) {
 	t.awaitOutcomes(0, began)
-	ended := t.node.now()
+	ended := t.cfg.Node.now()
 	t.mu.Lock()
 	t.noticed = ended
 	t.mu.Unlock()
@@ -329,11 +332,11 @@ func (t *turns) endTurn(began time.Duration) {
 		case <-t.ctx.Done():
 			return
 		}
-		p, over = p.advance(t.node.now(), time.Duration(t.node.busyAt.Load()), time.Duration(t.node.heavyAt.Load()))
+		p, over = p.advance(t.cfg.Node.now(), time.Duration(t.cfg.Node.busyAt.Load()), time.Duration(t.cfg.Node.heavyAt.Load()))
 	}
 }
 
-func (t *turns) isFollowing() bool {
+func (t *Queue) isFollowing() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.follows
