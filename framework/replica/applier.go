@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -59,7 +60,8 @@ type applier struct {
 	quarantinedAt     engine.Position // position of the entry that quarantined this replica (see quarantine.go); 0 if it was not quarantined when last closed
 	snapshotAtOpen    engine.Position // position of the engine's snapshot when this replica opened
 	replayTo          engine.Position // the machine replays entries up to this position
-	poison            poisonGuard
+	poison            poison.Guard
+	scannedTo         engine.Position // the log was scanned for decisions up to this position
 	pace              batchPace
 	executedAt        time.Time // when the machine got its last batch
 	reloadAt          time.Time

@@ -85,7 +85,7 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 			if err := a.applyControl(&h, data, e.Position); err != nil {
 				return err
 			}
-		case e.Position <= a.poison.until:
+		case e.Position <= a.poison.Until():
 			if err := a.admitCarefully(&h, data, before, e.Position); err != nil {
 				return err
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -101,11 +102,11 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		}
 		return nil, a.recovered(uint32(incarnation), h.Time, at)
 	case codec.ControlDecision:
-		s := readDecision(&d)
+		s := poison.ReadDecision(&d)
 		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		return a.checkDecision(s, at)
+		return a.poison.Check(s, at, a.st.skippedAt, a.st.switchedAt)
 	}
 	return nil, unknownEntry(at, errUnknownControl)
 }

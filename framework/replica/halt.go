@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -16,7 +17,20 @@ import (
 
 // If every machine dies on the same command, the command is poison. The applier halts its
 // machine before the command until the group has decided to skip the command or to upgrade
-// the machine. poisonGuard (poison.go) has the rules.
+// the machine. Package poison has the rules.
+
+// halt is the command that a replica's machine is halted at. It is saved on disk.
+type halt struct {
+	service.HaltedCommand
+	Incarnation uint32 `json:"incarnation"`
+	Machine     string `json:"machine"` // the version that died on the command
+	// Tried is the position of the decision that chose this version; 0 means none.
+	Tried engine.Position `json:"tried,omitempty"`
+	Since time.Time       `json:"since"`
+	// The command's caller, or the tick's notices. The log's entry does not tell them.
+	Caller  fsm.Caller   `json:"caller,omitzero"`
+	Notices []fsm.Notice `json:"notices,omitempty"`
+}
 
 var errHalted = errors.New("the machine is halted")
 
@@ -45,13 +59,13 @@ func (a *applier) admitCarefully(h *codec.Header, data []byte, before, at engine
 
 // needsCare reports whether the command or tick at a position must be executed alone.
 func (a *applier) needsCare(at engine.Position) bool {
-	if at > a.poison.until {
+	if at > a.poison.Until() {
 		return false
 	}
-	if a.poison.outdated(at, a.opened.Version) {
+	if a.poison.Outdated(at, a.opened.Version) {
 		a.clearHalt()
 	}
-	return a.poison.needsCare(at)
+	return a.poison.NeedsCare(at)
 }
 
 // executeAlone acts on the group's decision about the command or tick at a position. The
@@ -60,11 +74,11 @@ func (a *applier) executeAlone(at engine.Position, execute func(skip bool) error
 	if err := a.scanForDecisions(); err != nil {
 		return err
 	}
-	do, d := a.poison.action(at)
+	do, d := a.poison.Action(at)
 	switch do {
-	case actionStayHalted:
+	case poison.StayHalted:
 		return errHalted
-	case actionSwitchMachine:
+	case poison.SwitchMachine:
 		if err := a.switchMachine(d); err != nil {
 			return err
 		}
@@ -74,20 +88,20 @@ func (a *applier) executeAlone(at engine.Position, execute func(skip bool) error
 		return errEndedIdle
 	default:
 	}
-	if do == actionSkip {
-		a.st.skippedAt = addRecent(a.st.skippedAt, uint64(at))
+	if do == poison.Skip {
+		a.st.skippedAt = poison.AddRecent(a.st.skippedAt, uint64(at))
 		a.sinceSnapshot.entries = a.cfg.Snapshots.Entries // take a snapshot soon: a replay from an older snapshot would need the decision again
 	}
-	if err := execute(do == actionSkip); err != nil {
+	if err := execute(do == poison.Skip); err != nil {
 		return err
 	}
-	if do == actionSwitchMachine {
+	if do == poison.SwitchMachine {
 		a.serve() // the new machine has survived the command
 	}
-	if a.poison.haltedAt(at) {
+	if a.poison.HaltedAt(at) {
 		a.clearHalt()
 	}
-	a.poison.passed(at)
+	a.poison.Passed(at)
 	return nil
 }
 
@@ -112,7 +126,7 @@ func (a *applier) skip() {
 // noteDeath records that the machine died while it executed the entries after a.at, up to the
 // given position. The notices are those of a tick.
 func (a *applier) noteDeath(to engine.Position, cause error, notices ...fsm.Notice) {
-	if a.ctx.Err() == nil && !errors.Is(cause, fsm.ErrDetached) && a.poison.died(a.at, to) {
+	if a.ctx.Err() == nil && !errors.Is(cause, fsm.ErrDetached) && a.poison.Died(a.at, to) {
 		a.haltAt(to, cause, notices)
 	}
 }
@@ -123,7 +137,7 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 	h := &halt{
 		HaltedCommand: service.HaltedCommand{Position: at, Number: a.st.number + 1, Tick: true, Cause: cause.Error()},
 		Incarnation:   a.cfg.Identity.Incarnation, Machine: a.opened.Version, Since: time.Now(),
-		Tried: a.poison.decisions[at].decided, Notices: notices,
+		Tried: a.poison.Decisions()[at].Decided, Notices: notices,
 	}
 	var err error
 	if entries := a.batch.entries; len(entries) > 0 {
@@ -138,9 +152,9 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 		"next", "see 'diarchy group status "+a.cfg.Identity.Name+"'")
 }
 
-// setHalt publishes the command before which the machine is halted. nil ends the halt.
+// setHalt publishes the command before which the machine is halted.
 func (a *applier) setHalt(h *halt) {
-	a.poison.setHalt(h)
+	a.poison.SetHalt(poison.Halt{At: h.Position, Version: h.Machine, Tried: h.Tried})
 	a.halted.Store(h)
 }
 
@@ -179,7 +193,8 @@ func (a *applier) loadHalt() {
 // clearHalt ends the halt. It keeps the file with the command, which may be the command's
 // last copy.
 func (a *applier) clearHalt() {
-	a.setHalt(nil)
+	a.poison.SetHalt(poison.Halt{})
+	a.halted.Store(nil)
 	a.changed()
 	if err := a.home.fs.Remove(a.home.path(haltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		a.log.Warn("remove the record of the halt", "err", err)
@@ -189,15 +204,15 @@ func (a *applier) clearHalt() {
 // clearHaltIfCovered ends the halt if the new machine's state already includes the effect of the
 // command on which the previous machine died.
 func (a *applier) clearHaltIfCovered() {
-	if h := a.poison.halt; h != nil && h.Position <= a.at {
+	if h := a.halted.Load(); h != nil && h.Position <= a.at {
 		a.clearHalt()
 	}
-	a.poison.startAt(a.at)
+	a.poison.StartAt(a.at)
 }
 
 // enterHalted reports the halt, and fails the callers that wait for the machine.
 func (a *applier) enterHalted() {
-	h := a.poison.halt
+	h := a.halted.Load()
 	what := h.What()
 	if !h.Tick {
 		what += fmt.Sprintf(" (%d bytes", h.Bytes)
@@ -220,7 +235,7 @@ func (a *applier) resumeIfDecided() bool {
 		a.machineLost(err)
 		return false
 	}
-	if !a.poison.released() {
+	if !a.poison.Released() {
 		return false
 	}
 	a.replayTo = max(a.replayTo, a.ring.committed())
@@ -233,8 +248,7 @@ func (a *applier) resumeIfDecided() bool {
 // machine stops before the command. So a decision takes effect as soon as it is committed,
 // not when it is applied.
 func (a *applier) scanForDecisions() error {
-	p := &a.poison
-	from := max(p.scannedTo, a.at) + 1
+	from := max(a.scannedTo, a.at) + 1
 	if from > a.ring.committed() {
 		return nil
 	}
@@ -242,7 +256,7 @@ func (a *applier) scanForDecisions() error {
 		a.readDecisionEntry(e)
 		return true
 	})
-	p.scannedTo = next - 1
+	a.scannedTo = next - 1
 	if err != nil {
 		return fmt.Errorf("search the log from %d for decisions: %w", next, err)
 	}
@@ -256,11 +270,11 @@ func (a *applier) readDecisionEntry(e *engine.Entry) {
 	if e.Kind != engine.KindControl || err != nil || codec.Control(d.Byte()) != codec.ControlDecision {
 		return
 	}
-	s := readDecision(&d)
+	s := poison.ReadDecision(&d)
 	if d.Bad {
 		return // malformed: reported when the entry is applied
 	}
-	refusal := a.poison.record(s, e.Position)
+	refusal := a.poison.Record(s, e.Position)
 	if h.Origin != a.origin {
 		return
 	}
@@ -269,29 +283,7 @@ func (a *applier) readDecisionEntry(e *engine.Entry) {
 	}
 }
 
-// checkDecision is called when the applier reaches the decision's own position in the log.
-// If this replica has not followed the decision, the result "err" makes the machine restart
-// from a state before the command.
-func (a *applier) checkDecision(d decision, at engine.Position) (refusal, err error) {
-	if refusal := a.poison.record(d, at); refusal != nil {
-		return refusal, nil
-	}
-	skipped, switched := inRecent(a.st.skippedAt, uint64(d.at)), inRecent(a.st.switchedAt, uint64(d.at))
-	switch {
-	case d.machine == "" && skipped, d.machine != "" && switched:
-		return nil, nil
-	case skipped, switched && d.overrules == 0:
-		return errDecided(d), nil
-	}
-	return nil, executedError(d)
-}
-
 func (a *applier) addSkipped(numbers ...uint64) {
-	a.st.skipped = addRecent(a.st.skipped, numbers...)
-	a.publishSkipped()
-}
-
-func (a *applier) publishSkipped() {
-	list := a.st.skipped
-	a.skipped.Store(&list)
+	a.st.skipped = poison.AddRecent(a.st.skipped, numbers...)
+	a.skipped.Store(new(a.st.skipped))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -70,15 +71,15 @@ func (x *Export) read() (*statefile.ExportReader, error) {
 
 // findMachines sets the field Machines.
 func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entry) {
-	var guard poisonGuard
+	var guard poison.Guard
 	for i := range x.ahead {
 		if kind, d := codec.ControlOf(&x.ahead[i]); kind == codec.ControlDecision {
-			_ = guard.record(readDecision(&d), x.ahead[i].Position) // a refused one is not recorded
+			_ = guard.Record(poison.ReadDecision(&d), x.ahead[i].Position) // a refused one is not recorded
 		}
 	}
 	changes := map[engine.Position]string{}
-	for at, d := range guard.decisions {
-		changes[at] = d.machine
+	for at, d := range guard.Decisions() {
+		changes[at] = d.Machine
 	}
 	for i := range upgrades {
 		_, d := codec.ControlOf(&upgrades[i])
@@ -92,7 +93,7 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 			continue
 		}
 		outcome := outcomeCommit
-		if guard.decisions[at].machine != changes[at] {
+		if guard.Decisions()[at].Machine != changes[at] {
 			outcome, _ = (&outcomeScanner{log: recordedLog{ahead: x.ahead}, upgrade: at, next: at + 1}).scan() // fails only if it is pending
 		}
 		switch outcome {
@@ -188,7 +189,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 	a.st.digests.Points = nil // they are the group's own
 	for i := range x.ahead {
 		if kind, d := codec.ControlOf(&x.ahead[i]); kind == codec.ControlDecision {
-			if s := readDecision(&d); s.tick || s.machine != "" || s.number != c.Unskipped {
+			if s := poison.ReadDecision(&d); s.Tick || s.Machine != "" || s.Number != c.Unskipped {
 				a.readDecisionEntry(&x.ahead[i])
 			}
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
@@ -83,7 +84,7 @@ func TestPoisonCommandHaltsTheMachine(t *testing.T) {
 		}
 		made, _ := r.shared.machines()
 		time.Sleep(time.Hour)
-		if now, _ := r.shared.machines(); now != made || made != 1+1+poisonDeaths {
+		if now, _ := r.shared.machines(); now != made || made != 1+1+poison.Deaths {
 			t.Errorf("%d machines, an hour later %d", made, now)
 		}
 		if got := r.staleSum(); got != 11 {
@@ -215,7 +216,7 @@ func TestKilledMachineIsNotHalted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var live *killableMachine
 		r := newRig(t, func(r *rig) {
-			r.shared.dieAt = map[uint64]int{2: poisonDeaths, 3: 1, 4: 1, 5: 1}
+			r.shared.dieAt = map[uint64]int{2: poison.Deaths, 3: 1, 4: 1, 5: 1}
 			r.cfg.Machine = func(ctx context.Context) (fsm.Machine, error) {
 				m, err := r.shared.factory(ctx)
 				live = &killableMachine{Machine: m, lost: make(chan struct{})}
@@ -242,7 +243,7 @@ func TestKilledMachineIsNotHalted(t *testing.T) {
 // An author may start a plugin anew at the same breakpoint, as often as it takes.
 func TestMachineUnderADebuggerIsNotHalted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, func(r *rig) { r.shared.dieAt[1], r.shared.dieWith = 2*poisonDeaths+1, fsm.ErrDetached })
+		r := newRig(t, func(r *rig) { r.shared.dieAt[1], r.shared.dieWith = 2*poison.Deaths+1, fsm.ErrDetached })
 		if err := r.commitTogether(1, r.session(1))()[0]; err != nil {
 			t.Error(err)
 		}
@@ -250,8 +251,8 @@ func TestMachineUnderADebuggerIsNotHalted(t *testing.T) {
 }
 
 // decided returns the log entry of another replica's decision.
-func decided(s decision) engine.Entry {
-	return engine.Entry{Kind: engine.KindControl, Data: entryOf(&codec.Header{Origin: 1, Ref: 1}, s.body())}
+func decided(s poison.Decision) engine.Entry {
+	return engine.Entry{Kind: engine.KindControl, Data: entryOf(&codec.Header{Origin: 1, Ref: 1}, s.Body())}
 }
 
 // The group skips a command that this replica has executed. The replica must restart
@@ -268,7 +269,7 @@ func TestReplicaReplaysWithoutTheSkippedCommand(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			r.engine.Append(decided(decision{number: 3, at: third}))
+			r.engine.Append(decided(poison.Decision{Number: 3, At: third}))
 			time.Sleep(time.Minute)
 			s := r.g.Status()
 			if snapshot {

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -181,16 +181,14 @@ func (a *applier) machinePosition() (engine.Position, error) {
 	if !ok || r.Group != a.cfg.Identity.ID {
 		return 0, engine.ErrInvalid.Because("the machine %q holds data of another group: give it an empty directory of its own", a.opened.Name)
 	}
-	for at, d := range a.poison.decisions {
-		if at <= r.At && d.machine == "" && !slices.Contains(r.SkippedAt, uint64(at)) {
-			return 0, executedError(d)
-		}
+	if err := a.poison.CheckStored(r.At, r.SkippedAt); err != nil {
+		return 0, err
 	}
 	// The replay begins after the last command that the machine has stored. Commands that were
 	// skipped before that point are not in the replay, so take their numbers from the machine's
 	// data.
 	a.addSkipped(r.Skipped...)
-	a.st.skippedAt = addRecent(a.st.skippedAt, r.SkippedAt...)
+	a.st.skippedAt = poison.AddRecent(a.st.skippedAt, r.SkippedAt...)
 	return r.At, nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -43,7 +44,7 @@ func (g *Group) Resolve(ctx context.Context, r service.Resolution) error {
 	if err != nil {
 		return err
 	}
-	_, err = g.proposer.controlUnchecked(ctx, decision{number: r.At, tick: h.Tick, at: h.Position, overrules: h.Tried, machine: r.Upgrade}.body())
+	_, err = g.proposer.controlUnchecked(ctx, poison.Decision{Number: r.At, Tick: h.Tick, At: h.Position, Overrules: h.Tried, Machine: r.Upgrade}.Body())
 	if err != nil {
 		return err
 	}
@@ -86,21 +87,21 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 // switchMachine switches to the machine that the group has chosen for the next command. A
 // replica that cannot switch does not execute the command. Its machine stays down, and
 // the replica tries again.
-func (a *applier) switchMachine(d decision) error {
+func (a *applier) switchMachine(d poison.Decision) error {
 	defer a.ring.notify() // notify again: switching may have consumed a wake-up that was meant for the method "run"
-	next, err := a.prepareSuccessor(statefile.ActiveMachine{Name: d.machine, Since: d.at}, false)
+	next, err := a.prepareSuccessor(statefile.ActiveMachine{Name: d.Machine, Since: d.At}, false)
 	if err != nil {
 		return err
 	}
-	if _, err := a.awaitUpgradeOutcome(nil, pendingUpgrade{UpgradeStatus: service.UpgradeStatus{At: d.at, Machine: d.machine}}, next, outcomeCommit); err != nil {
+	if _, err := a.awaitUpgradeOutcome(nil, pendingUpgrade{UpgradeStatus: service.UpgradeStatus{At: d.At, Machine: d.Machine}}, next, outcomeCommit); err != nil {
 		a.discardSuccessor(next)
 		return err
 	}
 	if next.err != nil {
 		a.discardSuccessor(next)
-		return fmt.Errorf("the group has chosen machine %s to execute %s, but this replica cannot switch to it: %w", d.machine, d.what(), next.err)
+		return fmt.Errorf("the group has chosen machine %s to execute %s, but this replica cannot switch to it: %w", d.Machine, d.What(), next.err)
 	}
-	a.st.switchedAt = addRecent(a.st.switchedAt, uint64(d.at))
+	a.st.switchedAt = poison.AddRecent(a.st.switchedAt, uint64(d.At))
 	a.activate(next)
 	return nil
 }

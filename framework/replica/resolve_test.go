@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -135,8 +136,8 @@ func TestReplicaFollowsTheDecisionOnceItHasTheMachine(t *testing.T) {
 		v.commitTogether(5, v.session(1))()
 		third := v.engine.Log[3].Position
 		v.absent.Store(true)
-		first := decision{number: 3, at: third, machine: "sum@2"}
-		v.engine.Append(decided(first), decided(decision{number: 3, at: third, machine: "sum@3"}), decided(decision{number: 3, at: third}))
+		first := poison.Decision{Number: 3, At: third, Machine: "sum@2"}
+		v.engine.Append(decided(first), decided(poison.Decision{Number: 3, At: third, Machine: "sum@3"}), decided(poison.Decision{Number: 3, At: third}))
 		time.Sleep(time.Minute)
 		if s := v.g.Status(); s.Machine.State == "running" || !strings.Contains(s.Machine.Err, "there is no machine sum@2 here") {
 			t.Errorf("%+v", s)
@@ -150,7 +151,7 @@ func TestReplicaFollowsTheDecisionOnceItHasTheMachine(t *testing.T) {
 		}
 		v.close()
 		v.open()
-		v.engine.Append(decided(first), decided(decision{number: 3, at: third}))
+		v.engine.Append(decided(first), decided(poison.Decision{Number: 3, At: third}))
 		time.Sleep(time.Minute)
 		v.expectMachine("decided again", 11+2*11100, "sum@2", "running")
 		if s := v.g.Status(); slices.Contains(s.Skipped, 3) {

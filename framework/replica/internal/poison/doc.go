@@ -1,0 +1,18 @@
+// Package poison finds the command that crashes every machine, and says what to do with it.
+//
+// A command can crash every machine that executes it. The applier finds that command and
+// halts before it, instead of crashing again and again:
+//
+//  1. The machine dies while it executes a batch. A new machine replays the log and
+//     executes the commands of that batch one at a time.
+//  2. A command on which machines die poisonDeaths times in a row is poison. Deaths
+//     between calls or at other commands do not count. A tick can be poison too.
+//  3. The next machine executes everything before the poison and stops there (Halted).
+//     It still answers reads of its state.
+//  4. The log is scanned for the group's decision about the command (a [Decision]). All
+//     replicas do the same at that command: they skip it, or switch to another machine
+//     that executes it.
+//
+// The [Guard] has only the rules, and belongs to the applier's goroutine. halt.go in package replica runs the machine,
+// scans the log, and saves the halt on disk. guard.go has all of the package.
+package poison
