@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
@@ -125,7 +126,7 @@ type replicatedState struct {
 	history  engine.UUID // id of the history according to the log; users get another id (historyOf)
 	active   statefile.ActiveMachine
 	sessions *sessions.Table
-	digests  digests
+	digests  digests.State
 	quota    codec.Quota
 	// newestEvent is the position of the last event, or a later one. Its history is not kept up.
 	newestEvent service.EventPosition

@@ -173,7 +173,7 @@ func (a *applier) flush(to engine.Position) error {
 	a.at = max(a.at, to)
 	a.publish()
 	a.finish(b.steps[b.doneSteps:], isNew)
-	a.st.digests.add(b.entries[b.doneResults:], b.results[b.doneResults:]) // after the answers, because no caller waits for the hashes
+	a.st.digests.Add(b.entries[b.doneResults:], b.results[b.doneResults:]) // after the answers, because no caller waits for the hashes
 	return nil
 }
 

@@ -85,9 +85,9 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 	case codec.ControlQuarantine, codec.ControlReadmit:
 		id := engine.NodeID(d.Rest)
 		if kind == codec.ControlQuarantine {
-			a.st.digests.quarantine(id, a.st.number)
+			a.st.digests.Quarantine(id, a.st.number)
 		} else {
-			a.st.digests.readmit(id, a.st.number)
+			a.st.digests.Readmit(id, a.st.number)
 		}
 		a.applyQuarantine(at)
 		return nil, nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -81,8 +82,8 @@ func (r *talkRig) outputsInSnapshot() string {
 	p, err := statefile.OpenPayload(bytes.NewReader(r.engine.Snap))
 	r.must(err)
 	defer p.Close()
-	var d digests
-	r.must(d.decode(p.Info.Digest))
+	var d digests.State
+	r.must(d.Decode(p.Info.Digest))
 	return fmt.Sprint(d.Sum, p.Info.NewestEvent.Count)
 }
 

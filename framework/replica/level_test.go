@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -60,17 +61,17 @@ func TestCallersBeginAtTheSameCommand(t *testing.T) {
 		r.cfg.CreatedLevel, r.cfg.ClusterLevel = level.Callers-1, func() int { return int(cluster.Load()) }
 	}, func(t *testing.T, r *talkRig) {
 		sum := func() uint64 {
-			var d digests
+			var d digests.State
 			r.must(r.g.a.captureNow(t.Context(), func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 				w.Machine.Release()
-				return d.decode(w.Info.Digest)
+				return d.Decode(w.Info.Digest)
 			}))
 			return d.Sum
 		}
 		r.session(1)
 		r.say(1, "emit a 1")
-		var released digests
-		released.add([]fsm.Entry{{Index: 1, Data: []byte("emit a 1\n")}}, make([]fsm.Result, 1))
+		var released digests.State
+		released.Add([]fsm.Entry{{Index: 1, Data: []byte("emit a 1\n")}}, make([]fsm.Result, 1))
 		if got := sum(); got != released.Sum {
 			t.Fatal("below the level, the digest covers an event")
 		}

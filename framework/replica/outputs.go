@@ -73,7 +73,7 @@ func (a *applier) passOn(out []fsm.Output, at service.EventPosition, groupTime i
 // admitOutput limits an output and adds it to the digests. It reports whether the machine has the capability for it.
 func (a *applier) admitOutput(made *fsm.Output, at service.EventPosition) (o fsm.Output, counts bool) {
 	if o = limitOutput(*made, a.limits.ResultBytes); a.st.level >= level.Callers {
-		a.st.digests.addOutput(at, &o)
+		a.st.digests.AddOutput(at, &o)
 	}
 	switch can := &a.opened.Capabilities; {
 	case o.Call != 0 && !can.Callers:

@@ -103,7 +103,7 @@ func (a *applier) deliver(n int) error {
 	b.took = time.Since(b.began)
 	a.reviewResults(n)
 	a.finish(b.steps[b.doneSteps:steps], true)
-	a.st.digests.add(b.entries[b.doneResults:n], b.results[b.doneResults:n])
+	a.st.digests.Add(b.entries[b.doneResults:n], b.results[b.doneResults:n])
 	b.doneResults, b.doneSteps = n, steps
 	return nil
 }

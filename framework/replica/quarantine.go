@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -19,22 +20,22 @@ var (
 	errHandingOver = engine.ErrNotLeader.Because("this replica is quarantined and hands leadership over")
 )
 
-// compare applies a log entry in which the leader has collected the replicas' digests (see
-// digest.go). If a replica's digest differs from the majority's, that replica is quarantined.
+// compare applies a log entry in which the leader has collected the replicas' digests (see package
+// digests). If a replica's digest differs from the majority's, that replica is quarantined.
 // Then compare stores this replica's digest of its present state, for a later comparison.
 func (a *applier) compare(d *codec.Decoder, at engine.Position) error {
-	var c comparison
-	if !c.read(d) {
+	var c digests.Comparison
+	if !c.Read(d) {
 		return unknownEntry(at, errUnknownControl)
 	}
 	ds := &a.st.digests
-	ds.findDivergent(&c)
+	ds.FindDivergent(&c)
 	if at > a.progress.position() {
-		a.logFindings(c.number)
+		a.logFindings(c.Number)
 	}
 	defer a.applyQuarantine(at)
-	if c.restart {
-		ds.restart(at, a.st.number)
+	if c.Restart {
+		ds.Restart(at, a.st.number)
 	}
 	if a.st.number == ds.Marked {
 		return nil
@@ -45,7 +46,7 @@ func (a *applier) compare(d *codec.Decoder, at engine.Position) error {
 	}
 	state, err := a.stateDigest()
 	if err == nil {
-		ds.addPoint(a.st.number, state)
+		ds.AddPoint(a.st.number, state)
 	}
 	return err
 }

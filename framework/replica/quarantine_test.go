@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -149,11 +150,11 @@ func (all trio) rebuild(t *testing.T, which int) {
 }
 
 // compareOutdated commits a comparison of outdated digests.
-func (all trio) compareOutdated(t *testing.T, c comparison) {
+func (all trio) compareOutdated(t *testing.T, c digests.Comparison) {
 	t.Helper()
 	ctx, cancel := waitContext()
 	defer cancel()
-	if _, err := all[0].g.proposer.control(ctx, c.encode()); err != nil {
+	if _, err := all[0].g.proposer.control(ctx, c.Encode()); err != nil {
 		t.Fatal(err)
 	}
 	awaitFollowers()
@@ -172,9 +173,11 @@ func TestOutdatedComparisonIsIgnored(t *testing.T) {
 				all.execute(t, 10)
 				d := all[0].g.Status().Digests
 				overtake(t, all)
-				all.compareOutdated(t, comparison{epoch: d.Epoch, number: d.Judged + 1, members: []memberDigest{
-					{"a", true, digestKnown, 1}, {"b", true, digestKnown, 1}, {"c", true, digestKnown, 2},
-				}})
+				with := func(digest uint64) *service.DigestReport {
+					return &service.DigestReport{Epoch: d.Epoch, Points: []service.DigestPoint{{Number: d.Judged + 1, Digest: digest}}}
+				}
+				members := []digests.Member{{Node: "a", Voter: true, Report: with(1)}, {Node: "b", Voter: true, Report: with(1)}, {Node: "c", Voter: true, Report: with(2)}}
+				all.compareOutdated(t, *digests.Next(with(1), members, 0))
 				if got := all.quarantined(t); got != nil {
 					t.Errorf("%v", got)
 				}
@@ -213,7 +216,7 @@ func TestNoDigestsWithoutAllResults(t *testing.T) {
 		all[2].close()
 		all[2].open()
 		all[0].mustAdd(1, service.Session{})
-		all.compareOutdated(t, comparison{epoch: all[0].g.Status().Digests.Epoch})
+		all.compareOutdated(t, digests.Comparison{Epoch: all[0].g.Status().Digests.Epoch})
 		if d := all[2].g.Status().Digests; len(d.Points) != 0 || !d.Blind {
 			t.Errorf("%+v", d)
 		}

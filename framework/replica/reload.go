@@ -210,7 +210,7 @@ func (a *applier) adoptState(info *statefile.Info, at engine.Position) error {
 	if err == nil {
 		err = a.retainSnapshot(info, at)
 	}
-	return errors.Join(err, a.st.digests.decode(info.Digest))
+	return errors.Join(err, a.st.digests.Decode(info.Digest))
 }
 
 func (a *applier) setHistory(agreed engine.UUID) {

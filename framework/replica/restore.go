@@ -127,7 +127,7 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 	if a.st.level >= level.TimeReturns && a.st.time > clock+int64(restoreSetsBack) {
 		a.st.time = clock
 	}
-	a.st.digests.restart(at, a.st.number)
+	a.st.digests.Restart(at, a.st.number)
 	a.addSkipped(p.Info.Skipped...)
 	a.setHistory(history)
 	if at <= a.machineStoredTo {

@@ -68,7 +68,7 @@ func (a *applier) capture(ctx context.Context) (*statefile.PayloadWriter, engine
 		a.machineLost(err)
 		return nil, 0, engine.ErrMachineDown.Because("%s", err)
 	}
-	digest, err := a.st.digests.encode()
+	digest, err := a.st.digests.Encode()
 	if err != nil {
 		s.Release()
 		return nil, 0, err

@@ -1,4 +1,4 @@
-package replica
+package digests
 
 import (
 	"cmp"
@@ -10,12 +10,12 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// comparison has the replicas' digests after one command (a point, see digest.go). The
+// Comparison has the replicas' digests after one command (a point). The
 // leader collects them and proposes them as a control entry.
-type comparison struct {
-	epoch   engine.Position
-	number  uint64 // the number of the command after which the digests were taken; 0 if there are no digests to compare
-	restart bool   // all replicas set their sum of command hashes back to 0
+type Comparison struct {
+	Epoch   engine.Position
+	Number  uint64 // the number of the command after which the digests were taken; 0 if there are no digests to compare
+	Restart bool   // all replicas set their sum of command hashes back to 0
 	members []memberDigest
 }
 
@@ -50,10 +50,11 @@ const (
 	memberVoter       = 0x80
 )
 
-func (c *comparison) encode() []byte {
-	b := []byte{byte(codec.ControlCompare), codec.BoolByte(c.restart) * comparisonRestart}
-	b = binary.AppendUvarint(b, uint64(c.epoch))
-	b = binary.AppendUvarint(b, c.number)
+// Encode returns the control entry.
+func (c *Comparison) Encode() []byte {
+	b := []byte{byte(codec.ControlCompare), codec.BoolByte(c.Restart) * comparisonRestart}
+	b = binary.AppendUvarint(b, uint64(c.Epoch))
+	b = binary.AppendUvarint(b, c.Number)
 	b = binary.AppendUvarint(b, uint64(len(c.members)))
 	for _, s := range c.members {
 		b = codec.AppendBytes(b, []byte(s.node))
@@ -65,11 +66,11 @@ func (c *comparison) encode() []byte {
 	return b
 }
 
-// read decodes the bytes that follow the control kind; false if they are malformed.
-func (c *comparison) read(d *codec.Decoder) bool {
+// Read decodes the bytes that follow the control kind; false if they are malformed.
+func (c *Comparison) Read(d *codec.Decoder) bool {
 	flags := d.Byte()
-	c.restart = flags&comparisonRestart != 0
-	c.epoch, c.number = engine.Position(d.Uvarint()), d.Uvarint()
+	c.Restart = flags&comparisonRestart != 0
+	c.Epoch, c.Number = engine.Position(d.Uvarint()), d.Uvarint()
 	for range d.Count(2) {
 		s := memberDigest{node: engine.NodeID(d.Bytes())}
 		b := d.Byte()
@@ -85,7 +86,7 @@ func (c *comparison) read(d *codec.Decoder) bool {
 	return d.Ended() && flags&^comparisonRestart == 0
 }
 
-// findDivergent decides which replicas diverge. It uses only the comparison and the results of
+// FindDivergent decides which replicas diverge. It uses only the comparison and the results of
 // earlier comparisons. These are equal on all replicas, so all replicas decide the same.
 //
 // The digest of a strict majority of the voters counts as right, and a replica with a different
@@ -93,16 +94,16 @@ func (c *comparison) read(d *codec.Decoder) bool {
 // a digest are disputed. The dispute ends with the next comparison that has a majority. It also
 // ends when one of these replicas has been rebuilt and the other disputed replicas have equal
 // digests.
-func (d *digests) findDivergent(c *comparison) {
+func (d *State) FindDivergent(c *Comparison) {
 	switch {
-	case c.epoch != d.Epoch || c.number < d.Judged:
+	case c.Epoch != d.Epoch || c.Number < d.Judged:
 		return // outdated: collected before a restore, or by a former leader
-	case c.number == d.Judged:
+	case c.Number == d.Judged:
 		d.checkLate(c)
 		return
 	}
-	d.Judged = c.number
-	d.Points = slices.DeleteFunc(d.Points, func(p service.DigestPoint) bool { return p.Number < c.number })
+	d.Judged = c.Number
+	d.Points = slices.DeleteFunc(d.Points, func(p service.DigestPoint) bool { return p.Number < c.Number })
 	right, decided, differ := d.majority(c)
 	d.Right = 0
 	if decided {
@@ -115,17 +116,17 @@ func (d *digests) findDivergent(c *comparison) {
 			now = *old
 		}
 		switch {
-		case d.ignores(s.node, c.number):
+		case d.ignores(s.node, c.Number):
 		case s.word != digestKnown:
 			if s.word == digestMissing && now.Silent == 0 {
-				now.Silent = c.number
+				now.Silent = c.Number
 			}
 		case decided && s.digest == right:
-			now = service.Standing{Node: s.node, Agreed: c.number}
+			now = service.Standing{Node: s.node, Agreed: c.Number}
 		case decided:
-			now = service.Standing{Node: s.node, Agreed: now.Agreed, Differs: c.number}
+			now = service.Standing{Node: s.node, Agreed: now.Agreed, Differs: c.Number}
 		case differ:
-			now.Silent, now.Disputed, now.Digest = 0, cmp.Or(now.Disputed, c.number), s.digest
+			now.Silent, now.Disputed, now.Digest = 0, cmp.Or(now.Disputed, c.Number), s.digest
 		}
 		standings = append(standings, now)
 	}
@@ -135,23 +136,23 @@ func (d *digests) findDivergent(c *comparison) {
 
 // checkLate acts on a second comparison of the same point. The second comparison has
 // digests that were missing in the first one.
-func (d *digests) checkLate(c *comparison) {
+func (d *State) checkLate(c *Comparison) {
 	for _, s := range c.members {
 		now := d.Standing(s.node)
 		if now == nil || !now.Late() || s.word != digestKnown || d.Right == 0 {
 			continue
 		}
 		if s.digest == d.Right {
-			*now = service.Standing{Node: s.node, Agreed: c.number}
+			*now = service.Standing{Node: s.node, Agreed: c.Number}
 		} else {
-			*now = service.Standing{Node: s.node, Agreed: now.Agreed, Differs: c.number}
+			*now = service.Standing{Node: s.node, Agreed: now.Agreed, Differs: c.Number}
 		}
 	}
 }
 
 // ignores reports whether a replica's digest of a point does not count, because the
 // replica is quarantined or was rebuilt after that point.
-func (d *digests) ignores(id engine.NodeID, number uint64) bool {
+func (d *State) ignores(id engine.NodeID, number uint64) bool {
 	s := d.Standing(id)
 	return s != nil && (s.Differs != 0 || number <= s.Agreed)
 }
@@ -159,10 +160,10 @@ func (d *digests) ignores(id engine.NodeID, number uint64) bool {
 // majority finds the digest that a strict majority of the voters has. It counts only voters whose
 // machine runs, and leaves out those that the method "ignores" excludes. The result "differ" is
 // true if there is more than one digest.
-func (d *digests) majority(c *comparison) (right uint64, decided, differ bool) {
+func (d *State) majority(c *Comparison) (right uint64, decided, differ bool) {
 	votes, voters := map[uint64]int{}, 0
 	for _, s := range c.members {
-		if s.word == digestNoMachine || d.ignores(s.node, c.number) {
+		if s.word == digestNoMachine || d.ignores(s.node, c.Number) {
 			continue
 		}
 		if s.voter {
@@ -180,16 +181,16 @@ func (d *digests) majority(c *comparison) (right uint64, decided, differ bool) {
 	return right, decided, len(votes) > 1
 }
 
-// quarantine excludes a replica by an operator's request. Method readmit ends a quarantine
-// after the replica was rebuilt.
-func (d *digests) quarantine(id engine.NodeID, number uint64) {
+// Quarantine excludes a replica by an operator's request.
+func (d *State) Quarantine(id engine.NodeID, number uint64) {
 	s := d.standingOf(id)
 	if s.Differs == 0 {
 		s.Differs = max(number, 1)
 	}
 }
 
-func (d *digests) readmit(id engine.NodeID, number uint64) {
+// Readmit ends a quarantine after the replica was rebuilt.
+func (d *State) Readmit(id engine.NodeID, number uint64) {
 	*d.standingOf(id) = service.Standing{Node: id, Agreed: number}
 	var had []uint64
 	for _, s := range d.Standings {
@@ -205,7 +206,7 @@ func (d *digests) readmit(id engine.NodeID, number uint64) {
 	}
 }
 
-func (d *digests) standingOf(id engine.NodeID) *service.Standing {
+func (d *State) standingOf(id engine.NodeID) *service.Standing {
 	i, found := slices.BinarySearchFunc(d.Standings, id, service.CompareStandings)
 	if !found {
 		d.Standings = slices.Insert(d.Standings, i, service.Standing{Node: id})

@@ -1,4 +1,4 @@
-package replica
+package digests
 
 import (
 	"encoding/json"
@@ -12,26 +12,13 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// How the group finds a machine that has diverged from the other replicas' machines.
-//
-// Every replica adds up a hash of each command's number, bytes and result, and of each output. About once a
-// second, a control entry marks a point. At each point, every replica keeps a digest: its
-// sum, combined with the machine's own digest of its state if the machine has one. The
-// leader collects the digests of a point from all replicas (compare.go) and proposes them
-// in the next control entry that marks a point. So every replica compares the same
-// figures (diverge.go).
-//
-// A durable machine that was restarted has executed commands whose results are lost. So
-// its replica cannot continue the sum. It is blind: it reports no digests until the
-// leader makes all replicas restart their sums.
-
 // pointsKept is how many points a replica keeps, to compare them with replicas that lag.
 const pointsKept = 64
 
-// digests has this replica's report for the other replicas, and the sum for the next
+// State has this replica's report for the other replicas, and the sum for the next
 // point. Only the applier uses it. Everything but Blind and Points is determined by the
 // log.
-type digests struct {
+type State struct {
 	service.DigestReport
 	Sum uint64 `json:"sum"`
 }
@@ -54,8 +41,8 @@ func fold(a, b uint64) uint64 {
 	return hi ^ lo
 }
 
-// add adds executed commands to the sum, unless the replica is blind.
-func (d *digests) add(entries []fsm.Entry, results []fsm.Result) {
+// Add adds executed commands to the sum, unless the replica is blind.
+func (d *State) Add(entries []fsm.Entry, results []fsm.Result) {
 	if d.Blind {
 		return
 	}
@@ -64,9 +51,9 @@ func (d *digests) add(entries []fsm.Entry, results []fsm.Result) {
 	}
 }
 
-// addOutput adds an event or an answer to the sum. The hash leaves a tick's position out, because
+// AddOutput adds an event or an answer to the sum. The hash leaves a tick's position out, because
 // engines differ in their positions.
-func (d *digests) addOutput(at service.EventPosition, o *fsm.Output) {
+func (d *State) AddOutput(at service.EventPosition, o *fsm.Output) {
 	if d.Blind {
 		return
 	}
@@ -78,17 +65,17 @@ func (d *digests) addOutput(at service.EventPosition, o *fsm.Output) {
 	d.Sum += h
 }
 
-// restart sets the sum back to 0 and drops all points. All replicas do so at the same
+// Restart sets the sum back to 0 and drops all points. All replicas do so at the same
 // entry of the log. That entry can also add the first new point, even if no command was
 // executed since the last point. So the states of an idle group are compared too.
-func (d *digests) restart(at engine.Position, number uint64) {
+func (d *State) Restart(at engine.Position, number uint64) {
 	d.Epoch, d.Sum, d.Blind, d.Points, d.Right = at, 0, false, nil, 0
 	d.Marked = max(number, 1) - 1
 	d.Judged = d.Marked
 }
 
-// addPoint keeps a point. The parameter "state" is the machine's own digest.
-func (d *digests) addPoint(number uint64, state []byte) {
+// AddPoint keeps a point. The parameter "state" is the machine's own digest.
+func (d *State) AddPoint(number uint64, state []byte) {
 	digest := fold(d.Sum^0xeb44accab455d165, xxhash.Sum64(state)^0x9c6e6877736c46e3)
 	if len(d.Points) == pointsKept {
 		d.Points = slices.Delete(d.Points, 0, 1)
@@ -96,13 +83,13 @@ func (d *digests) addPoint(number uint64, state []byte) {
 	d.Points = append(d.Points, service.DigestPoint{Number: number, Digest: digest})
 }
 
-// encode returns the digests for a snapshot.
-func (d *digests) encode() ([]byte, error) { return json.Marshal(d) }
+// Encode returns the digests for a snapshot.
+func (d *State) Encode() ([]byte, error) { return json.Marshal(d) }
 
-// decode replaces d with encoded digests. Snapshots of the first versions have no
+// Decode replaces d with encoded digests. Snapshots of the first versions have no
 // digests. After such a snapshot the replica is blind.
-func (d *digests) decode(b []byte) error {
-	*d = digests{DigestReport: service.DigestReport{Blind: len(b) == 0}}
+func (d *State) Decode(b []byte) error {
+	*d = State{DigestReport: service.DigestReport{Blind: len(b) == 0}}
 	if len(b) == 0 {
 		return nil
 	}

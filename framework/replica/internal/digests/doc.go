@@ -1,0 +1,16 @@
+// Package digests finds a machine that has diverged from the other replicas' machines.
+//
+// Every replica adds up a hash of each command's number, bytes and result, and of each output. About once a
+// second, a control entry marks a point. At each point, every replica keeps a digest: its
+// sum, combined with the machine's own digest of its state if the machine has one. The
+// leader collects the digests of a point from all replicas (next.go) and proposes them
+// in the next control entry that marks a point. So every replica compares the same
+// figures (diverge.go).
+//
+// A durable machine that was restarted has executed commands whose results are lost. So
+// its replica cannot continue the sum. It is blind: it reports no digests until the
+// leader makes all replicas restart their sums.
+//
+// The package only computes. It asks no replica and closes no gate: compare.go and quarantine.go in package replica do.
+// Its verdicts depend on the log alone, so all replicas reach the same. Read digests.go first.
+package digests
