@@ -54,7 +54,7 @@ type applier struct {
 	ignoreMachineData bool            // restore a durable machine from the snapshot, whatever it has stored
 	batch             batch
 	early             earlyOutputs
-	sinceSnapshot     struct{ entries, bytes int64 }
+	sinceSnapshot     backlog
 	toldOf            map[string]bool // the capabilities that the log has named as missing
 	skipTick          bool            // the group has decided to skip the tick of the control entry in hand
 	noSnapshots       bool            // the machine does not support snapshots

@@ -88,11 +88,8 @@ func (c *consensus) Resolve(outcomes []engine.Outcome) {
 	c.pending.committed(outcomes)
 	c.turns.Resolved(len(outcomes))
 	for i := range outcomes {
-		if outcomes[i].Err == nil {
-			continue // the caller is answered when the entry is applied
-		}
-		if w, ok := c.pending.take(outcomes[i].Ref); ok {
-			w.caller.complete(w.index, service.Receipt{}, outcomes[i].Err)
+		if o := &outcomes[i]; o.Err != nil { // otherwise the caller is answered when the entry is applied
+			c.pending.answer(o.Ref, service.Receipt{}, o.Err)
 		}
 	}
 }

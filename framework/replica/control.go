@@ -43,11 +43,8 @@ func (a *applier) applyControl(h *codec.Header, data []byte, at engine.Position)
 // answerControl answers a control entry that this replica proposed, unless the entry was
 // answered before.
 func (a *applier) answerControl(h *codec.Header, refusal error) {
-	if h.Origin != a.origin {
-		return
-	}
-	if w, ok := a.pending.take(h.Ref); ok {
-		w.caller.complete(w.index, service.Receipt{Token: service.Token{History: a.history, Number: a.st.number}}, refusal)
+	if h.Origin == a.origin {
+		a.pending.answer(h.Ref, service.Receipt{Token: service.Token{History: a.history, Number: a.st.number}}, refusal)
 	}
 }
 

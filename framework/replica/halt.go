@@ -90,7 +90,7 @@ func (a *applier) executeAlone(at engine.Position, execute func(skip bool) error
 	}
 	if do == poison.Skip {
 		a.st.skippedAt = poison.AddRecent(a.st.skippedAt, uint64(at))
-		a.sinceSnapshot.entries = a.cfg.Snapshots.Entries // take a snapshot soon: a replay from an older snapshot would need the decision again
+		a.sinceSnapshot.urgent = true // a replay from an older snapshot would need the decision again
 	}
 	if err := execute(do == poison.Skip); err != nil {
 		return err
@@ -274,12 +274,8 @@ func (a *applier) readDecisionEntry(e *engine.Entry) {
 	if d.Bad {
 		return // malformed: reported when the entry is applied
 	}
-	refusal := a.poison.Record(s, e.Position)
-	if h.Origin != a.origin {
-		return
-	}
-	if w, ok := a.pending.take(h.Ref); ok {
-		w.caller.complete(w.index, service.Receipt{}, refusal)
+	if refusal := a.poison.Record(s, e.Position); h.Origin == a.origin {
+		a.pending.answer(h.Ref, service.Receipt{}, refusal)
 	}
 }
 

@@ -201,12 +201,17 @@ func (s *machineState) end() {
 	s.mu.Unlock()
 }
 
+// isSlow reports whether the running machine has been in one call for too long. The caller holds mu.
+func (s *machineState) isSlow(stallAfter time.Duration) bool {
+	return s.now == phaseRunning && !s.busy.IsZero() && time.Since(s.busy) >= stallAfter
+}
+
 // failing reports whether the machine cannot answer the commands it was given. A machine
 // that is restoring a state is not failing: it will answer afterwards.
 func (s *machineState) failing(stallAfter time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.down || s.now == phaseRunning && !s.busy.IsZero() && time.Since(s.busy) >= stallAfter
+	return s.down || s.isSlow(stallAfter)
 }
 
 // busyFor is how long the current call into the machine has lasted, 0 without one.
@@ -256,7 +261,7 @@ func (s *machineState) conditionLocked() condition {
 func (s *machineState) healthy(stallAfter time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.now == phaseRunning && s.quarantined == "" && (s.busy.IsZero() || time.Since(s.busy) < stallAfter)
+	return s.now == phaseRunning && s.quarantined == "" && !s.isSlow(stallAfter)
 }
 
 func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
@@ -272,7 +277,7 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	if s.lost != nil {
 		m.Lost, m.LostAt = s.lost.Error(), s.lostAt
 	}
-	if s.now == phaseRunning && !s.busy.IsZero() && time.Since(s.busy) >= stallAfter {
+	if s.isSlow(stallAfter) {
 		m.State = machineSlow
 		m.Err = fmt.Sprintf("a call into the machine has lasted %s", time.Since(s.busy).Round(time.Millisecond))
 	}

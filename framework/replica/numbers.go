@@ -73,7 +73,7 @@ func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position)
 	a.tail.Jump(before+1, a.st.number+1)
 	a.st.sessions = sessions.New(a.limits) // an ordered session would wait for ever for its lost commands
 	a.setIncarnation(incarnation)
-	if at > a.progress.position() {
+	if a.isNew(at) {
 		a.log.Info("the group was recovered: its command numbers jump", "number", a.st.number)
 	}
 	return a.endAllSessions(at)

@@ -101,6 +101,13 @@ func (p *pending) take(ref uint64) (waiter, bool) {
 	return p.takeLocked(ref)
 }
 
+// answer removes the waiter of ref and completes it, unless it was removed before.
+func (p *pending) answer(ref uint64, r service.Receipt, err error) {
+	if w, ok := p.take(ref); ok {
+		w.caller.complete(w.index, r, err)
+	}
+}
+
 // takeAll removes the waiters of the given steps' commands, and stores each in its step. If a
 // waiter was removed before, its step gets a zero waiter.
 func (p *pending) takeAll(steps []step) {

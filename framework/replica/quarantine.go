@@ -30,7 +30,7 @@ func (a *applier) compare(d *codec.Decoder, at engine.Position) error {
 	}
 	ds := &a.st.digests
 	ds.FindDivergent(&c)
-	if at > a.progress.position() {
+	if a.isNew(at) {
 		a.logFindings(c.Number)
 	}
 	defer a.applyQuarantine(at)

@@ -63,7 +63,7 @@ func (a *applier) changeQuota(d *codec.Decoder, at engine.Position) error {
 	if q.At <= a.st.quota.At {
 		return nil
 	}
-	if a.st.quota = q; at > a.progress.position() {
+	if a.st.quota = q; a.isNew(at) {
 		a.log.Info("the group has another quota", "bytes", q.Bytes, "number", a.st.number)
 	}
 	return nil

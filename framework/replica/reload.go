@@ -37,7 +37,7 @@ func (a *applier) reload() error {
 	a.at, a.noSnapshots = at, false
 	a.lacksState.Store(false)
 	a.clearHaltIfCovered()
-	a.sinceSnapshot.entries, a.sinceSnapshot.bytes = 0, 0
+	a.sinceSnapshot = backlog{}
 	a.replayTo = max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt)
 	a.ring.fallBehind()
 	a.state.set(phaseReplaying, nil)

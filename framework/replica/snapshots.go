@@ -14,11 +14,20 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
+// backlog is what was applied since the last snapshot.
+type backlog struct {
+	entries, bytes int64
+	urgent         bool // an entry asks for a snapshot soon
+}
+
+func (b *backlog) isDue(p *SnapshotPolicy) bool {
+	return b.urgent || b.entries >= p.Entries || b.bytes >= p.Bytes
+}
+
 // snapshotIfDue starts a snapshot if enough was applied since the last one. Only the
 // applier's goroutine may call it.
 func (a *applier) snapshotIfDue() {
-	p := a.cfg.Snapshots
-	if a.noSnapshots || a.quarantined.Load() || a.sinceSnapshot.entries < p.Entries && a.sinceSnapshot.bytes < p.Bytes || a.state.phase() != phaseRunning {
+	if a.noSnapshots || a.quarantined.Load() || !a.sinceSnapshot.isDue(&a.cfg.Snapshots) || a.state.phase() != phaseRunning {
 		return
 	}
 	if a.kept.Load().isUnfinished() {
@@ -38,7 +47,7 @@ func (a *applier) snapshotIfDue() {
 		}
 		return
 	}
-	a.sinceSnapshot.entries, a.sinceSnapshot.bytes = 0, 0
+	a.sinceSnapshot = backlog{}
 	go func() {
 		defer func() { <-a.snapshotSlot }()
 		if _, err := a.storeSnapshot(a.ctx, w, at); err != nil && a.ctx.Err() == nil {

@@ -312,7 +312,7 @@ func (a *applier) activate(s *successor) {
 	a.machine, a.opened, a.st.active, a.noSnapshots = s.machine, s.opened, s.active, false
 	a.noteCapabilities()
 	a.endUnanswerable(s.active.Since)
-	a.sinceSnapshot.entries = a.cfg.Snapshots.Entries // take a snapshot soon, so that the old machine is not needed any more
+	a.sinceSnapshot.urgent = true // so that the old machine is not needed any more
 	a.log.Info("another machine has taken over", "machine", s.active.Name, "version", s.opened.Version, "number", a.st.number)
 	a.closing.Go(func() {
 		kept.save(a.shared, previous, s.state)
