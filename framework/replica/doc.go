@@ -6,9 +6,9 @@
 // calls the engine and gets its reports. Every write takes one path, whether it comes in a
 // batch (ProposeAsync), alone (Propose), or from the framework itself:
 //
-//	propose.go    the proposer checks the commands and adds a header to each (command.go)
+//	propose.go    the proposer checks the commands and adds a header to each (package codec)
 //	pending.go    the caller's function is registered here
-//	turns.go      the entries of a heavy group wait here while the node's other groups have their turn
+//	package turns the entries of a heavy group wait here while the node's other groups have their turn
 //	consensus.go  the engine replicates the entries, and announces them once they are committed
 //	ring.go       committed entries wait here for the applier
 //	applier.go    the group's applier goroutine takes the entries out in batches
@@ -22,17 +22,28 @@
 //	group_read.go  a read waits at the barrier if the machine is behind the read index or the read's token
 //	reads.go       the machine answers; a plugin may have been asked while the quorum was
 //
-// The other files: session.go recognises retries, payload.go and snapshots.go save the state,
-// reload.go restarts a lost machine, poison.go finds a command that crashes every machine,
-// halt.go stops the machine before that command, upgrade.go switches to another version of the
-// machine, ticks.go moves the time on, room.go refuses commands while memory or disk is short, room_maker.go
-// takes the snapshots that then free room, aside.go closes the machine to spare memory, and
-// compare.go, diverge.go and quarantine.go find replicas that diverge. outputs.go passes a machine's
-// events and later answers to events.go and calls.go, where clients wait for them, and early.go holds
-// those that arrive before their command or tick has ended. callers.go tells the
-// machine when a session ends, and leases.go ends those that time out. retained.go owns all of that, which
-// outlives a machine. gate.go decides whether the replica may answer. export.go saves the stored log in a file
-// (export_file.go), and playback.go runs an applier over that file.
+// # The parts
+//
+// What has a state and rules of its own is a package in the folder "internal", and knows nothing of the replica.
+// The files beside each connect it to the applier and to [Group]:
+//
+//	codec      the bytes of entries              control.go executes the framework's own
+//	sessions   recognises retries                callers.go tells the machine when a session ends
+//	leases     measures sessions' timeouts       leases.go takes keep-alives, and proposes the ends
+//	events     the machine's newest events       events.go serves their followers
+//	calls      commands answered later           calls.go serves those who wait
+//	tail       the newest commands               tail.go serves their subscribers
+//	statefile  snapshots, backups and exports    snapshots.go, backup.go, export.go; playback.go plays an export
+//	staging    payloads and temporary files      staging.go tries and fetches a backup, restore.go commits it
+//	poison     finds a command that crashes      halt.go stops the machine before it, resolve.go decides
+//	digests    finds replicas that diverge       compare.go collects, quarantine.go acts
+//	turns      shares a node among heavy groups  consensus.go
+//
+// outputs.go passes a machine's events and later answers on, and early.go holds those that arrive before their
+// command or tick has ended. retained.go owns all that outlives a machine. reload.go restarts a lost machine,
+// upgrade.go switches to another version of it, and aside.go closes it to spare memory. ticks.go moves the time on.
+// room.go refuses commands while memory or disk is short, and room_maker.go takes the snapshots that then free room.
+// gate.go decides whether the replica may answer.
 //
 // # The leader
 //
