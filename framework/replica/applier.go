@@ -155,7 +155,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.snapshotBytes.Store(-1)
 	s.state.set(phaseStarting, nil)
 	s.level.Store(int32(max(1, c.CreatedLevel)))
-	s.progress.init(historyOf(c.Identity, FirstHistory(c.Identity.ID)))
+	s.progress.history = historyOf(c.Identity, FirstHistory(c.Identity.ID))
 	s.skipped.Store(new([]uint64))
 	s.renumbering.Store(c.Identity.Incarnation != 0)
 	return s

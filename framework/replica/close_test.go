@@ -99,7 +99,7 @@ func TestCloseEndsWaitingReads(t *testing.T) {
 		p := &r.g.a.progress
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return len(p.byNumber.waiting) == 1 && p.moved != nil
+		return len(p.waiting) == 1 && p.moved != nil
 	})
 	r.close()
 	finishes(t, "a waiting call", wg.Wait)

@@ -12,19 +12,18 @@ import (
 // appliedProgress is the newest position and command number that this replica has
 // applied. Readers can wait for a later position or number.
 type appliedProgress struct {
-	mu       sync.Mutex
-	at       engine.Position
-	number   uint64
-	time     int64
-	history  engine.UUID
-	begunAt  uint64        // the first number that this replica has published in the history
-	former   []engine.UUID // the last histories that this replica has had before, since it was opened
-	known    bool          // the replica has loaded its state, so number and history are its own
-	moved    chan struct{} // closed when number or history change; nil while no subscriber waits
-	byAt     waitList
-	byNumber waitList
-	ended    bool
-	awaited  func() // called when a goroutine begins to wait
+	mu      sync.Mutex
+	at      engine.Position
+	number  uint64
+	time    int64
+	history engine.UUID
+	begunAt uint64        // the first number that this replica has published in the history
+	former  []engine.UUID // the last histories that this replica has had before, since it was opened
+	known   bool          // the replica has loaded its state, so number and history are its own
+	moved   chan struct{} // closed when number or history change; nil while no subscriber waits
+	waiting []*wait
+	ended   bool
+	awaited func() // called when a goroutine begins to wait
 }
 
 const formerMax = 16
@@ -36,8 +35,6 @@ func (g *Group) HasHad(history engine.UUID) bool {
 	defer p.mu.Unlock()
 	return slices.Contains(p.former, history)
 }
-
-func (p *appliedProgress) init(history engine.UUID) { p.history = history }
 
 func (p *appliedProgress) get() (at engine.Position, number uint64, time int64, history engine.UUID) {
 	p.mu.Lock()
@@ -58,8 +55,7 @@ func (p *appliedProgress) set(at engine.Position, number uint64, time int64, his
 		}
 		p.known = true
 		p.at, p.number, p.time, p.history = at, number, time, history
-		p.byAt.release(uint64(at))
-		p.byNumber.release(number)
+		p.waiting = slices.DeleteFunc(p.waiting, p.release)
 	}
 	p.mu.Unlock()
 }
@@ -94,7 +90,7 @@ func (p *appliedProgress) historyStart() (history engine.UUID, after uint64) {
 func (p *appliedProgress) isAwaited() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.byAt.waiting)+len(p.byNumber.waiting) > 0 || p.moved != nil
+	return len(p.waiting) > 0 || p.moved != nil
 }
 
 func (p *appliedProgress) position() engine.Position {
@@ -104,32 +100,48 @@ func (p *appliedProgress) position() engine.Position {
 }
 
 func (p *appliedProgress) waitAt(ctx context.Context, at engine.Position) error {
-	p.mu.Lock()
-	if p.at >= at {
-		p.mu.Unlock()
-		return nil
-	}
-	return p.wait(ctx, &p.byAt, uint64(at))
+	return p.await(ctx, at, 0)
 }
 
 func (p *appliedProgress) waitNumber(ctx context.Context, number uint64) error {
+	return p.await(ctx, 0, number)
+}
+
+// A wait is a goroutine that waits for a position and a command number.
+type wait struct {
+	at     engine.Position
+	number uint64
+	ready  chan struct{}
+	err    error // set before the channel "ready" is closed
+}
+
+// reached must be called with mu held.
+func (p *appliedProgress) reached(at engine.Position, number uint64) bool {
+	return p.at >= at && p.number >= number
+}
+
+// release ends a wait if it is over, and reports whether it is. The caller holds mu.
+func (p *appliedProgress) release(w *wait) bool {
+	over := p.reached(w.at, w.number)
+	if over {
+		close(w.ready)
+	}
+	return over
+}
+
+// await returns ErrStopped when the replica is closed.
+func (p *appliedProgress) await(ctx context.Context, at engine.Position, number uint64) error {
 	p.mu.Lock()
-	if p.number >= number {
+	if p.reached(at, number) {
 		p.mu.Unlock()
 		return nil
 	}
-	return p.wait(ctx, &p.byNumber, number)
-}
-
-// wait is called with mu held and releases it. It returns ErrStopped when the replica
-// is closed.
-func (p *appliedProgress) wait(ctx context.Context, l *waitList, value uint64) error {
 	if p.ended {
 		p.mu.Unlock()
 		return engine.ErrStopped
 	}
-	w := &wait{value: value, ready: make(chan struct{})}
-	l.waiting = append(l.waiting, w)
+	w := &wait{at: at, number: number, ready: make(chan struct{})}
+	p.waiting = append(p.waiting, w)
 	p.mu.Unlock()
 	p.awaited()
 	select {
@@ -138,7 +150,7 @@ func (p *appliedProgress) wait(ctx context.Context, l *waitList, value uint64) e
 	case <-ctx.Done():
 	}
 	p.mu.Lock()
-	l.remove(w)
+	p.waiting = slices.DeleteFunc(p.waiting, func(other *wait) bool { return other == w })
 	p.mu.Unlock()
 	return ctx.Err()
 }
@@ -160,39 +172,9 @@ func (p *appliedProgress) interrupt(err error) {
 
 // fail makes the current waits return err. The caller holds mu.
 func (p *appliedProgress) fail(err error) {
-	for _, l := range []*waitList{&p.byAt, &p.byNumber} {
-		for _, w := range l.waiting {
-			w.err = err
-			close(w.ready)
-		}
-		l.waiting = nil
+	for _, w := range p.waiting {
+		w.err = err
+		close(w.ready)
 	}
-}
-
-// waitList wakes goroutines that wait for a growing value.
-type waitList struct{ waiting []*wait }
-
-type wait struct {
-	value uint64
-	ready chan struct{}
-	err   error // set before the channel "ready" is closed
-}
-
-func (l *waitList) release(value uint64) {
-	kept := l.waiting[:0]
-	for _, w := range l.waiting {
-		if w.value <= value {
-			close(w.ready)
-		} else {
-			kept = append(kept, w)
-		}
-	}
-	clear(l.waiting[len(kept):])
-	l.waiting = kept
-}
-
-func (l *waitList) remove(w *wait) {
-	if i := slices.Index(l.waiting, w); i >= 0 {
-		l.waiting = slices.Delete(l.waiting, i, i+1)
-	}
+	p.waiting = nil
 }

@@ -65,7 +65,7 @@ func TestWaitingReadFailsAfterARestore(t *testing.T) {
 		p := &r.g.a.progress
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return len(p.byNumber.waiting) == 1
+		return len(p.waiting) == 1 && p.waiting[0].number > 0
 	})
 	ctx, cancel := waitContext()
 	defer cancel()
@@ -111,7 +111,7 @@ func TestReadWaitsForTheRestoreOfItsToken(t *testing.T) {
 		p := &r.g.a.progress
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return len(p.byAt.waiting) == 1
+		return len(p.waiting) == 1 && p.waiting[0].at > 0
 	})
 	unblock()
 	if g := <-got; g.err != nil || g.a.Token.History != next || binary.LittleEndian.Uint64(g.a.Value) != 3 {
