@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // An export is a stored snapshot and the entries after it, as the engine has them. It is made without the
@@ -128,8 +129,8 @@ func (x *exporter) write(ctx context.Context, at engine.Position, snapshot io.Re
 	}
 	for next := at + 1; next <= head.Last; {
 		entries, through, err := x.consensus.entries(next, catchUpBytes)
-		if err == nil && through < next { // committed, but not announced yet
-			err = sleep(ctx, 10*time.Millisecond)
+		if err == nil && through < next && !notify.Sleep(ctx, 10*time.Millisecond) { // committed, but not announced yet
+			err = ctx.Err()
 		}
 		for i := 0; err == nil && i < len(entries) && entries[i].Position <= head.Last; i++ {
 			err = x.writeEntry(out, &entries[i])
@@ -140,15 +141,6 @@ func (x *exporter) write(ctx context.Context, at engine.Position, snapshot io.Re
 		next = max(next, through+1)
 	}
 	return head.SnapshotReport, out.End()
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // describe returns the head of an export that begins with the given state, and ends now. It has the entries

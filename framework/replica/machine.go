@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -37,7 +38,6 @@ type machineState struct {
 	err         error
 	opened      fsm.Opened
 	active      statefile.ActiveMachine // the newest machine that was allowed to answer queries
-	upgrade     *pendingUpgrade
 	restarts    int
 	lost        error // why the previous machine was lost
 	lostAt      time.Time
@@ -47,8 +47,11 @@ type machineState struct {
 	rebuilds    uint64    // the calls of setUnproven
 	busy        time.Time // when the current call into the machine began
 	held        *heldMachine
-	quarantined string                   // why the replica is quarantined, "" while it is not
-	snapshot    *statefile.PayloadReader // the snapshot that is being restored; nil for none
+	quarantined string // why the replica is quarantined, "" while it is not
+
+	// These need no lock. They are nil for none.
+	upgrade   atomic.Pointer[pendingUpgrade]          // waits for its outcome; never modified
+	restoring atomic.Pointer[statefile.PayloadReader] // the snapshot that is being restored
 }
 
 // A machine's status can also show these two states, which are not phases.
@@ -269,7 +272,7 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	defer s.mu.Unlock()
 	m := service.MachineStatus{
 		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version, Aside: s.aside,
-		Since: s.since, Restarts: s.restarts, Machine: s.active.Name, UpgradedAt: s.active.Since, Upgrade: s.upgrade.status(),
+		Since: s.since, Restarts: s.restarts, Machine: s.active.Name, UpgradedAt: s.active.Since, Upgrade: s.upgrade.Load().status(),
 	}
 	if p := s.opened.Process; p != nil && s.held != nil && s.held.serving {
 		m.PID, m.SHA256, m.Started = p.PID, p.SHA256, p.Started
@@ -287,17 +290,10 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	if s.err != nil {
 		m.Err = s.err.Error()
 	}
-	if s.snapshot != nil {
-		m.Err = fmt.Sprintf("restoring its snapshot: %.1f MB read", float64(s.snapshot.BytesRead.Load())/1e6)
+	if p := s.restoring.Load(); p != nil {
+		m.Err = fmt.Sprintf("restoring its snapshot: %.1f MB read", float64(p.BytesRead.Load())/1e6)
 	}
 	return m
-}
-
-// setRestoring records the snapshot that is being restored; nil when the restore has ended.
-func (s *machineState) setRestoring(p *statefile.PayloadReader) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.snapshot = p
 }
 
 // replace attaches a new machine that is ready for queries. It returns the old machine,
@@ -310,20 +306,6 @@ func (s *machineState) replace(m fsm.Machine, o fsm.Opened) *heldMachine {
 	s.held = &heldMachine{Machine: m, serving: true}
 	s.opened = o
 	return old
-}
-
-// setUpgrade records the upgrade that waits for its outcome, nil for none. The caller
-// must not modify *up afterwards.
-func (s *machineState) setUpgrade(up *pendingUpgrade) {
-	s.mu.Lock()
-	s.upgrade = up
-	s.mu.Unlock()
-}
-
-func (s *machineState) pendingUpgrade() *pendingUpgrade {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.upgrade
 }
 
 // openedAs returns the newest machine's own description, and its statefile.ActiveMachine.Name.

@@ -67,7 +67,7 @@ func (p *pending) addLocked(caller *call, index, bytes int, began time.Duration,
 	}
 	for {
 		p.last++
-		s := &p.slots[p.last&uint64(len(p.slots)-1)]
+		s := p.slot(p.last)
 		if s.ref == 0 {
 			s.ref, s.caller, s.index, s.bytes, s.began, s.times = p.last, caller, index, bytes, began, times
 			p.count++
@@ -82,6 +82,9 @@ func (p *pending) addLocked(caller *call, index, bytes int, began time.Duration,
 	}
 }
 
+// slot returns where the waiter of ref belongs. The caller holds mu.
+func (p *pending) slot(ref uint64) *waiter { return &p.slots[ref&uint64(len(p.slots)-1)] }
+
 // grow doubles the slots. No two waiters collide in the larger ring, because they had
 // different slots in the smaller one.
 func (p *pending) grow() {
@@ -89,7 +92,7 @@ func (p *pending) grow() {
 	p.slots = make([]waiter, 2*len(old))
 	for _, w := range old {
 		if w.ref != 0 {
-			p.slots[w.ref&uint64(len(p.slots)-1)] = w
+			*p.slot(w.ref) = w
 		}
 	}
 }
@@ -119,7 +122,7 @@ func (p *pending) takeAll(steps []step) {
 }
 
 func (p *pending) takeLocked(ref uint64) (waiter, bool) {
-	s := &p.slots[ref&uint64(len(p.slots)-1)]
+	s := p.slot(ref)
 	if ref == 0 || s.ref != ref {
 		return waiter{}, false
 	}
@@ -141,7 +144,7 @@ func (p *pending) takeLocked(ref uint64) (waiter, bool) {
 func (p *pending) keepAwaited(batch []engine.Proposal) []engine.Proposal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.DeleteFunc(batch, func(x engine.Proposal) bool { return p.slots[x.Ref&uint64(len(p.slots)-1)].ref != x.Ref })
+	return slices.DeleteFunc(batch, func(x engine.Proposal) bool { return p.slot(x.Ref).ref != x.Ref })
 }
 
 // drained returns a channel that is closed once nobody waits.
@@ -189,7 +192,7 @@ func (p *pending) committed(outcomes []engine.Outcome) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := range outcomes {
-		s := &p.slots[outcomes[i].Ref&uint64(len(p.slots)-1)]
+		s := p.slot(outcomes[i].Ref)
 		if outcomes[i].Err == nil && s.ref == outcomes[i].Ref && s.times != nil {
 			s.times.committed = now
 		}

@@ -235,8 +235,8 @@ func (a *applier) restoreMachine(p *statefile.PayloadReader, at engine.Position)
 		// tell a replica that starts from it.
 		info.Number, info.Time = a.st.number, a.st.time
 	}
-	a.state.setRestoring(p)
-	defer a.state.setRestoring(nil)
+	a.state.restoring.Store(p)
+	defer a.state.restoring.Store(nil)
 	return restoreFrom(a.ctx, a.machine, &info, unlessAside{p, &a.aside}, host)
 }
 

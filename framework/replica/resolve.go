@@ -93,13 +93,13 @@ func (a *applier) switchMachine(d poison.Decision) error {
 	if err != nil {
 		return err
 	}
-	if _, err := a.awaitUpgradeOutcome(nil, pendingUpgrade{UpgradeStatus: service.UpgradeStatus{At: d.At, Machine: d.Machine}}, next, outcomeCommit); err != nil {
+	_, err = a.awaitUpgradeOutcome(nil, pendingUpgrade{UpgradeStatus: service.UpgradeStatus{At: d.At, Machine: d.Machine}}, next, outcomeCommit)
+	if err == nil && next.err != nil {
+		err = fmt.Errorf("the group has chosen machine %s to execute %s, but this replica cannot switch to it: %w", d.Machine, d.What(), next.err)
+	}
+	if err != nil {
 		a.discardSuccessor(next)
 		return err
-	}
-	if next.err != nil {
-		a.discardSuccessor(next)
-		return fmt.Errorf("the group has chosen machine %s to execute %s, but this replica cannot switch to it: %w", d.Machine, d.What(), next.err)
 	}
 	a.st.switchedAt = poison.AddRecent(a.st.switchedAt, uint64(d.At))
 	a.activate(next)

@@ -88,7 +88,7 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 		return engine.ErrNotUpgraded, err
 	}
 	defer a.ring.notify() // notify again: the wait for the outcome may have consumed a wake-up that was meant for the method "run"
-	defer a.state.setUpgrade(nil)
+	defer a.state.upgrade.Store(nil)
 	next, err := a.prepareSuccessor(statefile.ActiveMachine{Name: up.Machine, Since: at}, outcome == outcomePending)
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (a *applier) awaitUpgradeOutcome(ahead *outcomeScanner, up pendingUpgrade, 
 		if outcome == outcomePending {
 			now = new(up) // a copy, because other goroutines read it
 		}
-		a.state.setUpgrade(now)
+		a.state.upgrade.Store(now)
 		a.changed()
 	}
 	for show(); outcome == outcomePending || outcome == outcomeCommit && prepared != nil; {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Within returns a writer that fails when its context ends, so that a long write stops.
@@ -78,12 +80,8 @@ func (p *pacedWriter) wait() error {
 		return nil
 	}
 	due := time.Duration(float64(p.written) / float64(p.perSec) * float64(time.Second))
-	if left := due - time.Since(p.start); left > time.Millisecond {
-		select {
-		case <-time.After(left):
-		case <-p.ctx.Done():
-			return p.ctx.Err()
-		}
+	if left := due - time.Since(p.start); left > time.Millisecond && !notify.Sleep(p.ctx, left) {
+		return p.ctx.Err()
 	}
 	return nil
 }
