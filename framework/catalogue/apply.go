@@ -90,19 +90,19 @@ func (s *State) apply(data []byte) (any, error) {
 	case OpCreate:
 		return s.create(c)
 	case OpPlace:
-		return nil, s.placeOne(c)
+		return nil, s.onGroup(c, s.placeOne)
 	case OpUnplace:
-		return nil, s.unplaceOne(c)
+		return nil, s.onGroup(c, s.unplaceOne)
 	case OpDestroy:
 		return nil, s.destroy(c)
 	case OpCleaned:
 		return nil, s.cleaned(c)
 	case OpUpgrade:
-		return nil, s.upgrade(c)
+		return nil, s.onGroup(c, s.upgrade)
 	case OpIncarnation:
-		return nil, s.bumpIncarnation(c)
+		return nil, s.onGroup(c, s.bumpIncarnation)
 	case OpPrefer:
-		return nil, s.prefer(c)
+		return nil, s.onGroup(c, s.prefer)
 	case OpDrain:
 		return nil, s.drain(c)
 	case OpForget:
@@ -111,15 +111,15 @@ func (s *State) apply(data []byte) (any, error) {
 		return nil, s.raise(c)
 	case OpMove, OpStage, OpVote:
 		if s.FeatureLevel() >= level.Moves {
-			return nil, s.applyMove(c)
+			return nil, s.onGroup(c, s.applyMove)
 		}
 	case OpQuota:
 		if s.FeatureLevel() >= level.Quotas {
-			return nil, s.setQuota(c)
+			return nil, s.onGroup(c, s.setQuota)
 		}
 	case OpSwitch:
 		if s.FeatureLevel() >= level.Eras {
-			return nil, s.applySwitch(c)
+			return nil, s.onGroup(c, s.applySwitch)
 		}
 	case OpLimit:
 		if s.FeatureLevel() >= level.GrantSettings {
@@ -134,6 +134,14 @@ func (s *State) apply(data []byte) (any, error) {
 		}
 	}
 	return nil, engine.ErrInvalid.Because("unknown catalogue command %q", c.Op)
+}
+
+// onGroup applies a command to the group that it names.
+func (s *State) onGroup(c Command, apply func(*Group, Command) error) error {
+	if g := s.group(c.ID); g != nil {
+		return apply(g, c)
+	}
+	return engine.ErrNoSuchGroup
 }
 
 func (s *State) init(c Command) error {
@@ -254,11 +262,7 @@ func (s *State) create(c Command) (any, error) {
 	return g.GroupInfo, nil
 }
 
-func (s *State) placeOne(c Command) error {
-	g := s.group(c.ID)
-	if g == nil {
-		return engine.ErrNoSuchGroup
-	}
+func (s *State) placeOne(g *Group, c Command) error {
 	if n := s.Node(c.Target); n == nil || n.Former != "" {
 		return engine.ErrNoSuchNode.Because("node %s has not joined the cluster, or its name belongs to another node now", c.Target)
 	} else if n.Draining {
@@ -271,11 +275,7 @@ func (s *State) placeOne(c Command) error {
 	return nil
 }
 
-func (s *State) unplaceOne(c Command) error {
-	g := s.group(c.ID)
-	if g == nil {
-		return engine.ErrNoSuchGroup
-	}
+func (s *State) unplaceOne(g *Group, c Command) error {
 	if len(g.Placed) == 1 && g.Placed[0] == c.Target {
 		return engine.ErrInvalid.Because("node %s holds the last replica of group %q; use 'group destroy'", c.Target, g.Name)
 	}
@@ -317,7 +317,7 @@ func (s *State) cleaned(c Command) error {
 	if t == nil {
 		return nil
 	}
-	t.Nodes = slices.DeleteFunc(t.Nodes, func(id engine.NodeID) bool { return id == c.Target })
+	t.Nodes = without(t.Nodes, c.Target)
 	if len(t.Nodes) == 0 {
 		s.Destroyed = slices.DeleteFunc(s.Destroyed, func(t tombstone) bool { return t.ID == c.ID })
 	}
@@ -326,11 +326,7 @@ func (s *State) cleaned(c Command) error {
 
 // upgrade records an upgrade that a group has decided in its own log. It ignores an
 // upgrade that is older than the recorded one.
-func (s *State) upgrade(c Command) error {
-	g := s.group(c.ID)
-	if g == nil {
-		return engine.ErrNoSuchGroup
-	}
+func (s *State) upgrade(g *Group, c Command) error {
 	if c.Machine == "" || len(c.Machine) > service.MachineBytesMax {
 		return engine.ErrInvalid.Because("upgrade names no machine")
 	}
@@ -342,11 +338,7 @@ func (s *State) upgrade(c Command) error {
 	return nil
 }
 
-func (s *State) bumpIncarnation(c Command) error {
-	g := s.group(c.ID)
-	if g == nil {
-		return engine.ErrNoSuchGroup
-	}
+func (s *State) bumpIncarnation(g *Group, c Command) error {
 	if len(c.Nodes) == 0 {
 		return engine.ErrInvalid.Because("a recovered group needs members")
 	}

@@ -45,11 +45,8 @@ const (
 )
 
 // applyMove executes the commands of this file.
-func (s *State) applyMove(c Command) error {
-	g := s.group(c.ID)
+func (s *State) applyMove(g *Group, c Command) error {
 	switch {
-	case g == nil:
-		return engine.ErrNoSuchGroup
 	case c.Op == OpVote:
 		g.setVote(c.Target, !c.Cancel)
 		return nil
@@ -76,7 +73,7 @@ func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
 	}
 	m.Added, m.Cleared, m.Back = m.To != "" && !slices.Contains(g.Placed, m.To), false, false
 	if m.Added {
-		if err := s.placeOne(Command{ID: g.ID, Target: m.To}); err != nil {
+		if err := s.placeOne(g, Command{Target: m.To}); err != nil {
 			return err
 		}
 		g.Learners = service.SortedIDs(append(g.Learners, m.To))
@@ -162,7 +159,7 @@ func (g *Group) votesOwed() int {
 func (s *State) WantedVoters(g *Group, members engine.Membership) int {
 	nodes := 0
 	for i := range s.Nodes {
-		if n := &s.Nodes[i]; n.isFree() || n.Former == "" && slices.Contains(g.Placed, n.ID) {
+		if n := &s.Nodes[i]; n.IsFree() || n.Former == "" && slices.Contains(g.Placed, n.ID) {
 			nodes++
 		}
 	}

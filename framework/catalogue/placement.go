@@ -20,7 +20,7 @@ func (s *State) place(spec service.GroupSpec, candidates []engine.NodeID) ([]eng
 	}
 	var free []engine.NodeID
 	for _, id := range service.SortedIDs(candidates) {
-		if n := s.Node(id); n != nil && n.isFree() {
+		if n := s.Node(id); n != nil && n.IsFree() {
 			free = append(free, id)
 		}
 	}
@@ -36,14 +36,14 @@ func TooFewNodes(spec service.GroupSpec, have int) *engine.Error {
 		spec.Name, spec.Replicas, have)
 }
 
-// isFree reports whether the node may get new replicas.
-func (n *Node) isFree() bool { return n.Former == "" && !n.Draining }
+// IsFree reports whether a node may get new replicas: it is not being drained, and has not been replaced.
+func (n *Node) IsFree() bool { return n.Former == "" && !n.Draining }
 
 // CheckFree returns an error if one of the nodes may get no new replicas.
 func (s *State) CheckFree(ids []engine.NodeID) error {
 	for _, id := range ids {
 		switch n := s.Node(id); {
-		case n == nil || n.isFree():
+		case n == nil || n.IsFree():
 		case n.Draining:
 			return engine.ErrConflict.Because("node %q is being drained, and gets no new replicas: choose another, or keep it with 'diarchy node drain %[1]s --cancel'", n.Name)
 		default:
@@ -74,7 +74,7 @@ func (s *State) choose(have, free []engine.NodeID, count int) []engine.NodeID {
 		})
 		inZone[s.Node(best).Zone]++
 		chosen = append(chosen, best)
-		free = slices.DeleteFunc(free, func(id engine.NodeID) bool { return id == best })
+		free = without(free, best)
 	}
 	return chosen
 }
@@ -82,29 +82,20 @@ func (s *State) choose(have, free []engine.NodeID, count int) []engine.NodeID {
 // Spare returns the candidate that should take over a group's replica from a node; "" if
 // there is none.
 func (s *State) Spare(g *Group, from engine.NodeID, candidates []engine.NodeID) engine.NodeID {
-	var free, have []engine.NodeID
+	var free []engine.NodeID
 	for _, id := range candidates {
-		if n := s.Node(id); n != nil && n.isFree() && !slices.Contains(g.Placed, id) {
+		if n := s.Node(id); n != nil && n.IsFree() && !slices.Contains(g.Placed, id) {
 			free = append(free, id)
 		}
 	}
-	for _, id := range g.Placed {
-		if id != from {
-			have = append(have, id)
-		}
-	}
-	if best := s.choose(have, free, 1); len(best) > 0 {
+	if best := s.choose(without(slices.Clone(g.Placed), from), free, 1); len(best) > 0 {
 		return best[0]
 	}
 	return ""
 }
 
-func (s *State) prefer(c Command) error {
-	g := s.group(c.ID)
-	switch {
-	case g == nil:
-		return engine.ErrNoSuchGroup
-	case c.Target != "" && s.Node(c.Target) == nil:
+func (s *State) prefer(g *Group, c Command) error {
+	if c.Target != "" && s.Node(c.Target) == nil {
 		return engine.ErrNoSuchNode
 	}
 	g.LeaderNode, g.LeaderZone = c.Target, c.Zone

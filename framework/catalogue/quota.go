@@ -8,11 +8,8 @@ import "github.com/diarchy/diarchy/framework/engine"
 //
 // A command with QuotaAt comes from a group that has a later change than the catalogue, because a
 // recovery of the catalogue has lost it.
-func (s *State) setQuota(c Command) error {
-	g := s.group(c.ID)
+func (s *State) setQuota(g *Group, c Command) error {
 	switch {
-	case g == nil:
-		return engine.ErrNoSuchGroup
 	case g.System:
 		return engine.ErrInvalid.Because("the system group cannot have a quota")
 	case c.Quota < 0:

@@ -78,18 +78,10 @@ func optionText(m map[string]string, k string) string {
 }
 
 func firstDifference(a, b map[string]string) string {
-	keys := slices.Sorted(maps.Keys(a))
-	for k := range b {
-		if _, ok := a[k]; !ok {
-			keys = append(keys, k)
-		}
-	}
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
 	slices.Sort(keys)
 	for _, k := range keys {
-		if va, ok := a[k]; !ok || va != b[k] {
-			return k
-		}
-		if _, ok := b[k]; !ok {
+		if optionText(a, k) != optionText(b, k) {
 			return k
 		}
 	}

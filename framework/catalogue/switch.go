@@ -22,11 +22,8 @@ const (
 	Reached Stage = "reached"
 )
 
-func (s *State) applySwitch(c Command) error {
-	g := s.group(c.ID)
+func (s *State) applySwitch(g *Group, c Command) error {
 	switch {
-	case g == nil:
-		return engine.ErrNoSuchGroup
 	case g.System:
 		return engine.ErrInvalid.Because("the system group cannot switch its engine")
 	case c.Eras == nil || c.Stage == Reached && c.Spec == nil || c.Stage != Reached && c.Eras.Switch == nil:

@@ -77,7 +77,7 @@ func (g Group) Next(m *catalogue.Move, a Attempt) Step {
 
 func (g Group) isLeaving(id engine.NodeID) bool {
 	n := g.State.Node(id)
-	return n != nil && (n.Draining || n.Former != "")
+	return n != nil && !n.IsFree()
 }
 
 // runs reports whether a replica can be sent entries.

@@ -78,7 +78,7 @@ func (r Roster) Candidates() []engine.NodeID {
 	present := r.selfAnd("alive", "suspect", "unknown")
 	ids := []engine.NodeID{}
 	for id, c := range r.view.Nodes {
-		if (present[id] || !r.hasGossip) && c.Former == "" && !c.Draining {
+		if (present[id] || !r.hasGossip) && c.IsFree() {
 			ids = append(ids, id)
 		}
 	}
