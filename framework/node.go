@@ -38,7 +38,7 @@ type Node struct {
 	watcher   *watcher         // node_watch.go
 	router    *router          // node_router.go
 	catalogue *catalogueClient // node_catalogue.go
-	// remoteWaits counts the waits for events and calls that this node has passed on (node_waits.go).
+	// remoteWaits counts the waits for events and calls that this node has passed on (node_elsewhere.go).
 	remoteWaits remoteWaits
 
 	// What changes the cluster.
@@ -107,7 +107,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.catalogue = &catalogueClient{nodeEnv: env, replicas: n.replicas, router: n.router}
 	n.registration = &registration{nodeEnv: env, catalogue: n.catalogue, registered: errNotRegistered}
 	n.levels = &levels{env, n.replicas, n.survey, n.catalogue}
-	n.reconciler = &reconciler{env, n.replicas, n.catalogue, n.registration, n.levels, newLeftovers(n.replicas, n.survey)}
+	n.reconciler = &reconciler{env, n.replicas, n.catalogue, n.registration, n.levels, &leftovers{replicaSet: replicas, survey: n.survey, unmarked: map[engine.UUID]bool{}}}
 	n.coordinator = &coordinator{env, n.survey, n.catalogue}
 	n.mover = &mover{env, n.replicas, n.survey, n.router, n.catalogue}
 	n.planner = &planner{env, n.replicas, n.survey, n.catalogue, n.registration, n.mover}
@@ -208,3 +208,15 @@ func (n *Node) Self() service.NodeInfo { return n.survey.self() }
 // Changed returns a channel that is closed at the next change of this node's replicas,
 // cluster or registration.
 func (n *Node) Changed() <-chan struct{} { return n.changed.Wait() }
+
+// StopReplicas is the first half of Close: each replica finishes its accepted commands, hands
+// leadership over and stops for good. The node goes on forwarding, so requests that wait for other
+// nodes still get their answers. A program calls it before it waits for its own clients, and calls
+// Close afterwards.
+func (n *Node) StopReplicas(ctx context.Context) {
+	for _, r := range n.replicas.all().byID { // at once: the reconciler may be waiting for a disk that hangs
+		r.halt(ctx)
+	}
+	n.stopReconciling()
+	n.replicas.close(ctx)
+}

@@ -41,7 +41,7 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 		return service.GroupInfo{}, n.router.clientError(err)
 	}
 	if n.Cluster() == (engine.UUID{}) {
-		return service.GroupInfo{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")
+		return service.GroupInfo{}, errNotFormed
 	}
 	if err := n.awaitNodes(ctx, spec); err != nil {
 		return service.GroupInfo{}, err

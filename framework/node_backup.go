@@ -16,34 +16,29 @@ var _ service.Exporter = (*Node)(nil)
 
 // TakeSnapshot implements Service.
 func (n *Node) TakeSnapshot(ctx context.Context, group string) (service.SnapshotReport, error) {
-	g, err := n.localGroup(ctx, group)
-	if err != nil {
-		return service.SnapshotReport{}, n.router.clientError(err)
-	}
-	rep, err := g.Snapshot(ctx)
-	return rep, n.router.clientError(err)
+	return onOwnReplica(ctx, n, group, (*replica.Group).Snapshot)
 }
 
 // Checksum implements Service.
 func (n *Node) Checksum(ctx context.Context, group string) (service.Checksum, error) {
-	g, err := n.localGroup(ctx, group)
-	if err != nil {
-		return service.Checksum{}, n.router.clientError(err)
-	}
-	sum, err := g.Checksum(ctx)
-	return sum, n.router.clientError(err)
+	return onOwnReplica(ctx, n, group, (*replica.Group).Checksum)
 }
 
-// localGroup returns this node's replica, for requests that concern only this replica.
-func (n *Node) localGroup(ctx context.Context, group string) (*replica.Group, error) {
+// onOwnReplica executes a request that concerns only this node's replica of a group.
+func onOwnReplica[A any](ctx context.Context, n *Node, group string, call func(*replica.Group, context.Context) (A, error)) (a A, err error) {
 	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
-		return nil, err
+		return a, err
 	}
-	if r := n.replicas.get(t.info.ID); r != nil {
-		return r.running()
+	r := n.replicas.get(t.info.ID)
+	if r == nil {
+		return a, engine.ErrNoSuchGroup.Because("node %q has no replica of group %q: ask one that has, see 'diarchy group status %s'", n.cfg.Name, group, group)
 	}
-	return nil, engine.ErrNoSuchGroup.Because("node %q has no replica of group %q: ask one that has, see 'diarchy group status %s'", n.cfg.Name, group, group)
+	g, err := r.running()
+	if err == nil {
+		a, err = call(g, ctx)
+	}
+	return a, n.router.clientError(err)
 }
 
 // Backup implements Service. It saves the leader's state, which includes every command that
@@ -88,13 +83,11 @@ func (n *Node) fromLeader(ctx context.Context, group string, w io.Writer, write 
 
 // BackupHere implements Service.
 func (n *Node) BackupHere(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error) {
-	g, err := n.localGroup(ctx, group)
-	if err != nil {
-		return service.SnapshotReport{}, n.router.clientError(err)
-	}
-	count := &peer.ArchiveWriter{W: w}
-	rep, err := g.BackupHere(ctx, count)
-	return rep, n.router.clientError(count.BrokeOff(err))
+	return onOwnReplica(ctx, n, group, func(g *replica.Group, ctx context.Context) (service.SnapshotReport, error) {
+		count := &peer.ArchiveWriter{W: w}
+		rep, err := g.BackupHere(ctx, count)
+		return rep, count.BrokeOff(err)
+	})
 }
 
 // RestoreBackup implements Service.

@@ -102,11 +102,8 @@ func (cc *catalogueClient) nodeNamed(ctx context.Context, name string) (engine.N
 // propose executes a catalogue command on the leader of the system group. It
 // decodes the answer into the given variable, unless that is nil.
 func (cc *catalogueClient) propose(ctx context.Context, c catalogue.Command, into any) (service.Receipt, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, 2*cc.cfg.CallTimeout)
-		defer cancel()
-	}
+	ctx, cancel := withDefaultTimeout(ctx, 2*cc.cfg.CallTimeout)
+	defer cancel()
 	var waits error
 	for pause := cc.cfg.Tick / 16; ; pause = min(2*pause, cc.cfg.Tick) {
 		r, err := cc.try(ctx, c)
@@ -116,7 +113,7 @@ func (cc *catalogueClient) propose(ctx context.Context, c catalogue.Command, int
 		waits = waitedFor(ctx, waits, err)
 		// Catalogue commands are idempotent: a command that may have been executed can be
 		// sent again.
-		if engine.HappenedOf(err) != engine.Maybe && !mayRetryElsewhere(err) && !peer.IsUnreachable(err) {
+		if engine.HappenedOf(err) != engine.Maybe && !helpsElsewhere(err, aState) {
 			return r, waits
 		}
 		if !notify.Sleep(ctx, pause) {

@@ -9,8 +9,8 @@ import (
 )
 
 // coordinator is the part of a node that runs, for a group that the node leads, the operations in
-// which the other members take part: a restore (node_backup.go), another machine (node_upgrade.go,
-// node_resolve.go) and a rebuild (node_rebuild.go).
+// which the other members take part: a restore (node_backup.go), another machine (node_upgrade.go)
+// and a rebuild (node_rebuild.go).
 type coordinator struct {
 	nodeEnv
 	survey    *survey

@@ -3,14 +3,11 @@ package framework
 import (
 	"context"
 	"errors"
-	"slices"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 var _ service.Follower = (*Node)(nil)
@@ -100,68 +97,6 @@ func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token)
 		err = nil
 	}
 	return reached, n.followError(ctx, t, after.History, err)
-}
-
-// followRemote follows a group on other nodes: this node has no replica of it, or one that may be too
-// far behind to know the history. It calls the function with a node whose replica is in the given
-// history, and with that replica's state. If the replica fails, it calls the function again with
-// another one, in the same history. It gives up when all have failed in quick succession.
-func (n *Node) followRemote(ctx context.Context, t target, history engine.UUID, follow func(context.Context, *peer.Peer, service.Token) error) error {
-	left := *t.info
-	for {
-		p, now, err := n.pickReplica(ctx, &left, history)
-		if err != nil {
-			return err
-		}
-		began := time.Now()
-		err = n.others.Await(ctx, p.Node, func(ctx context.Context, p *peer.Peer) error { return follow(ctx, p, now) })
-		history = now.History
-		if g := n.views.Get().ByID[left.ID]; g != nil && time.Since(began) > n.cfg.Tick {
-			left.Placed = g.Placed // those that failed earlier may be back, and the group may have moved
-		}
-		left.Placed = slices.DeleteFunc(slices.Clone(left.Placed), func(id engine.NodeID) bool { return id == p.Node })
-		failed := mayRetryElsewhere(err) || errors.Is(err, engine.ErrNoQuorum) || errors.Is(err, engine.ErrMachineDown)
-		if !failed || ctx.Err() != nil || len(left.Placed) == 0 && !mayRetryElsewhere(err) {
-			return err
-		}
-	}
-}
-
-// pickReplica finds a replica in the given history, or in any history if that is zero. It takes up
-// to CallTimeout even if ctx ends, because a wait that has timed out must return a state too.
-func (n *Node) pickReplica(ctx context.Context, info *service.GroupInfo, history engine.UUID) (*peer.Peer, service.Token, error) {
-	type found struct {
-		p   *peer.Peer
-		now service.Token
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.cfg.CallTimeout)
-	defer cancel()
-	f, err := anyReplica(ctx, n.router, target{info: info}, func(ctx context.Context, p *peer.Peer) (found, error) {
-		now, err := stateIn(ctx, info.Name, history, n.cfg.Tick/20, func() (service.ReplicaStatus, error) { return n.others.ReplicaState(ctx, p.Node, info.ID) })
-		return found{p, now}, err
-	})
-	if mayRetryElsewhere(err) || errors.Is(err, engine.ErrDeadline) {
-		err = engine.ErrNoQuorum.Because("this node reaches no replica of group %q that can be followed (%v)", info.Name, err)
-	}
-	return f.p, f.now, err
-}
-
-// stateIn returns the state of a replica if it is in the given history, or if that is zero. Another
-// history may only mean that the replica is behind. So the given one has ended only if a leader says so
-// that has executed all that it had at the first question.
-func stateIn(ctx context.Context, group string, history engine.UUID, pause time.Duration, ask func() (service.ReplicaStatus, error)) (service.Token, error) {
-	s, err := ask()
-	for first := s; ; s, err = ask() {
-		switch {
-		case err != nil || history == (engine.UUID{}) || history == s.History:
-			return service.Token{History: s.History, Number: s.Number}, err
-		case s.Role != engine.RoleLeader.String() || s.Term != first.Term || ctx.Err() != nil:
-			return service.Token{}, engine.ErrNotLeader
-		case s.Applied >= first.Last:
-			return service.Token{}, service.HistoryEnded(group)
-		}
-		notify.Sleep(ctx, pause)
-	}
 }
 
 // followError is the error for a caller that has followed a group. A replica that stops because its

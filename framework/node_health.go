@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,7 +22,7 @@ var _ service.Health = (*Node)(nil)
 func (n *Node) ClusterHealth(ctx context.Context) (service.ClusterHealth, error) {
 	s := n.views.Get().State
 	if s.Cluster == (engine.UUID{}) {
-		return service.ClusterHealth{}, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")
+		return service.ClusterHealth{}, errNotFormed
 	}
 	return health.Cluster(s, n.survey.askAbout(ctx, s, s.AllGroups())), nil
 }
@@ -37,16 +38,39 @@ type readiness struct {
 	replicas     *replicaSet
 	survey       *survey
 	registration *registration
-	reach        reach
 
 	started time.Time
 	wasBack atomic.Bool // the node's replicas have once held up no restart
-	// Probes need no token, so they share one survey, and there is a pause between two.
-	surveys  singleflight.Group
-	surveyed time.Time // accessed only by the function that is passed to "surveys"
+	reach   sharedSurvey[bool]
+	holds   sharedSurvey[restartHolds]
+}
+
+// sharedSurvey lets probes share one survey, with a pause between two, because probes need no token.
+type sharedSurvey[T any] struct {
+	flight singleflight.Group
+	ended  time.Time // accessed only by the function that is passed to "flight"
 }
 
 const surveyEvery = 100 * time.Millisecond
+
+// join returns the result of the survey that is under way, or of the next. If ctx ends first, the result is zero.
+func (s *sharedSurvey[T]) join(ctx, node context.Context, survey func() T) (result T, inTime bool) {
+	select {
+	case r := <-s.flight.DoChan("", func() (any, error) {
+		notify.Sleep(node, surveyEvery-time.Since(s.ended))
+		defer func() { s.ended = time.Now() }()
+		return survey(), nil
+	}):
+		return r.Val.(T), true
+	case <-ctx.Done():
+		return result, false
+	}
+}
+
+func (rd *readiness) reachesLeader(ctx context.Context) bool {
+	found, _ := rd.reach.join(ctx, rd.ctx, rd.survey.findsAnyLeader)
+	return found
+}
 
 func (rd *readiness) unready(ctx context.Context, q service.Question) (why []string) {
 	v := rd.views.Get()
@@ -79,21 +103,19 @@ func (rd *readiness) unready(ctx context.Context, q service.Question) (why []str
 		return why
 	case all > 0 && led == 0:
 		return []string{"none of this node's replicas knows a leader"}
-	case all == 0 && !rd.reach.hasLeader(ctx, rd.survey):
+	case all == 0 && !rd.reachesLeader(ctx):
 		return []string{"this node has no replica, and reaches no node that knows a leader"}
 	case q == service.ForClients, q == service.ForAll && rd.wasBack.Load():
 		return nil
 	}
-	select {
-	case r := <-rd.surveys.DoChan("", func() (any, error) { return rd.notBack(), nil }):
-		holds, _ := r.Val.(restartHolds)
-		if q == service.ForAll { // a script may wait for this answer before it replaces the lost voters
-			holds.votes = nil
-		}
-		return slices.Concat(holds.replicas, holds.votes)
-	case <-ctx.Done():
+	holds, inTime := rd.holds.join(ctx, rd.ctx, rd.notBack)
+	if !inTime {
 		return []string{"the leaders of this node's groups have not answered in time"}
 	}
+	if q == service.ForAll { // a script may wait for this answer before it replaces the lost voters
+		holds.votes = nil
+	}
+	return slices.Concat(holds.replicas, holds.votes)
 }
 
 // restartHolds has the reasons of health.HoldsRestart and of health.LacksVote.
@@ -102,8 +124,6 @@ type restartHolds struct{ replicas, votes []string }
 // notBack returns what a rolling restart must wait for. It asks the groups' leaders, and all
 // members of a group without one.
 func (rd *readiness) notBack() (why restartHolds) {
-	notify.Sleep(rd.ctx, surveyEvery-time.Since(rd.surveyed))
-	defer func() { rd.surveyed = time.Now() }()
 	s, ask := rd.views.Get().State, map[engine.NodeID][]engine.UUID{}
 	var groups []*catalogue.Group
 	for _, g := range s.AllGroups() {
@@ -134,4 +154,36 @@ func (rd *readiness) notBack() (why restartHolds) {
 		rd.wasBack.Store(true)
 	}
 	return why
+}
+
+// reachGroupsMax is how many of its replicas each node is asked about.
+const reachGroupsMax = 16
+
+// findsAnyLeader tells whether a node without replicas can pass requests on. No leader sends such a node
+// anything, so it asks the nodes about some of their replicas, until one of these knows a leader.
+func (sv *survey) findsAnyLeader() bool {
+	ask := map[engine.NodeID][]engine.UUID{}
+	for _, g := range sv.views.Get().State.AllGroups() {
+		for _, id := range g.Placed {
+			if g.System || len(ask[id]) < reachGroupsMax {
+				ask[id] = append(ask[id], g.ID)
+			}
+		}
+	}
+	ctx, cancel := context.WithCancel(sv.ctx)
+	defer cancel()
+	var found atomic.Bool
+	var wg sync.WaitGroup
+	for id, groups := range ask {
+		wg.Go(func() {
+			for _, r := range sv.askOne(ctx, id, groups).Reports {
+				if r.Status.Leader != "" {
+					found.Store(true)
+					cancel()
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return found.Load()
 }

@@ -29,6 +29,8 @@ type identity struct {
 	closed bool // the node joins no cluster any more
 }
 
+var errNotFormed = engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")
+
 // open reads node.json, or writes it in a new directory.
 func (id *identity) open() (err error) {
 	id.mu.Lock()

@@ -22,10 +22,6 @@ type leftovers struct {
 	next     time.Time // of the next sweep; zero before the first
 }
 
-func newLeftovers(replicas *replicaSet, sv *survey) *leftovers {
-	return &leftovers{replicaSet: replicas, survey: sv, unmarked: map[engine.UUID]bool{}}
-}
-
 // sweepTicks is the pause between sweeps. Each may keep the reconciler waiting for a node that does not answer.
 const sweepTicks = 3
 

@@ -29,12 +29,9 @@ func (r *router) lookup(name string) (target, bool) {
 	return r.targetOf(&info), true
 }
 
+// targetOf has no local replica while that does not run: then other replicas are asked.
 func (r *router) targetOf(info *service.GroupInfo) target {
-	t := target{info: info}
-	if h := r.replicas.get(info.ID); h != nil {
-		t.local = h.live.Load() // nil while the replica does not run: then other replicas are asked
-	}
-	return t
+	return target{info, r.replicas.live(info.ID)}
 }
 
 // target finds a group by id. The given name is only for the error message.
@@ -56,10 +53,8 @@ func (r *router) target(id engine.UUID, name string) (target, error) {
 // replica of the group runs on this node, currentLeader returns the result of the last search
 // for the leader, and starts a new search without waiting for it.
 func (r *router) currentLeader(group engine.UUID) engine.NodeID {
-	if h := r.replicas.get(group); h != nil {
-		if g := h.live.Load(); g != nil {
-			return g.EngineStatus().Leader
-		}
+	if g := r.replicas.live(group); g != nil {
+		return g.EngineStatus().Leader
 	}
 	if g := r.views.Get().ByID[group]; g != nil {
 		r.searchLeader(&g.GroupInfo, false)

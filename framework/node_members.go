@@ -18,7 +18,7 @@ var (
 // ChangeMembership implements Service. After an interruption, the same call can be made
 // again: it does what is still missing.
 func (n *Node) ChangeMembership(ctx context.Context, group string, r service.ChangeRequest) error {
-	return n.mover.change(ctx, group, r)
+	return n.mover.change(ctx, group, changeTimeout, func(ctx context.Context, t target) error { return n.mover.changeIn(ctx, t, r) })
 }
 
 // Replace implements Service. It adds a learner, promotes it, and removes the old member,
@@ -27,7 +27,7 @@ func (n *Node) ChangeMembership(ctx context.Context, group string, r service.Cha
 // that name before, the node's own replica is replaced by an empty replica. A running replica
 // keeps its data, and only becomes a voter.
 func (n *Node) Replace(ctx context.Context, group, oldNode, newNode string, force bool) error {
-	return n.mover.replaceNamed(ctx, group, oldNode, newNode, force)
+	return n.mover.change(ctx, group, replaceTimeout, func(ctx context.Context, t target) error { return n.mover.replaceIn(ctx, t, oldNode, newNode, force) })
 }
 
 // Transfer implements Service.

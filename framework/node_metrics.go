@@ -1,10 +1,217 @@
 package framework
 
 import (
+	"cmp"
+	"log/slog"
+	"strings"
 	"sync"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/prometheus/client_golang/prometheus"
 )
+
+// nodeMetrics describe this node's replicas, whether they run or not. For a group that
+// this node leads, they also describe the other members. Everything is read when the
+// metrics are collected. A replica's own metrics, which exist only while it runs, are in
+// package replica.
+type nodeMetrics struct {
+	nodeEnv
+	replicas *replicaSet
+	all      []*prometheus.Desc
+
+	info, running, problem, hasLeader, changes                series
+	last, commit, first, snapshot                             series
+	memberUp, memberLag, memberContact, memberStuck           series
+	clock, diskFree, diskSize, logBytes, snapshotBytes, level series
+	survives, voters, votersWanted, groupProblem              series
+	memberCondition, memberCatchUp, diskSync, diskHangs       series
+	left, reserve, era, switching                             series
+}
+
+type series struct {
+	desc *prometheus.Desc
+	kind prometheus.ValueType
+}
+
+func newNodeMetrics(replicas *replicaSet) *nodeMetrics {
+	var all []*prometheus.Desc
+	gauge := func(name, help string, labels ...string) series {
+		all = append(all, prometheus.NewDesc("diarchy_"+name, help, labels, nil))
+		return series{all[len(all)-1], prometheus.GaugeValue}
+	}
+	m := &nodeMetrics{
+		nodeEnv: replicas.nodeEnv, replicas: replicas,
+
+		info:      gauge("replica_info", "Always 1; the labels describe the group that this node has a replica of.", "group", "engine", "machine"),
+		era:       gauge("group_era", "How often the group has switched its engine, as far as this node's replica has come.", "group"),
+		switching: gauge("group_switching", "1 while this node's replica knows of a switch of engines that is under way.", "group"),
+		running:   gauge("replica_running", "1 while this node's replica runs, 0 while it is stopped.", "group"),
+		problem:   gauge("replica_problem", "1 while this node's replica reports a problem; 'diarchy group status' describes it.", "group"),
+		hasLeader: gauge("group_has_leader", "1 while this node's replica knows a leader.", "group"),
+		changes:   series{gauge("leader_changes_total", "Changes of leader that this node's replica has seen.", "group").desc, prometheus.CounterValue},
+
+		last:          gauge("log_last_position", "Position of the newest entry stored on this replica.", "group"),
+		commit:        gauge("log_commit_position", "Position of the newest entry known to be committed.", "group"),
+		first:         gauge("log_first_position", "Position of the oldest entry kept.", "group"),
+		snapshot:      gauge("snapshot_position", "Position of the newest durable snapshot.", "group"),
+		logBytes:      gauge("log_size_bytes", "Size of the replica's files without its snapshots.", "group"),
+		snapshotBytes: gauge("snapshot_size_bytes", "Size of the replica's snapshots.", "group"),
+
+		memberUp:      gauge("member_up", "On the leader: 1 while another member's replica runs and answers.", "group", "member"),
+		memberLag:     gauge("member_lag_entries", "On the leader: how many entries another member has not stored yet.", "group", "member"),
+		memberStuck:   gauge("member_stuck", "On the leader: 1 while another member answers, but is behind and does not get closer.", "group", "member"),
+		memberContact: gauge("member_contact_timestamp_seconds", "On the leader: when another member last answered.", "group", "member"),
+
+		survives:        gauge("group_survives_losses", "On the leader: how many more voters the group can lose.", "group"),
+		voters:          gauge("group_voters", "On the leader: how many voters the group has.", "group"),
+		votersWanted:    gauge("group_voters_wanted", "On the leader: how many voters the group should have at least.", "group"),
+		groupProblem:    gauge("group_problem", "On the leader: 1 for each kind of problem that the group has.", "group", "problem", "severity"),
+		memberCondition: gauge("member_condition", "On the leader: 1 for the condition of each member.", "group", "member", "condition"),
+		memberCatchUp:   gauge("member_catch_up_seconds", "On the leader: how long a member takes to catch up.", "group", "member"),
+		diskSync:        gauge("disk_sync_seconds", "Least time that the latest small writes to the data directory took until they were durable."),
+		diskHangs:       gauge("disk_hangs", "1 while a small write to the data directory does not return."),
+
+		clock:    gauge("clock_ahead_seconds", "How far another node's clock is ahead of this node's, as measured by leaders.", "node"),
+		diskFree: gauge("disk_free_bytes", "Free space on the disk of the data directory."),
+		diskSize: gauge("disk_size_bytes", "Size of the disk of the data directory."),
+		left:     gauge("room_bytes", "How much more memory or disk the node's groups may use; below 0 the node is short of it.", "resource"),
+		reserve:  gauge("room_reserve_bytes", "How much memory or disk the node keeps in reserve.", "resource"),
+		level:    gauge("feature_level", "The cluster's feature level, as this node knows it."),
+	}
+	m.all = all
+	return m
+}
+
+// Describe implements prometheus.Collector.
+func (m *nodeMetrics) Describe(out chan<- *prometheus.Desc) {
+	for _, desc := range m.all {
+		out <- desc
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
+	send := func(s series, value float64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(s.desc, s.kind, value, labels...)
+	}
+	use := m.room.Use()
+	if use.Known {
+		send(m.diskFree, float64(use.Free))
+		send(m.diskSize, float64(use.Size))
+	}
+	for _, r := range m.room.Measured() {
+		send(m.left, float64(r.Left()), string(r.Resource))
+		send(m.reserve, float64(r.Reserve), string(r.Resource))
+	}
+	v, disk := m.views.Get(), m.room.DiskStatus()
+	send(m.diskSync, disk.Sync.Seconds())
+	send(m.diskHangs, oneIf(disk.Hangs > 0))
+	send(m.level, float64(v.State.FeatureLevel()))
+	for id, ahead := range m.others.Heard.Clocks() {
+		send(m.clock, ahead.Seconds(), v.NodeName(id))
+	}
+	table := m.replicas.all()
+	for id, r := range table.byID {
+		info := r.info()
+		if table.byName[info.Name] != r {
+			continue // two series with the same labels would make the whole page of metrics fail
+		}
+		era, runs := info.Era.Number, info.Engine
+		if g, w := r.live.Load(), info.Switch; g != nil && w != nil && g.Eras().Now.ID == w.To.ID {
+			era, runs = w.To.Number, w.Settings.Engine
+		}
+		send(m.info, 1, info.Name, runs, strings.ToValidUTF8(info.Machine, "?"))
+		send(m.era, float64(era), info.Name)
+		send(m.switching, oneIf(info.Switch != nil), info.Name)
+		if b, ok := use.Replicas[id]; ok {
+			send(m.logBytes, float64(b.Log), info.Name)
+			send(m.snapshotBytes, float64(b.Snapshots), info.Name)
+		}
+		m.collectReplica(r, info.Name, send)
+	}
+}
+
+func (m *nodeMetrics) collectReplica(r *hosted, group string, send func(series, float64, ...string)) {
+	g := r.live.Load()
+	if g == nil {
+		send(m.running, 0, group)
+		send(m.problem, oneIf(r.failure() != nil), group)
+		send(m.hasLeader, 0, group)
+		return
+	}
+	es, s := g.EngineStatus(), g.Status()
+	send(m.running, oneIf(es.Err == nil), group)
+	send(m.problem, oneIf(s.Err != "" || s.Warning != ""), group)
+	send(m.hasLeader, oneIf(es.Err == nil && es.Leader != ""), group)
+	send(m.changes, float64(g.LeaderChanges()), group)
+	send(m.last, float64(es.Last), group)
+	send(m.commit, float64(es.Commit), group)
+	send(m.first, float64(es.First), group)
+	send(m.snapshot, float64(es.Snapshot), group)
+	if es.Role == engine.RoleLeader {
+		m.collectHealth(r, es.Peers, send)
+	}
+}
+
+// collectHealth describes a group that this node leads.
+func (m *nodeMetrics) collectHealth(r *hosted, peers []engine.PeerProgress, send func(series, float64, ...string)) {
+	v, info := m.views.Get(), r.info()
+	group := info.Name
+	gs := health.Group(v.State, cmp.Or(v.ByID[r.id], &catalogue.Group{GroupInfo: info}), r.knownReports())
+	send(m.survives, float64(gs.Health.Survives), group)
+	send(m.voters, float64(gs.Health.Voters), group)
+	send(m.votersWanted, float64(gs.Health.Wanted), group)
+	seen := map[string]bool{}
+	for _, p := range gs.Health.Problems {
+		for _, s := range append([]service.Symptom{{Name: p.Name, Severity: p.Severity}}, p.Covers...) {
+			if !seen[s.Name] {
+				seen[s.Name] = true
+				send(m.groupProblem, 1, group, s.Name, string(s.Severity))
+			}
+		}
+	}
+	for _, member := range gs.Membership.Members {
+		s, name := health.Of(&gs, member.ID), v.NodeName(member.ID)
+		send(m.memberCondition, 1, group, name, string(s.Condition))
+		if member.ID == m.cfg.ID {
+			continue
+		}
+		send(m.memberUp, oneIf(s.Reachable && s.Err == ""), group, name)
+		send(m.memberStuck, oneIf(r.stuckFollowers()[member.ID] != ""), group, name)
+		send(m.memberCatchUp, s.CatchUp.Seconds(), group, name)
+		if s.Lag >= 0 {
+			send(m.memberLag, float64(s.Lag), group, name)
+		}
+	}
+	for _, p := range peers {
+		if !p.Contact.IsZero() {
+			send(m.memberContact, float64(p.Contact.UnixNano())/1e9, group, v.NodeName(p.Node))
+		}
+	}
+}
+
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
+}
+
+// register registers the node's metrics and returns the function that unregisters
+// them. Each node needs a registerer of its own, or one with a distinct label.
+func (m *nodeMetrics) register(r prometheus.Registerer, log *slog.Logger) (unregister func()) {
+	if r == nil {
+		return func() {}
+	}
+	if err := r.Register(m); err != nil {
+		log.Warn("this node has no metrics of its own: another node uses the same registerer", "err", err)
+		return func() {}
+	}
+	return func() { r.Unregister(m) }
+}
 
 // scopedMetrics adds the group's label to all metrics of a replica. It unregisters them
 // when the replica ends, so that the group's next replica on this node can register them
@@ -13,21 +220,6 @@ type scopedMetrics struct {
 	under prometheus.Registerer
 	mu    sync.Mutex
 	held  []prometheus.Collector
-}
-
-func newScopedMetrics(r prometheus.Registerer, group string) *scopedMetrics {
-	if r == nil {
-		return &scopedMetrics{}
-	}
-	return &scopedMetrics{under: prometheus.WrapRegistererWith(prometheus.Labels{"group": group}, r)}
-}
-
-// registerer returns m as an interface, or a nil interface if metrics are off.
-func (m *scopedMetrics) registerer() prometheus.Registerer {
-	if m.under == nil {
-		return nil
-	}
-	return m
 }
 
 // Register implements prometheus.Registerer.
@@ -54,7 +246,7 @@ func (m *scopedMetrics) MustRegister(cs ...prometheus.Collector) {
 func (m *scopedMetrics) Unregister(c prometheus.Collector) bool { return m.under.Unregister(c) }
 
 func (m *scopedMetrics) unregister() {
-	if m == nil || m.under == nil {
+	if m == nil {
 		return
 	}
 	m.mu.Lock()

@@ -47,40 +47,35 @@ func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, 
 	return context.WithTimeout(ctx, d)
 }
 
-// change makes one step of a membership change, or what is still missing of it.
-func (mv *mover) change(ctx context.Context, group string, r service.ChangeRequest) error {
-	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
+// change runs an operator's change of a group's members, and ends it when the group is destroyed. It would
+// otherwise wait for a leader until its time is over, and keep the moves of other groups waiting.
+func (mv *mover) change(ctx context.Context, group string, timeout time.Duration, change func(context.Context, target) error) error {
+	ctx, cancel := withDefaultTimeout(ctx, timeout)
 	defer cancel()
 	t, err := mv.resolveRecovered(ctx, group)
 	if err != nil {
 		return err
 	}
-	return mv.whileExists(ctx, t, func(ctx context.Context) error { return mv.changeIn(ctx, t, r) })
-}
-
-// whileExists ends a change when its group is destroyed. The change would otherwise wait for a
-// leader until its time is over, and keep the moves of other groups waiting.
-func (mv *mover) whileExists(ctx context.Context, t target, change func(context.Context) error) error {
 	if mv.views.Get().ByID[t.info.ID] == nil {
-		return change(ctx) // the catalogue has lost the group, or has not seen it yet
+		return mv.router.clientError(change(ctx, t)) // the catalogue has lost the group, or has not seen it yet
 	}
 	destroyed := func(v *view.View) bool { return v.ByID[t.info.ID] == nil }
-	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { mv.catalogue.await(ctx, destroyed); cancel() })
-	err := change(ctx)
+	err = change(ctx, t)
 	cancel()
 	watching.Wait()
 	if err != nil && destroyed(mv.views.Get()) {
 		return engine.ErrNoSuchGroup.Because("group %q has been destroyed meanwhile", t.info.Name)
 	}
-	return err
+	return mv.router.clientError(err)
 }
 
+// changeIn makes one step of a membership change, or what is still missing of it.
 func (mv *mover) changeIn(ctx context.Context, t target, r service.ChangeRequest) error {
 	id, err := mv.memberNamed(ctx, t.info, r.Node, r.Op == engine.AddLearner)
 	if err != nil {
-		return mv.router.clientError(err)
+		return err
 	}
 	c := engine.Change{Op: r.Op, Node: id}
 	switch r.Op {
@@ -100,7 +95,7 @@ func (mv *mover) changeIn(ctx context.Context, t target, r service.ChangeRequest
 	default:
 		err = engine.ErrInvalid.Because("unknown membership step %d", r.Op)
 	}
-	return mv.router.clientError(err)
+	return err
 }
 
 // resolveRecovered finds the group of a membership change. It first waits until the
@@ -211,10 +206,7 @@ func (mv *mover) changeAtLeader(ctx context.Context, t target, c engine.Change, 
 		if (again || e.Code == engine.CodeConflict || uncertain) && mv.isDone(ctx, t, c) {
 			return nil
 		}
-		if waits = waitedFor(ctx, waits, err); !again {
-			return waits
-		}
-		if !notify.Sleep(ctx, mv.cfg.Tick/4) {
+		if waits = waitedFor(ctx, waits, err); !again || !notify.Sleep(ctx, mv.cfg.Tick/4) {
 			return waits
 		}
 	}
@@ -249,12 +241,10 @@ func (mv *mover) isDone(ctx context.Context, t target, c engine.Change) bool {
 	}
 	m, member := members.Find(c.Node)
 	switch c.Op {
-	case engine.AddLearner:
+	case engine.AddLearner, engine.Demote:
 		return member && m.Suffrage == engine.Learner
 	case engine.Promote:
 		return member && m.Suffrage == engine.Voter
-	case engine.Demote:
-		return member && m.Suffrage == engine.Learner
 	}
 	return !member
 }
@@ -262,20 +252,14 @@ func (mv *mover) isDone(ctx context.Context, t target, c engine.Change) bool {
 // changeOnce makes one membership step at the leader, or a leadership transfer if c.Op is
 // 0.
 func (mv *mover) changeOnce(ctx context.Context, t target, c engine.Change, basedOn uint64, force bool) error {
+	q := &peerpb.MemberRequest{Group: t.info.ID[:], Op: uint32(c.Op), Node: string(c.Node), BasedOn: basedOn, Force: force}
 	_, err := route(ctx, mv.router, t,
-		func(g *replica.Group) (struct{}, error) {
-			if c.Op == 0 {
-				return struct{}{}, g.Transfer(ctx, c.Node)
-			}
-			return struct{}{}, g.Change(ctx, c, basedOn, force)
-		},
-		func(p *peer.Peer) (struct{}, error) {
-			ask := func(ctx context.Context) (struct{}, error) {
+		func(g *replica.Group) (*peerpb.Empty, error) { return nil, changeHere(ctx, g, q) },
+		func(p *peer.Peer) (*peerpb.Empty, error) {
+			ask := func(ctx context.Context) (*peerpb.Empty, error) {
 				ctx, sent := peer.WatchSent(ctx)
-				_, err := p.Member(ctx, &peerpb.MemberRequest{
-					Group: t.info.ID[:], Op: uint32(c.Op), Node: string(c.Node), BasedOn: basedOn, Force: force,
-				})
-				return struct{}{}, peer.CallError(p.Node, err, true, sent.Load())
+				_, err := p.Member(ctx, q)
+				return nil, peer.CallError(p.Node, err, true, sent.Load())
 			}
 			if c.Op == 0 { // a successful transfer ends with another leader, which AskLeader would treat as an error
 				return ask(ctx)
@@ -285,17 +269,15 @@ func (mv *mover) changeOnce(ctx context.Context, t target, c engine.Change, base
 	return err
 }
 
-// replaceNamed is Node.Replace.
-func (mv *mover) replaceNamed(ctx context.Context, group, oldNode, newNode string, force bool) error {
-	ctx, cancel := withDefaultTimeout(ctx, replaceTimeout)
-	defer cancel()
-	t, err := mv.resolveRecovered(ctx, group)
-	if err != nil {
-		return err
+// changeHere is the end of changeOnce on the leader's node, whether it was forwarded or not.
+func changeHere(ctx context.Context, g *replica.Group, q *peerpb.MemberRequest) error {
+	if q.Op == 0 {
+		return g.Transfer(ctx, engine.NodeID(q.Node))
 	}
-	return mv.whileExists(ctx, t, func(ctx context.Context) error { return mv.replaceIn(ctx, t, oldNode, newNode, force) })
+	return g.Change(ctx, engine.Change{Op: engine.ChangeOp(q.Op), Node: engine.NodeID(q.Node)}, q.BasedOn, q.Force)
 }
 
+// replaceIn is Node.Replace.
 func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode string, force bool) (err error) {
 	var old, fresh engine.NodeID
 	for begun := time.Now(); ; {
@@ -303,7 +285,7 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 			old, err = mv.replicaToReplace(ctx, t, oldNode, fresh)
 		}
 		if err != nil {
-			return mv.router.clientError(err)
+			return err
 		}
 		_, err = mv.move(ctx, t, force, func(g plan.Group) (*catalogue.Move, error) {
 			if old == fresh && g.Move == nil && !health.Of(g.Status, old).Reachable {
@@ -315,11 +297,8 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 		// back with an empty disk, and then first has to join as a new node and take over
 		// its old name.
 		joining := err != nil && engine.AsError(err).Code == engine.CodeNoSuchNode
-		if !(old == fresh && peer.IsUnreachable(err)) && !joining || time.Since(begun) > returnTimeout {
-			return mv.router.clientError(err)
-		}
-		if !notify.Sleep(ctx, mv.cfg.Tick/4) {
-			return mv.router.clientError(err)
+		if !(old == fresh && peer.IsUnreachable(err)) && !joining || time.Since(begun) > returnTimeout || !notify.Sleep(ctx, mv.cfg.Tick/4) {
+			return err
 		}
 		mv.catalogue.refresh(ctx)
 	}
@@ -329,11 +308,7 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 // node's name, both nodes have this name, and the old node's replica is returned.
 func (mv *mover) replicaToReplace(ctx context.Context, t target, name string, fresh engine.NodeID) (engine.NodeID, error) {
 	v := mv.views.Get()
-	gs := mv.survey.statusOf(ctx, t.info)
-	ids := slices.Clone(t.info.Placed)
-	for _, m := range gs.Membership.Members {
-		ids = append(ids, m.ID)
-	}
+	ids := slices.Concat(t.info.Placed, memberIDs(mv.survey.statusOf(ctx, t.info).Membership))
 	for _, id := range service.SortedIDs(ids) {
 		c := v.Nodes[id]
 		if id != fresh && (string(id) == name || c != nil && (c.Name == name || c.Former == name)) {

@@ -217,7 +217,7 @@ func (pl *planner) balanceLeaders(ctx context.Context) {
 // leadershipToGive returns a group that this node leads, and a member that should lead it instead.
 func (pl *planner) leadershipToGive() (*replica.Group, engine.NodeID) {
 	led, v := pl.replicas.led(), pl.views.Get()
-	leads := func(id engine.NodeID) int {
+	ledBy := func(id engine.NodeID) int {
 		info := pl.others.Heard.Node(id)
 		if len(info.Short) > 0 { // it would hand the leadership on, so it counts as no less busy
 			return len(led)
@@ -230,7 +230,7 @@ func (pl *planner) leadershipToGive() (*replica.Group, engine.NodeID) {
 			continue
 		}
 		status := health.Group(v.State, g, r.knownReports())
-		if to := (plan.Group{State: v.State, Group: g, Status: &status}).LessBusyLeader(len(led), leads); to != "" {
+		if to := (plan.Group{State: v.State, Group: g, Status: &status}).LessBusyLeader(len(led), ledBy); to != "" {
 			return live, to
 		}
 	}

@@ -58,7 +58,7 @@ func (rc *reconciler) reconcileQuota(ctx context.Context, r *hosted, g *catalogu
 		return
 	}
 	live.WantQuota(g.Quota, g.QuotaAt)
-	if u := live.Usage(); u.QuotaAt > g.QuotaAt && live.EngineStatus().Role == engine.RoleLeader {
+	if u := live.Usage(); u.QuotaAt > g.QuotaAt && leads(live) {
 		cmd := catalogue.Command{Op: catalogue.OpQuota, ID: g.ID, Quota: u.Quota, QuotaAt: u.QuotaAt}
 		if _, err := rc.catalogue.propose(ctx, cmd, nil); err != nil {
 			rc.log.Debug("the catalogue could not be told of a quota yet", "group", g.Name, "err", err)

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
@@ -144,46 +142,4 @@ func (r *router) queryFollower(ctx context.Context, t target, b readBatch) {
 		}
 		go routeStream(ctx, r, t, reads, b.only([]int{i})) // the engine may be calling, and this asks for its status
 	})
-}
-
-// anyReplica asks the nodes of a group that has no replica on this node, and returns the first
-// answer. Nodes that gossip counts as gone come last. If a node cannot answer, or takes longer than
-// others.AskNextAfter, the next node is asked too. So several calls of the given function may run at once.
-func anyReplica[T any](ctx context.Context, r *router, t target, ask func(context.Context, *peer.Peer) (T, error)) (out T, err error) {
-	type reply struct {
-		out T
-		err error
-	}
-	waiting, cancel := context.WithCancel(ctx)
-	defer cancel()
-	nodes := r.gossip.PresentFirst(t.info.Placed)
-	replies := make(chan reply, len(nodes))
-	err = engine.ErrNoQuorum.Because("no node of group %q can be reached", t.info.Name)
-	for asked := 0; len(nodes) > 0 || asked > 0; {
-		var late <-chan time.Time
-		if len(nodes) > 0 {
-			p, perr := r.others.Peers.Get(nodes[0])
-			if perr != nil {
-				return out, perr
-			}
-			go func() {
-				out, err := ask(waiting, p)
-				replies <- reply{out, err}
-			}()
-			asked++
-			if nodes = nodes[1:]; len(nodes) > 0 {
-				late = time.After(others.AskNextAfter)
-			}
-		}
-		select {
-		case <-late:
-		case got := <-replies:
-			asked--
-			if got.err == nil || ctx.Err() != nil || !(failure{err: got.err, forwarded: true}).mayRetry() {
-				return got.out, r.lastError(t, got.err)
-			}
-			err = got.err
-		}
-	}
-	return out, r.lastError(t, err)
 }

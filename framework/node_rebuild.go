@@ -45,22 +45,18 @@ func (co *coordinator) rebuild(ctx context.Context, group engine.UUID, g *replic
 
 // Rebuild implements peerpb.PeerServer.
 func (s *peerService) Rebuild(ctx context.Context, q *peerpb.RebuildRequest) (*peerpb.Empty, error) {
-	g, err := s.group(q.Group)
-	if err == nil {
-		err = s.coordinator.rebuild(ctx, engine.UUID(q.Group), g, engine.NodeID(q.Node))
-	}
-	return &peerpb.Empty{}, peer.WireStatus(err)
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		return s.coordinator.rebuild(ctx, engine.UUID(q.Group), g, engine.NodeID(q.Node))
+	})
 }
 
 // TakeState implements peerpb.PeerServer.
 func (s *peerService) TakeState(ctx context.Context, q *peerpb.TakeStateRequest) (*peerpb.Empty, error) {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	from, err := callerOf(ctx)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	return &peerpb.Empty{}, peer.WireStatus(s.others.TakeState(ctx, g, engine.UUID(q.Group), from))
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		from, err := callerOf(ctx)
+		if err != nil {
+			return err
+		}
+		return s.others.TakeState(ctx, g, engine.UUID(q.Group), from)
+	})
 }

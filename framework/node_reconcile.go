@@ -123,10 +123,7 @@ func (rc *reconciler) startPlaced(g *catalogue.Group) bool {
 		// OpenNode starts a replica even if its record cannot be read. This replica is not
 		// running. So this node was removed from the group earlier, and the data is from
 		// before the removal.
-		if err := rc.dir.SetAside(g.GroupInfo, "unreadable", err); err != nil {
-			rc.log.Error("a replica cannot start", "group", g.Name, "err", err)
-			return false
-		}
+		err = rc.dir.SetAside(g.GroupInfo, "unreadable", err)
 	case old == nil || rc.dir.Volatile: // without a directory, an earlier replica has left no data
 		if slices.Contains(g.Founders, rc.cfg.ID) {
 			record.Founders = g.Founders
@@ -134,16 +131,17 @@ func (rc *reconciler) startPlaced(g *catalogue.Group) bool {
 	case old.Group.Incarnation < g.Incarnation:
 		// The group was recovered without this node, and this data is from before that
 		// recovery.
-		if err := rc.dir.SetAside(old.Group, fmt.Sprintf("incarnation-%d", old.Group.Incarnation), errLeftByRecovery); err != nil {
-			rc.log.Error("a replica cannot start", "group", g.Name, "err", err)
-			return false
-		}
+		err = rc.dir.SetAside(old.Group, fmt.Sprintf("incarnation-%d", old.Group.Incarnation), errLeftByRecovery)
 	case old.Group.Incarnation > g.Incarnation:
 		return true // the group was recovered on this node, and the catalogue will learn of the recovery soon
 	default:
 		record = *old
 		record.Adopt(g, 0)
 		record.Removed = false
+	}
+	if err != nil {
+		rc.log.Error("a replica cannot start", "group", g.Name, "err", err)
+		return false
 	}
 	return rc.createReplica(record)
 }
@@ -241,8 +239,7 @@ func (rc *reconciler) retire(ctx context.Context, r *hosted, record datadir.Reco
 // announceRecovery tells the catalogue which members a group has after a recovery. Only
 // the group's leader does this, because a group without a leader has not recovered yet.
 func (rc *reconciler) announceRecovery(ctx context.Context, r *hosted, record datadir.Record) {
-	g, err := r.running()
-	if err != nil || g.EngineStatus().Role != engine.RoleLeader {
+	if !leads(r.live.Load()) {
 		return
 	}
 	members := record.Recovered
@@ -305,7 +302,7 @@ func (rc *reconciler) announceGroup(ctx context.Context, v *view.View, r *hosted
 	spec, members := info.GroupSpec, service.SortedIDs(memberIDs(status.Membership))
 	spec.Machine, spec.Quota, spec.Nodes = info.OriginalMachine(), info.OriginalQuota(), nil
 	gone := slices.ContainsFunc(members, func(id engine.NodeID) bool {
-		return v.Nodes[id] == nil || v.Nodes[id].Draining || v.Nodes[id].Former != ""
+		return v.Nodes[id] == nil || !v.Nodes[id].IsFree()
 	})
 	if gone || len(members) != spec.Replicas || max(1, info.Level) != v.State.FeatureLevel() || v.ByName[spec.Name] != nil {
 		r.unlisted.Do(func() {
@@ -326,7 +323,7 @@ func (rc *reconciler) announceUpgrade(ctx context.Context, r *hosted, g *catalog
 	if live == nil || live.Status().Machine.UpgradedAt <= g.UpgradedAt {
 		return // the usual case: the catalogue already has the newest upgrade
 	}
-	if live.EngineStatus().Role == engine.RoleLeader {
+	if leads(live) {
 		rc.catalogue.tellUpgrade(ctx, &g.GroupInfo, live.Status().Machine)
 	}
 }

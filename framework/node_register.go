@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -21,12 +22,12 @@ type registration struct {
 
 	// silent is the time of the first attempt at which the owner of this node's name did not
 	// answer, or zero. Only register uses it.
-	silent time.Time
-	left   sync.Once
+	silent  time.Time
+	left    sync.Once
+	drained atomic.Bool // the node has left the catalogue for good
 
 	mu         sync.Mutex
 	registered error // nil once the catalogue has this node, else the reason why not
-	drained    bool  // the node has left the catalogue for good
 }
 
 var errNotRegistered = engine.ErrNoQuorum.Because("this node has not been registered in the catalogue yet")
@@ -73,7 +74,7 @@ func (rg *registration) set(err error) bool {
 // that is alive.
 func (rg *registration) register(ctx context.Context) {
 	v := rg.views.Get()
-	if rg.identity.cluster() == (engine.UUID{}) || !v.Formed() || rg.isDrained() {
+	if rg.identity.cluster() == (engine.UUID{}) || !v.Formed() || rg.drained.Load() {
 		return
 	}
 	if v.State.HasDeparted(rg.cfg.ID) {
@@ -158,13 +159,9 @@ func (rg *registration) warnOfPredecessors(v *view.View) {
 
 // depart takes this node out of the catalogue and stops it.
 func (rg *registration) depart(ctx context.Context) error {
-	rg.mu.Lock()
-	rg.drained = true // so that this node does not register again
-	rg.mu.Unlock()
+	rg.drained.Store(true) // so that this node does not register again
 	if err := rg.catalogue.forget(ctx, rg.cfg.ID); err != nil {
-		rg.mu.Lock()
-		rg.drained = false
-		rg.mu.Unlock()
+		rg.drained.Store(false)
 		return err
 	}
 	rg.leave()
@@ -190,22 +187,7 @@ func (rg *registration) whyNot() string {
 	return rg.registered.Error()
 }
 
-func (rg *registration) isDrained() bool {
-	rg.mu.Lock()
-	defer rg.mu.Unlock()
-	return rg.drained
-}
-
 // Depart implements peerpb.PeerServer.
 func (s *peerService) Depart(ctx context.Context, _ *peerpb.Empty) (*peerpb.Empty, error) {
 	return &peerpb.Empty{}, peer.WireStatus(s.registration.depart(ctx))
-}
-
-// Greet implements peerpb.PeerServer.
-func (s *peerService) Greet(ctx context.Context, g *peerpb.Greeting) (own *peerpb.Greeting, err error) {
-	from, err := callerOf(ctx)
-	if err == nil {
-		own, err = s.rollCall.Answer(from, g)
-	}
-	return own, peer.WireStatus(err)
 }

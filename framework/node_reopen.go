@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // A replica stops by itself when its storage fails: the disk is full, a write is refused,
@@ -105,7 +106,7 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 			if g.LacksState() { // the snapshots have turned out to be damaged
 				steering = r.helm.Steer(ctx, g)
 			}
-		case <-r.stop:
+		case <-r.life.Done():
 			return nil
 		}
 	}
@@ -142,7 +143,7 @@ func (r *hosted) closeFully(g *replica.Group) {
 	select {
 	case <-ended:
 		return
-	case <-r.stop:
+	case <-r.life.Done():
 	}
 	r.mu.Lock()
 	ctx := r.closeCtx
@@ -163,18 +164,11 @@ func (r *hosted) awaitRetry(what string, why error) bool {
 	r.mu.Unlock()
 	if final {
 		r.log.Error(what+"; it is not opened again before the node is restarted", "group", r.info().Name, "err", why)
-		<-r.stop
+		<-r.life.Done()
 		return false
 	}
 	r.log.Error(what+"; it will be tried again", "group", r.info().Name, "err", why, "pause", pause)
-	t := time.NewTimer(pause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-r.stop:
-		return false
-	}
+	return notify.Sleep(r.life, pause)
 }
 
 // stayClosed waits until a contradicted replica is halted.
@@ -182,13 +176,11 @@ func (r *hosted) stayClosed(why error) {
 	name := r.info().Name
 	r.log.Error("replica is not opened", "group", name, "err", failureText(name, why))
 	for !r.storeContradiction(why) {
-		select {
-		case <-time.After(reopenMax):
-		case <-r.stop:
+		if !notify.Sleep(r.life, reopenMax) {
 			return
 		}
 	}
-	<-r.stop
+	<-r.life.Done()
 }
 
 func (r *hosted) forgetFailures() {
@@ -241,7 +233,7 @@ func (r *hosted) Report() (rep health.Report) {
 
 func (r *hosted) reportOf(g *replica.Group) health.Report {
 	r.mu.Lock()
-	tries, group, halted := r.tries, r.record.Group.Name, r.halted
+	tries, group, halted := r.tries, r.record.Group.Name, r.halted()
 	r.mu.Unlock()
 	rep, es := g.Report(), g.EngineStatus()
 	if r.logGate.closed.Load() && health.IsFull(&rep.Status) || rep.Status.Warning == engine.WarningNoRoomForSnapshot {

@@ -19,6 +19,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/storage"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // replicaHost is what all replicas of a node share.
@@ -34,10 +35,10 @@ type replicaHost struct {
 type hosted struct {
 	*replicaHost
 	id          engine.UUID
-	newUntil    time.Time     // see health.Report.New
-	stop        chan struct{} // closed by the method "halt"
+	newUntil    time.Time       // see health.Report.New
+	life        context.Context // ends at the call of the method "halt"
+	endLife     context.CancelFunc
 	done        chan struct{} // closed when the method "run" has returned
-	once        sync.Once
 	erasChanged chan struct{} // buffers one signal that the record has other eras
 	recordMu    sync.Mutex    // held by ChangeRecord
 	// live has the same value as the field "group" while the replica takes requests, and is
@@ -55,9 +56,8 @@ type hosted struct {
 	nextTry    time.Time                // when the replica is opened again after a failure
 	noRetry    bool                     // the replica stays closed until the node restarts
 	stuck      map[engine.NodeID]string // on a leader: the followers that make no progress, each with the reason; never modified
-	halted     bool
-	closeCtx   context.Context // limits how long closing may take
-	metrics    *scopedMetrics  // the group's metrics; accessed only by the method "run"
+	closeCtx   context.Context          // limits how long closing may take
+	metrics    *scopedMetrics           // the group's metrics, or nil; accessed only by the method "run"
 
 	contradictionStored bool // the contradiction is durable; accessed only by the method "run"
 
@@ -66,9 +66,10 @@ type hosted struct {
 
 func (rs *replicaSet) newReplica(record datadir.Record) *hosted {
 	r := &hosted{
-		replicaHost: rs.replicaHost, id: record.Group.ID, record: record, stop: make(chan struct{}), done: make(chan struct{}),
+		replicaHost: rs.replicaHost, id: record.Group.ID, record: record, done: make(chan struct{}),
 		erasChanged: make(chan struct{}, 1), logGate: logGate{restart: make(chan struct{}, 1)},
 	}
+	r.life, r.endLife = context.WithCancel(context.Background())
 	r.helm = helm.New(rs.helms, r.id, r)
 	if len(record.Founders) > 0 && !record.Started {
 		r.newUntil = time.Now().Add(health.NewFor)
@@ -84,7 +85,7 @@ func (r *hosted) running() (*replica.Group, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case r.halted:
+	case r.halted():
 		return nil, engine.ErrStopped.Because("this node's replica of group %q is being stopped", r.record.Group.Name)
 	case r.err != nil:
 		return nil, engine.ErrStopped.Because("this node's replica of group %q does not run: %s", r.record.Group.Name, r.err)
@@ -120,13 +121,7 @@ func (r *hosted) setStuckFollowers(stuck map[engine.NodeID]string) {
 func (r *hosted) open(ctx context.Context) (*replica.Group, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // halt also cancels a slow start
-		select {
-		case <-r.stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
+	defer context.AfterFunc(r.life, cancel)() // halt also cancels a slow start
 	g, err := r.openSafely(ctx)
 	if err != nil {
 		r.metrics.unregister()
@@ -134,7 +129,7 @@ func (r *hosted) open(ctx context.Context) (*replica.Group, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.group, r.err = g, err
-	if !r.halted {
+	if !r.halted() {
 		r.live.Store(g)
 	}
 	return g, err
@@ -159,8 +154,10 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.metrics = newScopedMetrics(r.cfg.Metrics, record.Group.Name)
-	c.Metrics = r.metrics.registerer()
+	if r.cfg.Metrics != nil {
+		r.metrics = &scopedMetrics{under: prometheus.WrapRegistererWith(prometheus.Labels{"group": record.Group.Name}, r.cfg.Metrics)}
+		c.Metrics = r.metrics
+	}
 	g, err := replica.OpenGroup(ctx, c)
 	if err != nil {
 		return nil, err
@@ -293,14 +290,16 @@ func (r *hosted) close(g *replica.Group) {
 // halt begins to stop the replica, and ctx bounds how long that may take. r.done is
 // closed when the replica has ended.
 func (r *hosted) halt(ctx context.Context) {
-	r.once.Do(func() {
-		r.mu.Lock()
-		r.halted, r.closeCtx = true, ctx
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.halted() {
+		r.closeCtx = ctx
 		r.live.Store(nil)
-		r.mu.Unlock()
-		close(r.stop)
-	})
+		r.endLife()
+	}
 }
+
+func (r *hosted) halted() bool { return r.life.Err() != nil }
 
 // rereadRecord tries again to read a record that was unreadable.
 func (r *hosted) rereadRecord() (datadir.Record, error) {

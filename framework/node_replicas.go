@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -68,6 +69,14 @@ func (rs *replicaSet) all() *replicaTable { return rs.table.Load() }
 // get returns a group's replica, or nil.
 func (rs *replicaSet) get(id engine.UUID) *hosted { return rs.all().byID[id] }
 
+// live returns a group's replica if it takes requests, or nil.
+func (rs *replicaSet) live(id engine.UUID) *replica.Group {
+	if r := rs.get(id); r != nil {
+		return r.live.Load()
+	}
+	return nil
+}
+
 // put enters a replica into the table, under the name that its group has now.
 func (rs *replicaSet) put(r *hosted) { rs.table.Store(rs.all().with(r, true)) }
 
@@ -107,7 +116,7 @@ func (rs *replicaSet) close(ctx context.Context) {
 func (rs *replicaSet) led() []*hosted {
 	var out []*hosted
 	for _, r := range rs.all().byID {
-		if g := r.live.Load(); g != nil && g.EngineStatus().Role == engine.RoleLeader {
+		if leads(r.live.Load()) {
 			out = append(out, r)
 		}
 	}
@@ -117,22 +126,16 @@ func (rs *replicaSet) led() []*hosted {
 
 // membership returns a group's members as this node's replica knows them; none if it does not run.
 func (rs *replicaSet) membership(id engine.UUID) engine.Membership {
-	if r := rs.get(id); r != nil {
-		if g := r.live.Load(); g != nil {
-			return g.EngineStatus().Membership
-		}
+	if g := rs.live(id); g != nil {
+		return g.EngineStatus().Membership
 	}
 	return engine.Membership{}
 }
 
-func (rs *replicaSet) leadsSystem() bool {
-	r := rs.get(rs.identity.systemID())
-	if r == nil {
-		return false
-	}
-	g := r.live.Load()
-	return g != nil && g.EngineStatus().Role == engine.RoleLeader
-}
+// leads reports whether a replica leads its group. It may be nil.
+func leads(g *replica.Group) bool { return g != nil && g.EngineStatus().Role == engine.RoleLeader }
+
+func (rs *replicaSet) leadsSystem() bool { return leads(rs.live(rs.identity.systemID())) }
 
 // systemIsLive reports whether this node's replica of the system group hears from a
 // leader.
@@ -141,8 +144,8 @@ func (rs *replicaSet) systemIsLive() bool {
 	if r == nil {
 		return false
 	}
-	g, err := r.running()
-	if err != nil || r.leftBehindBy() != "" {
+	g := r.live.Load()
+	if g == nil || r.leftBehindBy() != "" {
 		return false
 	}
 	s := g.EngineStatus()
@@ -165,7 +168,7 @@ func (rs *replicaSet) giveUpRoom(ctx context.Context) {
 	for rs.room.AwaitShortage(ctx, func() bool { return len(rs.room.Shortages()) > 0 }) {
 		began, short := time.Now(), len(rs.room.Lacking()) > 0
 		for _, h := range rs.all().byID {
-			if g := h.live.Load(); g != nil && ctx.Err() == nil && (short || g.EngineStatus().Role == engine.RoleLeader) {
+			if g := h.live.Load(); g != nil && ctx.Err() == nil && (short || leads(g)) {
 				room.AwaitDisk(ctx, func() { g.GiveUpRoom(ctx, rs.room.DiskNow().Free) }) // the snapshot of the replica before may have changed it
 			}
 		}

@@ -26,7 +26,7 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.S
 		return rep, engine.ErrInvalid.Because("the backup cannot be used: %s; nothing was changed", err)
 	}
 	if n.Cluster() == (engine.UUID{}) {
-		return rep, engine.ErrNoQuorum.Because("this node has not formed or joined a cluster yet")
+		return rep, errNotFormed
 	}
 	n.catalogue.renew(ctx)
 	v := n.views.Get()

@@ -73,3 +73,25 @@ func TestPausesOfRetries(t *testing.T) {
 		}
 	}
 }
+
+func TestRuleForAskingAnotherReplica(t *testing.T) {
+	const never = thePast + 1
+	stoppedMidway := *engine.ErrStopped
+	stoppedMidway.Happened = engine.Maybe
+	for _, c := range []struct {
+		err  error
+		from need // the least need for which another replica is asked
+	}{
+		{engine.ErrNotLeader, aState}, {engine.ErrStopped, aState}, {engine.ErrNoSuchGroup, aState}, {peer.Unreachable("n2", "refused"), aState},
+		{engine.ErrNoQuorum, progress}, {fmt.Errorf("wrapped: %w", engine.ErrMachineDown), progress},
+		{engine.ErrCompacted, thePast}, {engine.ErrUnsupported, thePast},
+		{nil, never}, {engine.ErrDeadline, never}, {engine.ErrBusy, never}, {engine.ErrOtherHistory, never}, {engine.ErrHalted, never},
+		{engine.ErrMaybe, never}, {&stoppedMidway, never}, {errors.New("of no known kind"), never},
+	} {
+		for n := range never {
+			if got := helpsElsewhere(c.err, n); got != (n >= c.from) {
+				t.Errorf("%v, need %d: %t", c.err, n, got)
+			}
+		}
+	}
+}

@@ -51,13 +51,10 @@ func (r *hosted) runAfter(previous <-chan struct{}, next func()) {
 	if previous != nil {
 		select {
 		case <-previous:
-		case <-r.stop:
+		case <-r.life.Done():
 		}
 	}
-	r.mu.Lock()
-	halted := r.halted
-	r.mu.Unlock()
-	if halted || r.ctx.Err() != nil {
+	if r.halted() || r.ctx.Err() != nil {
 		close(r.done)
 		return
 	}

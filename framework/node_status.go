@@ -1,13 +1,13 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -77,10 +77,7 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 		out = append(out, m)
 	}
 	slices.SortFunc(out, func(a, b service.NodeInfo) int {
-		if c := strings.Compare(a.Name, b.Name); c != 0 {
-			return c
-		}
-		return strings.Compare(string(a.ID), string(b.ID))
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 	return out, nil
 }
@@ -100,9 +97,33 @@ func (n *Node) Secrets(ctx context.Context) map[engine.NodeID]*service.NodeSecre
 // Now returns the cluster's time. That is this node's clock, unless it is far from the others'. The second
 // result is false while the node compares them, after its start or after its clock was set.
 func (n *Node) Now() (time.Time, bool) {
-	var system *replica.Group
-	if r := n.replicas.get(n.identity.systemID()); r != nil {
-		system = r.live.Load()
-	}
+	system := n.replicas.live(n.identity.systemID())
 	return n.rollCall.ClusterTime(n.cfg.Now(), system)
+}
+
+// AwaitLeading waits until the term in which this node leads a group differs from the known one, and
+// returns it. That term is 0 while the node does not lead. If ctx ends first, the result is the known term.
+func (n *Node) AwaitLeading(ctx context.Context, group string, known engine.Term) engine.Term {
+	for {
+		var now engine.Term
+		var role <-chan struct{}
+		replicas := n.Changed()
+		if r := n.replicas.all().byName[group]; r != nil {
+			if g := r.live.Load(); g != nil {
+				role = g.EngineChanged()
+				if s := g.EngineStatus(); s.Role == engine.RoleLeader {
+					now = s.Term
+				}
+			}
+		}
+		if now != known {
+			return now
+		}
+		select {
+		case <-role:
+		case <-replicas:
+		case <-ctx.Done():
+			return known
+		}
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -130,24 +131,21 @@ func switchGoesOn(group string) error {
 }
 
 func (n *Node) awaitSwitch(ctx context.Context, before *service.GroupInfo, to service.EngineSettings) error {
-	for {
-		changed := n.views.Changed()
-		switch g := n.views.Get().ByID[before.ID]; {
+	err := switchGoesOn(before.Name)
+	n.catalogue.await(ctx, func(v *view.View) bool {
+		switch g := v.ByID[before.ID]; {
 		case g == nil:
-			return engine.ErrNoSuchGroup.Because("group %q was destroyed", before.Name)
+			err = engine.ErrNoSuchGroup.Because("group %q was destroyed", before.Name)
 		case g.Era.Number > before.Era.Number:
-			return nil
+			err = nil
 		case g.Switch == nil || !g.Switch.Settings.Equal(to):
-			return engine.ErrConflict.Because("the switch of group %q was called off, and the group runs as before: %s", g.Name, cmp.Or(g.CalledOff, "see the leader's log"))
+			err = engine.ErrConflict.Because("the switch of group %q was called off, and the group runs as before: %s", g.Name, cmp.Or(g.CalledOff, "see the leader's log"))
+		default:
+			return false
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return switchGoesOn(before.Name)
-		case <-n.ctx.Done():
-			return switchGoesOn(before.Name)
-		}
-	}
+		return true
+	})
+	return err
 }
 
 func (n *Node) cancelSwitch(ctx context.Context, info *service.GroupInfo, r service.SwitchRequest) (service.SwitchReport, error) {

@@ -86,52 +86,6 @@ func unknownToAll(earlier, next []service.CallEnd) []service.CallEnd {
 	return both
 }
 
-// waitOnReplica waits on this node's replica. If there is none, or it lacks what is asked for, it tries
-// the others in turn. The error is ErrCompacted if one has said so, and none knew better.
-func waitOnReplica[A any](ctx context.Context, n *Node, t target, client string, places int,
-	local func(context.Context, *replica.Group) (A, error), remote func(context.Context, *peer.Peer) (A, error),
-) (a A, err error) {
-	err = engine.ErrNoQuorum.Because("no node of group %q can be reached", t.info.Name)
-	if t.local != nil {
-		if a, err = local(ctx, t.local); !errors.Is(err, engine.ErrNotLeader) && !errors.Is(err, engine.ErrCompacted) && !errors.Is(err, engine.ErrMachineDown) {
-			return a, err
-		}
-	}
-	if !n.remoteWaits.enter(client, places) {
-		return a, engine.ErrBusy.Because("this node passes on too many waits of this client: end some, or use a node with a replica of group %q", t.info.Name)
-	}
-	defer n.remoteWaits.leave(client)
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
-	for _, id := range n.gossip.PresentFirst(t.info.Placed) {
-		if id == n.cfg.ID || t.local != nil && n.gossip.Gone(id) {
-			continue
-		}
-		var answer A
-		failure := n.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) (err error) {
-			answer, err = remote(ctx, p)
-			return err
-		})
-		if n.ctx.Err() != nil {
-			return a, engine.ErrStopped
-		}
-		if !helpsElsewhere(failure) {
-			return answer, failure
-		}
-		if !errors.Is(err, engine.ErrCompacted) && !mayRetryElsewhere(failure) {
-			err = failure
-		}
-	}
-	return a, err
-}
-
-// helpsElsewhere reports whether a wait that has failed on one replica may succeed on another.
-func helpsElsewhere(err error) bool {
-	return mayRetryElsewhere(err) || slices.ContainsFunc([]error{engine.ErrCompacted, engine.ErrNoQuorum, engine.ErrMachineDown, engine.ErrUnsupported},
-		func(kind error) bool { return errors.Is(err, kind) })
-}
-
 // GiveUp implements service.Callers.
 func (n *Node) GiveUp(ctx context.Context, group string, c service.Calls) (service.CallEnd, error) {
 	return askLeader(ctx, n, group, true,
@@ -153,4 +107,43 @@ func (n *Node) KeepAlive(ctx context.Context, group string, session service.Sess
 			return p.KeepAlive(ctx, &peerpb.SessionRequest{Group: id[:], Id: session[:], Owner: uint64(owner)})
 		})
 	return err
+}
+
+// Events implements peerpb.PeerServer.
+func (s *peerService) Events(ctx context.Context, r *peerpb.EventsRequest) (*peerpb.EventsReply, error) {
+	return replyWith(s, r.Group, func(g *replica.Group) (*peerpb.EventsReply, error) {
+		q, err := peer.EventQueryFromWire(r)
+		if err != nil {
+			return nil, err
+		}
+		ctx, end := s.whileWaiting(ctx)
+		defer end()
+		page, err := g.NextEvents(ctx, q)
+		return peer.EventPageToWire(page), err
+	})
+}
+
+// AwaitCalls implements peerpb.PeerServer.
+func (s *peerService) AwaitCalls(ctx context.Context, r *peerpb.CallsRequest) (*peerpb.CallsReply, error) {
+	return replyWith(s, r.Group, func(g *replica.Group) (*peerpb.CallsReply, error) {
+		ctx, end := s.whileWaiting(ctx)
+		defer end()
+		ends, err := g.AwaitCalls(ctx, peer.CallsFromWire(r))
+		return peer.CallEndsToWire(ends...), err
+	})
+}
+
+// GiveUp implements peerpb.PeerServer.
+func (s *peerService) GiveUp(ctx context.Context, r *peerpb.CallsRequest) (*peerpb.CallsReply, error) {
+	return replyWith(s, r.Group, func(g *replica.Group) (*peerpb.CallsReply, error) {
+		end, err := g.GiveUp(ctx, peer.CallsFromWire(r))
+		return peer.CallEndsToWire(end), err
+	})
+}
+
+// KeepAlive implements peerpb.PeerServer.
+func (s *peerService) KeepAlive(ctx context.Context, r *peerpb.SessionRequest) (*peerpb.Empty, error) {
+	var id service.SessionID
+	copy(id[:], r.Id)
+	return &peerpb.Empty{}, s.with(r.Group, func(g *replica.Group) error { return g.KeepAlive(ctx, id, service.Owner(r.Owner)) })
 }

@@ -2,7 +2,6 @@ package framework
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"time"
 
@@ -151,34 +150,63 @@ func (s *peerService) TryUpgrade(ctx context.Context, q *peerpb.MachineRequest) 
 }
 
 func (s *peerService) upgrade(ctx context.Context, q *peerpb.MachineRequest, dryRun bool) (*peerpb.ReportReply, error) {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	t, err := s.router.target(engine.UUID(q.Group), "")
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	rep, err := s.coordinator.upgrade(ctx, t.info, g, q.Machine, service.UpgradeOptions{DropFields: q.DropFields, DryRun: dryRun})
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	b, err := json.Marshal(rep)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	return &peerpb.ReportReply{Report: b}, nil
+	return replyWith(s, q.Group, func(g *replica.Group) (*peerpb.ReportReply, error) {
+		t, err := s.router.target(engine.UUID(q.Group), "")
+		if err != nil {
+			return nil, err
+		}
+		return reportReply(s.coordinator.upgrade(ctx, t.info, g, q.Machine, service.UpgradeOptions{DropFields: q.DropFields, DryRun: dryRun}))
+	})
 }
 
 // TryMachine implements peerpb.PeerServer.
 func (s *peerService) TryMachine(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.MachineReply, error) {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return nil, peer.WireStatus(err)
+	return replyWith(s, q.Group, func(g *replica.Group) (*peerpb.MachineReply, error) {
+		opened, _, err := replica.Trial{Machine: q.Machine, At: q.At}.Run(ctx, g)
+		return &peerpb.MachineReply{Name: opened.Name, Version: opened.Version}, err
+	})
+}
+
+// Resolve implements Service.
+func (n *Node) Resolve(ctx context.Context, group string, r service.Resolution) error {
+	return n.ResolveDropping(ctx, group, r, nil)
+}
+
+// ResolveDropping implements service.Upgrader.
+func (n *Node) ResolveDropping(ctx context.Context, group string, r service.Resolution, fields []string) error {
+	limit := changeTimeout
+	if r.Upgrade != "" {
+		limit = replaceTimeout
 	}
-	opened, _, err := replica.Trial{Machine: q.Machine, At: q.At}.Run(ctx, g)
+	ctx, cancel := withDefaultTimeout(ctx, limit)
+	defer cancel()
+	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
-		return nil, peer.WireStatus(err)
+		return err
 	}
-	return &peerpb.MachineReply{Name: opened.Name, Version: opened.Version}, nil
+	_, err = route(ctx, n.router, t,
+		func(g *replica.Group) (struct{}, error) {
+			return struct{}{}, n.coordinator.resolve(ctx, t.info.ID, g, r, fields)
+		},
+		func(p *peer.Peer) (struct{}, error) {
+			ctx, sent := peer.WatchSent(ctx)
+			_, err := p.Resolve(ctx, &peerpb.ResolveRequest{Group: t.info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: fields})
+			return struct{}{}, peer.CallError(p.Node, err, true, sent.Load())
+		})
+	return n.router.clientError(err)
+}
+
+// resolve runs on the leader. If the group is to continue with another version of its state
+// machine, this node and every other reachable member try that version first. If one of them
+// refuses it, nothing is committed.
+func (co *coordinator) resolve(ctx context.Context, id engine.UUID, g *replica.Group, r service.Resolution, drop []string) error {
+	if _, err := g.CheckResolution(r); err != nil {
+		return err
+	}
+	if r.Upgrade != "" {
+		if _, err := co.tryMachine(ctx, g, &peerpb.MachineRequest{Group: id[:], Machine: r.Upgrade, At: r.At}, service.UpgradeOptions{DropFields: drop}); err != nil {
+			return err
+		}
+	}
+	return g.Resolve(ctx, r)
 }

@@ -51,38 +51,55 @@ func (s *peerService) group(id []byte) (*replica.Group, error) {
 	return r.running()
 }
 
+// with runs a call on this node's replica of a group, and encodes its error for the caller.
+func (s *peerService) with(group []byte, call func(*replica.Group) error) error {
+	g, err := s.group(group)
+	if err == nil {
+		err = call(g)
+	}
+	return peer.WireStatus(err)
+}
+
+// replyWith is peerService.with for a call that has a reply. gRPC ignores the reply if there is an error.
+func replyWith[R any](s *peerService, group []byte, call func(*replica.Group) (R, error)) (reply R, err error) {
+	g, err := s.group(group)
+	if err == nil {
+		reply, err = call(g)
+	}
+	return reply, peer.WireStatus(err)
+}
+
+// reportReply encodes the report of an operation, unless that has failed.
+func reportReply(report any, err error) (*peerpb.ReportReply, error) {
+	if err != nil {
+		return nil, err
+	}
+	b, err := json.Marshal(report)
+	return &peerpb.ReportReply{Report: b}, err
+}
+
 // Session implements peerpb.PeerServer.
 func (s *peerService) Session(ctx context.Context, q *peerpb.SessionRequest) (*peerpb.Empty, error) {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	if len(q.Id) != len(service.SessionID{}) {
-		return nil, peer.WireStatus(engine.ErrInvalid.Because("a session id has 16 bytes, not %d", len(q.Id)))
-	}
-	if q.Close {
-		err = g.CloseSessionAs(ctx, service.SessionID(q.Id), service.Owner(q.Owner))
-	} else {
-		err = g.OpenSession(ctx, service.SessionID(q.Id), service.SessionOptions{
-			Ordered: q.Ordered, Owner: service.Owner(q.Owner), Timeout: time.Duration(q.TimeoutNs), Name: string(q.Name),
-		})
-	}
-	return &peerpb.Empty{}, peer.WireStatus(err)
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		if len(q.Id) != len(service.SessionID{}) {
+			return engine.ErrInvalid.Because("a session id has 16 bytes, not %d", len(q.Id))
+		}
+		id, owner := service.SessionID(q.Id), service.Owner(q.Owner)
+		if q.Close {
+			return g.CloseSessionAs(ctx, id, owner)
+		}
+		return g.OpenSession(ctx, id, service.SessionOptions{Ordered: q.Ordered, Owner: owner, Timeout: time.Duration(q.TimeoutNs), Name: string(q.Name)})
+	})
 }
 
 // WaitIndex implements peerpb.PeerServer.
 func (s *peerService) WaitIndex(ctx context.Context, q *peerpb.WaitRequest) (*peerpb.WaitReply, error) {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	ctx, end := s.whileWaiting(ctx)
-	defer end()
-	now, err := g.WaitAfter(ctx, service.Token{Number: q.After})
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	return &peerpb.WaitReply{Number: now.Number}, nil
+	return replyWith(s, q.Group, func(g *replica.Group) (*peerpb.WaitReply, error) {
+		ctx, end := s.whileWaiting(ctx)
+		defer end()
+		now, err := g.WaitAfter(ctx, service.Token{Number: q.After})
+		return &peerpb.WaitReply{Number: now.Number}, err
+	})
 }
 
 // whileWaiting returns the context for a wait. It ends with this node, and a little before the caller's
@@ -122,10 +139,8 @@ func (s *peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerp
 	info := s.survey.self()
 	info.Unseen, info.Leads = s.gossip.Roster(s.views.Get()).Unseen(), int(s.followers.leads.Load())
 	var err error
-	if reply.Node, err = json.Marshal(info); err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	return reply, nil
+	reply.Node, err = json.Marshal(info)
+	return reply, peer.WireStatus(err)
 }
 
 // Catalogue implements peerpb.PeerServer. While this node hears from the system group's leader,
@@ -145,10 +160,7 @@ func (s *peerService) Catalogue(ctx context.Context, q *peerpb.CatalogueRequest)
 		v := s.views.Get()
 		if v.NewerThan(q.Incarnation, q.Number) {
 			b, err := json.Marshal(v.State)
-			if err != nil {
-				return nil, peer.WireStatus(err)
-			}
-			return &peerpb.CatalogueReply{Incarnation: v.Incarnation, Number: v.State.Number, State: b}, nil
+			return &peerpb.CatalogueReply{Incarnation: v.Incarnation, Number: v.State.Number, State: b}, peer.WireStatus(err)
 		}
 		if !s.replicas.systemIsLive() {
 			return nil, peer.WireStatus(engine.ErrNoQuorum.Because("this node does not hear from the system group's leader: ask another"))
@@ -168,49 +180,39 @@ func (s *peerService) Catalogue(ctx context.Context, q *peerpb.CatalogueRequest)
 
 // Member implements peerpb.PeerServer.
 func (s *peerService) Member(ctx context.Context, q *peerpb.MemberRequest) (*peerpb.Empty, error) {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	if q.Op > uint32(engine.Remove) {
-		return nil, peer.WireStatus(engine.ErrInvalid.Because("unknown membership step %d", q.Op))
-	}
-	if q.Op == 0 {
-		return &peerpb.Empty{}, peer.WireStatus(g.Transfer(ctx, engine.NodeID(q.Node)))
-	}
-	err = g.Change(ctx, engine.Change{Op: engine.ChangeOp(q.Op), Node: engine.NodeID(q.Node)}, q.BasedOn, q.Force)
-	return &peerpb.Empty{}, peer.WireStatus(err)
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		if q.Op > uint32(engine.Remove) {
+			return engine.ErrInvalid.Because("unknown membership step %d", q.Op)
+		}
+		return changeHere(ctx, g, q)
+	})
 }
 
 // Resolve implements peerpb.PeerServer.
 func (s *peerService) Resolve(ctx context.Context, q *peerpb.ResolveRequest) (*peerpb.Empty, error) {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	return &peerpb.Empty{}, peer.WireStatus(s.coordinator.resolve(ctx, engine.UUID(q.Group), g, service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade}, q.DropFields))
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		return s.coordinator.resolve(ctx, engine.UUID(q.Group), g, service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade}, q.DropFields)
+	})
 }
 
 // Stage implements peerpb.PeerServer: the caller has a backup, which this node fetches.
 func (s *peerService) Stage(ctx context.Context, q *peerpb.StageRequest) (*peerpb.Empty, error) {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	hash, err := wireHash(q.Hash)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	from, err := callerOf(ctx)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	r, err := s.others.FetchPayload(ctx, engine.UUID(q.Group), from, hash)
-	if err != nil {
-		return nil, peer.WireStatus(err)
-	}
-	defer r.Close()
-	return &peerpb.Empty{}, peer.WireStatus(g.StagePayload(ctx, hash, r))
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		hash, err := wireHash(q.Hash)
+		if err != nil {
+			return err
+		}
+		from, err := callerOf(ctx)
+		if err != nil {
+			return err
+		}
+		r, err := s.others.FetchPayload(ctx, engine.UUID(q.Group), from, hash)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		return g.StagePayload(ctx, hash, r)
+	})
 }
 
 // callerOf returns the node that made the call.
@@ -231,4 +233,13 @@ func wireHash(b []byte) (h [32]byte, err error) {
 		return h, engine.ErrInvalid.Because("a hash of %d bytes", len(b))
 	}
 	return [32]byte(b), nil
+}
+
+// Greet implements peerpb.PeerServer.
+func (s *peerService) Greet(ctx context.Context, g *peerpb.Greeting) (own *peerpb.Greeting, err error) {
+	from, err := callerOf(ctx)
+	if err == nil {
+		own, err = s.rollCall.Answer(from, g)
+	}
+	return own, peer.WireStatus(err)
 }

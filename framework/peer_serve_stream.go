@@ -3,7 +3,6 @@ package framework
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"io"
 	"sync/atomic"
 	"time"
@@ -90,33 +89,28 @@ func (s *peerService) proposeRun(ctx context.Context, ops []*peerpb.Op, o *outbo
 
 // Tail implements peerpb.PeerServer.
 func (s *peerService) Tail(q *peerpb.TailRequest, stream grpc.ServerStreamingServer[peerpb.TailBatch]) error {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return peer.WireStatus(err)
-	}
-	err = g.TailFrom(stream.Context(), service.Token{Number: q.From}, func(e service.TailEntry) error {
-		return stream.Send(&peerpb.TailBatch{Entries: []*peerpb.TailEntry{{Number: e.Number, TimeNs: e.Time.UnixNano(), Data: e.Data}}})
+	return s.with(q.Group, func(g *replica.Group) error {
+		return g.TailFrom(stream.Context(), service.Token{Number: q.From}, func(e service.TailEntry) error {
+			return stream.Send(&peerpb.TailBatch{Entries: []*peerpb.TailEntry{{Number: e.Number, TimeNs: e.Time.UnixNano(), Data: e.Data}}})
+		})
 	})
-	return peer.WireStatus(err)
 }
 
 // Payload implements peerpb.PeerServer.
 func (s *peerService) Payload(q *peerpb.PayloadRequest, stream grpc.ServerStreamingServer[peerpb.Chunk]) error {
-	g, err := s.group(q.Group)
-	if err != nil {
-		return peer.WireStatus(err)
-	}
-	hash, err := wireHash(q.Hash)
-	if err != nil {
-		return peer.WireStatus(err)
-	}
-	r, err := g.OpenStaged(hash)
-	if err != nil {
-		return peer.WireStatus(err)
-	}
-	defer r.Close()
-	_, err = io.CopyBuffer(peer.OnlyWriter{Writer: peer.ChunkWriter(stream.Send)}, r, make([]byte, peer.ChunkBytes))
-	return peer.WireStatus(err)
+	return s.with(q.Group, func(g *replica.Group) error {
+		hash, err := wireHash(q.Hash)
+		if err != nil {
+			return err
+		}
+		r, err := g.OpenStaged(hash)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		_, err = io.CopyBuffer(peer.OnlyWriter{Writer: peer.ChunkWriter(stream.Send)}, r, make([]byte, peer.ChunkBytes))
+		return err
+	})
 }
 
 // Backup implements peerpb.PeerServer.
@@ -133,22 +127,16 @@ func (s *peerService) Export(q *peerpb.BackupRequest, stream grpc.ServerStreamin
 }
 
 func (s *peerService) sendFile(q *peerpb.BackupRequest, stream grpc.ServerStreamingServer[peerpb.Chunk], write writeFile) error {
-	g, err := s.group(q.Group)
+	reply, err := replyWith(s, q.Group, func(g *replica.Group) (*peerpb.ReportReply, error) {
+		if err := g.MustLead(); err != nil {
+			return nil, err
+		}
+		return reportReply(write(g, stream.Context(), peer.ChunkWriter(stream.Send)))
+	})
 	if err != nil {
-		return peer.WireStatus(err)
+		return err
 	}
-	if err := g.MustLead(); err != nil {
-		return peer.WireStatus(err)
-	}
-	rep, err := write(g, stream.Context(), peer.ChunkWriter(stream.Send))
-	if err != nil {
-		return peer.WireStatus(err)
-	}
-	b, err := json.Marshal(rep)
-	if err != nil {
-		return peer.WireStatus(err)
-	}
-	return stream.Send(&peerpb.Chunk{Report: b})
+	return stream.Send(&peerpb.Chunk{Report: reply.Report})
 }
 
 // Restore implements peerpb.PeerServer.
@@ -157,23 +145,15 @@ func (s *peerService) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, pe
 	if err != nil {
 		return err
 	}
-	g, err := s.group(first.Group)
+	reply, err := replyWith(s, first.Group, func(g *replica.Group) (*peerpb.ReportReply, error) {
+		id, r := engine.UUID(first.Group), &peer.ChunkReader{Next: stream.Recv, Rest: first.Data}
+		if id == s.identity.systemID() { // only nodes of earlier releases forward this request
+			return reportReply(s.restoreCatalogue(stream.Context(), r))
+		}
+		return reportReply(s.coordinator.restore(stream.Context(), id, g, r, service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion}))
+	})
 	if err != nil {
-		return peer.WireStatus(err)
+		return err
 	}
-	r := &peer.ChunkReader{Next: stream.Recv, Rest: first.Data}
-	var rep service.SnapshotReport
-	if id := engine.UUID(first.Group); id == s.identity.systemID() { // only nodes of earlier releases forward this request
-		rep, err = s.restoreCatalogue(stream.Context(), r)
-	} else {
-		rep, err = s.coordinator.restore(stream.Context(), id, g, r, service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion})
-	}
-	if err != nil {
-		return peer.WireStatus(err)
-	}
-	b, err := json.Marshal(rep)
-	if err != nil {
-		return peer.WireStatus(err)
-	}
-	return stream.SendAndClose(&peerpb.ReportReply{Report: b})
+	return stream.SendAndClose(reply)
 }

@@ -1,0 +1,226 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+)
+
+// This file takes the requests that any replica can serve to the other nodes, if this node's cannot.
+// helpsElsewhere is the one rule for when the next node is asked. The three loops differ in how they wait:
+//
+//	anyReplica     for an answer that is due at once: a slow node does not hold up the next
+//	waitOnReplica  for an answer that may take long: one node after the other
+//	followRemote   for a stream: it goes on with another node, and tries those again that have failed long ago
+
+// A need is what a request wants of a replica. Each includes those before it.
+type need int
+
+const (
+	aState   need = iota // any state, however old
+	progress             // a state that goes on: the replica hears a leader, and its machine runs
+	thePast              // events or answers, which a replica may have dropped, or never kept
+)
+
+// helpsElsewhere reports whether a request that has failed on one node may succeed on another.
+func helpsElsewhere(err error, n need) bool {
+	return mayRetryElsewhere(err) || peer.IsUnreachable(err) ||
+		n >= progress && (errors.Is(err, engine.ErrNoQuorum) || errors.Is(err, engine.ErrMachineDown)) ||
+		n >= thePast && (errors.Is(err, engine.ErrCompacted) || errors.Is(err, engine.ErrUnsupported))
+}
+
+func noNodeReached(group string) error {
+	return engine.ErrNoQuorum.Because("no node of group %q can be reached", group)
+}
+
+// anyReplica asks the nodes of a group that has no replica on this node, and returns the first
+// answer. Nodes that gossip counts as gone come last. If a node cannot answer, or takes longer than
+// others.AskNextAfter, the next node is asked too. So several calls of the given function may run at once.
+func anyReplica[T any](ctx context.Context, r *router, t target, ask func(context.Context, *peer.Peer) (T, error)) (out T, err error) {
+	type reply struct {
+		out T
+		err error
+	}
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	nodes := r.gossip.PresentFirst(t.info.Placed)
+	replies := make(chan reply, len(nodes))
+	err = noNodeReached(t.info.Name)
+	for asked := 0; len(nodes) > 0 || asked > 0; {
+		var late <-chan time.Time
+		if len(nodes) > 0 {
+			p, perr := r.others.Peers.Get(nodes[0])
+			if perr != nil {
+				return out, perr
+			}
+			go func() {
+				out, err := ask(waiting, p)
+				replies <- reply{out, err}
+			}()
+			asked++
+			if nodes = nodes[1:]; len(nodes) > 0 {
+				late = time.After(others.AskNextAfter)
+			}
+		}
+		select {
+		case <-late:
+		case got := <-replies:
+			asked--
+			if got.err == nil || ctx.Err() != nil || !helpsElsewhere(got.err, aState) {
+				return got.out, r.lastError(t, got.err)
+			}
+			err = got.err
+		}
+	}
+	return out, r.lastError(t, err)
+}
+
+// waitOnReplica waits on this node's replica. If there is none, or it lacks what is asked for, it tries
+// the others in turn. The error is ErrCompacted if one has said so, and none knew better.
+func waitOnReplica[A any](ctx context.Context, n *Node, t target, client string, places int,
+	local func(context.Context, *replica.Group) (A, error), remote func(context.Context, *peer.Peer) (A, error),
+) (a A, err error) {
+	err = noNodeReached(t.info.Name)
+	if t.local != nil {
+		if a, err = local(ctx, t.local); !errors.Is(err, engine.ErrNotLeader) && !errors.Is(err, engine.ErrCompacted) && !errors.Is(err, engine.ErrMachineDown) {
+			return a, err
+		}
+	}
+	if !n.remoteWaits.enter(client, places) {
+		return a, engine.ErrBusy.Because("this node passes on too many waits of this client: end some, or use a node with a replica of group %q", t.info.Name)
+	}
+	defer n.remoteWaits.leave(client)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.ctx, cancel)()
+	for _, id := range n.gossip.PresentFirst(t.info.Placed) {
+		if t.local != nil && n.gossip.Gone(id) {
+			continue
+		}
+		var answer A
+		failure := n.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) (err error) {
+			answer, err = remote(ctx, p)
+			return err
+		})
+		if n.ctx.Err() != nil {
+			return a, engine.ErrStopped
+		}
+		if !helpsElsewhere(failure, thePast) {
+			return answer, failure
+		}
+		if !errors.Is(err, engine.ErrCompacted) && !mayRetryElsewhere(failure) {
+			err = failure
+		}
+	}
+	return a, err
+}
+
+// followRemote follows a group on other nodes: this node has no replica of it, or one that may be too
+// far behind to know the history. It calls the function with a node whose replica is in the given
+// history, and with that replica's state. If the replica fails, it calls the function again with
+// another one, in the same history. It gives up when all have failed in quick succession.
+func (n *Node) followRemote(ctx context.Context, t target, history engine.UUID, follow func(context.Context, *peer.Peer, service.Token) error) error {
+	left := *t.info
+	for {
+		p, now, err := n.pickReplica(ctx, &left, history)
+		if err != nil {
+			return err
+		}
+		began := time.Now()
+		err = n.others.Await(ctx, p.Node, func(ctx context.Context, p *peer.Peer) error { return follow(ctx, p, now) })
+		history = now.History
+		if g := n.views.Get().ByID[left.ID]; g != nil && time.Since(began) > n.cfg.Tick {
+			left.Placed = g.Placed // those that failed earlier may be back, and the group may have moved
+		}
+		left.Placed = slices.DeleteFunc(slices.Clone(left.Placed), func(id engine.NodeID) bool { return id == p.Node })
+		if !helpsElsewhere(err, progress) || ctx.Err() != nil || len(left.Placed) == 0 && !mayRetryElsewhere(err) {
+			return err
+		}
+	}
+}
+
+// pickReplica finds a replica in the given history, or in any history if that is zero. It takes up
+// to CallTimeout even if ctx ends, because a wait that has timed out must return a state too.
+func (n *Node) pickReplica(ctx context.Context, info *service.GroupInfo, history engine.UUID) (*peer.Peer, service.Token, error) {
+	type found struct {
+		p   *peer.Peer
+		now service.Token
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.cfg.CallTimeout)
+	defer cancel()
+	f, err := anyReplica(ctx, n.router, target{info: info}, func(ctx context.Context, p *peer.Peer) (found, error) {
+		now, err := stateIn(ctx, info.Name, history, n.cfg.Tick/20, func() (service.ReplicaStatus, error) { return n.others.ReplicaState(ctx, p.Node, info.ID) })
+		return found{p, now}, err
+	})
+	if mayRetryElsewhere(err) || errors.Is(err, engine.ErrDeadline) {
+		err = engine.ErrNoQuorum.Because("this node reaches no replica of group %q that can be followed (%v)", info.Name, err)
+	}
+	return f.p, f.now, err
+}
+
+// stateIn returns the state of a replica if it is in the given history, or if that is zero. Another
+// history may only mean that the replica is behind. So the given one has ended only if a leader says so
+// that has executed all that it had at the first question.
+func stateIn(ctx context.Context, group string, history engine.UUID, pause time.Duration, ask func() (service.ReplicaStatus, error)) (service.Token, error) {
+	s, err := ask()
+	for first := s; ; s, err = ask() {
+		switch {
+		case err != nil || history == (engine.UUID{}) || history == s.History:
+			return service.Token{History: s.History, Number: s.Number}, err
+		case s.Role != engine.RoleLeader.String() || s.Term != first.Term || ctx.Err() != nil:
+			return service.Token{}, engine.ErrNotLeader
+		case s.Applied >= first.Last:
+			return service.Token{}, service.HistoryEnded(group)
+		}
+		notify.Sleep(ctx, pause)
+	}
+}
+
+const (
+	// remoteWaitsMax bounds the waits that a node passes on to other nodes. Each takes a stream of a
+	// connection, which has 4,096 and is needed for everything else too.
+	remoteWaitsMax = 3072
+	// remoteGlancesMax are further places for requests that do not wait, so that an answer that is ready gets through.
+	remoteGlancesMax = 256
+)
+
+// remoteWaits shares the places for waits that are passed on. A client may hold twice as many as are free. So one
+// that is alone gets two thirds, and something is left for the next. The zero value is ready for use.
+type remoteWaits struct {
+	mu       sync.Mutex
+	all      int
+	byClient map[string]int // has no zeros
+}
+
+// enter takes one of so many places, if the client may have it.
+func (w *remoteWaits) enter(client string, places int) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.byClient[client] >= 2*(places-w.all) {
+		return false
+	}
+	if w.byClient == nil {
+		w.byClient = map[string]int{}
+	}
+	w.all++
+	w.byClient[client]++
+	return true
+}
+
+func (w *remoteWaits) leave(client string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.all--
+	if w.byClient[client]--; w.byClient[client] == 0 {
+		delete(w.byClient, client)
+	}
+}
