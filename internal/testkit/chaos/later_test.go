@@ -32,7 +32,7 @@ var laterChanges = []edit{
 		return nil, nil
 `},
 	{"framework/replica/leader.go", "	l.timers.handOvers.consider(ctx, l, s)\n", `	if l.level.Load() == LATER {
-		l.propose(ctx, []byte{byte(codec.ControlInvented)})
+		l.propose(ctx, []byte{99})
 	}
 `},
 
