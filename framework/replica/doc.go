@@ -8,7 +8,7 @@
 //
 //	propose.go    the proposer checks the commands and adds a header to each (package codec)
 //	pending.go    the caller's function is registered here
-//	package turns the entries of a heavy group wait here while the node's other groups have their turn
+//	turns/        the entries of a heavy group wait here while the node's other groups have their turn
 //	consensus.go  the engine replicates the entries, and announces them once they are committed
 //	ring.go       committed entries wait here for the applier
 //	applier.go    the group's applier goroutine takes the entries out in batches

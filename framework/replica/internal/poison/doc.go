@@ -5,7 +5,7 @@
 //
 //  1. The machine dies while it executes a batch. A new machine replays the log and
 //     executes the commands of that batch one at a time.
-//  2. A command on which machines die poisonDeaths times in a row is poison. Deaths
+//  2. A command on which machines die [Deaths] times in a row is poison. Deaths
 //     between calls or at other commands do not count. A tick can be poison too.
 //  3. The next machine executes everything before the poison and stops there (Halted).
 //     It still answers reads of its state.
