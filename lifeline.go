@@ -158,7 +158,7 @@ func (s *session) GiveUp(ctx context.Context, c lifeline.Call) (lifeline.End, *l
 
 // Remove implements lifeline.Remote.
 func (s *session) Remove(ctx context.Context) error {
-	return s.g.n.Framework().CloseSession(ctx, s.g.name, s.id)
+	return s.g.n.Framework().CloseSessionAs(ctx, s.g.name, s.id, 0)
 }
 
 func (s *session) ask(ctx context.Context, request func(service.Callers) error) *lifeline.Failure {

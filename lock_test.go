@@ -121,7 +121,7 @@ func (c *contest) waiterOutlastsARestore() {
 	var backup bytes.Buffer
 	_, err := c.nodes[0].Framework().Backup(c.ctx, "kv", &backup)
 	c.is(err, nil)
-	_, err = c.nodes[0].Framework().RestoreBackup(c.ctx, "kv", &backup)
+	_, err = c.nodes[0].Framework().Restore(c.ctx, "kv", &backup, service.RestoreOptions{})
 	c.is(err, nil)
 	c.is(await(nil).Unlock(c.ctx), nil)
 	c.is(holder.Unlock(c.ctx), engine.ErrSessionExpired)

@@ -293,7 +293,7 @@ func (r *lockRig) lostByRestore() {
 	var backup bytes.Buffer
 	_, err := node.Backup(r.ctx, "kv", &backup)
 	r.is(err, nil)
-	_, err = node.RestoreBackup(r.ctx, "kv", &backup)
+	_, err = node.Restore(r.ctx, "kv", &backup, service.RestoreOptions{})
 	r.is(err, nil)
 	r.awaitLoss(holder, client.ErrConflict, client.ErrSessionExpired)
 	if next := r.lock(client.LockOptions{}); next.Token() <= holder.Token() {

@@ -12,8 +12,34 @@
 //	peer       calls from one node to another
 //	replica    one replica: an engine joined to a machine
 //
-// Package streamnet carries connections between nodes. Read node.go first, then
-// node_route.go for how a request finds its leader and node_reconcile.go for how a node
-// follows the catalogue. Programs that are older than these packages use the names in
-// alias_*.go.
+// Package streamnet carries connections between nodes. Packages health and plan have the pure
+// decisions: how a group is, and where its replicas go.
+//
+// # What a node stands on
+//
+// These packages are below internal/. Each owns its state, knows nothing of Node, and has a doc of
+// its own. Again each imports only those before it:
+//
+//	view      the catalogue as this node knows it
+//	gossip    which nodes are alive, gone or joining
+//	others    short calls to other nodes, and what they have answered
+//	datadir   the data directory, its records, and offline recovery
+//	room      memory and disk: who is short, and who can take a replica
+//	rollcall  whether this node's clock is right, and whether a group was recovered without it
+//	helm      one replica's way through a switch of engines
+//
+// # What is here
+//
+// Read node.go first: it lists the parts of a node and connects them. Then, by question:
+//
+//	how a request finds its leader      node_route.go, node_router.go, node_retry.go
+//	how another replica is asked        node_elsewhere.go
+//	how a forwarded request is served   peer_serve.go
+//	how a node follows the catalogue    node_reconcile.go, node_catalogue.go
+//	how a replica is kept running       node_replica.go, node_reopen.go
+//	how members change                  node_mover.go, node_move.go, node_planner.go
+//	what a shortage does to replicas    node_aside.go
+//	what needs no running node          node_offline.go
+//
+// Older programs use the names in alias_*.go and node_deprecated.go.
 package framework

@@ -25,8 +25,9 @@ import (
 // forwards requests for all other groups. It implements service.Service.
 //
 // Read this file first. A Node only ties parts together, and its exported methods check a request
-// and pass it to them. Each part owns its state. It may use the parts above it in the list of
-// fields, and never the Node.
+// and pass it to them. Each part owns its state. It may use nodeEnv and the parts above it in the list
+// of fields, and never the Node. OpenNode adds the parts that only run by themselves or for other
+// nodes: followers (node_followers.go), aside (node_aside.go) and peerService (peer_serve.go).
 type Node struct {
 	nodeEnv
 
@@ -140,9 +141,8 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	records, err := n.openDataDir()
 	if err == nil {
 		server, err = peer.Serve(c.Streams, &peerService{
-			nodeEnv: n.nodeEnv, serving: serving, replicas: n.replicas,
-			survey: n.survey, followers: followers, router: n.router, registration: n.registration,
-			coordinator: n.coordinator, restoreCatalogue: n.restoreCatalogue,
+			nodeEnv: n.nodeEnv, serving: serving, replicas: n.replicas, survey: n.survey, followers: followers, router: n.router,
+			registration: n.registration, coordinator: n.coordinator, restoreCatalogue: n.restoreCatalogue,
 		}, n.log)
 	}
 	if err != nil {

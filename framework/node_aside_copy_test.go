@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -161,7 +162,7 @@ func TestCopiesPruneThePayloadsOfRestores(t *testing.T) {
 			var backup bytes.Buffer
 			_, err := c.nodes[0].Backup(t.Context(), "kv", &backup)
 			c.must(err)
-			_, err = c.nodes[0].RestoreBackup(t.Context(), "kv", &backup)
+			_, err = c.nodes[0].Restore(t.Context(), "kv", &backup, service.RestoreOptions{})
 			c.must(err)
 			c.awaitPut(nil)
 		}

@@ -29,7 +29,7 @@ func withOneAside(t *testing.T, engineName string, machine func() fsm.Machine) *
 func TestOperationsBesideAReplicaThatStandsAside(t *testing.T) {
 	for name, operate := range map[string]func(context.Context, *tightCluster){
 		"upgrade": func(ctx context.Context, c *tightCluster) {
-			rep, err := c.nodes[0].Upgrade(ctx, "kv", "kv@2")
+			rep, err := c.nodes[0].UpgradeWith(ctx, "kv", "kv@2", service.UpgradeOptions{})
 			if c.must(err); !slices.Equal(rep.Untried, []engine.NodeID{c.nodes[2].ID()}) {
 				c.t.Errorf("untried: %v", rep.Untried)
 			}
@@ -38,7 +38,7 @@ func TestOperationsBesideAReplicaThatStandsAside(t *testing.T) {
 			var backup bytes.Buffer
 			_, err := c.nodes[2].Backup(ctx, "kv", &backup)
 			c.must(err)
-			_, err = c.nodes[2].RestoreBackup(ctx, "kv", &backup)
+			_, err = c.nodes[2].Restore(ctx, "kv", &backup, service.RestoreOptions{})
 			c.must(err)
 		},
 		"rebuild": func(ctx context.Context, c *tightCluster) { c.must(c.nodes[0].Rebuild(ctx, "kv", "n3")) },
@@ -93,8 +93,8 @@ func TestWaitsPassByAReplicaThatIsComingBack(t *testing.T) {
 		if page, err := c.nodes[2].NextEvents(ctx, "kv", service.EventQuery{}); err != nil || page.Position.Number != want {
 			t.Errorf("the present position of events: %+v, %v; want command %d", page.Position, err, want)
 		}
-		if got, err := c.nodes[2].WaitIndex(ctx, "kv", want-1); err != nil || got != want {
-			t.Errorf("a wait: %d, %v; want %d", got, err, want)
+		if got, err := c.nodes[2].WaitAfter(ctx, "kv", service.Token{Number: want - 1}); err != nil || got.Number != want {
+			t.Errorf("a wait: %d, %v; want %d", got.Number, err, want)
 		}
 	})
 }

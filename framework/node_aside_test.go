@@ -127,8 +127,8 @@ func TestOneCrowdedNodeStopsNobody(t *testing.T) {
 			_, err := c.nodes[2].Query(t.Context(), "kv", q)
 			c.must(err)
 		}
-		if n, err := c.nodes[2].WaitIndex(t.Context(), "kv", r.Token.Number-1); err != nil || n < r.Token.Number {
-			t.Errorf("a wait on that node: %d, %v", n, err)
+		if n, err := c.nodes[2].WaitAfter(t.Context(), "kv", service.Token{Number: r.Token.Number - 1}); err != nil || n.Number < r.Token.Number {
+			t.Errorf("a wait on that node: %d, %v", n.Number, err)
 		}
 		if got := c.problems(); !slices.Contains(got, "stands-aside") || slices.Contains(got, "no-room") {
 			t.Errorf("problems: %v", got)

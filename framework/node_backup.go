@@ -90,16 +90,6 @@ func (n *Node) BackupHere(ctx context.Context, group string, w io.Writer) (servi
 	})
 }
 
-// RestoreBackup implements Service.
-func (n *Node) RestoreBackup(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error) {
-	return n.Restore(ctx, group, r, service.RestoreOptions{})
-}
-
-// RestoreEmpty implements service.EmptyRestorer.
-func (n *Node) RestoreEmpty(ctx context.Context, group string, r io.Reader) (service.SnapshotReport, error) {
-	return n.Restore(ctx, group, r, service.RestoreOptions{OnlyEmpty: true})
-}
-
 // Restore implements service.Restorer. It sends an archive to the group's leader. An archive can
 // be read only once, so the leader must confirm that it leads before the first byte is read. A
 // follower cannot confirm this: the leader that it names may still be starting.

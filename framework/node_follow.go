@@ -12,11 +12,6 @@ import (
 
 var _ service.Follower = (*Node)(nil)
 
-// Tail implements Service.
-func (n *Node) Tail(ctx context.Context, group string, from uint64, each func(service.TailEntry) error) error {
-	return n.TailFrom(ctx, group, service.Token{Number: from}, each)
-}
-
 // TailFrom implements service.Follower.
 func (n *Node) TailFrom(ctx context.Context, group string, from service.Token, each func(service.TailEntry) error) error {
 	t, err := n.catalogue.resolve(ctx, group)
@@ -53,12 +48,6 @@ func (n *Node) TailFrom(ctx context.Context, group string, from service.Token, e
 		return ctx.Err()
 	}
 	return n.followError(ctx, t, from.History, err)
-}
-
-// WaitIndex implements Service.
-func (n *Node) WaitIndex(ctx context.Context, group string, after uint64) (uint64, error) {
-	now, err := n.WaitAfter(ctx, group, service.Token{Number: after})
-	return now.Number, err
 }
 
 // WaitAfter implements service.Follower.

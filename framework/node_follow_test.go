@@ -12,6 +12,7 @@ import (
 
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // The group has a quorum all the time, so the tail must not say no_quorum.
@@ -22,7 +23,7 @@ func TestTailOutlivesARollingRestart(t *testing.T) {
 		defer cancel()
 		heard, ended := make(chan string, 10), make(chan error, 1)
 		go func() {
-			ended <- outsider.Tail(ctx, "notes", 3, func(e TailEntry) error { heard <- string(e.Data); return nil })
+			ended <- outsider.TailFrom(ctx, "notes", service.Token{Number: 3}, func(e TailEntry) error { heard <- string(e.Data); return nil })
 		}()
 		pass := func(data string) {
 			r.propose(outsider, "notes", data)
@@ -65,7 +66,7 @@ func TestLaggingReplicaAsksTheOthersAboutAHistory(t *testing.T) {
 		var archive bytes.Buffer
 		_, err := leader.Backup(r.ctx(10*time.Second), "notes", &archive)
 		r.must(err)
-		_, err = leader.RestoreBackup(r.ctx(10*time.Second), "notes", &archive)
+		_, err = leader.Restore(r.ctx(10*time.Second), "notes", &archive, service.RestoreOptions{})
 		r.must(err)
 		seen := r.propose(leader, "notes", "y").Token
 		next := r.propose(leader, "notes", "z").Token
@@ -125,7 +126,7 @@ func TestCutOffNodeKnowsNothingOfNewGroups(t *testing.T) {
 			var archive bytes.Buffer
 			_, err := nodes[0].Backup(r.ctx(10*time.Second), "notes", &archive)
 			r.must(err)
-			_, err = nodes[0].RestoreBackup(r.ctx(10*time.Second), "notes", &archive)
+			_, err = nodes[0].Restore(r.ctx(10*time.Second), "notes", &archive, service.RestoreOptions{})
 			r.must(err)
 			time.Sleep(time.Second) // in the bubble: every replica has been in each history
 		}

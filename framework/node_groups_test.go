@@ -15,6 +15,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
@@ -153,7 +154,7 @@ func checkBackupHereNeedsNoQuorum(t *testing.T, r *rig) {
 	}
 	r.create(survivor, "notes", 3)
 	r.eventually("the new group has a leader that restores the backup", func() bool {
-		_, err := survivor.RestoreBackup(r.ctx(15*time.Second), "notes", bytes.NewReader(archive.Bytes()))
+		_, err := survivor.Restore(r.ctx(15*time.Second), "notes", bytes.NewReader(archive.Bytes()), service.RestoreOptions{})
 		if err != nil && !errors.Is(err, ErrNotLeader) {
 			t.Fatal(err)
 		}
@@ -175,7 +176,7 @@ func checkBackupAndRestoreThroughAnyNode(t *testing.T, r *rig) {
 		t.Fatalf("%+v: %v", rep, err)
 	}
 	before := r.propose(nodes[0], "notes", "dropped")
-	restored, err := others[0].RestoreBackup(r.ctx(10*time.Second), "notes", bytes.NewReader(archive.Bytes()))
+	restored, err := others[0].Restore(r.ctx(10*time.Second), "notes", bytes.NewReader(archive.Bytes()), service.RestoreOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +192,7 @@ func checkBackupAndRestoreThroughAnyNode(t *testing.T, r *rig) {
 		}
 	}
 	cut := archive.Bytes()[:archive.Len()/2]
-	if _, err := others[0].RestoreBackup(r.ctx(10*time.Second), "notes", bytes.NewReader(cut)); !errors.Is(err, ErrInvalid) {
+	if _, err := others[0].Restore(r.ctx(10*time.Second), "notes", bytes.NewReader(cut), service.RestoreOptions{}); !errors.Is(err, ErrInvalid) {
 		t.Errorf("half a backup: %v", err)
 	}
 	if got := r.read(nodes[0], "notes"); got != "kept new" {
@@ -218,7 +219,7 @@ func TestSessionTailAndWaitWithoutLocalReplica(t *testing.T) {
 				t.Fatalf("try %d: %+v, %v", try, got, err)
 			}
 		}
-		if err := n.CloseSession(r.ctx(5*time.Second), "notes", id); err != nil {
+		if err := n.CloseSessionAs(r.ctx(5*time.Second), "notes", id, 0); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := n.Propose(r.ctx(5*time.Second), "notes", c); !errors.Is(err, ErrSessionExpired) {
@@ -226,7 +227,7 @@ func TestSessionTailAndWaitWithoutLocalReplica(t *testing.T) {
 		}
 		enough := errors.New("enough")
 		var seen []string
-		err := n.Tail(r.ctx(10*time.Second), "notes", 1, func(e TailEntry) error {
+		err := n.TailFrom(r.ctx(10*time.Second), "notes", service.Token{Number: 1}, func(e TailEntry) error {
 			if seen = append(seen, fmt.Sprintf("%d:%s", e.Number, e.Data)); len(seen) == 2 {
 				return enough
 			}
@@ -235,11 +236,11 @@ func TestSessionTailAndWaitWithoutLocalReplica(t *testing.T) {
 		if !errors.Is(err, enough) || strings.Join(seen, " ") != "1:one 2:two" {
 			t.Fatalf("%q, %v", seen, err)
 		}
-		if number, err := n.WaitIndex(r.ctx(5*time.Second), "notes", 1); err != nil || number < 2 {
-			t.Fatalf("%d, %v", number, err)
+		if now, err := n.WaitAfter(r.ctx(5*time.Second), "notes", service.Token{Number: 1}); err != nil || now.Number < 2 {
+			t.Fatalf("%d, %v", now.Number, err)
 		}
-		if number, err := n.WaitIndex(r.ctx(200*time.Millisecond), "notes", 99); err != nil || number != 2 {
-			t.Fatalf("a wait for a command that never comes: %d, %v", number, err)
+		if now, err := n.WaitAfter(r.ctx(200*time.Millisecond), "notes", service.Token{Number: 99}); err != nil || now.Number != 2 {
+			t.Fatalf("a wait for a command that never comes: %d, %v", now.Number, err)
 		}
 	})
 }
@@ -287,7 +288,7 @@ func TestBackupIsNotReadBeforeTheLeaderHasStarted(t *testing.T) {
 		for _, n := range nodes {
 			all.Go(func() {
 				unread := bytes.NewReader(archive.Bytes())
-				_, err := n.RestoreBackup(r.ctx(10*time.Second), "notes", unread)
+				_, err := n.Restore(r.ctx(10*time.Second), "notes", unread, service.RestoreOptions{})
 				if !errors.Is(err, ErrNotLeader) || HappenedOf(err) != No || unread.Len() != archive.Len() {
 					t.Errorf("through %s, %d of %d bytes unread: %v", n.name, unread.Len(), archive.Len(), err)
 				}
@@ -296,7 +297,7 @@ func TestBackupIsNotReadBeforeTheLeaderHasStarted(t *testing.T) {
 		all.Wait()
 		open()
 		eventually.NoError(t, "the backup is restored", func() error {
-			_, err := nodes[0].RestoreBackup(r.ctx(10*time.Second), "notes", bytes.NewReader(archive.Bytes()))
+			_, err := nodes[0].Restore(r.ctx(10*time.Second), "notes", bytes.NewReader(archive.Bytes()), service.RestoreOptions{})
 			if err != nil && !errors.Is(err, ErrNotLeader) {
 				t.Fatal(err)
 			}

@@ -49,12 +49,12 @@ func TestHaltedGroupIsResolvedThroughAnyNode(t *testing.T) {
 			if _, err := n.Propose(r.ctx(15*time.Second), "orders", Command{Data: []byte("more")}); !errors.Is(err, ErrHalted) || HappenedOf(err) != No {
 				t.Errorf("%s: %v", n.name, err)
 			}
-			if err := n.Resolve(r.ctx(15*time.Second), "orders", Resolution{At: 1, Skip: true}); !errors.Is(err, ErrConflict) {
+			if err := n.ResolveDropping(r.ctx(15*time.Second), "orders", Resolution{At: 1, Skip: true}, nil); !errors.Is(err, ErrConflict) {
 				t.Errorf("%s: another command: %v", n.name, err)
 			}
 		}
 		i := slices.IndexFunc(nodes, func(n *rigNode) bool { s, _ := n.LocalStatus("orders"); return s.Role != "leader" })
-		if err := nodes[i].Resolve(r.ctx(15*time.Second), "orders", Resolution{At: 2, Skip: true}); err != nil {
+		if err := nodes[i].ResolveDropping(r.ctx(15*time.Second), "orders", Resolution{At: 2, Skip: true}, nil); err != nil {
 			t.Fatal(err)
 		}
 		r.propose(nodes[0], "orders", "after")
@@ -106,14 +106,14 @@ func TestHaltedGroupIsUpgradedThroughAnyNode(t *testing.T) {
 			"plugin:notes@2": followers[0].name + " cannot change to it",
 			"plugin:notes@3": "there is no machine plugin:notes@3",
 		} {
-			err := followers[1].Resolve(r.ctx(20*time.Second), "orders", Resolution{At: 2, Upgrade: machine})
+			err := followers[1].ResolveDropping(r.ctx(20*time.Second), "orders", Resolution{At: 2, Upgrade: machine}, nil)
 			if !errors.Is(err, ErrInvalid) || HappenedOf(err) != No || !strings.Contains(fmt.Sprint(err), says) {
 				t.Errorf("%s: %v", machine, err)
 			}
 		}
 		all("halted")
 		o.lack("", "")
-		if err := followers[1].Resolve(r.ctx(20*time.Second), "orders", Resolution{At: 2, Upgrade: "plugin:notes@2"}); err != nil {
+		if err := followers[1].ResolveDropping(r.ctx(20*time.Second), "orders", Resolution{At: 2, Upgrade: "plugin:notes@2"}, nil); err != nil {
 			t.Fatal(err)
 		}
 		all("running")

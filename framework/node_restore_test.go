@@ -47,7 +47,7 @@ func (r *rig) must(err error) {
 
 func (r *rig) restoreSystem(n *rigNode, backup []byte) *service.CatalogueReport {
 	r.t.Helper()
-	rep, err := n.RestoreBackup(r.ctx(30*time.Second), SystemGroup, bytes.NewReader(backup))
+	rep, err := n.Restore(r.ctx(30*time.Second), SystemGroup, bytes.NewReader(backup), service.RestoreOptions{})
 	r.must(err)
 	return rep.Catalogue
 }
@@ -110,7 +110,7 @@ func checkRestoreIntoNewCluster(t *testing.T, r *rig, backup []byte) {
 	other := newRig(t, r.driver)
 	small := other.form(1)[0]
 	other.atLevel(level.Max, small)
-	_, err := small.RestoreBackup(r.ctx(15*time.Second), SystemGroup, bytes.NewReader(backup))
+	_, err := small.Restore(r.ctx(15*time.Second), SystemGroup, bytes.NewReader(backup), service.RestoreOptions{})
 	if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "3 replicas and the cluster has 1 live nodes") {
 		t.Errorf("restored into a cluster that is too small: %v", err)
 	}
@@ -129,12 +129,12 @@ func checkRestoreIntoNewCluster(t *testing.T, r *rig, backup []byte) {
 	_, err = nodes[0].Backup(r.ctx(15*time.Second), "notes", &notes)
 	r.must(err)
 	for _, n := range nodes { // the leader and its followers
-		if _, err := n.RestoreEmpty(r.ctx(15*time.Second), "notes", bytes.NewReader(notes.Bytes())); !errors.Is(err, ErrConflict) {
+		if _, err := n.Restore(r.ctx(15*time.Second), "notes", bytes.NewReader(notes.Bytes()), service.RestoreOptions{OnlyEmpty: true}); !errors.Is(err, ErrConflict) {
 			t.Errorf("%s restores only a group without data, and group \"notes\" has some: %v", n.name, err)
 		}
 	}
 	for what, b := range map[string][]byte{"another machine": notes.Bytes(), "damaged": backup[:len(backup)/2]} {
-		if _, err := nodes[0].RestoreBackup(r.ctx(15*time.Second), SystemGroup, bytes.NewReader(b)); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "nothing was changed") {
+		if _, err := nodes[0].Restore(r.ctx(15*time.Second), SystemGroup, bytes.NewReader(b), service.RestoreOptions{}); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "nothing was changed") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -192,7 +192,7 @@ func TestRestoresAtOnceReportTheirOwnHistories(t *testing.T) {
 		var restoring sync.WaitGroup
 		for range 32 {
 			restoring.Go(func() {
-				report, err := n.RestoreBackup(t.Context(), "notes", bytes.NewReader(archive.Bytes()))
+				report, err := n.Restore(t.Context(), "notes", bytes.NewReader(archive.Bytes()), service.RestoreOptions{})
 				if _, twice := histories.LoadOrStore(report.History, true); err != nil || twice {
 					t.Errorf("history %s, reported twice: %t; %v", report.History, twice, err)
 				}

@@ -87,11 +87,6 @@ func (n *Node) OpenSession(ctx context.Context, group string, id service.Session
 	return n.session(ctx, group, q, func(g *replica.Group) error { return g.OpenSession(ctx, id, o) })
 }
 
-// CloseSession implements Service.
-func (n *Node) CloseSession(ctx context.Context, group string, id service.SessionID) error {
-	return n.CloseSessionAs(ctx, group, id, 0)
-}
-
 var _ service.OwnedSessions = (*Node)(nil)
 
 // CloseSessionAs implements service.OwnedSessions.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // These tests use a node without a replica of the group, while nodes with a replica are
@@ -44,11 +45,11 @@ func TestReadsSkipSilentReplicas(t *testing.T) {
 		if a, err := outsider.Query(r.ctx(beforeGivenUp), "notes", ReadQuery{Consistency: Stale}); err != nil || len(a.Value) == 0 {
 			t.Errorf("a stale read: %q, %v", a.Value, err)
 		}
-		if number, err := outsider.WaitIndex(r.ctx(beforeGivenUp), "notes", 0); err != nil || number == 0 {
-			t.Errorf("wait for a command: %d, %v", number, err)
+		if now, err := outsider.WaitAfter(r.ctx(beforeGivenUp), "notes", service.Token{}); err != nil || now.Number == 0 {
+			t.Errorf("wait for a command: %d, %v", now.Number, err)
 		}
 		enough := errors.New("enough")
-		if err := outsider.Tail(r.ctx(beforeGivenUp), "notes", 1, func(TailEntry) error { return enough }); !errors.Is(err, enough) {
+		if err := outsider.TailFrom(r.ctx(beforeGivenUp), "notes", service.Token{Number: 1}, func(TailEntry) error { return enough }); !errors.Is(err, enough) {
 			t.Errorf("tail: %v", err)
 		}
 	})
@@ -62,7 +63,7 @@ func TestTailLeavesSilentReplica(t *testing.T) {
 		ctx, cancel := context.WithCancel(r.ctx(time.Minute))
 		ended := make(chan error, 1)
 		go func() {
-			ended <- outsider.Tail(ctx, "notes", 1, func(e TailEntry) error { heard <- string(e.Data); return nil })
+			ended <- outsider.TailFrom(ctx, "notes", service.Token{Number: 1}, func(e TailEntry) error { heard <- string(e.Data); return nil })
 		}()
 		for _, want := range []string{"x", "y"} {
 			if got := <-heard; got != want {

@@ -73,10 +73,10 @@ func TestBackupOfASwitchedGroupIsOrdinary(t *testing.T) {
 		_, err = r.admin().Backup(t.Context(), service.SystemGroup, &system)
 		r.must(errors.Join(err, r.admin().DestroyGroup(t.Context(), "g", "g")))
 		noSnapshots.Store(false)
-		_, err = r.admin().RestoreBackup(t.Context(), service.SystemGroup, &system)
+		_, err = r.admin().Restore(t.Context(), service.SystemGroup, &system, service.RestoreOptions{})
 		r.must(err)
 		eventually.NoError(t, "the data is restored", func() error {
-			_, err := r.admin().RestoreBackup(t.Context(), "g", bytes.NewReader(data.Bytes()))
+			_, err := r.admin().Restore(t.Context(), "g", bytes.NewReader(data.Bytes()), service.RestoreOptions{})
 			return err
 		})
 		if s := r.settle(); s.Engine != "vsr" || s.Eras != (service.Eras{}) {

@@ -11,10 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/raftengine"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // checks are tests that must pass with every engine.
@@ -251,12 +251,12 @@ func TestCloseLeavesNothing(t *testing.T) {
 		var wg sync.WaitGroup
 		for _, n := range nodes {
 			wg.Go(func() {
-				err := n.Tail(ctx, "notes", 0, func(TailEntry) error { return nil })
+				err := n.TailFrom(ctx, "notes", service.Token{}, func(TailEntry) error { return nil })
 				if err == nil {
 					t.Error("a tail ended without an error")
 				}
 			})
-			wg.Go(func() { _, _ = n.WaitIndex(ctx, "notes", 1000) })
+			wg.Go(func() { _, _ = n.WaitAfter(ctx, "notes", service.Token{Number: 1000}) })
 		}
 		for _, n := range nodes {
 			r.stop(n.name)

@@ -87,7 +87,7 @@ func withTwoNotes(t *testing.T, test func(t *testing.T, r *rig, n *rigNode)) {
 func TestUnsafeUpgradeIsRefused(t *testing.T) {
 	withTwoNotes(t, func(t *testing.T, r *rig, n *rigNode) {
 		for version, want := range map[string]string{"renamed": "the field Notes (2 of 2", "one": "an invariant is broken: 2 notes", "late": ErrNotUpgraded.Error()} {
-			_, err := n.Upgrade(r.ctx(time.Minute), "notes", "plugin:notes@"+version)
+			_, err := n.UpgradeWith(r.ctx(time.Minute), "notes", "plugin:notes@"+version, service.UpgradeOptions{})
 			if err == nil || HappenedOf(err) != No || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", version, err)
 			}
@@ -124,7 +124,7 @@ func TestGroupReturnsToTheStateBeforeAnUpgrade(t *testing.T) {
 		upgrade("plugin:notes", "*")
 		backup, err := os.ReadFile(kept)
 		r.must(err)
-		_, err = n.RestoreBackup(r.ctx(time.Minute), "notes", bytes.NewReader(backup))
+		_, err = n.Restore(r.ctx(time.Minute), "notes", bytes.NewReader(backup), service.RestoreOptions{})
 		r.must(err)
 		upgrade("plugin:notes@same", "none")
 		all, _ := filepath.Glob(filepath.Join(filepath.Dir(kept), "*.backup"))

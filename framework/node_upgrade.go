@@ -16,14 +16,8 @@ import (
 
 var _ service.Upgrader = (*Node)(nil)
 
-// Upgrade implements Service. If an answer is lost, Upgrade asks again. If the first
-// request has committed the upgrade, the second request succeeds without another
-// upgrade.
-func (n *Node) Upgrade(ctx context.Context, group, machine string) (service.UpgradeReport, error) {
-	return n.UpgradeWith(ctx, group, machine, service.UpgradeOptions{})
-}
-
-// UpgradeWith implements service.Upgrader.
+// UpgradeWith implements service.Upgrader. If an answer is lost, it asks again. If the first
+// request has committed the upgrade, the second request succeeds without another upgrade.
 func (n *Node) UpgradeWith(ctx context.Context, group, machine string, o service.UpgradeOptions) (service.UpgradeReport, error) {
 	ctx, cancel := withDefaultTimeout(ctx, replaceTimeout)
 	defer cancel()
@@ -165,11 +159,6 @@ func (s *peerService) TryMachine(ctx context.Context, q *peerpb.MachineRequest) 
 		opened, _, err := replica.Trial{Machine: q.Machine, At: q.At}.Run(ctx, g)
 		return &peerpb.MachineReply{Name: opened.Name, Version: opened.Version}, err
 	})
-}
-
-// Resolve implements Service.
-func (n *Node) Resolve(ctx context.Context, group string, r service.Resolution) error {
-	return n.ResolveDropping(ctx, group, r, nil)
 }
 
 // ResolveDropping implements service.Upgrader.

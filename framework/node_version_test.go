@@ -32,14 +32,14 @@ func TestRestoreOfNewerVersion(t *testing.T) {
 		r.propose(nodes[0], "new", "saved")
 		r.propose(nodes[0], "old", "kept")
 		var archive bytes.Buffer
-		if _, err := nodes[0].Upgrade(ctx, "new", "plugin:notes@2"); err != nil {
+		if _, err := nodes[0].UpgradeWith(ctx, "new", "plugin:notes@2", service.UpgradeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := nodes[0].Backup(ctx, "new", &archive); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range nodes {
-			if _, err := n.RestoreBackup(ctx, "old", bytes.NewReader(archive.Bytes())); !errors.Is(err, engine.ErrUnsupported) || r.read(n, "old") != "kept" {
+			if _, err := n.Restore(ctx, "old", bytes.NewReader(archive.Bytes()), service.RestoreOptions{}); !errors.Is(err, engine.ErrUnsupported) || r.read(n, "old") != "kept" {
 				t.Fatalf("through %s: %v", n.name, err)
 			}
 		}

@@ -239,7 +239,7 @@ func (c *followCluster) restore() {
 		var backup bytes.Buffer
 		_, err := c.nodes[0].Node.Backup(c.ctx, group, &backup)
 		c.must(err)
-		_, err = c.nodes[0].Node.RestoreBackup(c.ctx, group, &backup)
+		_, err = c.nodes[0].Node.Restore(c.ctx, group, &backup, service.RestoreOptions{})
 		c.must(err)
 		c.awaitN3(group)
 	}

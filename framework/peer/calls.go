@@ -130,11 +130,13 @@ func (p *Peer) TailGroup(ctx context.Context, group engine.UUID, from uint64, ea
 }
 
 // UpgradeGroup asks the peer, which leads the group, to upgrade its machine.
+//
+// Deprecated: use UpgradeGroupWith.
 func (p *Peer) UpgradeGroup(ctx context.Context, group engine.UUID, machine string) (rep service.UpgradeReport, err error) {
 	return p.UpgradeGroupWith(ctx, group, machine, service.UpgradeOptions{})
 }
 
-// UpgradeGroupWith is UpgradeGroup with options.
+// UpgradeGroupWith asks the peer, which leads the group, to upgrade its machine.
 func (p *Peer) UpgradeGroupWith(ctx context.Context, group engine.UUID, machine string, o service.UpgradeOptions) (rep service.UpgradeReport, err error) {
 	call := p.PeerClient.Upgrade
 	if o.DryRun {
