@@ -23,7 +23,7 @@
 //   - node.json and group.json are indispensable, so each has a copy beside it that is never older,
 //     and that is used when the file is damaged (copies.go);
 //   - a replica that has run never starts empty, because it no longer knows how it has voted;
-//   - a record's eras never go back, and go on describing the data beside it (eras.go);
+//   - only a recovery takes a record's eras back, and they go on describing the data beside it (eras.go);
 //   - a recovery changes no file of a replica, and a crash leaves the old one or the new one.
 //
 // Read dir.go first, then node.go and records.go. Recovery begins in recover.go.

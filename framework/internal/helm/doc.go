@@ -7,7 +7,7 @@
 //
 // Invariants:
 //   - a replica acts only on what is durable in its record;
-//   - a replica founds an era at most once;
+//   - a replica never founds an era whose engine has run here, unless a recovery has dropped that data;
 //   - a leader seals only after the catalogue has accepted its decision in its present term;
 //   - no step depends on memory that a new leader or a restart would lack, so any later leader can take over.
 //

@@ -9,7 +9,7 @@
 // has the rule by which clocks are compared.
 //
 // Invariants:
-//   - Caller.Witness takes no lock and Caller.ClusterTime never waits, because requests ask them;
+//   - Caller.Witness takes no lock and Caller.ClusterTime calls no other node, because requests ask them;
 //   - no answer outlives a leap of the clock;
 //   - what a node says of recoveries is in force before its answer counts.
 //
