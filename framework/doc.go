@@ -39,6 +39,9 @@
 //	how a replica is kept running       node_replica.go, node_reopen.go
 //	how members change                  node_mover.go, node_move.go, node_planner.go
 //	what a shortage does to replicas    node_aside.go
+//	how the feature level is raised     node_level.go
+//	how a quota is set                  node_quota.go
+//	if a committed entry is lost        node_contradicted.go
 //	what needs no running node          node_offline.go
 //
 // Older programs use the names in alias_*.go and node_deprecated.go.
