@@ -71,18 +71,15 @@ func watchLag(ctx context.Context, c Cluster) func() *float64 {
 	if !ok {
 		return func() *float64 { return nil }
 	}
-	ctx, cancel := context.WithCancel(ctx)
 	var most *float64
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	stop := notify.Go(ctx, func(ctx context.Context) {
 		for notify.Sleep(ctx, lagEvery) {
 			if n, ok := l.lag(ctx); ok && (most == nil || n > *most) {
 				most = &n
 			}
 		}
-	}()
-	return func() *float64 { cancel(); <-done; return most }
+	})
+	return func() *float64 { stop(); return most }
 }
 
 func (c *agentCluster) lag(ctx context.Context) (float64, bool) {

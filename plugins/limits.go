@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/user"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/diarchy/diarchy/plugins/fsmpb"
@@ -77,12 +78,7 @@ func accountOf(name string) (*user.User, error) {
 // goMemLimit sets GOMEMLIMIT, so that a Go program collects garbage before it reaches
 // the limit.
 func goMemLimit(s Spec) []string {
-	for _, v := range s.Env {
-		if strings.HasPrefix(v, "GOMEMLIMIT=") {
-			return nil
-		}
-	}
-	if s.Limits.MemoryBytes == 0 {
+	if s.Limits.MemoryBytes == 0 || slices.ContainsFunc(s.Env, func(v string) bool { return strings.HasPrefix(v, "GOMEMLIMIT=") }) {
 		return nil
 	}
 	return []string{fmt.Sprintf("GOMEMLIMIT=%d", s.Limits.MemoryBytes/10*9)}

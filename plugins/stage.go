@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
 )
 
 // A staged plugin is a checked copy of a program, in a directory that only the host
@@ -229,14 +231,7 @@ func openSelf(path string) (*os.File, error) {
 var runningProgram = sync.OnceValues(func() (fs.FileInfo, error) { return os.Stat("/proc/self/exe") })
 
 // ownSum returns the SHA-256 of the running program.
-var ownSum = sync.OnceValues(func() (string, error) {
-	f, err := os.Open("/proc/self/exe")
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	return copyHashed(f, "", "", 0)
-})
+var ownSum = sync.OnceValues(func() (string, error) { return filehash.SHA256("/proc/self/exe") })
 
 // isSelf reports whether a file is that of the running program. Only Linux can tell.
 func isSelf(f *os.File) bool {

@@ -156,12 +156,9 @@ func (s *Server) answerLater(w http.ResponseWriter, r *request, command service.
 }
 
 func (s *Server) getCall(w http.ResponseWriter, r *request) error {
-	c, err := r.calls()
-	if err != nil {
-		return err
-	}
-	wait, err := r.duration("wait")
-	if err != nil {
+	c, badCall := r.calls()
+	wait, badWait := r.duration("wait")
+	if err := cmp.Or(badCall, badWait); err != nil {
 		return err
 	}
 	ends, err := s.awaitCalls(r.Context(), r.group, c, wait)

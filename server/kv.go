@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"net/http"
@@ -31,12 +32,9 @@ func (s *Server) putKey(w http.ResponseWriter, r *request) error {
 	} else if r.query.Has("wait") {
 		return engine.ErrInvalid.Because("?wait needs ?hold=lock")
 	}
-	cas, hasCAS, err := r.number("cas")
-	if err != nil {
-		return err
-	}
-	ttl, err := r.duration("ttl")
-	if err != nil {
+	cas, hasCAS, badCAS := r.number("cas")
+	ttl, badTTL := r.duration("ttl")
+	if err := cmp.Or(badCAS, badTTL); err != nil {
 		return err
 	}
 	value, err := s.readBody(w, r)
@@ -167,12 +165,9 @@ func (s *Server) listKeys(w http.ResponseWriter, r *request) error {
 	case r.query.Has("from"):
 		return engine.ErrInvalid.Because("?from needs ?watch; a list continues with ?after=KEY")
 	}
-	limit, _, err := r.number("limit")
-	if err != nil {
-		return err
-	}
-	keysOnly, err := r.flag("keys_only")
-	if err != nil {
+	limit, _, badLimit := r.number("limit")
+	keysOnly, badKeysOnly := r.flag("keys_only")
+	if err := cmp.Or(badLimit, badKeysOnly); err != nil {
 		return err
 	}
 	l := kv.List{Prefix: r.query.Get("prefix"), After: r.query.Get("after"), Limit: int(min(limit, kv.MaxListItems)), KeysOnly: keysOnly}

@@ -16,16 +16,10 @@ import (
 // query reads has changed after command N, when the history has ended, or when the time in ?wait is over.
 // Without ?changed it also returns at any command after N.
 func (s *Server) waitForChange(r *request, query []byte) error {
-	index, ok, err := r.number("index")
-	if err != nil {
-		return err
-	}
-	wait, err := r.duration("wait")
-	if err != nil {
-		return err
-	}
-	changed, err := r.flag("changed")
-	if err != nil {
+	index, ok, badIndex := r.number("index")
+	wait, badWait := r.duration("wait")
+	changed, badChanged := r.flag("changed")
+	if err := cmp.Or(badIndex, badWait, badChanged); err != nil {
 		return err
 	}
 	if !ok {

@@ -22,9 +22,7 @@ func newMetrics(r prometheus.Registerer, p pools) (*metrics, error) {
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "diarchy_client_requests_total", Help: "Requests at the client port by route and HTTP status.",
 		}, []string{"route", "status"}),
-		refused: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "diarchy_client_connections_refused_total", Help: "Connections closed because the limit of open connections was reached.",
-		}),
+		refused: counter("diarchy_client_connections_refused_total", "Connections closed because the limit of open connections was reached."),
 		refusals: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "diarchy_client_refusals_total", Help: "Requests, commands, queries and connections that were turned away for a right or a limit, by reason.",
 		}, []string{"reason"}),
@@ -34,15 +32,9 @@ func newMetrics(r prometheus.Registerer, p pools) (*metrics, error) {
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "diarchy_client_streams", Help: "Open data path streams.",
 		}),
-		cut: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "diarchy_client_slow_total", Help: "Clients disconnected because they did not read their answers.",
-		}),
-		waits: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "diarchy_client_budget_waits_total", Help: "Times that a request had to wait for room in the budget of memory.",
-		}),
-		panics: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "diarchy_client_panics_total", Help: "Requests that failed with a panic in the server.",
-		}),
+		cut:    counter("diarchy_client_slow_total", "Clients disconnected because they did not read their answers."),
+		waits:  counter("diarchy_client_budget_waits_total", "Times that a request had to wait for room in the budget of memory."),
+		panics: counter("diarchy_client_panics_total", "Requests that failed with a panic in the server."),
 	}
 	if r == nil {
 		return m, nil
@@ -59,4 +51,8 @@ func newMetrics(r prometheus.Registerer, p pools) (*metrics, error) {
 		}
 	}
 	return m, nil
+}
+
+func counter(name, help string) prometheus.Counter {
+	return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -66,16 +67,10 @@ func (s *Server) postQuery(w http.ResponseWriter, r *request) error {
 }
 
 func (s *Server) putSession(w http.ResponseWriter, r *request) error {
-	id, err := parseSession(r.session)
-	if err != nil {
-		return err
-	}
-	ordered, err := r.flag("ordered")
-	if err != nil {
-		return err
-	}
-	ttl, err := r.duration("ttl")
-	if err != nil {
+	id, badID := parseSession(r.session)
+	ordered, badOrdered := r.flag("ordered")
+	ttl, badTTL := r.duration("ttl")
+	if err := cmp.Or(badID, badOrdered, badTTL); err != nil {
 		return err
 	}
 	ctx, cancel, err := s.context(r)
@@ -111,15 +106,12 @@ func (s *Server) onSession(do func(context.Context, sender, string, service.Sess
 }
 
 func (s *Server) proposeHTTP(ctx context.Context, r *request, command []byte) (service.Receipt, error) {
-	session, err := sessionOf(r.Header)
-	if err != nil {
+	session, badSession := sessionOf(r.Header)
+	noForward, badForward := r.flag("no_forward")
+	if err := cmp.Or(badSession, badForward); err != nil {
 		return service.Receipt{}, err
 	}
 	session.Owner = r.who.owner
-	noForward, err := r.flag("no_forward")
-	if err != nil {
-		return service.Receipt{}, err
-	}
 	if err := s.checkData(ctx, r.who, writer, r.group, command); err != nil {
 		return service.Receipt{}, err
 	}
@@ -127,16 +119,10 @@ func (s *Server) proposeHTTP(ctx context.Context, r *request, command []byte) (s
 }
 
 func (s *Server) queryHTTP(ctx context.Context, r *request, q []byte) (service.Answer, error) {
-	level, err := service.ParseConsistency(r.query.Get("consistency"))
-	if err != nil {
-		return service.Answer{}, err
-	}
-	noForward, err := r.flag("no_forward")
-	if err != nil {
-		return service.Answer{}, err
-	}
-	after, err := tokenFrom(r.Header)
-	if err != nil {
+	level, badLevel := service.ParseConsistency(r.query.Get("consistency"))
+	noForward, badForward := r.flag("no_forward")
+	after, badToken := tokenFrom(r.Header)
+	if err := cmp.Or(badLevel, badForward, badToken); err != nil {
 		return service.Answer{}, err
 	}
 	if err := s.checkData(ctx, r.who, reader, r.group, q); err != nil {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -62,18 +63,12 @@ func (s *Server) deleteSwitch(w http.ResponseWriter, r *request) error {
 
 func (s *Server) serveSwitch(w http.ResponseWriter, r *request, m *pb.SwitchEngineRequest) error {
 	r.audited = m
-	timeout, err := r.duration("timeout")
-	if err != nil {
+	timeout, badTimeout := r.duration("timeout")
+	wait, badWait := r.duration("wait")
+	if err := cmp.Or(badTimeout, badWait); err != nil {
 		return err
 	}
-	wait, err := r.duration("wait")
-	if err != nil {
-		return err
-	}
-	if wait > 0 {
-		timeout = wait
-	}
-	rep, err := s.switchEngine(r.Context(), m, s.timeoutFor(timeout))
+	rep, err := s.switchEngine(r.Context(), m, s.timeoutFor(cmp.Or(wait, timeout)))
 	if err != nil {
 		return err
 	}

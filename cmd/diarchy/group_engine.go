@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -133,12 +132,9 @@ func (s *switching) refuse(r switchRow) error {
 
 // carryOut asks for the switch, and shows its progress while it waits.
 func (s *switching) carryOut(ctx context.Context) (switchRow, error) {
-	watching, stop := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	defer stop()
 	if s.o.Wait && !jsonOutput(s.cmd) {
-		watcher.Go(func() { showProgress(watching, s.group, s.cmd.ErrOrStderr()) })
+		stop := notify.Go(ctx, func(ctx context.Context) { showProgress(ctx, s.group, s.cmd.ErrOrStderr()) })
+		defer stop()
 	}
 	r, err := s.request(ctx, s.o)
 	if err != nil && client.HappenedOf(err) == client.Maybe {

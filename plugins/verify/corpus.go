@@ -77,10 +77,5 @@ func isLine(c []byte) bool {
 	if isIgnored(c) || c[0] == '"' || !utf8.Valid(c) {
 		return false
 	}
-	for _, r := range string(c) {
-		if !strconv.IsPrint(r) {
-			return false
-		}
-	}
-	return true
+	return !bytes.ContainsFunc(c, func(r rune) bool { return !strconv.IsPrint(r) })
 }

@@ -223,9 +223,7 @@ func (rec *recovery) command(ctx context.Context, c *world.Computer, dryRun bool
 func (o *Operator) checkRecovery(ctx context.Context, r *rand.Rand, rec *recovery) {
 	if len(rec.survivors) == 0 {
 		o.w.Ledger.Expect(ledger.Destroy, rec.group)
-		_ = o.finish(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
-			return cl.DestroyGroup(ctx, rec.group, rec.group)
-		}, "group destroy %s", rec.group))
+		_ = o.finish(ctx, r, destroy(rec.group))
 		return
 	}
 	cl := o.client(r)

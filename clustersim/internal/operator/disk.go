@@ -57,9 +57,7 @@ func (o *Operator) outgrowDisk(ctx context.Context, r *rand.Rand) {
 	f := &filling{Operator: o, r: r, cl: o.client(r)}
 	defer f.cl.Close()
 	defer func() {
-		_ = o.finish(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
-			return cl.DestroyGroup(ctx, Ballast, Ballast)
-		}, "group destroy %s", Ballast))
+		_ = o.finish(ctx, r, destroy(Ballast))
 	}()
 	if f.attempt(ctx, o.create(g)) != nil || !world.Sleep(ctx, settling) {
 		return

@@ -6,7 +6,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
@@ -17,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -85,13 +85,10 @@ func (d *divergence) run(r *rand.Rand, cl *client.Client, info *pb.GroupInfo) {
 	if err := d.provoke(r); err != nil {
 		d.w.Say("fault", "its commands have failed: %v", err)
 	}
-	probing, enough := context.WithCancel(context.Background())
-	var probes sync.WaitGroup
-	defer probes.Wait()
-	defer enough()
 	found := d.awaitQuarantine(cl, info)
 	if found {
-		probes.Go(func() { d.probeUntil(probing) })
+		enough := notify.Go(context.Background(), d.probeUntil)
+		defer enough()
 		d.checkRefuses(time.Second)
 		if info.GetSpec().GetDurability() != "memory" && r.IntN(2) == 0 {
 			d.w.Say("fault", "%s is killed", d.on.Name)

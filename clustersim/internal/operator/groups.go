@@ -58,6 +58,10 @@ func (o *Operator) createWithQuota(g plan.Group, quota int64) command {
 	}, "group create %s --engine %s --replicas %d --quota %s", g.Name, g.Engine, g.Replicas, quotaText(quota))
 }
 
+func destroy(group string) command {
+	return commandf(func(ctx context.Context, cl *client.Client) error { return cl.DestroyGroup(ctx, group, group) }, "group destroy %s", group)
+}
+
 func (o *Operator) createGroup(ctx context.Context, r *rand.Rand) {
 	o.createNamed(ctx, r, plan.OneOf(r, "h1", "h2"))
 }
@@ -83,9 +87,7 @@ func (o *Operator) destroyGroup(ctx context.Context, r *rand.Rand) {
 	}
 	name := nameOf(s)
 	o.w.Ledger.Expect(ledger.Destroy, name)
-	err := o.finish(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
-		return cl.DestroyGroup(ctx, name, name)
-	}, "group destroy %s", name))
+	err := o.finish(ctx, r, destroy(name))
 	if o.count("a group is destroyed", err); err == nil && r.IntN(3) != 0 {
 		o.createNamed(ctx, r, name)
 	}

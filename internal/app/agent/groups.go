@@ -8,14 +8,13 @@ import (
 
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // openGroups starts to create the configured groups. It does not wait for them.
 func (a *Agent) openGroups(context.Context) error {
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
-	go func() { defer close(ended); a.ensureGroups(ctx) }()
-	a.onClose(func(context.Context) error { cancel(); <-ended; return nil })
+	stop := notify.Go(context.Background(), a.ensureGroups)
+	a.onClose(func(context.Context) error { stop(); return nil })
 	return nil
 }
 

@@ -1,7 +1,7 @@
 package member
 
 import (
-	"sync"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -12,25 +12,18 @@ import (
 // because the pool needs the id of the node's cluster. Until then the methods report no
 // other nodes.
 type gossip struct {
-	mu      sync.Mutex
-	pool    *discovery.Pool
+	pool    atomic.Pointer[discovery.Pool]
 	started chan struct{}
 }
 
 func newGossip() *gossip { return &gossip{started: make(chan struct{})} }
 
 func (g *gossip) set(p *discovery.Pool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.pool = p
+	g.pool.Store(p)
 	close(g.started)
 }
 
-func (g *gossip) get() *discovery.Pool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.pool
-}
+func (g *gossip) get() *discovery.Pool { return g.pool.Load() }
 
 // resolve returns a node's address; it is the engine.Resolver.
 func (g *gossip) resolve(id engine.NodeID) (string, bool) {

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +23,8 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // leaveWithin limits how long a node waits until the gossip pool knows that the node
@@ -152,10 +153,7 @@ func (m *Member) Join() error {
 	if err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var following sync.WaitGroup
-	following.Go(func() { m.followMoves(ctx, pool) })
-	m.stopMoves = func() { cancel(); following.Wait() }
+	m.stopMoves = notify.Go(context.Background(), func(ctx context.Context) { m.followMoves(ctx, pool) })
 	m.gossip.set(pool)
 	boot, err := discovery.StartBootstrap(discovery.BootstrapConfig{
 		Pool: pool, ID: n.ID, Dir: n.DataDir, FS: n.FS, Expect: m.c.Expect, Cluster: g.Cluster, ForceNew: m.c.ForceNew,

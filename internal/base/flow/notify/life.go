@@ -2,6 +2,7 @@ package notify
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -16,4 +17,12 @@ func SleepWhile(ctx, life context.Context, d time.Duration) bool {
 	case <-life.Done():
 	}
 	return false
+}
+
+// Go runs work in a goroutine. The function "stop" ends the work's context, and waits until it has returned.
+func Go(ctx context.Context, work func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { work(ctx) })
+	return func() { cancel(); running.Wait() }
 }

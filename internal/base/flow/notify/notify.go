@@ -1,5 +1,5 @@
 // Package notify has a signal that wakes any number of goroutines when something has
-// changed, and a way to wait for a callback.
+// changed, and the other small ways to wait: for a callback, for a time, and for a goroutine.
 package notify
 
 import "sync"
