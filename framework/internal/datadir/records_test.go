@@ -47,6 +47,17 @@ func TestDamagedRecords(t *testing.T) {
 	}
 }
 
+func TestInterruptedRemovalLeavesNoPartOfAReplica(t *testing.T) {
+	d, r := withReplica(t)
+	d.fs.(*memfs.FS).Fail(memfs.Remove, "", errors.New("no power"))
+	if d.RemoveGroup(r.Group.ID) == nil {
+		t.Fatal("the removal was not interrupted")
+	}
+	if got, err := d.OpenRecords("a", view.NewLatest().Get(), false); err != nil || len(got) > 0 {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
 func TestReplicaThatHasLostItsDataDoesNotStart(t *testing.T) {
 	d, r := withReplica(t)
 	if _, _, err := d.PrepareReplica(r); err != nil {

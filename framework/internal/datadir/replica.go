@@ -91,7 +91,8 @@ func (d *Dir) SetAside(g service.GroupInfo, as string, why error) error {
 // RemoveGroup removes a replica's directory, if there is one. The removal must be durable before the
 // catalogue drops the group's tombstone: a replica that came back would add its group again.
 func (d *Dir) RemoveGroup(id engine.UUID) error {
-	if err := d.fs.RemoveAll(d.GroupPath(id)); err != nil {
+	_ = d.Discard(id) // if a full disk refuses the new name, the files go under their old one
+	if err := errors.Join(d.RemoveDiscarded(), d.fs.RemoveAll(d.GroupPath(id))); err != nil {
 		return err
 	}
 	if err := d.fs.SyncDir(d.join(groupsDir)); !errors.Is(err, fs.ErrNotExist) {
