@@ -55,12 +55,12 @@ type timers struct {
 // not wait for a round, so they have their own goroutine (ticks.go).
 func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	l.followers.observe(s)
+	aside := l.notePeersAside(s) // before the duties that may wait, because commands are refused by it
 	l.renumber(ctx)
 	upgrading := l.timers.upgrade.decide(ctx, l, s)
 	l.compareReplicas(ctx, s)
 	l.proposeIfHealthy(ctx, l.nextLevel())
 	l.proposeIfHealthy(ctx, l.nextQuota())
-	aside := l.notePeersAside(s)
 	l.timers.handOvers.consider(ctx, l, s)
 	short := l.timers.nudges.nudge(ctx, l, s)
 	if short || aside || s.Last != l.last { // only a group that is not quiet learns soon that a shortage is over
@@ -149,7 +149,7 @@ func (o *office) run(ctx context.Context) {
 // wake ends a quiet time. It is called for every request to this replica.
 func (o *office) wake() {
 	if o.quiet.Load() && o.quiet.Swap(false) {
-		notify.Wake(o.woken)
+		notify.Poke(o.woken)
 	}
 }
 
