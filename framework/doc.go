@@ -3,8 +3,8 @@
 // says.
 //
 // It contains no engine, starts no plugin process and speaks no gossip: NodeConfig
-// provides all three. Package framework is built on these packages. Each of them imports
-// only packages that are listed before it:
+// provides all three. Package framework is built on these packages. None of them imports
+// one that is listed after it:
 //
 //	engine     the contract of consensus engines; the errors
 //	service    what a node offers to its clients
@@ -37,6 +37,7 @@
 //	how a forwarded request is served   peer_serve.go
 //	how a node follows the catalogue    node_reconcile.go, node_catalogue.go
 //	how a replica is kept running       node_replica.go, node_reopen.go
+//	when a replica's data is deleted    node_reconcile.go, node_leftovers.go
 //	how members change                  node_mover.go, node_move.go, node_planner.go
 //	what a shortage does to replicas    node_aside.go
 //	how the feature level is raised     node_level.go

@@ -18,8 +18,9 @@ type Clocks struct {
 	Agreed *time.Duration
 }
 
-// medians returns all clocks in order, with the node's own, and the one that counts as right. An even
-// number of clocks has two in the middle.
+// medians returns all clocks in order, with the node's own, and those in the middle, which count as right.
+// Of an even number, Correction takes the earlier one, because a group cannot take a late time back. Skew takes
+// the later one, as released leaders do: leaders that disagreed would pass leadership back and forth.
 func (c Clocks) medians() (all []time.Duration, earlier, later time.Duration) {
 	all = append([]time.Duration{0}, c.Others...)
 	slices.Sort(all)

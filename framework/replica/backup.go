@@ -122,7 +122,8 @@ func ReadBackup(r io.Reader, machine string, bytesMax int) (BackupInfo, []byte, 
 	}
 }
 
-// BackupInfo describes an archive.
+// BackupInfo describes an archive. Its fields are Group, GroupID, Taken, Members, and those of
+// [service.SnapshotReport].
 type BackupInfo = statefile.BackupInfo
 
 // DamagedError reports stored bytes that differ from those written.

@@ -3,12 +3,12 @@
 // executes each command exactly once and in order, even if it crashes in between.
 //
 // The package does not know nodes, the catalogue, or which engine it has. Only consensus.go
-// calls the engine and gets its reports. Every write takes one path, whether it comes in a
+// holds the engine and gets its reports. Every write takes one path, whether it comes in a
 // batch (ProposeAsync), alone (Propose), or from the framework itself:
 //
 //	propose.go    the proposer checks the commands and adds a header to each (package codec)
 //	pending.go    the caller's function is registered here
-//	turns/        the entries of a heavy group wait here while the node's other groups have their turn
+//	(turns)       the entries of a heavy group wait here while the node's other groups have their turn
 //	consensus.go  the engine replicates the entries, and announces them once they are committed
 //	ring.go       committed entries wait here for the applier
 //	applier.go    the group's applier goroutine takes the entries out in batches
@@ -25,10 +25,10 @@
 // # The parts
 //
 // What has a state and rules of its own is a package in the folder "internal", and knows nothing of the replica.
-// The files beside each connect it to the applier and to [Group]:
+// The last column has the files of this folder that connect it to the applier and to [Group]:
 //
 //	codec      the bytes of entries              control.go executes the framework's own
-//	sessions   recognises retries                callers.go tells the machine when a session ends
+//	sessions   recognises retries                apply.go asks it, callers.go opens and ends sessions
 //	leases     measures sessions' timeouts       leases.go takes keep-alives, and proposes the ends
 //	events     the machine's newest events       events.go serves their followers
 //	calls      commands answered later           calls.go serves those who wait
@@ -50,7 +50,7 @@
 //
 // [Group] is the package's door, and its parts do the work. One part exists only while the replica leads: the
 // office makes a leader for each term, and drops it when the term ends. So nothing that a leader has found out
-// about the members can outlive its term. Only the timers do, which limit how often the replica acts.
+// about the members can outlive its term. Only the pauses do that limit how often the replica acts.
 // Read leader.go first. Its method round lists the duties, and these files have them:
 //
 //	group_health.go  measures the followers, and makes the survey from which the next two decide

@@ -105,7 +105,7 @@ func (r *ring) close() []func(*applier) {
 	return jobs
 }
 
-func (r *ring) notify() { notify.Wake(r.wake) }
+func (r *ring) notify() { notify.Poke(r.wake) }
 
 // take empties the ring. The ring reuses the given slice for the next entries.
 func (r *ring) take(spare []engine.Entry) taken {

@@ -57,7 +57,7 @@ func (a *applier) snapshotIfDue() {
 }
 
 // capture captures the current state, between two batches. Only the applier's goroutine may
-// call it. The caller must call machine.Release on the result.
+// call it. The caller must call Machine.Release on the result.
 func (a *applier) capture(ctx context.Context) (*statefile.PayloadWriter, engine.Position, error) {
 	if a.machine == nil {
 		return nil, 0, engine.ErrMachineDown

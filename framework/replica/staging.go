@@ -19,6 +19,9 @@ import (
 
 // A TempBudget shares a node's disk among the temporary files of all its replicas: backups and exports that are being
 // sent, states that are kept at an upgrade, and staged restores. A nil budget limits nothing.
+//
+// Backups and exports only borrow their room. The method Borrowed returns their bytes, and GiveWay removes them
+// if they will not fit once the groups have taken so many more.
 type TempBudget = staging.Budget
 
 // NewTempBudget returns the value of GroupConfig.TempBudget for all replicas of a node. The function

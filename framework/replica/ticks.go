@@ -52,7 +52,7 @@ func (d *deadline) set(at int64) {
 }
 
 // wake makes the timekeeper look at its deadlines again.
-func (d *deadline) wake() { notify.Wake(d.earlier) }
+func (d *deadline) wake() { notify.Poke(d.earlier) }
 
 // serve is called for each new machine.
 func (k *timekeeper) serve(can fsm.Capabilities) {

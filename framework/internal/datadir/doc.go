@@ -13,12 +13,13 @@
 //	groups/UUID/replica/    GroupConfig.Dir of the replica
 //	groups/UUID/contradicted.json
 //	                        Contradiction, only if the replica must stay closed
-//	groups/UUID.deleted     a moved replica while it is being deleted
+//	groups/UUID.deleted     a replica while it is being deleted
+//	groups/UUID.REASON      a replica that was set aside: unreadable, incarnation-N, contradicted, unfit
 //	groups/UUID.recovering, groups/UUID.before-recovery-TIME
 //	                        a recovery's copy of a replica, and the original
 //
 // Invariants:
-//   - each file is replaced atomically: written under another name, synced, renamed, and the
+//   - each JSON file is replaced atomically: written under another name, synced, renamed, and the
 //     directory synced;
 //   - node.json and group.json are indispensable, so each has a copy beside it that is never older,
 //     and that is used when the file is damaged (copies.go);
@@ -26,5 +27,6 @@
 //   - only a recovery takes a record's eras back, and they go on describing the data beside it (eras.go);
 //   - a recovery changes no file of a replica, and a crash leaves the old one or the new one.
 //
-// Read dir.go first, then node.go and records.go. Recovery begins in recover.go.
+// Read dir.go first, then node.go and records.go. replica.go makes, sets aside and deletes a replica's
+// directory. Recovery begins in recover.go.
 package datadir

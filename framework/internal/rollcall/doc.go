@@ -5,8 +5,8 @@
 // its start, and after each leap of its clock, which means that the clock was set or the process was
 // paused. Elections and replication go on meanwhile. Afterwards the node asks again now and then.
 //
-// It stops no replica and sets no clock. Replicas ask it before they acknowledge, and package health
-// has the rule by which clocks are compared.
+// It stops no replica and sets no clock. Replicas ask it before they acknowledge, and health.Clocks
+// has the rule by which clocks are compared. A leader holds its own clock to a narrower bound, by the same rule.
 //
 // Invariants:
 //   - Caller.Witness takes no lock and Caller.ClusterTime calls no other node, because requests ask them;

@@ -150,7 +150,7 @@ func (t *Table) end(c *call, e End) {
 
 func (t *Table) wake(number uint64) {
 	for _, woken := range t.waiters[number] {
-		notify.Wake(woken)
+		notify.Poke(woken)
 	}
 }
 

@@ -33,7 +33,7 @@ type Ring struct {
 // NewRing returns a ring that keeps about so many bytes.
 func NewRing(bytesMax int) *Ring { return &Ring{max: bytesMax} }
 
-// An block has no pointer for each event, so the garbage collector need not look at them.
+// A block has no pointer for each event, so the garbage collector need not look at them.
 type block struct {
 	events []storedEvent
 	text   []byte // topics and data; what is written never changes

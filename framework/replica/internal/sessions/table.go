@@ -31,7 +31,7 @@ type Table struct {
 	unchecked                int      // bytes of results since the last call of DropResults
 }
 
-// A Session is one client's sequence of commands. Outside this package only the field Caller is set.
+// A Session is one client's sequence of commands. Other packages write only Caller.
 type Session struct {
 	ID          service.SessionID
 	ordered     bool

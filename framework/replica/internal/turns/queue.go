@@ -185,7 +185,7 @@ func (t *Queue) SetLeads(leads bool) {
 // wake must be called with mu held.
 func (t *Queue) wake() {
 	if t.holding {
-		notify.Wake(t.settled)
+		notify.Poke(t.settled)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// SleepWhile is Sleep for a call of something that can be closed: it also returns false if life ends first.
+// SleepWhile waits for the given time in a call of something that can be closed. It returns false if ctx or life ends first.
 func SleepWhile(ctx, life context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

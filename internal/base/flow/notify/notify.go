@@ -27,11 +27,3 @@ func (s *Signal) Raise() {
 	s.c = make(chan struct{})
 	s.mu.Unlock()
 }
-
-// Wake wakes the one goroutine that waits on a channel, or leaves the signal in the channel's buffer. It never blocks.
-func Wake(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
