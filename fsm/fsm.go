@@ -25,9 +25,9 @@ import (
 // the same time, but Query may run during Apply and Snapshot.
 //
 // An error from Apply, Restore or Snapshot means that the machine is lost, except for
-// [ErrUnsupported] from Snapshot. The host closes a lost machine, makes a new one with
-// its [Factory], restores the newest snapshot and replays the later commands. To reject
-// a command, return a [Result] with Err set instead.
+// [ErrUnsupported] and [ErrUnsavable] from Snapshot. The host closes a lost machine, makes a
+// new one with its [Factory], restores the newest snapshot and replays the later commands. To
+// reject a command, return a [Result] with Err set instead.
 type Machine interface {
 	// Open prepares the machine and describes it. A durable machine keeps its data in
 	// [Dir] and returns the newest Batch.Host bytes that it has stored. The host resumes the
@@ -264,6 +264,10 @@ var (
 	// ErrDetached accompanies ErrLost when a plugin under a debugger has ended. People end those at
 	// breakpoints, so the host does not blame the command.
 	ErrDetached = errors.New("fsm: the attached plugin has ended")
+
+	// ErrUnsavable marks an error of Snapshot that has left the machine unharmed, such as a value
+	// that the format lacks. The machine is not lost, and the host tries again later.
+	ErrUnsavable = errors.New("the state cannot be saved")
 
 	// ErrUnsupported is returned by an optional method that the machine does not have.
 	// The machine is not lost.

@@ -16,10 +16,11 @@ import (
 
 // SnapshotJSON captures a state as JSON. The state may change as soon as SnapshotJSON returns.
 // Until then commands wait: some seconds for a gigabyte. Use [SnapshotPairs] for a large state.
+// A value that JSON lacks, such as NaN, gives [ErrUnsavable].
 func SnapshotJSON(state any) (Snapshot, error) {
 	b, err := json.Marshal(state)
 	if err != nil {
-		return nil, fmt.Errorf("capture the state as JSON: %w", err)
+		return nil, fmt.Errorf("%w as JSON: %w", ErrUnsavable, err)
 	}
 	return captured{bytes.NewReader(b)}, nil
 }
@@ -41,7 +42,7 @@ func RestoreJSON[T any](r io.Reader) (T, error) {
 func SnapshotGob(state any) (Snapshot, error) {
 	var b bytes.Buffer
 	if err := gob.NewEncoder(&b).Encode(state); err != nil {
-		return nil, fmt.Errorf("capture the state as gob: %w", err)
+		return nil, fmt.Errorf("%w as gob: %w", ErrUnsavable, err)
 	}
 	return captured{bytes.NewReader(b.Bytes())}, nil
 }

@@ -3132,10 +3132,12 @@ type MachineStatus struct {
 	LostAt int64  `protobuf:"varint,13,opt,name=lost_at,json=lostAt,proto3" json:"lost_at,omitempty"`
 	// runs is the machine version that this replica's group runs, as in GroupSpec.
 	// upgrade is the version that is to replace it, until the group has decided.
-	Runs          string `protobuf:"bytes,14,opt,name=runs,proto3" json:"runs,omitempty"`
-	Upgrade       string `protobuf:"bytes,15,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Runs    string `protobuf:"bytes,14,opt,name=runs,proto3" json:"runs,omitempty"`
+	Upgrade string `protobuf:"bytes,15,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	// Set while the machine cannot write its state.
+	SnapshotFailure *SnapshotFailure `protobuf:"bytes,16,opt,name=snapshot_failure,json=snapshotFailure,proto3" json:"snapshot_failure,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *MachineStatus) Reset() {
@@ -3273,6 +3275,85 @@ func (x *MachineStatus) GetUpgrade() string {
 	return ""
 }
 
+func (x *MachineStatus) GetSnapshotFailure() *SnapshotFailure {
+	if x != nil {
+		return x.SnapshotFailure
+	}
+	return nil
+}
+
+// SnapshotFailure says why a replica takes no snapshots, so that its log grows.
+type SnapshotFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the machine said at the last try, or how it ended.
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The tries that have failed in a row, and the time of the first (Unix nanoseconds).
+	Tries int64 `protobuf:"varint,2,opt,name=tries,proto3" json:"tries,omitempty"`
+	Since int64 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
+	// The last try cost a restart of the machine.
+	Fatal         bool `protobuf:"varint,4,opt,name=fatal,proto3" json:"fatal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotFailure) Reset() {
+	*x = SnapshotFailure{}
+	mi := &file_diarchy_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotFailure) ProtoMessage() {}
+
+func (x *SnapshotFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotFailure.ProtoReflect.Descriptor instead.
+func (*SnapshotFailure) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *SnapshotFailure) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *SnapshotFailure) GetTries() int64 {
+	if x != nil {
+		return x.Tries
+	}
+	return 0
+}
+
+func (x *SnapshotFailure) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *SnapshotFailure) GetFatal() bool {
+	if x != nil {
+		return x.Fatal
+	}
+	return false
+}
+
 // HaltedCommand is a command that is no longer given to the state machine, because it
 // crashes it.
 type HaltedCommand struct {
@@ -3292,7 +3373,7 @@ type HaltedCommand struct {
 
 func (x *HaltedCommand) Reset() {
 	*x = HaltedCommand{}
-	mi := &file_diarchy_proto_msgTypes[43]
+	mi := &file_diarchy_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3385,7 @@ func (x *HaltedCommand) String() string {
 func (*HaltedCommand) ProtoMessage() {}
 
 func (x *HaltedCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[43]
+	mi := &file_diarchy_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3398,7 @@ func (x *HaltedCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HaltedCommand.ProtoReflect.Descriptor instead.
 func (*HaltedCommand) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{43}
+	return file_diarchy_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *HaltedCommand) GetNumber() uint64 {
@@ -3393,7 +3474,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_diarchy_proto_msgTypes[44]
+	mi := &file_diarchy_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3405,7 +3486,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[44]
+	mi := &file_diarchy_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3418,7 +3499,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{44}
+	return file_diarchy_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReplicaStatus) GetNode() string {
@@ -3604,7 +3685,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_diarchy_proto_msgTypes[45]
+	mi := &file_diarchy_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3616,7 +3697,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[45]
+	mi := &file_diarchy_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3629,7 +3710,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{45}
+	return file_diarchy_proto_rawDescGZIP(), []int{46}
 }
 
 type ListGroupsResponse struct {
@@ -3641,7 +3722,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_diarchy_proto_msgTypes[46]
+	mi := &file_diarchy_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3734,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[46]
+	mi := &file_diarchy_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3747,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{46}
+	return file_diarchy_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupInfo {
@@ -3687,7 +3768,7 @@ type GroupStatusRequest struct {
 
 func (x *GroupStatusRequest) Reset() {
 	*x = GroupStatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[47]
+	mi := &file_diarchy_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3699,7 +3780,7 @@ func (x *GroupStatusRequest) String() string {
 func (*GroupStatusRequest) ProtoMessage() {}
 
 func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[47]
+	mi := &file_diarchy_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3712,7 +3793,7 @@ func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusRequest.ProtoReflect.Descriptor instead.
 func (*GroupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{47}
+	return file_diarchy_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GroupStatusRequest) GetGroup() string {
@@ -3750,7 +3831,7 @@ type GroupStatusResponse struct {
 
 func (x *GroupStatusResponse) Reset() {
 	*x = GroupStatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[48]
+	mi := &file_diarchy_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3843,7 @@ func (x *GroupStatusResponse) String() string {
 func (*GroupStatusResponse) ProtoMessage() {}
 
 func (x *GroupStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[48]
+	mi := &file_diarchy_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3856,7 @@ func (x *GroupStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusResponse.ProtoReflect.Descriptor instead.
 func (*GroupStatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{48}
+	return file_diarchy_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupStatusResponse) GetInfo() *GroupInfo {
@@ -3855,7 +3936,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_diarchy_proto_msgTypes[49]
+	mi := &file_diarchy_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3867,7 +3948,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[49]
+	mi := &file_diarchy_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3880,7 +3961,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{49}
+	return file_diarchy_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Usage) GetCounted() bool {
@@ -3922,7 +4003,7 @@ type GroupHealth struct {
 
 func (x *GroupHealth) Reset() {
 	*x = GroupHealth{}
-	mi := &file_diarchy_proto_msgTypes[50]
+	mi := &file_diarchy_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3934,7 +4015,7 @@ func (x *GroupHealth) String() string {
 func (*GroupHealth) ProtoMessage() {}
 
 func (x *GroupHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[50]
+	mi := &file_diarchy_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3947,7 +4028,7 @@ func (x *GroupHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHealth.ProtoReflect.Descriptor instead.
 func (*GroupHealth) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{50}
+	return file_diarchy_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GroupHealth) GetServes() bool {
@@ -4009,7 +4090,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_diarchy_proto_msgTypes[51]
+	mi := &file_diarchy_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +4102,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[51]
+	mi := &file_diarchy_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +4115,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{51}
+	return file_diarchy_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Problem) GetName() string {
@@ -4081,7 +4162,7 @@ type CreateGroupRequest struct {
 
 func (x *CreateGroupRequest) Reset() {
 	*x = CreateGroupRequest{}
-	mi := &file_diarchy_proto_msgTypes[52]
+	mi := &file_diarchy_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4093,7 +4174,7 @@ func (x *CreateGroupRequest) String() string {
 func (*CreateGroupRequest) ProtoMessage() {}
 
 func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[52]
+	mi := &file_diarchy_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4106,7 +4187,7 @@ func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupRequest.ProtoReflect.Descriptor instead.
 func (*CreateGroupRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{52}
+	return file_diarchy_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CreateGroupRequest) GetSpec() *GroupSpec {
@@ -4125,7 +4206,7 @@ type CreateGroupResponse struct {
 
 func (x *CreateGroupResponse) Reset() {
 	*x = CreateGroupResponse{}
-	mi := &file_diarchy_proto_msgTypes[53]
+	mi := &file_diarchy_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4137,7 +4218,7 @@ func (x *CreateGroupResponse) String() string {
 func (*CreateGroupResponse) ProtoMessage() {}
 
 func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[53]
+	mi := &file_diarchy_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4150,7 +4231,7 @@ func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupResponse.ProtoReflect.Descriptor instead.
 func (*CreateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{53}
+	return file_diarchy_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CreateGroupResponse) GetGroup() *GroupInfo {
@@ -4171,7 +4252,7 @@ type DestroyGroupRequest struct {
 
 func (x *DestroyGroupRequest) Reset() {
 	*x = DestroyGroupRequest{}
-	mi := &file_diarchy_proto_msgTypes[54]
+	mi := &file_diarchy_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4183,7 +4264,7 @@ func (x *DestroyGroupRequest) String() string {
 func (*DestroyGroupRequest) ProtoMessage() {}
 
 func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[54]
+	mi := &file_diarchy_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4196,7 +4277,7 @@ func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGroupRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{54}
+	return file_diarchy_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DestroyGroupRequest) GetGroup() string {
@@ -4221,7 +4302,7 @@ type DestroyGroupResponse struct {
 
 func (x *DestroyGroupResponse) Reset() {
 	*x = DestroyGroupResponse{}
-	mi := &file_diarchy_proto_msgTypes[55]
+	mi := &file_diarchy_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4233,7 +4314,7 @@ func (x *DestroyGroupResponse) String() string {
 func (*DestroyGroupResponse) ProtoMessage() {}
 
 func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[55]
+	mi := &file_diarchy_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4246,7 +4327,7 @@ func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupResponse.ProtoReflect.Descriptor instead.
 func (*DestroyGroupResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{55}
+	return file_diarchy_proto_rawDescGZIP(), []int{56}
 }
 
 type ChangeMembershipRequest struct {
@@ -4264,7 +4345,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_diarchy_proto_msgTypes[56]
+	mi := &file_diarchy_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4276,7 +4357,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[56]
+	mi := &file_diarchy_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4289,7 +4370,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{56}
+	return file_diarchy_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() string {
@@ -4335,7 +4416,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_diarchy_proto_msgTypes[57]
+	mi := &file_diarchy_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4347,7 +4428,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[57]
+	mi := &file_diarchy_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4360,7 +4441,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{57}
+	return file_diarchy_proto_rawDescGZIP(), []int{58}
 }
 
 type ReleaseStatusRequest struct {
@@ -4371,7 +4452,7 @@ type ReleaseStatusRequest struct {
 
 func (x *ReleaseStatusRequest) Reset() {
 	*x = ReleaseStatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[58]
+	mi := &file_diarchy_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +4464,7 @@ func (x *ReleaseStatusRequest) String() string {
 func (*ReleaseStatusRequest) ProtoMessage() {}
 
 func (x *ReleaseStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[58]
+	mi := &file_diarchy_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +4477,7 @@ func (x *ReleaseStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStatusRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseStatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{58}
+	return file_diarchy_proto_rawDescGZIP(), []int{59}
 }
 
 type ReleaseStatusResponse struct {
@@ -4416,7 +4497,7 @@ type ReleaseStatusResponse struct {
 
 func (x *ReleaseStatusResponse) Reset() {
 	*x = ReleaseStatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[59]
+	mi := &file_diarchy_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4428,7 +4509,7 @@ func (x *ReleaseStatusResponse) String() string {
 func (*ReleaseStatusResponse) ProtoMessage() {}
 
 func (x *ReleaseStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[59]
+	mi := &file_diarchy_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4441,7 +4522,7 @@ func (x *ReleaseStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStatusResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseStatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{59}
+	return file_diarchy_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReleaseStatusResponse) GetLevel() uint32 {
@@ -4495,7 +4576,7 @@ type NodeRelease struct {
 
 func (x *NodeRelease) Reset() {
 	*x = NodeRelease{}
-	mi := &file_diarchy_proto_msgTypes[60]
+	mi := &file_diarchy_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4507,7 +4588,7 @@ func (x *NodeRelease) String() string {
 func (*NodeRelease) ProtoMessage() {}
 
 func (x *NodeRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[60]
+	mi := &file_diarchy_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4520,7 +4601,7 @@ func (x *NodeRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRelease.ProtoReflect.Descriptor instead.
 func (*NodeRelease) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{60}
+	return file_diarchy_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NodeRelease) GetId() string {
@@ -4573,7 +4654,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[61]
+	mi := &file_diarchy_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4585,7 +4666,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[61]
+	mi := &file_diarchy_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4598,7 +4679,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{61}
+	return file_diarchy_proto_rawDescGZIP(), []int{62}
 }
 
 type FinishUpgradeResponse struct {
@@ -4609,7 +4690,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[62]
+	mi := &file_diarchy_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4621,7 +4702,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[62]
+	mi := &file_diarchy_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4634,7 +4715,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{62}
+	return file_diarchy_proto_rawDescGZIP(), []int{63}
 }
 
 type PlaceLeaderRequest struct {
@@ -4650,7 +4731,7 @@ type PlaceLeaderRequest struct {
 
 func (x *PlaceLeaderRequest) Reset() {
 	*x = PlaceLeaderRequest{}
-	mi := &file_diarchy_proto_msgTypes[63]
+	mi := &file_diarchy_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4662,7 +4743,7 @@ func (x *PlaceLeaderRequest) String() string {
 func (*PlaceLeaderRequest) ProtoMessage() {}
 
 func (x *PlaceLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[63]
+	mi := &file_diarchy_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4675,7 +4756,7 @@ func (x *PlaceLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceLeaderRequest.ProtoReflect.Descriptor instead.
 func (*PlaceLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{63}
+	return file_diarchy_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PlaceLeaderRequest) GetGroup() string {
@@ -4707,7 +4788,7 @@ type PlaceLeaderResponse struct {
 
 func (x *PlaceLeaderResponse) Reset() {
 	*x = PlaceLeaderResponse{}
-	mi := &file_diarchy_proto_msgTypes[64]
+	mi := &file_diarchy_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4719,7 +4800,7 @@ func (x *PlaceLeaderResponse) String() string {
 func (*PlaceLeaderResponse) ProtoMessage() {}
 
 func (x *PlaceLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[64]
+	mi := &file_diarchy_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4732,7 +4813,7 @@ func (x *PlaceLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceLeaderResponse.ProtoReflect.Descriptor instead.
 func (*PlaceLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{64}
+	return file_diarchy_proto_rawDescGZIP(), []int{65}
 }
 
 type SetQuotaRequest struct {
@@ -4746,7 +4827,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_diarchy_proto_msgTypes[65]
+	mi := &file_diarchy_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +4839,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[65]
+	mi := &file_diarchy_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +4852,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{65}
+	return file_diarchy_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetQuotaRequest) GetGroup() string {
@@ -4796,7 +4877,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_diarchy_proto_msgTypes[66]
+	mi := &file_diarchy_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4808,7 +4889,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[66]
+	mi := &file_diarchy_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4821,7 +4902,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{66}
+	return file_diarchy_proto_rawDescGZIP(), []int{67}
 }
 
 type SwitchEngineRequest struct {
@@ -4842,7 +4923,7 @@ type SwitchEngineRequest struct {
 
 func (x *SwitchEngineRequest) Reset() {
 	*x = SwitchEngineRequest{}
-	mi := &file_diarchy_proto_msgTypes[67]
+	mi := &file_diarchy_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4854,7 +4935,7 @@ func (x *SwitchEngineRequest) String() string {
 func (*SwitchEngineRequest) ProtoMessage() {}
 
 func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[67]
+	mi := &file_diarchy_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4867,7 +4948,7 @@ func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineRequest.ProtoReflect.Descriptor instead.
 func (*SwitchEngineRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{67}
+	return file_diarchy_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SwitchEngineRequest) GetGroup() string {
@@ -4919,7 +5000,7 @@ type SwitchEngineResponse struct {
 
 func (x *SwitchEngineResponse) Reset() {
 	*x = SwitchEngineResponse{}
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4931,7 +5012,7 @@ func (x *SwitchEngineResponse) String() string {
 func (*SwitchEngineResponse) ProtoMessage() {}
 
 func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4944,7 +5025,7 @@ func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineResponse.ProtoReflect.Descriptor instead.
 func (*SwitchEngineResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{68}
+	return file_diarchy_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SwitchEngineResponse) GetFrom() *EngineSettings {
@@ -4989,7 +5070,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5001,7 +5082,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5014,7 +5095,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{69}
+	return file_diarchy_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DrainNodeRequest) GetNode() string {
@@ -5054,7 +5135,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5066,7 +5147,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5079,7 +5160,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{70}
+	return file_diarchy_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DrainNodeResponse) GetGroup() string {
@@ -5122,7 +5203,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5134,7 +5215,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5147,7 +5228,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{71}
+	return file_diarchy_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReplaceRequest) GetGroup() string {
@@ -5186,7 +5267,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5198,7 +5279,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5211,7 +5292,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{72}
+	return file_diarchy_proto_rawDescGZIP(), []int{73}
 }
 
 type TransferRequest struct {
@@ -5225,7 +5306,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5237,7 +5318,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5250,7 +5331,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{73}
+	return file_diarchy_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TransferRequest) GetGroup() string {
@@ -5275,7 +5356,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5287,7 +5368,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5300,7 +5381,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{74}
+	return file_diarchy_proto_rawDescGZIP(), []int{75}
 }
 
 type UpgradeRequest struct {
@@ -5309,14 +5390,20 @@ type UpgradeRequest struct {
 	// As in GroupSpec.
 	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
 	// The fields of a JSON snapshot that the new version is meant to lose, or "*" for any.
-	DropFields    []string `protobuf:"bytes,3,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
+	DropFields []string `protobuf:"bytes,3,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
+	// The last resort if the group's machine cannot write its state: the new version starts
+	// from the last snapshot, and executes the log since.
+	Replay bool `protobuf:"varint,4,opt,name=replay,proto3" json:"replay,omitempty"`
+	// With replay: the answers from this command on may differ from those that clients got.
+	// With 0 none may.
+	AcceptFrom    uint64 `protobuf:"varint,5,opt,name=accept_from,json=acceptFrom,proto3" json:"accept_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5328,7 +5415,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5341,7 +5428,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{75}
+	return file_diarchy_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *UpgradeRequest) GetGroup() string {
@@ -5365,6 +5452,20 @@ func (x *UpgradeRequest) GetDropFields() []string {
 	return nil
 }
 
+func (x *UpgradeRequest) GetReplay() bool {
+	if x != nil {
+		return x.Replay
+	}
+	return false
+}
+
+func (x *UpgradeRequest) GetAcceptFrom() uint64 {
+	if x != nil {
+		return x.AcceptFrom
+	}
+	return 0
+}
+
 type UpgradeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name and version that the new machine reports.
@@ -5386,7 +5487,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5398,7 +5499,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5411,7 +5512,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{76}
+	return file_diarchy_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *UpgradeResponse) GetName() string {
@@ -5467,16 +5568,19 @@ type TrialReport struct {
 	Faults []string `protobuf:"bytes,3,rep,name=faults,proto3" json:"faults,omitempty"`
 	// How many recent commands both versions have executed, how many of their results
 	// differ, and the first of those.
-	Commands      uint32   `protobuf:"varint,4,opt,name=commands,proto3" json:"commands,omitempty"`
-	Differing     uint32   `protobuf:"varint,5,opt,name=differing,proto3" json:"differing,omitempty"`
-	Differences   []string `protobuf:"bytes,6,rep,name=differences,proto3" json:"differences,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Commands    uint32   `protobuf:"varint,4,opt,name=commands,proto3" json:"commands,omitempty"`
+	Differing   uint32   `protobuf:"varint,5,opt,name=differing,proto3" json:"differing,omitempty"`
+	Differences []string `protobuf:"bytes,6,rep,name=differences,proto3" json:"differences,omitempty"`
+	// With replay, those figures are of the log since the last snapshot, and this is the
+	// earliest command whose answer differs; 0 if none does.
+	FirstDiffering uint64 `protobuf:"varint,7,opt,name=first_differing,json=firstDiffering,proto3" json:"first_differing,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TrialReport) Reset() {
 	*x = TrialReport{}
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5488,7 +5592,7 @@ func (x *TrialReport) String() string {
 func (*TrialReport) ProtoMessage() {}
 
 func (x *TrialReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5501,7 +5605,7 @@ func (x *TrialReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialReport.ProtoReflect.Descriptor instead.
 func (*TrialReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{77}
+	return file_diarchy_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *TrialReport) GetFieldsCompared() bool {
@@ -5546,6 +5650,13 @@ func (x *TrialReport) GetDifferences() []string {
 	return nil
 }
 
+func (x *TrialReport) GetFirstDiffering() uint64 {
+	if x != nil {
+		return x.FirstDiffering
+	}
+	return 0
+}
+
 type RebuildRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -5556,7 +5667,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5568,7 +5679,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5581,7 +5692,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{78}
+	return file_diarchy_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RebuildRequest) GetGroup() string {
@@ -5606,7 +5717,7 @@ type RebuildResponse struct {
 
 func (x *RebuildResponse) Reset() {
 	*x = RebuildResponse{}
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5618,7 +5729,7 @@ func (x *RebuildResponse) String() string {
 func (*RebuildResponse) ProtoMessage() {}
 
 func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5631,7 +5742,7 @@ func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildResponse.ProtoReflect.Descriptor instead.
 func (*RebuildResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{79}
+	return file_diarchy_proto_rawDescGZIP(), []int{80}
 }
 
 type ResolveRequest struct {
@@ -5652,7 +5763,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5664,7 +5775,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5677,7 +5788,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{80}
+	return file_diarchy_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -5723,7 +5834,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5735,7 +5846,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5748,7 +5859,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{81}
+	return file_diarchy_proto_rawDescGZIP(), []int{82}
 }
 
 type TakeSnapshotRequest struct {
@@ -5760,7 +5871,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5772,7 +5883,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5785,7 +5896,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{82}
+	return file_diarchy_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -5815,7 +5926,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5827,7 +5938,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5840,7 +5951,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{83}
+	return file_diarchy_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -5922,7 +6033,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5934,7 +6045,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5947,7 +6058,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{84}
+	return file_diarchy_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -5994,7 +6105,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6006,7 +6117,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6019,7 +6130,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{85}
+	return file_diarchy_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -6052,7 +6163,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6064,7 +6175,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6077,7 +6188,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{86}
+	return file_diarchy_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -6099,7 +6210,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6111,7 +6222,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6124,7 +6235,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{87}
+	return file_diarchy_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -6160,7 +6271,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6172,7 +6283,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6185,7 +6296,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{88}
+	return file_diarchy_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -6211,7 +6322,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6223,7 +6334,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6236,7 +6347,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{89}
+	return file_diarchy_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -6257,7 +6368,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6269,7 +6380,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6282,7 +6393,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{90}
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -6318,7 +6429,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6330,7 +6441,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6343,7 +6454,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -6401,7 +6512,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6413,7 +6524,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6426,7 +6537,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -6514,7 +6625,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6526,7 +6637,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6539,7 +6650,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
 }
 
 type ListNodesResponse struct {
@@ -6551,7 +6662,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6563,7 +6674,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6576,7 +6687,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -6608,7 +6719,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6620,7 +6731,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6633,7 +6744,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PoolMember) GetName() string {
@@ -6709,7 +6820,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6721,7 +6832,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6734,7 +6845,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -6773,7 +6884,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6785,7 +6896,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6798,7 +6909,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 type MembersResponse struct {
@@ -6810,7 +6921,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6822,7 +6933,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6835,7 +6946,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -6854,7 +6965,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6866,7 +6977,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6879,7 +6990,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -6899,7 +7010,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6911,7 +7022,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6924,7 +7035,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -6942,7 +7053,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6954,7 +7065,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6967,7 +7078,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 type LeaveResponse struct {
@@ -6978,7 +7089,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6990,7 +7101,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7003,7 +7114,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 type ForceLeaveRequest struct {
@@ -7015,7 +7126,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7027,7 +7138,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7040,7 +7151,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{103}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -7058,7 +7169,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7070,7 +7181,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7083,7 +7194,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{104}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 type Plugin struct {
@@ -7103,7 +7214,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7115,7 +7226,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7128,7 +7239,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{105}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Plugin) GetName() string {
@@ -7195,7 +7306,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7207,7 +7318,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7220,7 +7331,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -7266,7 +7377,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7278,7 +7389,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7291,7 +7402,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 type ListPluginsResponse struct {
@@ -7303,7 +7414,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7315,7 +7426,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7328,7 +7439,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -7347,7 +7458,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7359,7 +7470,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7372,7 +7483,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -7391,7 +7502,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7403,7 +7514,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7416,7 +7527,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -7434,7 +7545,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7446,7 +7557,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7459,7 +7570,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 type StatusResponse struct {
@@ -7477,7 +7588,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7489,7 +7600,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7502,7 +7613,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -7548,7 +7659,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7560,7 +7671,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7573,7 +7684,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 type VersionResponse struct {
@@ -7589,7 +7700,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7712,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7725,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -7659,7 +7770,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7671,7 +7782,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7684,7 +7795,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -7726,7 +7837,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7738,7 +7849,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7751,7 +7862,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Access) GetName() string {
@@ -7797,7 +7908,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7809,7 +7920,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7822,7 +7933,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 type ListAccessResponse struct {
@@ -7834,7 +7945,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7846,7 +7957,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7859,7 +7970,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -7881,7 +7992,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7893,7 +8004,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7906,7 +8017,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -7931,7 +8042,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7943,7 +8054,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7956,7 +8067,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 type RemoveAccessRequest struct {
@@ -7968,7 +8079,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7980,7 +8091,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7993,7 +8104,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -8011,7 +8122,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8023,7 +8134,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8036,7 +8147,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -8274,7 +8385,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"Membership\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12,\n" +
 	"\amembers\x18\x02 \x03(\v2\x12.diarchy.v1.MemberR\amembers\x12\x1c\n" +
-	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"\x87\x03\n" +
+	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"\xcf\x03\n" +
 	"\rMachineStatus\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -8291,7 +8402,13 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04lost\x18\f \x01(\tR\x04lost\x12\x17\n" +
 	"\alost_at\x18\r \x01(\x03R\x06lostAt\x12\x12\n" +
 	"\x04runs\x18\x0e \x01(\tR\x04runs\x12\x18\n" +
-	"\aupgrade\x18\x0f \x01(\tR\aupgrade\"{\n" +
+	"\aupgrade\x18\x0f \x01(\tR\aupgrade\x12F\n" +
+	"\x10snapshot_failure\x18\x10 \x01(\v2\x1b.diarchy.v1.SnapshotFailureR\x0fsnapshotFailure\"i\n" +
+	"\x0fSnapshotFailure\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x14\n" +
+	"\x05tries\x18\x02 \x01(\x03R\x05tries\x12\x14\n" +
+	"\x05since\x18\x03 \x01(\x03R\x05since\x12\x14\n" +
+	"\x05fatal\x18\x04 \x01(\bR\x05fatal\"{\n" +
 	"\rHaltedCommand\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
@@ -8429,26 +8546,30 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0fTransferRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x17\n" +
 	"\ato_node\x18\x02 \x01(\tR\x06toNode\"\x12\n" +
-	"\x10TransferResponse\"a\n" +
+	"\x10TransferResponse\"\x9a\x01\n" +
 	"\x0eUpgradeRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x1f\n" +
 	"\vdrop_fields\x18\x03 \x03(\tR\n" +
-	"dropFields\"\xb4\x01\n" +
+	"dropFields\x12\x16\n" +
+	"\x06replay\x18\x04 \x01(\bR\x06replay\x12\x1f\n" +
+	"\vaccept_from\x18\x05 \x01(\x04R\n" +
+	"acceptFrom\"\xb4\x01\n" +
 	"\x0fUpgradeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x18\n" +
 	"\auntried\x18\x04 \x03(\tR\auntried\x12-\n" +
 	"\x05trial\x18\x05 \x01(\v2\x17.diarchy.v1.TrialReportR\x05trial\x12\x12\n" +
-	"\x04kept\x18\x06 \x01(\tR\x04kept\"\xd7\x01\n" +
+	"\x04kept\x18\x06 \x01(\tR\x04kept\"\x80\x02\n" +
 	"\vTrialReport\x12'\n" +
 	"\x0ffields_compared\x18\x01 \x01(\bR\x0efieldsCompared\x12+\n" +
 	"\x11invariant_checked\x18\x02 \x01(\bR\x10invariantChecked\x12\x16\n" +
 	"\x06faults\x18\x03 \x03(\tR\x06faults\x12\x1a\n" +
 	"\bcommands\x18\x04 \x01(\rR\bcommands\x12\x1c\n" +
 	"\tdiffering\x18\x05 \x01(\rR\tdiffering\x12 \n" +
-	"\vdifferences\x18\x06 \x03(\tR\vdifferences\":\n" +
+	"\vdifferences\x18\x06 \x03(\tR\vdifferences\x12'\n" +
+	"\x0ffirst_differing\x18\a \x01(\x04R\x0efirstDiffering\":\n" +
 	"\x0eRebuildRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"\x11\n" +
@@ -8698,7 +8819,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 125)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -8747,88 +8868,89 @@ var file_diarchy_proto_goTypes = []any{
 	(*Member)(nil),                   // 44: diarchy.v1.Member
 	(*Membership)(nil),               // 45: diarchy.v1.Membership
 	(*MachineStatus)(nil),            // 46: diarchy.v1.MachineStatus
-	(*HaltedCommand)(nil),            // 47: diarchy.v1.HaltedCommand
-	(*ReplicaStatus)(nil),            // 48: diarchy.v1.ReplicaStatus
-	(*ListGroupsRequest)(nil),        // 49: diarchy.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),       // 50: diarchy.v1.ListGroupsResponse
-	(*GroupStatusRequest)(nil),       // 51: diarchy.v1.GroupStatusRequest
-	(*GroupStatusResponse)(nil),      // 52: diarchy.v1.GroupStatusResponse
-	(*Usage)(nil),                    // 53: diarchy.v1.Usage
-	(*GroupHealth)(nil),              // 54: diarchy.v1.GroupHealth
-	(*Problem)(nil),                  // 55: diarchy.v1.Problem
-	(*CreateGroupRequest)(nil),       // 56: diarchy.v1.CreateGroupRequest
-	(*CreateGroupResponse)(nil),      // 57: diarchy.v1.CreateGroupResponse
-	(*DestroyGroupRequest)(nil),      // 58: diarchy.v1.DestroyGroupRequest
-	(*DestroyGroupResponse)(nil),     // 59: diarchy.v1.DestroyGroupResponse
-	(*ChangeMembershipRequest)(nil),  // 60: diarchy.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil), // 61: diarchy.v1.ChangeMembershipResponse
-	(*ReleaseStatusRequest)(nil),     // 62: diarchy.v1.ReleaseStatusRequest
-	(*ReleaseStatusResponse)(nil),    // 63: diarchy.v1.ReleaseStatusResponse
-	(*NodeRelease)(nil),              // 64: diarchy.v1.NodeRelease
-	(*FinishUpgradeRequest)(nil),     // 65: diarchy.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 66: diarchy.v1.FinishUpgradeResponse
-	(*PlaceLeaderRequest)(nil),       // 67: diarchy.v1.PlaceLeaderRequest
-	(*PlaceLeaderResponse)(nil),      // 68: diarchy.v1.PlaceLeaderResponse
-	(*SetQuotaRequest)(nil),          // 69: diarchy.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),         // 70: diarchy.v1.SetQuotaResponse
-	(*SwitchEngineRequest)(nil),      // 71: diarchy.v1.SwitchEngineRequest
-	(*SwitchEngineResponse)(nil),     // 72: diarchy.v1.SwitchEngineResponse
-	(*DrainNodeRequest)(nil),         // 73: diarchy.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 74: diarchy.v1.DrainNodeResponse
-	(*ReplaceRequest)(nil),           // 75: diarchy.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),          // 76: diarchy.v1.ReplaceResponse
-	(*TransferRequest)(nil),          // 77: diarchy.v1.TransferRequest
-	(*TransferResponse)(nil),         // 78: diarchy.v1.TransferResponse
-	(*UpgradeRequest)(nil),           // 79: diarchy.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),          // 80: diarchy.v1.UpgradeResponse
-	(*TrialReport)(nil),              // 81: diarchy.v1.TrialReport
-	(*RebuildRequest)(nil),           // 82: diarchy.v1.RebuildRequest
-	(*RebuildResponse)(nil),          // 83: diarchy.v1.RebuildResponse
-	(*ResolveRequest)(nil),           // 84: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 85: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 86: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 87: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 88: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 89: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 90: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 91: diarchy.v1.ChecksumResponse
-	(*SaveSnapshotRequest)(nil),      // 92: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 93: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 94: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 95: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 96: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 97: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 98: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 99: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 100: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 101: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 102: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 103: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 104: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 105: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 106: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 107: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 108: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 109: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 110: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 111: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 112: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 113: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 114: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 115: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 116: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 117: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 118: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 119: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 120: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 121: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 122: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 123: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 124: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 125: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 126: diarchy.v1.RemoveAccessResponse
-	nil,                              // 127: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 128: diarchy.v1.EngineSettings.OptionsEntry
+	(*SnapshotFailure)(nil),          // 47: diarchy.v1.SnapshotFailure
+	(*HaltedCommand)(nil),            // 48: diarchy.v1.HaltedCommand
+	(*ReplicaStatus)(nil),            // 49: diarchy.v1.ReplicaStatus
+	(*ListGroupsRequest)(nil),        // 50: diarchy.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),       // 51: diarchy.v1.ListGroupsResponse
+	(*GroupStatusRequest)(nil),       // 52: diarchy.v1.GroupStatusRequest
+	(*GroupStatusResponse)(nil),      // 53: diarchy.v1.GroupStatusResponse
+	(*Usage)(nil),                    // 54: diarchy.v1.Usage
+	(*GroupHealth)(nil),              // 55: diarchy.v1.GroupHealth
+	(*Problem)(nil),                  // 56: diarchy.v1.Problem
+	(*CreateGroupRequest)(nil),       // 57: diarchy.v1.CreateGroupRequest
+	(*CreateGroupResponse)(nil),      // 58: diarchy.v1.CreateGroupResponse
+	(*DestroyGroupRequest)(nil),      // 59: diarchy.v1.DestroyGroupRequest
+	(*DestroyGroupResponse)(nil),     // 60: diarchy.v1.DestroyGroupResponse
+	(*ChangeMembershipRequest)(nil),  // 61: diarchy.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil), // 62: diarchy.v1.ChangeMembershipResponse
+	(*ReleaseStatusRequest)(nil),     // 63: diarchy.v1.ReleaseStatusRequest
+	(*ReleaseStatusResponse)(nil),    // 64: diarchy.v1.ReleaseStatusResponse
+	(*NodeRelease)(nil),              // 65: diarchy.v1.NodeRelease
+	(*FinishUpgradeRequest)(nil),     // 66: diarchy.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 67: diarchy.v1.FinishUpgradeResponse
+	(*PlaceLeaderRequest)(nil),       // 68: diarchy.v1.PlaceLeaderRequest
+	(*PlaceLeaderResponse)(nil),      // 69: diarchy.v1.PlaceLeaderResponse
+	(*SetQuotaRequest)(nil),          // 70: diarchy.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),         // 71: diarchy.v1.SetQuotaResponse
+	(*SwitchEngineRequest)(nil),      // 72: diarchy.v1.SwitchEngineRequest
+	(*SwitchEngineResponse)(nil),     // 73: diarchy.v1.SwitchEngineResponse
+	(*DrainNodeRequest)(nil),         // 74: diarchy.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),        // 75: diarchy.v1.DrainNodeResponse
+	(*ReplaceRequest)(nil),           // 76: diarchy.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),          // 77: diarchy.v1.ReplaceResponse
+	(*TransferRequest)(nil),          // 78: diarchy.v1.TransferRequest
+	(*TransferResponse)(nil),         // 79: diarchy.v1.TransferResponse
+	(*UpgradeRequest)(nil),           // 80: diarchy.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),          // 81: diarchy.v1.UpgradeResponse
+	(*TrialReport)(nil),              // 82: diarchy.v1.TrialReport
+	(*RebuildRequest)(nil),           // 83: diarchy.v1.RebuildRequest
+	(*RebuildResponse)(nil),          // 84: diarchy.v1.RebuildResponse
+	(*ResolveRequest)(nil),           // 85: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 86: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 87: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 88: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),             // 89: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),          // 90: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 91: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 92: diarchy.v1.ChecksumResponse
+	(*SaveSnapshotRequest)(nil),      // 93: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),            // 94: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),     // 95: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 96: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 97: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 98: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 99: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 100: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 101: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 102: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 103: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 104: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 105: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 106: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 107: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 108: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 109: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 110: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 111: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 112: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 113: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 114: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 115: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 116: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 117: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 118: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 119: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 120: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 121: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 122: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 123: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 124: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 125: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 126: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 127: diarchy.v1.RemoveAccessResponse
+	nil,                              // 128: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 129: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -8852,142 +8974,143 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	127, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	128, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	128, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	129, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
-	47,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
-	46,  // 29: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
-	43,  // 30: diarchy.v1.ReplicaStatus.era:type_name -> diarchy.v1.ReplicaEra
-	40,  // 31: diarchy.v1.ListGroupsResponse.groups:type_name -> diarchy.v1.GroupInfo
-	40,  // 32: diarchy.v1.GroupStatusResponse.info:type_name -> diarchy.v1.GroupInfo
-	45,  // 33: diarchy.v1.GroupStatusResponse.membership:type_name -> diarchy.v1.Membership
-	48,  // 34: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	54,  // 35: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
-	53,  // 36: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
-	55,  // 37: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
-	39,  // 38: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
-	40,  // 39: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
-	3,   // 40: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
-	64,  // 41: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
-	41,  // 42: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
-	41,  // 43: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
-	41,  // 44: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
-	81,  // 45: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	89,  // 46: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	88,  // 47: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	87,  // 48: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	96,  // 49: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	100, // 50: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	99,  // 51: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	110, // 52: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	109, // 53: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	109, // 54: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	96,  // 55: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	48,  // 56: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	119, // 57: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	120, // 58: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	120, // 59: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	7,   // 60: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	9,   // 61: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	13,  // 62: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	17,  // 63: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	19,  // 64: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	21,  // 65: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
-	23,  // 66: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
-	25,  // 67: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
-	27,  // 68: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
-	30,  // 69: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	33,  // 70: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	36,  // 71: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	49,  // 72: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	51,  // 73: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	56,  // 74: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	58,  // 75: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	60,  // 76: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	75,  // 77: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	77,  // 78: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	79,  // 79: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	79,  // 80: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	82,  // 81: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	84,  // 82: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	86,  // 83: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	90,  // 84: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	92,  // 85: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	93,  // 86: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	95,  // 87: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	97,  // 88: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	101, // 89: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	103, // 90: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	105, // 91: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	107, // 92: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	111, // 93: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	113, // 94: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	115, // 95: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	117, // 96: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	62,  // 97: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	65,  // 98: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	73,  // 99: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	67,  // 100: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	69,  // 101: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	71,  // 102: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	121, // 103: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	123, // 104: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	125, // 105: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 106: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 107: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 108: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 109: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 110: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 111: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 112: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 113: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 114: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 115: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 116: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 117: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	50,  // 118: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	52,  // 119: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	57,  // 120: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	59,  // 121: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	61,  // 122: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	76,  // 123: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	78,  // 124: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	80,  // 125: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	80,  // 126: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	83,  // 127: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	85,  // 128: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	87,  // 129: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	91,  // 130: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	94,  // 131: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	94,  // 132: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	87,  // 133: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	98,  // 134: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	102, // 135: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	104, // 136: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	106, // 137: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	108, // 138: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	112, // 139: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	114, // 140: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	116, // 141: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	118, // 142: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	63,  // 143: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	66,  // 144: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	74,  // 145: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	68,  // 146: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	70,  // 147: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	72,  // 148: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	122, // 149: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	124, // 150: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	126, // 151: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	106, // [106:152] is the sub-list for method output_type
-	60,  // [60:106] is the sub-list for method input_type
-	60,  // [60:60] is the sub-list for extension type_name
-	60,  // [60:60] is the sub-list for extension extendee
-	0,   // [0:60] is the sub-list for field type_name
+	48,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
+	47,  // 29: diarchy.v1.MachineStatus.snapshot_failure:type_name -> diarchy.v1.SnapshotFailure
+	46,  // 30: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
+	43,  // 31: diarchy.v1.ReplicaStatus.era:type_name -> diarchy.v1.ReplicaEra
+	40,  // 32: diarchy.v1.ListGroupsResponse.groups:type_name -> diarchy.v1.GroupInfo
+	40,  // 33: diarchy.v1.GroupStatusResponse.info:type_name -> diarchy.v1.GroupInfo
+	45,  // 34: diarchy.v1.GroupStatusResponse.membership:type_name -> diarchy.v1.Membership
+	49,  // 35: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	55,  // 36: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
+	54,  // 37: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
+	56,  // 38: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
+	39,  // 39: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
+	40,  // 40: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
+	3,   // 41: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
+	65,  // 42: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
+	41,  // 43: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
+	41,  // 44: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
+	41,  // 45: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
+	82,  // 46: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
+	90,  // 47: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	89,  // 48: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	88,  // 49: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	97,  // 50: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	101, // 51: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	100, // 52: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	111, // 53: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	110, // 54: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	110, // 55: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	97,  // 56: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	49,  // 57: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	120, // 58: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	121, // 59: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	121, // 60: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	7,   // 61: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 62: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 63: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 64: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 65: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 66: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 67: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 68: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 69: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 70: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	33,  // 71: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 72: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	50,  // 73: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	52,  // 74: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	57,  // 75: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	59,  // 76: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	61,  // 77: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	76,  // 78: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	78,  // 79: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	80,  // 80: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	80,  // 81: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	83,  // 82: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	85,  // 83: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	87,  // 84: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	91,  // 85: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	93,  // 86: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	94,  // 87: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	96,  // 88: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	98,  // 89: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	102, // 90: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	104, // 91: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	106, // 92: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	108, // 93: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	112, // 94: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	114, // 95: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	116, // 96: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	118, // 97: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	63,  // 98: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	66,  // 99: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	74,  // 100: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	68,  // 101: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	70,  // 102: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	72,  // 103: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	122, // 104: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	124, // 105: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	126, // 106: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 107: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 108: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 109: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 110: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 111: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 112: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 113: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 114: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 115: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 116: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 117: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 118: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	51,  // 119: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	53,  // 120: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	58,  // 121: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	60,  // 122: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	62,  // 123: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	77,  // 124: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	79,  // 125: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	81,  // 126: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	81,  // 127: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	84,  // 128: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	86,  // 129: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	88,  // 130: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	92,  // 131: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	95,  // 132: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	95,  // 133: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	88,  // 134: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	99,  // 135: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	103, // 136: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	105, // 137: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	107, // 138: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	109, // 139: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	113, // 140: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	115, // 141: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	117, // 142: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	119, // 143: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	64,  // 144: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	67,  // 145: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	75,  // 146: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	69,  // 147: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	71,  // 148: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	73,  // 149: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	123, // 150: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	125, // 151: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	127, // 152: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	107, // [107:153] is the sub-list for method output_type
+	61,  // [61:107] is the sub-list for method input_type
+	61,  // [61:61] is the sub-list for extension type_name
+	61,  // [61:61] is the sub-list for extension extendee
+	0,   // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }
@@ -8995,14 +9118,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[116].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[117].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   125,
+			NumMessages:   126,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -2005,8 +2005,13 @@ type MachineRequest struct {
 	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
 	// The command that a machine on trial is to execute too where the group's is
 	// halted at it; 0 none.
-	At            uint64   `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`
-	DropFields    []string `protobuf:"bytes,4,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
+	At         uint64   `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`
+	DropFields []string `protobuf:"bytes,4,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
+	// As in service.UpgradeOptions.
+	Replay     bool   `protobuf:"varint,5,opt,name=replay,proto3" json:"replay,omitempty"`
+	AcceptFrom uint64 `protobuf:"varint,6,opt,name=accept_from,json=acceptFrom,proto3" json:"accept_from,omitempty"`
+	// For a trial with replay: the position of the snapshot from which the machine starts.
+	ReplayAfter   uint64 `protobuf:"varint,7,opt,name=replay_after,json=replayAfter,proto3" json:"replay_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2067,6 +2072,27 @@ func (x *MachineRequest) GetDropFields() []string {
 		return x.DropFields
 	}
 	return nil
+}
+
+func (x *MachineRequest) GetReplay() bool {
+	if x != nil {
+		return x.Replay
+	}
+	return false
+}
+
+func (x *MachineRequest) GetAcceptFrom() uint64 {
+	if x != nil {
+		return x.AcceptFrom
+	}
+	return 0
+}
+
+func (x *MachineRequest) GetReplayAfter() uint64 {
+	if x != nil {
+		return x.ReplayAfter
+	}
+	return 0
 }
 
 type MachineReply struct {
@@ -2722,13 +2748,17 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\rR\x02op\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x19\n" +
 	"\bbased_on\x18\x04 \x01(\x04R\abasedOn\x12\x14\n" +
-	"\x05force\x18\x05 \x01(\bR\x05force\"q\n" +
+	"\x05force\x18\x05 \x01(\bR\x05force\"\xcd\x01\n" +
 	"\x0eMachineRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1f\n" +
 	"\vdrop_fields\x18\x04 \x03(\tR\n" +
-	"dropFields\"<\n" +
+	"dropFields\x12\x16\n" +
+	"\x06replay\x18\x05 \x01(\bR\x06replay\x12\x1f\n" +
+	"\vaccept_from\x18\x06 \x01(\x04R\n" +
+	"acceptFrom\x12!\n" +
+	"\freplay_after\x18\a \x01(\x04R\vreplayAfter\"<\n" +
 	"\fMachineReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\":\n" +

@@ -176,6 +176,19 @@ type MachineStatus struct {
 	Aside bool `json:"aside,omitempty"`
 	// Halted is set while the machine is halted before a command that crashes it.
 	Halted *HaltedCommand `json:"halted,omitempty"`
+	// SnapshotFailure is set while the machine cannot write its state.
+	SnapshotFailure *SnapshotFailure `json:"snapshot_failure,omitempty"`
+}
+
+// A SnapshotFailure says why a replica takes no snapshots, so that its log grows.
+type SnapshotFailure struct {
+	// Cause is what the machine said at the last try, or how it ended.
+	Cause string `json:"cause"`
+	// Tries have failed in a row, the first at Since.
+	Tries int       `json:"tries"`
+	Since time.Time `json:"since"`
+	// Fatal is true if the last try cost a restart of the machine.
+	Fatal bool `json:"fatal,omitempty"`
 }
 
 // NodeInfo is a node of the cluster.

@@ -17,6 +17,11 @@ type UpgradeOptions struct {
 	DropFields []string
 	// DryRun only tries the new version, and compares its answers with those of the old one.
 	DryRun bool
+	// Replay is the last resort if the group's machine cannot write its state. The new version starts from the last
+	// snapshot, and executes the log since. Its answers may differ from those that clients got only from the
+	// command AcceptFrom on; with 0 none may.
+	Replay     bool
+	AcceptFrom uint64
 }
 
 // A TrialReport says how the new version has fared with a copy of the leader's state.
@@ -31,4 +36,7 @@ type TrialReport struct {
 	Commands    int      `json:"commands"`
 	Differing   int      `json:"differing"`
 	Differences []string `json:"differences,omitempty"`
+	// With UpgradeOptions.Replay, those three are of the log since the last snapshot, also without a dry run.
+	// FirstDiffering is then the earliest command whose answer differs, or 0.
+	FirstDiffering uint64 `json:"first_differing,omitempty"`
 }

@@ -82,6 +82,9 @@ const (
 	// SwitchesEnd: a leader can call off a decided switch whose engine does not work. A recovery that may have
 	// missed the end of a switch raises the group's terms, also in its first era.
 	SwitchesEnd = 5
+	// UpgradeTerms: the entry that changes a group's machine may name fields to drop, and may let the new
+	// machine replay the log in place of taking over the state.
+	UpgradeTerms = 5
 )
 
 // Check returns an error if this release does not support the given level. The error begins

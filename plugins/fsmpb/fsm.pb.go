@@ -1056,7 +1056,10 @@ func (x *QueryReply) GetId() uint64 {
 }
 
 type SnapshotRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// handover: the state goes to another version of the machine, which may mend it. Write
+	// even what this version could not restore.
+	Handover      bool `protobuf:"varint,1,opt,name=handover,proto3" json:"handover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1091,6 +1094,13 @@ func (*SnapshotRequest) Descriptor() ([]byte, []int) {
 	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{12}
 }
 
+func (x *SnapshotRequest) GetHandover() bool {
+	if x != nil {
+		return x.Handover
+	}
+	return false
+}
+
 type SnapshotReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// captured is set in the first message.
@@ -1098,9 +1108,11 @@ type SnapshotReply struct {
 	// chunk holds at most 1 MiB.
 	Chunk []byte `protobuf:"bytes,2,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	// end is set in the last message, with the number of bytes of all chunks.
-	End           bool     `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
-	Size          uint64   `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
-	Failure       *Failure `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	End     bool     `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
+	Size    uint64   `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	Failure *Failure `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	// intact accompanies failure: the machine is unharmed, and can go on.
+	Intact        bool `protobuf:"varint,6,opt,name=intact,proto3" json:"intact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1170,6 +1182,13 @@ func (x *SnapshotReply) GetFailure() *Failure {
 	return nil
 }
 
+func (x *SnapshotReply) GetIntact() bool {
+	if x != nil {
+		return x.Intact
+	}
+	return false
+}
+
 type SnapshotInfo struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -1177,8 +1196,11 @@ type SnapshotInfo struct {
 	Name    string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Version string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	// size is the number of bytes in the snapshot, -1 if unknown.
-	Size          int64  `protobuf:"zigzag64,5,opt,name=size,proto3" json:"size,omitempty"`
-	Host          []byte `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
+	Size int64  `protobuf:"zigzag64,5,opt,name=size,proto3" json:"size,omitempty"`
+	Host []byte `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
+	// drop_fields are the fields that an upgrade is meant to lose: names, ends of paths such
+	// as "jobs.*.reason", or "*" for any. Leave them out if the machine does not know them.
+	DropFields    []string `protobuf:"bytes,7,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1251,6 +1273,13 @@ func (x *SnapshotInfo) GetSize() int64 {
 func (x *SnapshotInfo) GetHost() []byte {
 	if x != nil {
 		return x.Host
+	}
+	return nil
+}
+
+func (x *SnapshotInfo) GetDropFields() []string {
+	if x != nil {
+		return x.DropFields
 	}
 	return nil
 }
@@ -2047,21 +2076,25 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"QueryReply\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x124\n" +
 	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\x04R\x02id\"\x11\n" +
-	"\x0fSnapshotRequest\"\x9d\x01\n" +
+	"\x02id\x18\x03 \x01(\x04R\x02id\"-\n" +
+	"\x0fSnapshotRequest\x12\x1a\n" +
+	"\bhandover\x18\x01 \x01(\bR\bhandover\"\xb5\x01\n" +
 	"\rSnapshotReply\x12\x1a\n" +
 	"\bcaptured\x18\x01 \x01(\bR\bcaptured\x12\x14\n" +
 	"\x05chunk\x18\x02 \x01(\fR\x05chunk\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\bR\x03end\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x124\n" +
-	"\afailure\x18\x05 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x8e\x01\n" +
+	"\afailure\x18\x05 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\x12\x16\n" +
+	"\x06intact\x18\x06 \x01(\bR\x06intact\"\xaf\x01\n" +
 	"\fSnapshotInfo\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x10R\x04time\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\x12R\x04size\x12\x12\n" +
-	"\x04host\x18\x06 \x01(\fR\x04host\"\x97\x01\n" +
+	"\x04host\x18\x06 \x01(\fR\x04host\x12\x1f\n" +
+	"\vdrop_fields\x18\a \x03(\tR\n" +
+	"dropFields\"\x97\x01\n" +
 	"\x0eRestoreRequest\x123\n" +
 	"\x04info\x18\x01 \x01(\v2\x1f.diarchy.plugin.v1.SnapshotInfoR\x04info\x12\x14\n" +
 	"\x05chunk\x18\x02 \x01(\fR\x05chunk\x12\x10\n" +
