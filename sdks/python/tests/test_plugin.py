@@ -1,3 +1,4 @@
+import contextlib
 import enum
 import functools
 import io
@@ -102,6 +103,40 @@ class SnapshotTest(unittest.TestCase):
         machine = holding(int, 0, version="2", migrate=lambda self, state, version: state.update(x=state.pop("old")))()
         machine.restore(io.BytesIO(b'{"old":7}'), "1")
         self.assertEqual(machine.x, 7)
+
+    def test_an_upgrade_gets_what_does_not_fit_as_it_is(self):
+        extended = Tree([])
+        extended.age = 3
+        for hint, value, written in [
+            (dict[str, int], {"a": 1, "b": 1.5}, b'{"a":1,"b":1.5}'),
+            (list[date], [date(2026, 1, 5), None, "soon"], b'["2026-01-05",null,"soon"]'),
+            (list[list[int]], [[1]] * 2, b"[[1],[1]]"),
+            (dict[str, int], defaultdict(int, a=1), b'{"a":1}'),
+            (list[int], [{"b", "a"}, Decimal("1.10"), Tree([])], b'[["a","b"],"1.10",{"branches":[]}]'),
+            (Tree, extended, b'{"branches":[],"age":3}'),
+        ]:
+            with self.subTest(written), contextlib.redirect_stderr(io.StringIO()):
+                service = Service(holding(hint, value)())
+                handed = b"".join(reply.chunk for reply in service.Snapshot(pb.SnapshotRequest(handover=True)))
+                self.assertEqual(handed, b'{"x":%s}' % written)
+                (refusal,) = service.Snapshot(pb.SnapshotRequest())
+                self.assertTrue(refusal.intact and "x" in refusal.failure.message, refusal)
+        with contextlib.redirect_stderr(io.StringIO()):
+            (refusal,) = Service(holding(list[int], [object()])()).Snapshot(pb.SnapshotRequest(handover=True))
+        self.assertIn("x.0: is a object", refusal.failure.message)
+
+    def test_an_upgrade_drops_only_unknown_fields_that_it_names(self):
+        def restored(*drop):
+            machine, data = holding(list[Tree], list)(), b'{"x":[{"branches":[],"age":3}],"sales":1}'
+            info = pb.SnapshotInfo(version="2", drop_fields=drop)
+            Service(machine).Restore([pb.RestoreRequest(info=info, chunk=data, end=True, size=len(data))])
+            return machine.x
+
+        for drop in (["*"], ["age", "sales", "x"], ["x.*.age", "sales.*"]):
+            self.assertEqual(restored(*drop), [Tree([])])
+        for drop, kept in (([], "sales"), (["sales"], "age")):
+            with self.assertRaisesRegex(ValueError, f'no field "{kept}".*--drop-field'):
+                restored(*drop)
 
 
 class CommandTest(unittest.TestCase):

@@ -12,6 +12,7 @@ import { Replica } from "diarchy/plugin/testing";
 import * as z from "zod";
 
 import { ApplyRequestSchema } from "../src/gen/fsm_pb.js";
+import { duringHandover } from "../src/plugin/handover.js";
 import { Frames } from "../src/plugin/lane.js";
 import { Service } from "../src/plugin/service.js";
 import { Spool } from "../src/plugin/spool.js";
@@ -126,6 +127,38 @@ suite("snapshots", () => {
     assert.throws(() => restored(old, new Renamed()), /the field "x"/);
     const { y, added } = restored(old, Object.assign(new Migrating(), { added: [2] }));
     assert.deepEqual([y, added], [7, [1]]);
+  });
+
+  test("hand an upgrade what they would refuse, and the next version must mend it", () => {
+    class Unlisted {
+      n = 3;
+    }
+    class Mending extends Holder {
+      override readonly version = "2";
+      override migrate(state: Record<string, unknown>) {
+        const [unlisted, , first, again] = state.x as [Unlisted, unknown, object, object];
+        state.x = [unlisted.n, first === again];
+      }
+    }
+    const twice = {};
+    const old = Object.assign(new Holder(), { x: [new Unlisted(), () => 0, twice, twice] });
+    const upgraded = <M extends Machine>(from: Machine, to: M): M => duringHandover(true, [], () => restored(from, to));
+    assert.deepEqual(upgraded(old, new Mending()).x, [3, true]);
+    assert.throws(() => restored(old, new Mending()), /x\.0 is a Unlisted/);
+    assert.throws(() => upgraded(old, new Holder()), /x\.0 is of the class Unlisted/);
+    assert.throws(() => upgraded(old, Object.assign(new Holder(), { classes: { Unlisted } })), /x\.1 is of the class Function/);
+    assert.throws(() => upgraded(Object.assign(new Holder(), { x: /a/ }), new Mending()), /is a RegExp/);
+  });
+
+  test("lose the unknown fields that an upgrade names, with their classes", () => {
+    const later = Object.assign(new Holder(), { x: 7, added: [new Point(1)] });
+    const back = (...drop: string[]) =>
+      duringHandover(true, drop, () => restored(later, Object.assign(new Holder(), { classes: {} })));
+    for (const drop of ["*", "added", "added.*"]) {
+      const machine = back(drop, "x");
+      assert.deepEqual([machine.x, "added" in machine], [7, false]);
+    }
+    assert.throws(() => back("other"), /the field "added".*--drop-field/);
   });
 
   test("wait in a file that has no name", (t) => {

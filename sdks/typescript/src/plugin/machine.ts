@@ -4,6 +4,7 @@ import { Refused } from "../errors.js";
 import type { Call, Notice } from "./calls.js";
 import { currentEntry, executing, NO_BYTES, type Entry, type Output } from "./entry.js";
 import { dispatch, Handler } from "./handlers.js";
+import { drops, isHandover } from "./handover.js";
 import { dump } from "./json.js";
 import type { Random } from "./random.js";
 import { readState, writeState, type Classes } from "./state.js";
@@ -95,20 +96,24 @@ export abstract class Machine {
 
   /** The whole state. An iterable is read while later commands run, so it must have its own view by now. */
   snapshot(): Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array> {
-    return writeState(stateOf(this), this.classes);
+    return writeState(stateOf(this), this.classes, isHandover());
   }
 
   /** Replaces the whole state by the one that a version of this machine has written. Extend it to rebuild `#` caches. */
   restore(snapshot: Iterable<Buffer>, version: string): void {
-    const saved = readState(Buffer.concat([...snapshot]), this.classes);
-    if (version !== this.version) this.migrate?.(saved, version);
     const initial = stateOf(new (this.constructor as new () => Machine)());
-    const unknown = Object.keys(saved).find((name) => !Object.hasOwn(initial, name));
-    if (unknown !== undefined) {
-      throw new TypeError(
-        `the snapshot has the field ${JSON.stringify(unknown)}, which this machine lacks: raise "version", and convert it in migrate`,
-      );
-    }
+    const saved = readState(Buffer.concat([...snapshot]), this.classes, (state) => {
+      if (version !== this.version) this.migrate?.(state, version);
+      for (const name of Object.keys(state).filter((each) => !Object.hasOwn(initial, each))) {
+        if (!drops(name)) {
+          throw new TypeError(
+            `the snapshot has the field ${JSON.stringify(name)}, which this machine lacks: ` +
+              'raise "version" and convert it in migrate, or upgrade with --drop-field',
+          );
+        }
+        Reflect.deleteProperty(state, name);
+      }
+    });
     const fields = this as unknown as Record<string, unknown>;
     for (const [name, value] of Object.entries({ ...initial, ...saved })) {
       const present = fields[name];

@@ -108,7 +108,7 @@ function methods(service: Service): ServiceImpl<typeof pb.Machine> {
       while (service.halfway) await service.halfway;
       return service.query(request);
     },
-    snapshot: () => stream(service.snapshot()),
+    snapshot: (request) => stream(service.snapshot(request)),
     restore: (requests) => unary(() => service.restore(requests)),
     digest: () => unary(() => service.digest()),
     freesRoom: (request) => service.freesRoom(request),

@@ -7,6 +7,7 @@ import * as pb from "../gen/fsm_pb.js";
 import { Notice } from "./calls.js";
 import { Entry, NO_BYTES, type Output } from "./entry.js";
 import { described, failure } from "./failure.js";
+import { duringHandover } from "./handover.js";
 import { asBuffer, request as toRequest } from "./json.js";
 import type { Machine, Step } from "./machine.js";
 import { reportMemory } from "./memory.js";
@@ -128,10 +129,16 @@ export class Service {
     }
   }
 
-  async *snapshot(): AsyncIterable<MessageInitShape<typeof pb.SnapshotReplySchema>> {
+  async *snapshot({ handover }: pb.SnapshotRequest): AsyncIterable<MessageInitShape<typeof pb.SnapshotReplySchema>> {
     this.#checkAlive();
     reportMemory();
-    const parts = this.#runner.snapshot();
+    let parts;
+    try {
+      parts = duringHandover(handover, [], () => this.#runner.snapshot());
+    } catch (error) {
+      yield { failure: failure(error), intact: true };
+      return;
+    }
     yield { captured: true };
     let size = 0;
     for await (const part of parts) {
@@ -155,7 +162,8 @@ export class Service {
       }
       if (!info || !isWhole) throw new Refused("the snapshot was cut short");
       this.#lost = true;
-      this.#machine.restore(spool, info.version);
+      const { dropFields, version } = info;
+      duringHandover(dropFields.length > 0, dropFields, () => this.#machine.restore(spool, version));
       this.#machine.onCommit?.(Buffer.from(info.host));
       this.#lost = false;
       return { stateBytes: this.#size() };

@@ -23,13 +23,22 @@ const CHUNK_LENGTH = 1 << 16;
 // Most of what these hold is in no field.
 const BUILT_IN = [Array, Map, Set, WeakMap, WeakSet, Date, RegExp, Error, Uint8Array];
 
-export function writeState(state: Fields, classes: Classes): Buffer {
-  return new Writer(classes).write(state);
+/** If it is lenient, an instance of a class that is not listed is written with its fields, and a function without any. */
+export function writeState(state: Fields, classes: Classes, lenient = false): Buffer {
+  return new Writer(classes, lenient).write(state);
 }
 
-export function readState(snapshot: Buffer, classes: Classes): Fields {
-  return new Reader(classes).read(JSON.parse(snapshot.toString())) as Fields;
+/** An instance of a class that is not listed has only its fields, and `mend` must take it out of the state. */
+export function readState(snapshot: Buffer, classes: Classes, mend: (state: Fields) => void): Fields {
+  const reader = new Reader(classes);
+  const state = reader.read(JSON.parse(snapshot.toString())) as Fields;
+  mend(state);
+  if (reader.hasStrangers) writeState(state, classes); // it throws at the first that is left
+  return state;
 }
+
+/** The prototypes that stand for classes that are not listed, with their names. */
+const STRANGERS = new WeakMap<object, string>();
 
 /** The tags of objects that are nothing but a prototype and fields. */
 function prototypes(classes: Classes): [string, object | null][] {
@@ -55,8 +64,10 @@ class Writer {
   readonly #chunks: Buffer[] = [];
   #bytes = 0;
   #text = "";
+  readonly #lenient: boolean;
 
-  constructor(classes: Classes) {
+  constructor(classes: Classes, lenient: boolean) {
+    this.#lenient = lenient;
     this.#tags = new Map(prototypes(classes).map(([tag, prototype]) => [prototype, tag]));
   }
 
@@ -69,6 +80,7 @@ class Writer {
 
   /** Writes a value, or adds a task for it and returns true. */
   #begin(value: unknown): boolean {
+    if (this.#lenient && typeof value === "function") value = Object.create(Function.prototype);
     if (typeof value !== "object" || value === null) {
       this.#add(this.#primitive(value));
       return false;
@@ -130,7 +142,13 @@ class Writer {
     }
     const tag = this.#tags.get(prototype);
     if (tag) return this.#tagged(tag, this.#fields(value));
+    const stranger = STRANGERS.get(prototype as object);
+    if (stranger !== undefined)
+      throw this.#misfit(`of the class ${stranger}, which is not in the field "classes": add it, or convert it in migrate`);
     const { name } = value.constructor;
+    // Any other text here means a built-in class, whose content is in no field.
+    if (this.#lenient && Object.prototype.toString.call(value) === "[object Object]")
+      return this.#tagged(`$class ${name}`, this.#fields(value));
     throw this.#misfit(`a ${name}, which cannot be saved: use a plain object, or add a class of your own to the field "classes"`);
   }
 
@@ -203,6 +221,7 @@ class Writer {
 }
 
 class Reader {
+  hasStrangers = false;
   readonly #prototypes: Map<string, object | null>;
   readonly #objects: object[] = [];
   readonly #frozen: unknown[] = [];
@@ -256,9 +275,18 @@ class Reader {
       case "$Map":
         return keep(new Map(), (map) => this.#pairs(map, content as [unknown, unknown][]));
     }
-    const prototype = this.#prototypes.get(tag);
-    if (prototype === undefined) unreadable(`the ${tag.slice(1, 100)}, which is not in the field "classes"`);
-    return keep(Object.create(prototype) as object, (object) => this.#fields(object, content as object));
+    return keep(Object.create(this.#prototype(tag)) as object, (object) => this.#fields(object, content as object));
+  }
+
+  #prototype(tag: string): object | null {
+    const known = this.#prototypes.get(tag);
+    if (known !== undefined) return known;
+    if (!tag.startsWith("$class ")) unreadable(`the unknown ${tag.slice(0, 100)}`);
+    const stranger = {};
+    STRANGERS.set(stranger, tag.slice("$class ".length, 100));
+    this.#prototypes.set(tag, stranger);
+    this.hasStrangers = true;
+    return stranger;
   }
 
   *#array(array: unknown[], json: unknown[]): Task {

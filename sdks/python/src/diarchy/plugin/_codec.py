@@ -5,6 +5,7 @@ The texts of errors become answers, so they never quote Python's own, which chan
 """
 
 import base64
+import contextlib
 import dataclasses
 import enum
 import inspect
@@ -19,6 +20,7 @@ from decimal import Decimal
 from typing import Annotated, Any, Literal
 from uuid import UUID
 
+from . import _handover
 from ._calls import Calls
 from ._timers import Timers
 
@@ -40,6 +42,10 @@ class Misfit(ValueError):
 
     def __str__(self) -> str:
         return f"{self.path[1:]}: {self.args[0]}" if self.path else str(self.args[0])
+
+
+class UnknownField(Misfit):
+    """An object has a field that its type lacks."""
 
 
 def _finite(text: str) -> Decimal:
@@ -104,8 +110,28 @@ def inside(name: object, convert: Converter, value: Any, seen: Seen) -> Any:
     try:
         return convert(value, seen)
     except Misfit as misfit:
+        if isinstance(seen, Lenient):
+            with contextlib.suppress(TypeError):
+                return _as_it_is(value)
         misfit.path = f".{name!s:.60}{misfit.path}"
         raise
+
+
+class Lenient(set[int]):
+    """With this as its second argument, a converter writes the values that do not fit their types as they are."""
+
+
+def _as_it_is(value: Any) -> Any:
+    """The nearest JSON. Raises TypeError if there is none."""
+    if value is None or isinstance(value, str | int | float):
+        return value
+    if isinstance(value, dict):
+        return {str(_as_it_is(key)): _as_it_is(each) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_as_it_is(each) for each in value]
+    if isinstance(value, set | frozenset):
+        return sorted(map(_as_it_is, value), key=json.dumps)  # its own order differs between replicas
+    return _as_it_is(_plain(value))
 
 
 def converter(hint: Any, records: dict[type, Converter]) -> Converter:
@@ -269,8 +295,12 @@ def members(fields: dict[str, Converter], required: list[str], value: Any, seen:
     """Converts the fields of a dataclass, or the arguments of a method."""
     _expect(value, dict, "an object", seen)
     for name in value:
-        if name not in fields:
-            raise Misfit(f"there is no field {json.dumps(name[:60])}" + (f", only {', '.join(fields)}" if fields else ""))
+        if name in fields:
+            continue
+        if isinstance(seen, Lenient):
+            fields = {**fields, name: _anything}
+        elif not _handover.drops(name):
+            raise UnknownField(f"there is no field {json.dumps(name[:60])}" + (f", only {', '.join(fields)}" if fields else ""))
     for name in required:
         if name not in value:
             raise Misfit(f'the field "{name}" is missing')

@@ -11,7 +11,7 @@ from random import Random
 from typing import IO, Any, ClassVar, TypeVar
 
 from .._errors import Refused
-from . import _codec
+from . import _codec, _handover
 from ._calls import Call, Notice
 from ._entry import Entry, current
 
@@ -132,14 +132,25 @@ class Machine:
 
     def snapshot(self) -> bytes | Iterable[bytes]:
         """The whole state. An iterable is read while later commands run, so it must have its own view by now."""
-        return json.dumps(state_converter(type(self))(self, set()), separators=(",", ":")).encode()
+        convert = state_converter(type(self))
+        try:
+            state = convert(self, set())
+        except _codec.Misfit:
+            if not _handover.is_under_way():
+                raise
+            state = convert(self, _codec.Lenient())  # the next version can mend it
+        return json.dumps(state, separators=(",", ":")).encode()
 
     def restore(self, snapshot: IO[bytes], version: str) -> None:
         """Replaces the whole state by the one that a version of this machine has written."""
         state = json.load(snapshot)
         if version != self.version:
             self.migrate(state, version)
-        fields = state_converter(type(self))(state, None)
+        try:
+            fields = state_converter(type(self))(state, None)
+        except _codec.Misfit as misfit:
+            other_way = ", or upgrade with --drop-field" if isinstance(misfit, _codec.UnknownField) else ""
+            raise ValueError(f"the snapshot does not fit: {misfit}; raise version and convert it in migrate{other_way}") from None
         for name in vars(self).keys() - self._names_at_open:
             delattr(self, name)
         type(self).__init__(self, **fields)  # on this object, because __post_init__ may keep references to it

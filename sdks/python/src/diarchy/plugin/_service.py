@@ -11,6 +11,7 @@ from typing import Any
 from .._errors import Refused
 from .._pb import fsm_pb2 as pb
 from .._values import to_bytes, to_text
+from . import _handover
 from ._calls import Notice
 from ._entry import Entry
 from ._machine import Machine, Output, Step, open_machine, reason
@@ -106,9 +107,13 @@ class Service:
             return pb.QueryReply(id=request.id, failure=failure(error))
         return pb.QueryReply(id=request.id, value=value)
 
-    def Snapshot(self, _: Any) -> Iterator[Any]:
-        with self._lock:
-            parts = self._runner.snapshot()
+    def Snapshot(self, request: Any) -> Iterator[Any]:
+        try:
+            with self._lock, _handover.during(request.handover):
+                parts = self._runner.snapshot()
+        except Exception as error:
+            yield pb.SnapshotReply(failure=failure(error), intact=True)
+            return
         yield pb.SnapshotReply(captured=True)
         size = 0
         for part in parts:
@@ -130,7 +135,7 @@ class Service:
             if not whole:
                 raise Refused("the snapshot was cut short")
             file.seek(0)
-            with self._lock:
+            with self._lock, _handover.during(bool(info.drop_fields), info.drop_fields):
                 self._lost = True
                 self._machine.restore(file, info.version)
                 self._machine.on_commit(info.host)
