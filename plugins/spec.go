@@ -19,7 +19,7 @@ type Spec struct {
 	// with the same name. Both consist of letters, digits, '.', '_' and '-'.
 	Name, Version string
 	// Exact says that groups must name this plugin as "NAME@VERSION"; "NAME" alone does
-	// not select it.
+	// not select it, unless it has [FirstVersion] and all plugins of that name are exact.
 	Exact bool
 
 	// Path is the program. Neither the program nor its directory may be a symbolic link
@@ -57,6 +57,10 @@ type Spec struct {
 	// self is set by Self: the plugin is the running program itself.
 	self bool
 }
+
+// FirstVersion is the version of a machine in Python or TypeScript that sets none. A group that names no version
+// may mean this one, but never a later one.
+const FirstVersion = "1"
 
 // Self returns a Spec that starts the running program again, with args, as a plugin. The
 // program must call sdk.Serve when it gets these arguments. On Linux the host copies the
@@ -202,6 +206,8 @@ func (x index) find(name string) (Spec, error) {
 		return *x.byID[ids[0]], nil
 	case len(ids) > 1:
 		return Spec{}, &Error{Plugin: name, Err: fmt.Errorf("several versions are configured; choose one of: %s", strings.Join(ids, ", "))}
+	case x.byID[name+"@"+FirstVersion] != nil:
+		return *x.byID[name+"@"+FirstVersion], nil
 	case len(all) == 0:
 		return Spec{}, &Error{Plugin: name, Err: errors.New("not configured on this node, which has no plugins")}
 	}

@@ -9,6 +9,7 @@ package config
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/text/display"
@@ -98,7 +99,7 @@ type Log struct {
 type Plugin struct {
 	Name string
 	// Exact is true if the block's label is NAME@VERSION. Then groups must refer to the block
-	// by that label; NAME alone is not enough.
+	// by that label; NAME alone is enough only for version 1 (see Config.Plugin).
 	Exact bool
 	Path  string
 	// SHA256 is the required checksum of the executable, in hexadecimal.
@@ -210,12 +211,15 @@ func New() *Config {
 }
 
 // Plugin finds the plugin block for NAME or NAME@VERSION. For NAME@VERSION, the result may also
-// be the block NAME, if its version is VERSION.
+// be the block NAME, if its version is VERSION. Without a block NAME, that name means NAME@1, as it does to the host of plugins.
 func (c *Config) Plugin(name string) (Plugin, bool) {
 	for _, p := range c.Plugins {
 		if p.label() == name || p.Version != "" && p.Name+"@"+p.Version == name {
 			return p, true
 		}
+	}
+	if !strings.Contains(name, "@") {
+		return c.Plugin(name + "@1")
 	}
 	return Plugin{}, false
 }

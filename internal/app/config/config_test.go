@@ -287,11 +287,11 @@ func TestDefaultEngine(t *testing.T) {
 }
 
 func TestSeveralVersionsOfAPlugin(t *testing.T) {
-	c, ps := Parse("node.hcl", []byte("plugin \"p\" {\n version = \"1\"\n path = \"a\"\n}\nplugin \"p@2\" {\n path = \"b\"\n}\nplugin \"p@3\" {\n version = \"3\"\n path = \"c\"\n}\n"))
+	c, ps := Parse("node.hcl", []byte("plugin \"p\" {\n version = \"1\"\n path = \"a\"\n}\nplugin \"p@2\" {\n path = \"b\"\n}\nplugin \"p@3\" {\n version = \"3\"\n path = \"c\"\n}\nplugin \"r@1\" {\n path = \"d\"\n}\nplugin \"q@2\" {\n path = \"e\"\n}\n"))
 	if err := ps.Err(); err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]string{"p": "a", "p@1": "a", "p@2": "b", "p@3": "c", "p@4": "", "q": ""} {
+	for name, want := range map[string]string{"p": "a", "p@1": "a", "p@2": "b", "p@3": "c", "p@4": "", "q": "", "r": "d"} {
 		if p, _ := c.Plugin(name); p.Path != want {
 			t.Errorf("%s means the plugin at %q, expected %q", name, p.Path, want)
 		}
