@@ -17,7 +17,8 @@ import (
 )
 
 const pluginBuildLong = `Pack a project in Python or TypeScript into one file, and print its block for the nodes'
-configuration. Every node needs the same version of Python or Node at the path of --interpreter.
+configuration. The block is called NAME@VERSION, after the version that machine.py or machine.ts
+sets. Every node needs the same version of Python or Node at the path of --interpreter.
 
 In Python, the file has the project's modules and the package diarchy. The nodes also need
 grpcio, protobuf and whatever else the project imports. In TypeScript, the file has all that
@@ -46,7 +47,12 @@ func pluginBuildCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return done(cmd, map[string]string{"path": file, "sha256": sum}, "plugin %q {\n  path   = %s\n  sha256 = %q\n}", name, dev.Quote(file), sum)
+			source, err := os.ReadFile(filepath.Join(dir, language.source))
+			if err != nil {
+				return err
+			}
+			label := name + "@" + versionIn(source)
+			return done(cmd, map[string]string{"plugin": label, "path": file, "sha256": sum}, "plugin %q {\n  path   = %s\n  sha256 = %q\n}", label, dev.Quote(file), sum)
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", "", "the file to write (default DIR/bin/NAME)")
