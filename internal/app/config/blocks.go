@@ -52,6 +52,7 @@ func (k *checker) plugin(p *Plugin) {
 		return
 	}
 	k.checksum(p, refuse)
+	k.interpreter(p)
 }
 
 // checksum checks that a plugin's executable has the configured checksum. CheckPlugin reads
