@@ -27,6 +27,9 @@ var ErrRefused = &engine.Error{Code: codeRefused, Happened: engine.Yes, Message:
 
 // refused returns the error for a refusal by the machine.
 func refused(text string) error {
+	if fsm.IsSkipped(text) {
+		return skipped{ErrSkipped.Because("%s", text)}
+	}
 	if fsm.IsOverQuota(text) {
 		return overQuota{ErrRefused.Because("%s", text)}
 	}

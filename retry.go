@@ -5,6 +5,7 @@ import "github.com/diarchy/diarchy/framework/engine"
 const (
 	codeRefused   engine.Code = "refused"
 	codeOverQuota engine.Code = "over_quota"
+	codeSkipped   engine.Code = "skipped"
 	codeGivenUp   engine.Code = "given_up"
 )
 
@@ -13,7 +14,7 @@ const (
 // library into every program that embeds a node.
 func isFinal(code engine.Code) bool {
 	switch code {
-	case codeRefused, codeOverQuota, codeGivenUp, engine.CodeDeadline, engine.CodeTooLarge, engine.CodeInvalid, engine.CodeUnsupported, engine.CodeDenied, engine.CodeConflict,
+	case codeRefused, codeOverQuota, codeSkipped, codeGivenUp, engine.CodeDeadline, engine.CodeTooLarge, engine.CodeInvalid, engine.CodeUnsupported, engine.CodeDenied, engine.CodeConflict,
 		engine.CodeNoSuchGroup, engine.CodeGroupExists, engine.CodeNoSuchNode, engine.CodeGroupDown, engine.CodeHalted,
 		engine.CodeSessionExpired, engine.CodeResultGone, engine.CodeCompacted, engine.CodeOtherHistory,
 		engine.CodeMembershipChanged, engine.CodeChangeInProgress, engine.CodeWouldLoseQuorum, engine.CodeNotCaughtUp, engine.CodeNotUpgraded:

@@ -22,6 +22,10 @@ func (c *Client) CreateGroup(ctx context.Context, spec *pb.GroupSpec) (*pb.Group
 		return res.GetGroup(), &Error{Code: pb.CodeUnsupported, Happened: Yes,
 			Message: "the group exists now, but has no quota: the node that answered runs an earlier release; upgrade the cluster, then run 'diarchy group quota'"}
 	}
+	if err == nil && spec.GetOnCrash() == "skip" && res.GetGroup().GetSpec().GetOnCrash() == "" {
+		return res.GetGroup(), &Error{Code: pb.CodeUnsupported, Happened: Yes,
+			Message: "the group exists now, but halts at a crash: the node that answered runs an earlier release; upgrade the cluster, then run 'diarchy group on-crash'"}
+	}
 	return res.GetGroup(), err
 }
 
@@ -153,6 +157,13 @@ func (g *Group) PlaceLeader(ctx context.Context, node, zone string) error {
 // that would grow the state beyond it fail with ErrOverQuota. A retry is safe.
 func (g *Group) SetQuota(ctx context.Context, bytes int64) error {
 	_, err := unary(ctx, g.c, true, &pb.SetQuotaRequest{Group: g.name, Quota: bytes}, pb.DiarchyClient.SetQuota)
+	return err
+}
+
+// SetOnCrash says what the group does with a command that crashes its state machine: "halt" or "skip". The
+// sender of a skipped command gets ErrSkipped. A retry is safe.
+func (g *Group) SetOnCrash(ctx context.Context, do string) error {
+	_, err := unary(ctx, g.c, true, &pb.SetOnCrashRequest{Group: g.name, OnCrash: do}, pb.DiarchyClient.SetOnCrash)
 	return err
 }
 

@@ -57,11 +57,11 @@ func (e *Error) Error() string {
 // Unwrap returns the cause, such as context.DeadlineExceeded.
 func (e *Error) Unwrap() error { return e.cause }
 
-// Is compares codes, so that errors.Is finds the sentinels below. ErrOverQuota is a kind of
+// Is compares codes, so that errors.Is finds the sentinels below. ErrOverQuota and ErrSkipped are kinds of
 // ErrRefused.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
-	return ok && (t.Code == e.Code || t.Code == pb.CodeRefused && e.Code == pb.CodeOverQuota)
+	return ok && (t.Code == e.Code || t.Code == pb.CodeRefused && (e.Code == pb.CodeOverQuota || e.Code == pb.CodeSkipped))
 }
 
 // As converts the error to one of the types below if its code matches.
@@ -132,6 +132,7 @@ var (
 	ErrConflict       = &Error{Code: pb.CodeConflict}
 	ErrRefused        = &Error{Code: pb.CodeRefused, Happened: Yes}
 	ErrOverQuota      = &Error{Code: pb.CodeOverQuota, Happened: Yes}
+	ErrSkipped        = &Error{Code: pb.CodeSkipped}
 	ErrGivenUp        = &Error{Code: pb.CodeGivenUp, Happened: Yes}
 	ErrDenied         = &Error{Code: pb.CodeDenied}
 	ErrNoRoom         = &Error{Code: pb.CodeNoRoom}

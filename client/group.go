@@ -172,6 +172,9 @@ func resultOf(ans answer, e *Error) (Result, error) {
 		return Result{}, e
 	}
 	res := Result{Token: ans.token, Value: ans.value, Duplicate: ans.duplicate}
+	if fsm.IsSkipped(ans.refusal) {
+		return res, &Error{Code: pb.CodeSkipped, Message: ans.refusal, Index: ans.token.Number}
+	}
 	if ans.refusal != "" {
 		code := pb.CodeRefused
 		if fsm.IsOverQuota(ans.refusal) {

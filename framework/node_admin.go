@@ -57,6 +57,9 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 		if spec.Quota != 0 && spec.Quota != g.Quota {
 			return service.GroupInfo{}, engine.ErrGroupExists.Because("there is a group %q already, with another quota: 'diarchy group quota' changes that", spec.Name)
 		}
+		if spec.OnCrash != "" && spec.OnCrash.Stored() != g.OnCrash {
+			return service.GroupInfo{}, engine.ErrGroupExists.Because("there is a group %q already, with another on_crash: 'diarchy group on-crash' changes that", spec.Name)
+		}
 	}
 	if err := n.checkLevelOf(spec); err != nil {
 		return service.GroupInfo{}, n.router.clientError(err)
@@ -119,6 +122,9 @@ func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 		return nil
 	}
 	if err := v.NeedsLevel("a quota", level.Quotas); err != nil && spec.Quota != 0 {
+		return err
+	}
+	if err := v.NeedsLevel(skipping, level.Skips); err != nil && spec.OnCrash == service.Skip {
 		return err
 	}
 	if check == nil {
@@ -230,6 +236,10 @@ func (n *Node) compareConfigured(ctx context.Context, g *service.GroupInfo, give
 	if want.Quota != 0 && want.Quota != g.Quota {
 		n.log.Warn("a group has another quota than the configuration says, which applies only to a new group: 'diarchy group quota' changes it",
 			"group", g.Name, "has", g.Quota, "configured", want.Quota)
+	}
+	if want.OnCrash != "" && want.OnCrash.Stored() != g.OnCrash {
+		n.log.Warn("a group has another on_crash than the configuration says, which applies only to a new group: 'diarchy group on-crash' changes it",
+			"group", g.Name, "configured", want.OnCrash)
 	}
 	rest, configured := want, want.EngineSettings()
 	rest.SetEngineSettings(g.EngineSettings())

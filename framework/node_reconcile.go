@@ -196,7 +196,7 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hos
 	case record.Group.Incarnation < g.Incarnation || !slices.Contains(g.Placed, rc.cfg.ID):
 		rc.log.Info("this node's replica is no longer a member: it is stopped and its data kept", "group", g.Name)
 		rc.retire(ctx, r, record)
-	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt ||
+	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt || record.Group.OnCrash != g.OnCrash ||
 		g.Supersedes(&record.Group.Eras) && record.TakesEras(&g.Eras, r.applied()):
 		if err := r.ChangeRecord(func(now *datadir.Record) { now.Adopt(g, r.applied()) }); err != nil {
 			rc.log.Error("a change of a group could not be stored", "group", g.Name, "err", err)

@@ -211,6 +211,12 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 			g := v.ByID[id]
 			return g == nil || v.State.MayLead(g, node)
 		},
+		SkipsCrashes: func() bool {
+			if g := r.views.Get().ByID[id]; g != nil {
+				return g.OnCrash == service.Skip
+			}
+			return r.info().OnCrash == service.Skip
+		},
 		AskPeer: func(ctx context.Context, peer engine.NodeID) { r.others.AskReplica(ctx, id, peer); r.room.Publish() },
 		FetchPayload: func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
 			return r.others.FetchPayload(ctx, id, from, hash)

@@ -106,6 +106,9 @@ func (s *Server) keyCommand(r *request, command []byte) (kv.Outcome, service.Rec
 
 // refused is the error for a command that the state machine refused.
 func refused(rec service.Receipt) error {
+	if fsm.IsSkipped(rec.Err) {
+		return &engine.Error{Code: pb.CodeSkipped, Message: rec.Err, Index: rec.Token.Number}
+	}
 	code := engine.Code(pb.CodeRefused)
 	if fsm.IsOverQuota(rec.Err) {
 		code = pb.CodeOverQuota

@@ -54,7 +54,7 @@ var (
 	ofState    = []string{headerIndex, headerHistory}
 	ofCommand  = []string{headerIndex, headerHistory, headerRepeated}
 	ofRead     = []string{headerIndex, headerHistory, headerAge}
-	ofCommands = []string{pb.CodeRefused, pb.CodeOverQuota, pb.CodeNoRoom, pb.CodeOutcomeUnknown, pb.CodeSessionExpired, pb.CodeResultGone}
+	ofCommands = []string{pb.CodeRefused, pb.CodeOverQuota, pb.CodeSkipped, pb.CodeNoRoom, pb.CodeOutcomeUnknown, pb.CodeSessionExpired, pb.CodeResultGone}
 	ofCalls    = []string{pb.CodeRefused, pb.CodeWaiting, pb.CodeGivenUp, pb.CodeSessionExpired, pb.CodeResultGone}
 	ofStreams  = []string{pb.CodeCompacted, pb.CodeOtherHistory}
 )

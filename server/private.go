@@ -67,6 +67,10 @@ func (s sender) replicaFor(group string, r service.ReplicaStatus) service.Replic
 	if !s.mayReadAll(group) {
 		r.Machine = withoutTexts(r.Machine)
 		leaveOut(&r.Err)
+		if r.LastSkip != nil {
+			r.LastSkip = new(*r.LastSkip)
+			leaveOut(&r.LastSkip.Exception)
+		}
 		leaveOut(&r.Era.NextErr)
 		r.Leaderships = slices.Clone(r.Leaderships)
 		for i := range r.Leaderships {

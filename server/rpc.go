@@ -58,6 +58,7 @@ var procedures = map[string]need{
 	pb.DiarchyFinishUpgradeProcedure: {admin, clusterData},
 	pb.DiarchyDrainNodeProcedure:     {admin, clusterData},
 	pb.DiarchyPlaceLeaderProcedure:   {admin, groupData},
+	pb.DiarchySetOnCrashProcedure:    {admin, groupData},
 	pb.DiarchySetQuotaProcedure:      {admin, groupData},
 	pb.DiarchySwitchEngineProcedure:  {admin, groupData},
 

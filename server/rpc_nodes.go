@@ -59,6 +59,14 @@ func (p *rpc) PlaceLeader(ctx context.Context, m *pb.PlaceLeaderRequest) (*pb.Pl
 	return &pb.PlaceLeaderResponse{}, toConnect(placer.PlaceLeader(ctx, m.Group, service.LeaderPlace{Node: m.Node, Zone: m.Zone}))
 }
 
+func (p *rpc) SetOnCrash(ctx context.Context, m *pb.SetOnCrashRequest) (*pb.SetOnCrashResponse, error) {
+	policies, err := serviceAs[service.CrashPolicies](p, "skip commands that crash")
+	if err != nil {
+		return nil, err
+	}
+	return &pb.SetOnCrashResponse{}, toConnect(policies.SetOnCrash(ctx, m.Group, service.OnCrash(m.OnCrash)))
+}
+
 func (p *rpc) SetQuota(ctx context.Context, m *pb.SetQuotaRequest) (*pb.SetQuotaResponse, error) {
 	quotas, err := serviceAs[service.Quotas](p, "set quotas")
 	if err != nil {

@@ -120,6 +120,8 @@ const (
 	DiarchyPlaceLeaderProcedure = "/diarchy.v1.Diarchy/PlaceLeader"
 	// DiarchySetQuotaProcedure is the fully-qualified name of the Diarchy's SetQuota RPC.
 	DiarchySetQuotaProcedure = "/diarchy.v1.Diarchy/SetQuota"
+	// DiarchySetOnCrashProcedure is the fully-qualified name of the Diarchy's SetOnCrash RPC.
+	DiarchySetOnCrashProcedure = "/diarchy.v1.Diarchy/SetOnCrash"
 	// DiarchySwitchEngineProcedure is the fully-qualified name of the Diarchy's SwitchEngine RPC.
 	DiarchySwitchEngineProcedure = "/diarchy.v1.Diarchy/SwitchEngine"
 	// DiarchyListAccessProcedure is the fully-qualified name of the Diarchy's ListAccess RPC.
@@ -220,6 +222,8 @@ type DiarchyClient interface {
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
+	// SetOnCrash changes what a group does with a command that crashes its state machine.
+	SetOnCrash(context.Context, *SetOnCrashRequest) (*SetOnCrashResponse, error)
 	// SwitchEngine moves a running group to another engine, durability or options, while
 	// clients write. The cluster carries the switch out by itself. It may be repeated.
 	SwitchEngine(context.Context, *SwitchEngineRequest) (*SwitchEngineResponse, error)
@@ -495,6 +499,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("SetQuota")),
 			connect.WithClientOptions(opts...),
 		),
+		setOnCrash: connect.NewClient[SetOnCrashRequest, SetOnCrashResponse](
+			httpClient,
+			baseURL+DiarchySetOnCrashProcedure,
+			connect.WithSchema(diarchyMethods.ByName("SetOnCrash")),
+			connect.WithClientOptions(opts...),
+		),
 		switchEngine: connect.NewClient[SwitchEngineRequest, SwitchEngineResponse](
 			httpClient,
 			baseURL+DiarchySwitchEngineProcedure,
@@ -566,6 +576,7 @@ type diarchyClient struct {
 	drainNode        *connect.Client[DrainNodeRequest, DrainNodeResponse]
 	placeLeader      *connect.Client[PlaceLeaderRequest, PlaceLeaderResponse]
 	setQuota         *connect.Client[SetQuotaRequest, SetQuotaResponse]
+	setOnCrash       *connect.Client[SetOnCrashRequest, SetOnCrashResponse]
 	switchEngine     *connect.Client[SwitchEngineRequest, SwitchEngineResponse]
 	listAccess       *connect.Client[ListAccessRequest, ListAccessResponse]
 	setAccess        *connect.Client[SetAccessRequest, SetAccessResponse]
@@ -922,6 +933,15 @@ func (c *diarchyClient) SetQuota(ctx context.Context, req *SetQuotaRequest) (*Se
 	return nil, err
 }
 
+// SetOnCrash calls diarchy.v1.Diarchy.SetOnCrash.
+func (c *diarchyClient) SetOnCrash(ctx context.Context, req *SetOnCrashRequest) (*SetOnCrashResponse, error) {
+	response, err := c.setOnCrash.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // SwitchEngine calls diarchy.v1.Diarchy.SwitchEngine.
 func (c *diarchyClient) SwitchEngine(ctx context.Context, req *SwitchEngineRequest) (*SwitchEngineResponse, error) {
 	response, err := c.switchEngine.CallUnary(ctx, connect.NewRequest(req))
@@ -1048,6 +1068,8 @@ type DiarchyHandler interface {
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
+	// SetOnCrash changes what a group does with a command that crashes its state machine.
+	SetOnCrash(context.Context, *SetOnCrashRequest) (*SetOnCrashResponse, error)
 	// SwitchEngine moves a running group to another engine, durability or options, while
 	// clients write. The cluster carries the switch out by itself. It may be repeated.
 	SwitchEngine(context.Context, *SwitchEngineRequest) (*SwitchEngineResponse, error)
@@ -1319,6 +1341,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("SetQuota")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchySetOnCrashHandler := connect.NewUnaryHandlerSimple(
+		DiarchySetOnCrashProcedure,
+		svc.SetOnCrash,
+		connect.WithSchema(diarchyMethods.ByName("SetOnCrash")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchySwitchEngineHandler := connect.NewUnaryHandlerSimple(
 		DiarchySwitchEngineProcedure,
 		svc.SwitchEngine,
@@ -1429,6 +1457,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyPlaceLeaderHandler.ServeHTTP(w, r)
 		case DiarchySetQuotaProcedure:
 			diarchySetQuotaHandler.ServeHTTP(w, r)
+		case DiarchySetOnCrashProcedure:
+			diarchySetOnCrashHandler.ServeHTTP(w, r)
 		case DiarchySwitchEngineProcedure:
 			diarchySwitchEngineHandler.ServeHTTP(w, r)
 		case DiarchyListAccessProcedure:
@@ -1612,6 +1642,10 @@ func (UnimplementedDiarchyHandler) PlaceLeader(context.Context, *PlaceLeaderRequ
 
 func (UnimplementedDiarchyHandler) SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetQuota is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) SetOnCrash(context.Context, *SetOnCrashRequest) (*SetOnCrashResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetOnCrash is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) SwitchEngine(context.Context, *SwitchEngineRequest) (*SwitchEngineResponse, error) {

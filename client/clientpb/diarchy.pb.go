@@ -2557,7 +2557,10 @@ type GroupSpec struct {
 	Limits     *Limits           `protobuf:"bytes,8,opt,name=limits,proto3" json:"limits,omitempty"`
 	// The limit on the size of the state, in bytes; 0 for none. SetQuota changes it. Nodes of
 	// earlier releases ignore this field.
-	Quota         int64 `protobuf:"varint,9,opt,name=quota,proto3" json:"quota,omitempty"`
+	Quota int64 `protobuf:"varint,9,opt,name=quota,proto3" json:"quota,omitempty"`
+	// What the group does with a command that crashes its state machine: "halt", which is the
+	// default, or "skip". SetOnCrash changes it. Nodes of earlier releases ignore this field.
+	OnCrash       string `protobuf:"bytes,10,opt,name=on_crash,json=onCrash,proto3" json:"on_crash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2653,6 +2656,13 @@ func (x *GroupSpec) GetQuota() int64 {
 		return x.Quota
 	}
 	return 0
+}
+
+func (x *GroupSpec) GetOnCrash() string {
+	if x != nil {
+		return x.OnCrash
+	}
+	return ""
 }
 
 type GroupInfo struct {
@@ -4905,6 +4915,95 @@ func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{67}
 }
 
+type SetOnCrashRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// "halt" or "skip".
+	OnCrash       string `protobuf:"bytes,2,opt,name=on_crash,json=onCrash,proto3" json:"on_crash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetOnCrashRequest) Reset() {
+	*x = SetOnCrashRequest{}
+	mi := &file_diarchy_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetOnCrashRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetOnCrashRequest) ProtoMessage() {}
+
+func (x *SetOnCrashRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetOnCrashRequest.ProtoReflect.Descriptor instead.
+func (*SetOnCrashRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *SetOnCrashRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SetOnCrashRequest) GetOnCrash() string {
+	if x != nil {
+		return x.OnCrash
+	}
+	return ""
+}
+
+type SetOnCrashResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetOnCrashResponse) Reset() {
+	*x = SetOnCrashResponse{}
+	mi := &file_diarchy_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetOnCrashResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetOnCrashResponse) ProtoMessage() {}
+
+func (x *SetOnCrashResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetOnCrashResponse.ProtoReflect.Descriptor instead.
+func (*SetOnCrashResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{69}
+}
+
 type SwitchEngineRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -4923,7 +5022,7 @@ type SwitchEngineRequest struct {
 
 func (x *SwitchEngineRequest) Reset() {
 	*x = SwitchEngineRequest{}
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4935,7 +5034,7 @@ func (x *SwitchEngineRequest) String() string {
 func (*SwitchEngineRequest) ProtoMessage() {}
 
 func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4948,7 +5047,7 @@ func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineRequest.ProtoReflect.Descriptor instead.
 func (*SwitchEngineRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{68}
+	return file_diarchy_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SwitchEngineRequest) GetGroup() string {
@@ -5000,7 +5099,7 @@ type SwitchEngineResponse struct {
 
 func (x *SwitchEngineResponse) Reset() {
 	*x = SwitchEngineResponse{}
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5012,7 +5111,7 @@ func (x *SwitchEngineResponse) String() string {
 func (*SwitchEngineResponse) ProtoMessage() {}
 
 func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5025,7 +5124,7 @@ func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineResponse.ProtoReflect.Descriptor instead.
 func (*SwitchEngineResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{69}
+	return file_diarchy_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SwitchEngineResponse) GetFrom() *EngineSettings {
@@ -5070,7 +5169,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5082,7 +5181,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5095,7 +5194,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{70}
+	return file_diarchy_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DrainNodeRequest) GetNode() string {
@@ -5135,7 +5234,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5147,7 +5246,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5160,7 +5259,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{71}
+	return file_diarchy_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DrainNodeResponse) GetGroup() string {
@@ -5203,7 +5302,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5215,7 +5314,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5228,7 +5327,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{72}
+	return file_diarchy_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReplaceRequest) GetGroup() string {
@@ -5267,7 +5366,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5279,7 +5378,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5391,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{73}
+	return file_diarchy_proto_rawDescGZIP(), []int{75}
 }
 
 type TransferRequest struct {
@@ -5306,7 +5405,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5318,7 +5417,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5331,7 +5430,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{74}
+	return file_diarchy_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TransferRequest) GetGroup() string {
@@ -5356,7 +5455,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5368,7 +5467,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5381,7 +5480,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{75}
+	return file_diarchy_proto_rawDescGZIP(), []int{77}
 }
 
 type UpgradeRequest struct {
@@ -5403,7 +5502,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5415,7 +5514,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5428,7 +5527,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{76}
+	return file_diarchy_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *UpgradeRequest) GetGroup() string {
@@ -5487,7 +5586,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5598,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5611,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{77}
+	return file_diarchy_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *UpgradeResponse) GetName() string {
@@ -5580,7 +5679,7 @@ type TrialReport struct {
 
 func (x *TrialReport) Reset() {
 	*x = TrialReport{}
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5592,7 +5691,7 @@ func (x *TrialReport) String() string {
 func (*TrialReport) ProtoMessage() {}
 
 func (x *TrialReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5605,7 +5704,7 @@ func (x *TrialReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialReport.ProtoReflect.Descriptor instead.
 func (*TrialReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{78}
+	return file_diarchy_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TrialReport) GetFieldsCompared() bool {
@@ -5667,7 +5766,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5679,7 +5778,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5692,7 +5791,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{79}
+	return file_diarchy_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RebuildRequest) GetGroup() string {
@@ -5717,7 +5816,7 @@ type RebuildResponse struct {
 
 func (x *RebuildResponse) Reset() {
 	*x = RebuildResponse{}
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5729,7 +5828,7 @@ func (x *RebuildResponse) String() string {
 func (*RebuildResponse) ProtoMessage() {}
 
 func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5742,7 +5841,7 @@ func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildResponse.ProtoReflect.Descriptor instead.
 func (*RebuildResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{80}
+	return file_diarchy_proto_rawDescGZIP(), []int{82}
 }
 
 type ResolveRequest struct {
@@ -5763,7 +5862,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5775,7 +5874,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5788,7 +5887,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{81}
+	return file_diarchy_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -5834,7 +5933,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5846,7 +5945,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5859,7 +5958,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{82}
+	return file_diarchy_proto_rawDescGZIP(), []int{84}
 }
 
 type TakeSnapshotRequest struct {
@@ -5871,7 +5970,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5883,7 +5982,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5896,7 +5995,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{83}
+	return file_diarchy_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -5926,7 +6025,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5938,7 +6037,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5951,7 +6050,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{84}
+	return file_diarchy_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -6033,7 +6132,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6045,7 +6144,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6058,7 +6157,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{85}
+	return file_diarchy_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -6105,7 +6204,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6117,7 +6216,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6130,7 +6229,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{86}
+	return file_diarchy_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -6163,7 +6262,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6175,7 +6274,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6188,7 +6287,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{87}
+	return file_diarchy_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -6210,7 +6309,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6222,7 +6321,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6235,7 +6334,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{88}
+	return file_diarchy_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -6271,7 +6370,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6283,7 +6382,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6296,7 +6395,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{89}
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -6322,7 +6421,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6334,7 +6433,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6347,7 +6446,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{90}
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -6368,7 +6467,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6380,7 +6479,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6393,7 +6492,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -6429,7 +6528,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6540,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6553,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -6512,7 +6611,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6524,7 +6623,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6537,7 +6636,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -6625,7 +6724,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6637,7 +6736,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6650,7 +6749,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 type ListNodesResponse struct {
@@ -6662,7 +6761,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6674,7 +6773,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6687,7 +6786,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -6719,7 +6818,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6731,7 +6830,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6744,7 +6843,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *PoolMember) GetName() string {
@@ -6820,7 +6919,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6832,7 +6931,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6845,7 +6944,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -6884,7 +6983,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6896,7 +6995,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6909,7 +7008,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 type MembersResponse struct {
@@ -6921,7 +7020,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6933,7 +7032,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6946,7 +7045,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -6965,7 +7064,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6977,7 +7076,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6990,7 +7089,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -7010,7 +7109,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7022,7 +7121,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7035,7 +7134,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -7053,7 +7152,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7065,7 +7164,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7078,7 +7177,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 type LeaveResponse struct {
@@ -7089,7 +7188,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7101,7 +7200,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7114,7 +7213,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{103}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 type ForceLeaveRequest struct {
@@ -7126,7 +7225,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7138,7 +7237,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7151,7 +7250,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{104}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -7169,7 +7268,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7181,7 +7280,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7194,7 +7293,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{105}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 type Plugin struct {
@@ -7214,7 +7313,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7226,7 +7325,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7239,7 +7338,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Plugin) GetName() string {
@@ -7306,7 +7405,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7318,7 +7417,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7331,7 +7430,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -7377,7 +7476,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7389,7 +7488,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7402,7 +7501,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 type ListPluginsResponse struct {
@@ -7414,7 +7513,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7426,7 +7525,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7439,7 +7538,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -7458,7 +7557,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7470,7 +7569,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7483,7 +7582,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -7502,7 +7601,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7514,7 +7613,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7527,7 +7626,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -7545,7 +7644,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7557,7 +7656,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7570,7 +7669,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 type StatusResponse struct {
@@ -7588,7 +7687,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7600,7 +7699,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7613,7 +7712,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -7659,7 +7758,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7671,7 +7770,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7684,7 +7783,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 type VersionResponse struct {
@@ -7700,7 +7799,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7712,7 +7811,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7725,7 +7824,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -7770,7 +7869,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7782,7 +7881,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7795,7 +7894,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -7837,7 +7936,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7849,7 +7948,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7862,7 +7961,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Access) GetName() string {
@@ -7908,7 +8007,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7920,7 +8019,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7933,7 +8032,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 type ListAccessResponse struct {
@@ -7945,7 +8044,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7957,7 +8056,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7970,7 +8069,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -7992,7 +8091,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8004,7 +8103,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8017,7 +8116,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -8042,7 +8141,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8054,7 +8153,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8067,7 +8166,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 type RemoveAccessRequest struct {
@@ -8079,7 +8178,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8091,7 +8190,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8104,7 +8203,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -8122,7 +8221,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8134,7 +8233,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8147,7 +8246,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -8324,7 +8423,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\bsessions\x18\x03 \x01(\x03R\bsessions\x12%\n" +
 	"\x0esession_window\x18\x04 \x01(\x03R\rsessionWindow\x120\n" +
 	"\x14session_result_bytes\x18\x05 \x01(\x03R\x12sessionResultBytes\x12'\n" +
-	"\x0fcompare_seconds\x18\x06 \x01(\x03R\x0ecompareSeconds\"\xdf\x02\n" +
+	"\x0fcompare_seconds\x18\x06 \x01(\x03R\x0ecompareSeconds\"\xfa\x02\n" +
 	"\tGroupSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06engine\x18\x02 \x01(\tR\x06engine\x12\x18\n" +
@@ -8336,7 +8435,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"durability\x12<\n" +
 	"\aoptions\x18\a \x03(\v2\".diarchy.v1.GroupSpec.OptionsEntryR\aoptions\x12*\n" +
 	"\x06limits\x18\b \x01(\v2\x12.diarchy.v1.LimitsR\x06limits\x12\x14\n" +
-	"\x05quota\x18\t \x01(\x03R\x05quota\x1a:\n" +
+	"\x05quota\x18\t \x01(\x03R\x05quota\x12\x19\n" +
+	"\bon_crash\x18\n" +
+	" \x01(\tR\aonCrash\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x02\n" +
@@ -8516,7 +8617,11 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0fSetQuotaRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05quota\x18\x02 \x01(\x03R\x05quota\"\x12\n" +
-	"\x10SetQuotaResponse\"\x9c\x01\n" +
+	"\x10SetQuotaResponse\"D\n" +
+	"\x11SetOnCrashRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x19\n" +
+	"\bon_crash\x18\x02 \x01(\tR\aonCrash\"\x14\n" +
+	"\x12SetOnCrashResponse\"\x9c\x01\n" +
 	"\x13SwitchEngineRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12*\n" +
 	"\x02to\x18\x02 \x01(\v2\x1a.diarchy.v1.EngineSettingsR\x02to\x12\x12\n" +
@@ -8751,7 +8856,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\xe0\x1a\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\xad\x1b\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -8799,7 +8904,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"\rFinishUpgrade\x12 .diarchy.v1.FinishUpgradeRequest\x1a!.diarchy.v1.FinishUpgradeResponse\x12H\n" +
 	"\tDrainNode\x12\x1c.diarchy.v1.DrainNodeRequest\x1a\x1d.diarchy.v1.DrainNodeResponse\x12N\n" +
 	"\vPlaceLeader\x12\x1e.diarchy.v1.PlaceLeaderRequest\x1a\x1f.diarchy.v1.PlaceLeaderResponse\x12E\n" +
-	"\bSetQuota\x12\x1b.diarchy.v1.SetQuotaRequest\x1a\x1c.diarchy.v1.SetQuotaResponse\x12Q\n" +
+	"\bSetQuota\x12\x1b.diarchy.v1.SetQuotaRequest\x1a\x1c.diarchy.v1.SetQuotaResponse\x12K\n" +
+	"\n" +
+	"SetOnCrash\x12\x1d.diarchy.v1.SetOnCrashRequest\x1a\x1e.diarchy.v1.SetOnCrashResponse\x12Q\n" +
 	"\fSwitchEngine\x12\x1f.diarchy.v1.SwitchEngineRequest\x1a .diarchy.v1.SwitchEngineResponse\x12K\n" +
 	"\n" +
 	"ListAccess\x12\x1d.diarchy.v1.ListAccessRequest\x1a\x1e.diarchy.v1.ListAccessResponse\x12H\n" +
@@ -8819,7 +8926,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -8893,64 +9000,66 @@ var file_diarchy_proto_goTypes = []any{
 	(*PlaceLeaderResponse)(nil),      // 69: diarchy.v1.PlaceLeaderResponse
 	(*SetQuotaRequest)(nil),          // 70: diarchy.v1.SetQuotaRequest
 	(*SetQuotaResponse)(nil),         // 71: diarchy.v1.SetQuotaResponse
-	(*SwitchEngineRequest)(nil),      // 72: diarchy.v1.SwitchEngineRequest
-	(*SwitchEngineResponse)(nil),     // 73: diarchy.v1.SwitchEngineResponse
-	(*DrainNodeRequest)(nil),         // 74: diarchy.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 75: diarchy.v1.DrainNodeResponse
-	(*ReplaceRequest)(nil),           // 76: diarchy.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),          // 77: diarchy.v1.ReplaceResponse
-	(*TransferRequest)(nil),          // 78: diarchy.v1.TransferRequest
-	(*TransferResponse)(nil),         // 79: diarchy.v1.TransferResponse
-	(*UpgradeRequest)(nil),           // 80: diarchy.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),          // 81: diarchy.v1.UpgradeResponse
-	(*TrialReport)(nil),              // 82: diarchy.v1.TrialReport
-	(*RebuildRequest)(nil),           // 83: diarchy.v1.RebuildRequest
-	(*RebuildResponse)(nil),          // 84: diarchy.v1.RebuildResponse
-	(*ResolveRequest)(nil),           // 85: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 86: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 87: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 88: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 89: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 90: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 91: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 92: diarchy.v1.ChecksumResponse
-	(*SaveSnapshotRequest)(nil),      // 93: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 94: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 95: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 96: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 97: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 98: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 99: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 100: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 101: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 102: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 103: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 104: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 105: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 106: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 107: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 108: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 109: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 110: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 111: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 112: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 113: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 114: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 115: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 116: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 117: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 118: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 119: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 120: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 121: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 122: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 123: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 124: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 125: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 126: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 127: diarchy.v1.RemoveAccessResponse
-	nil,                              // 128: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 129: diarchy.v1.EngineSettings.OptionsEntry
+	(*SetOnCrashRequest)(nil),        // 72: diarchy.v1.SetOnCrashRequest
+	(*SetOnCrashResponse)(nil),       // 73: diarchy.v1.SetOnCrashResponse
+	(*SwitchEngineRequest)(nil),      // 74: diarchy.v1.SwitchEngineRequest
+	(*SwitchEngineResponse)(nil),     // 75: diarchy.v1.SwitchEngineResponse
+	(*DrainNodeRequest)(nil),         // 76: diarchy.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),        // 77: diarchy.v1.DrainNodeResponse
+	(*ReplaceRequest)(nil),           // 78: diarchy.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),          // 79: diarchy.v1.ReplaceResponse
+	(*TransferRequest)(nil),          // 80: diarchy.v1.TransferRequest
+	(*TransferResponse)(nil),         // 81: diarchy.v1.TransferResponse
+	(*UpgradeRequest)(nil),           // 82: diarchy.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),          // 83: diarchy.v1.UpgradeResponse
+	(*TrialReport)(nil),              // 84: diarchy.v1.TrialReport
+	(*RebuildRequest)(nil),           // 85: diarchy.v1.RebuildRequest
+	(*RebuildResponse)(nil),          // 86: diarchy.v1.RebuildResponse
+	(*ResolveRequest)(nil),           // 87: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 88: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 89: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 90: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),             // 91: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),          // 92: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 93: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 94: diarchy.v1.ChecksumResponse
+	(*SaveSnapshotRequest)(nil),      // 95: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),            // 96: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),     // 97: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 98: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 99: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 100: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 101: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 102: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 103: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 104: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 105: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 106: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 107: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 108: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 109: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 110: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 111: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 112: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 113: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 114: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 115: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 116: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 117: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 118: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 119: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 120: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 121: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 122: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 123: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 124: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 125: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 126: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 127: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 128: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 129: diarchy.v1.RemoveAccessResponse
+	nil,                              // 130: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 131: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -8974,11 +9083,11 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	128, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	130, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	129, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	131, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	48,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
@@ -8999,21 +9108,21 @@ var file_diarchy_proto_depIdxs = []int32{
 	41,  // 43: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
 	41,  // 44: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
 	41,  // 45: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
-	82,  // 46: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	90,  // 47: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	89,  // 48: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	88,  // 49: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	97,  // 50: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	101, // 51: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	100, // 52: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	111, // 53: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	110, // 54: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	110, // 55: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	97,  // 56: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	84,  // 46: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
+	92,  // 47: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	91,  // 48: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	90,  // 49: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	99,  // 50: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	103, // 51: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	102, // 52: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	113, // 53: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	112, // 54: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	112, // 55: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	99,  // 56: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
 	49,  // 57: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	120, // 58: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	121, // 59: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	121, // 60: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	122, // 58: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	123, // 59: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	123, // 60: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
 	7,   // 61: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
 	9,   // 62: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
 	13,  // 63: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
@@ -9031,83 +9140,85 @@ var file_diarchy_proto_depIdxs = []int32{
 	57,  // 75: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
 	59,  // 76: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
 	61,  // 77: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	76,  // 78: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	78,  // 79: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	80,  // 80: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	80,  // 81: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	83,  // 82: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	85,  // 83: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	87,  // 84: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	91,  // 85: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	93,  // 86: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	94,  // 87: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	96,  // 88: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	98,  // 89: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	102, // 90: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	104, // 91: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	106, // 92: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	108, // 93: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	112, // 94: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	114, // 95: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	116, // 96: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	118, // 97: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	78,  // 78: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	80,  // 79: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	82,  // 80: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	82,  // 81: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	85,  // 82: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	87,  // 83: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	89,  // 84: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	93,  // 85: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	95,  // 86: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	96,  // 87: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	98,  // 88: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	100, // 89: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	104, // 90: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	106, // 91: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	108, // 92: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	110, // 93: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	114, // 94: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	116, // 95: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	118, // 96: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	120, // 97: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
 	63,  // 98: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
 	66,  // 99: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	74,  // 100: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	76,  // 100: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
 	68,  // 101: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
 	70,  // 102: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	72,  // 103: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	122, // 104: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	124, // 105: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	126, // 106: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 107: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 108: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 109: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 110: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 111: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 112: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 113: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 114: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 115: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 116: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 117: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 118: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	51,  // 119: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	53,  // 120: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	58,  // 121: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	60,  // 122: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	62,  // 123: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	77,  // 124: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	79,  // 125: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	81,  // 126: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	81,  // 127: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	84,  // 128: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	86,  // 129: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	88,  // 130: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	92,  // 131: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	95,  // 132: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	95,  // 133: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	88,  // 134: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	99,  // 135: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	103, // 136: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	105, // 137: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	107, // 138: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	109, // 139: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	113, // 140: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	115, // 141: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	117, // 142: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	119, // 143: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	64,  // 144: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	67,  // 145: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	75,  // 146: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	69,  // 147: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	71,  // 148: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	73,  // 149: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	123, // 150: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	125, // 151: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	127, // 152: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	107, // [107:153] is the sub-list for method output_type
-	61,  // [61:107] is the sub-list for method input_type
+	72,  // 103: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	74,  // 104: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	124, // 105: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	126, // 106: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	128, // 107: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 108: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 109: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 110: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 111: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 112: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 113: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 114: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 115: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 116: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 117: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 118: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 119: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	51,  // 120: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	53,  // 121: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	58,  // 122: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	60,  // 123: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	62,  // 124: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	79,  // 125: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	81,  // 126: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	83,  // 127: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	83,  // 128: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	86,  // 129: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	88,  // 130: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	90,  // 131: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	94,  // 132: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	97,  // 133: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	97,  // 134: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	90,  // 135: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	101, // 136: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	105, // 137: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	107, // 138: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	109, // 139: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	111, // 140: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	115, // 141: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	117, // 142: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	119, // 143: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	121, // 144: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	64,  // 145: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	67,  // 146: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	77,  // 147: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	69,  // 148: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	71,  // 149: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	73,  // 150: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	75,  // 151: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	125, // 152: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	127, // 153: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	129, // 154: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	108, // [108:155] is the sub-list for method output_type
+	61,  // [61:108] is the sub-list for method input_type
 	61,  // [61:61] is the sub-list for extension type_name
 	61,  // [61:61] is the sub-list for extension extendee
 	0,   // [0:61] is the sub-list for field type_name
@@ -9118,14 +9229,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[117].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[119].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   126,
+			NumMessages:   128,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

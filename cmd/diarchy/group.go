@@ -27,7 +27,7 @@ func groupCommand(io stdio) *cobra.Command {
 		changeCommand("promote", pb.ChangeOp_CHANGE_OP_PROMOTE, "Make a learner a voter, once it has caught up"),
 		changeCommand("demote", pb.ChangeOp_CHANGE_OP_DEMOTE, "Make a voter a learner"),
 		changeCommand("remove", pb.ChangeOp_CHANGE_OP_REMOVE, "Remove a node's replica from the group"),
-		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(), groupQuotaCommand(), groupEngineCommand(),
+		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(), groupQuotaCommand(), groupOnCrashCommand(), groupEngineCommand(),
 		groupUpgradeCommand(), groupRebuildCommand(), groupResolveCommand(), groupRecoverCommand(), groupExportCommand(), snapshotCommand(io),
 	))
 }
@@ -63,6 +63,7 @@ type groupRow struct {
 	Incarnation uint32   `json:"incarnation"`
 	System      bool     `json:"system,omitempty"`
 	Quota       int64    `json:"quota,omitempty"`
+	OnCrash     string   `json:"on_crash,omitempty"`
 	// Engine, Durability and Options are those of this era, also while SwitchingTo is set.
 	Era         uint32                  `json:"era,omitempty"`
 	Options     map[string]string       `json:"options,omitempty"`
@@ -85,7 +86,7 @@ func groupRowOf(g *pb.GroupInfo, names func(string) string) groupRow {
 	r := groupRow{
 		Name: s.GetName(), ID: g.GetId(), Engine: s.GetEngine(), Machine: s.GetMachine(), Replicas: s.GetReplicas(),
 		Durability: s.GetDurability(), Incarnation: g.GetIncarnation(), System: g.GetSystem(), Quota: s.GetQuota(), Nodes: []string{},
-		Era: g.GetEra(), Options: s.GetOptions(),
+		Era: g.GetEra(), Options: s.GetOptions(), OnCrash: s.GetOnCrash(),
 	}
 	if w := g.GetSwitch(); w != nil {
 		r.SwitchingTo = new(specpb.Settings(w.GetTo()))
@@ -155,8 +156,7 @@ type replicaRow struct {
 	Problem   string        `json:"problem,omitempty"`
 	Condition string        `json:"condition,omitempty"`
 	CatchUp   time.Duration `json:"catch_up,omitempty"`
-	// Skipped has the numbers of the commands that the group has skipped at an operator's
-	// request.
+	// Skipped has the numbers of the commands that the group has skipped.
 	Skipped []uint64 `json:"skipped,omitempty"`
 }
 
@@ -230,6 +230,9 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 	} else if h != nil {
 		fmt.Fprintf(w, "voters that work: %s; the group takes no commands\n", votersText(*h))
 	}
+	if s.Group.OnCrash != "" {
+		fmt.Fprintf(w, "the group %s\n", onCrashText(s.Group.OnCrash))
+	}
 	if u := s.Usage; u.Counted && u.Quota == 0 {
 		fmt.Fprintf(w, "state: %s, no quota\n", health.DescribeUsage(u))
 	} else if u.Counted {
@@ -260,8 +263,8 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 		skipped = append(skipped, r.Skipped...)
 	}
 	slices.Sort(skipped)
-	for _, number := range slices.Compact(skipped) {
-		fmt.Fprintf(w, "\nthe group skipped command %d, which crashed its state machine\n", number)
+	if skipped = slices.Compact(skipped); len(skipped) > 0 {
+		fmt.Fprintf(w, "\n%s\n", skippedText(skipped))
 	}
 	for _, p := range s.Problems {
 		fmt.Fprintf(w, "\nproblem: %s\n", p)

@@ -47,6 +47,8 @@ func groupCreateCommand() *cobra.Command {
 	f.Var(bytesize.Flag[int64]{To: &spec.Limits.CommandBytes}, "command-bytes", "maximum size of a command (default 1 MiB, at most 32 MiB)")
 	f.Var(bytesize.Flag[int64]{To: &spec.Limits.ResultBytes}, "result-bytes", "maximum size of a result (default: same as for commands, at least 1 MiB)")
 	f.StringVar(&quota, "quota", "none", "maximum size of the group's state, such as 2GiB; 'diarchy group quota' changes it")
+	f.StringVar(&spec.OnCrash, "on-crash", "", "what to do with a command that crashes the state machine: halt (default) or skip; see 'diarchy group on-crash'")
+	complete(cmd, "on-crash", "halt", "skip")
 	complete(cmd, "engine", engineNames()...)
 	complete(cmd, "durability", "disk", "memory")
 	return cmd

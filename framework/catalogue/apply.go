@@ -36,6 +36,7 @@ const (
 	OpStage       Op = "stage"       // ID, Move, Stage
 	OpVote        Op = "vote"        // ID, Target, Cancel: an operator has promoted the replica; with Cancel, demoted it
 	OpQuota       Op = "quota"       // ID, Quota; QuotaAt, if the group has this quota already
+	OpOnCrash     Op = "on-crash"    // ID, OnCrash
 	OpSwitch      Op = "switch"      // ID, Incarnation, Eras, Stage: see switch.go
 )
 
@@ -62,6 +63,7 @@ type Command struct {
 	Stage       Stage              `json:"stage,omitempty"`
 	Quota       int64              `json:"quota,omitempty"`
 	QuotaAt     uint64             `json:"quota_at,omitempty"`
+	OnCrash     service.OnCrash    `json:"on_crash,omitempty"`
 	Eras        *service.Eras      `json:"eras,omitempty"`
 }
 
@@ -116,6 +118,10 @@ func (s *State) apply(data []byte) (any, error) {
 	case OpQuota:
 		if s.FeatureLevel() >= level.Quotas {
 			return nil, s.onGroup(c, s.setQuota)
+		}
+	case OpOnCrash:
+		if s.FeatureLevel() >= level.Skips {
+			return nil, s.onGroup(c, setOnCrash)
 		}
 	case OpSwitch:
 		if s.FeatureLevel() >= level.Eras {
@@ -231,6 +237,9 @@ func (s *State) create(c Command) (any, error) {
 	spec := c.Spec.WithDefaults()
 	if s.FeatureLevel() < level.Quotas {
 		spec.Quota = 0 // as on the replicas of earlier releases, which do not know the field
+	}
+	if spec.OnCrash = spec.OnCrash.Stored(); s.FeatureLevel() < level.Skips {
+		spec.OnCrash = "" // likewise
 	}
 	if err := spec.Validate(); err != nil {
 		return nil, err

@@ -37,7 +37,7 @@ func CheckSame(have, want service.GroupSpec) error {
 }
 
 // Difference returns the name of the first setting that differs between two specs, with
-// both values. The name is "" if the specs are equal. Quotas are not compared, because they change.
+// both values. The name is "" if the specs are equal. Quota and OnCrash are not compared, because they change.
 func Difference(have, want service.GroupSpec) (what string, h, w any) {
 	have, want = have.WithDefaults(), want.WithDefaults()
 	switch {

@@ -104,6 +104,9 @@ type GroupConfig struct {
 	// MayLead reports whether the group's leader may be on a node. The operator can limit the
 	// leader to one node or zone. nil allows every node.
 	MayLead func(engine.NodeID) bool
+	// SkipsCrashes reports whether the group has the setting service.Skip now. It is called for every batch
+	// of reads. nil means service.Halt.
+	SkipsCrashes func() bool
 	// AskPeer asks another replica for its status, which PeerState then returns. May be
 	// nil.
 	AskPeer func(context.Context, engine.NodeID)
@@ -179,6 +182,9 @@ func (c *GroupConfig) WithDefaults() {
 	}
 	if c.ClusterTime == nil {
 		c.ClusterTime = func(now time.Time) (time.Time, bool) { return now, true }
+	}
+	if c.SkipsCrashes == nil {
+		c.SkipsCrashes = func() bool { return false }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

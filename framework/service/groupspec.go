@@ -100,6 +100,9 @@ func (s GroupSpec) Validate() error {
 	if s.Durability != "disk" && s.Durability != "memory" {
 		return engine.ErrInvalid.Because("group %q: durability = %q, expected \"disk\" or \"memory\"", s.Name, s.Durability)
 	}
+	if err := cmp.Or(s.OnCrash, Halt).Validate(); err != nil {
+		return engine.ErrInvalid.Because("group %q: %s", s.Name, err)
+	}
 	return s.validateSizes()
 }
 
@@ -183,6 +186,9 @@ type GroupSpec struct {
 	// Quota limits the size of the group's state, in bytes as its machine counts them; 0 for no limit.
 	// Unlike the limits, it can be changed later: see Quotas.
 	Quota int64 `json:"quota,omitempty"`
+	// OnCrash is what the group does with a command that crashes its machine; "" means Halt. It can be
+	// changed later: see CrashPolicies.
+	OnCrash OnCrash `json:"on_crash,omitempty"`
 }
 
 // Limits influence the results of commands, so all replicas of a group must use the same

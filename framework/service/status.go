@@ -94,9 +94,13 @@ type ReplicaStatus struct {
 	SnapshotProgress int64 `json:"snapshot_progress"`
 	// Digests is nil until the machine has started.
 	Digests *DigestReport `json:"digests,omitempty"`
-	// Skipped are the numbers of the newest commands that were not executed, because an
-	// operator decided to skip them.
+	// Skipped are the numbers of the newest commands that were not executed, because the group
+	// or an operator decided to skip them.
 	Skipped []uint64 `json:"skipped,omitempty"`
+	// SkipsCrashes is true if the replica knows that its group has the setting Skip. LastSkip is the
+	// newest command that the group has skipped by itself, if this replica keeps one.
+	SkipsCrashes bool            `json:"skips_crashes,omitempty"`
+	LastSkip     *SkippedCommand `json:"last_skip,omitempty"`
 	// Leaderships are the newest changes of leader that the replica saw, oldest first.
 	Leaderships []Leadership `json:"leaderships,omitempty"`
 	// Latency is nil until a command is proposed on the replica.
@@ -174,6 +178,8 @@ type MachineStatus struct {
 	LostAt time.Time `json:"lost_at,omitzero"`
 	// Aside is set from when the replica has closed its machine for lack of memory until one runs again.
 	Aside bool `json:"aside,omitempty"`
+	// Skipping is set while the machine is started again in order to skip a command. Requests wait meanwhile.
+	Skipping bool `json:"skipping,omitempty"`
 	// Halted is set while the machine is halted before a command that crashes it.
 	Halted *HaltedCommand `json:"halted,omitempty"`
 	// SnapshotFailure is set while the machine cannot write its state.
@@ -272,7 +278,7 @@ type SnapshotReport struct {
 	MachineName    string          `json:"machine_name"`
 	MachineVersion string          `json:"machine_version"`
 	Bytes          int64           `json:"bytes"`
-	// Skipped are the numbers of the newest commands that an operator decided to skip.
+	// Skipped are the numbers of the newest commands that were skipped.
 	Skipped []uint64 `json:"skipped,omitempty"`
 	// Catalogue says what was restored from a backup of the system group. It is nil for other
 	// groups.

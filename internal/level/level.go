@@ -82,6 +82,9 @@ const (
 	// SwitchesEnd: a leader can call off a decided switch whose engine does not work. A recovery that may have
 	// missed the end of a switch raises the group's terms, also in its first era.
 	SwitchesEnd = 5
+	// Skips: a group can skip a command that throws, by itself. The catalogue says which groups do, and
+	// a decision in the log can have the exception's text.
+	Skips = 5
 	// UpgradeTerms: the entry that changes a group's machine may name fields to drop, and may let the new
 	// machine replay the log in place of taking over the state.
 	UpgradeTerms = 5

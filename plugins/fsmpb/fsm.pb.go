@@ -24,6 +24,117 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type Crash_Source int32
+
+const (
+	// Something in the batch. In a machine without ticks, that is a command.
+	Crash_SOURCE_UNSPECIFIED Crash_Source = 0
+	Crash_COMMAND            Crash_Source = 1
+	// A timer, also one that fires just before a command.
+	Crash_TIMER  Crash_Source = 2
+	Crash_NOTICE Crash_Source = 3
+)
+
+// Enum value maps for Crash_Source.
+var (
+	Crash_Source_name = map[int32]string{
+		0: "SOURCE_UNSPECIFIED",
+		1: "COMMAND",
+		2: "TIMER",
+		3: "NOTICE",
+	}
+	Crash_Source_value = map[string]int32{
+		"SOURCE_UNSPECIFIED": 0,
+		"COMMAND":            1,
+		"TIMER":              2,
+		"NOTICE":             3,
+	}
+)
+
+func (x Crash_Source) Enum() *Crash_Source {
+	p := new(Crash_Source)
+	*p = x
+	return p
+}
+
+func (x Crash_Source) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Crash_Source) Descriptor() protoreflect.EnumDescriptor {
+	return file_plugins_fsmpb_fsm_proto_enumTypes[0].Descriptor()
+}
+
+func (Crash_Source) Type() protoreflect.EnumType {
+	return &file_plugins_fsmpb_fsm_proto_enumTypes[0]
+}
+
+func (x Crash_Source) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Crash_Source.Descriptor instead.
+func (Crash_Source) EnumDescriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{1, 0}
+}
+
+type Crash_Cause int32
+
+const (
+	Crash_CAUSE_UNSPECIFIED Crash_Cause = 0
+	// An ordinary exception, which every replica would get.
+	Crash_EXCEPTION Crash_Cause = 1
+	Crash_MEMORY    Crash_Cause = 2
+	// The disk, or anything else of the operating system.
+	Crash_DISK   Crash_Cause = 3
+	Crash_IMPORT Crash_Cause = 4
+)
+
+// Enum value maps for Crash_Cause.
+var (
+	Crash_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "EXCEPTION",
+		2: "MEMORY",
+		3: "DISK",
+		4: "IMPORT",
+	}
+	Crash_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED": 0,
+		"EXCEPTION":         1,
+		"MEMORY":            2,
+		"DISK":              3,
+		"IMPORT":            4,
+	}
+)
+
+func (x Crash_Cause) Enum() *Crash_Cause {
+	p := new(Crash_Cause)
+	*p = x
+	return p
+}
+
+func (x Crash_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Crash_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_plugins_fsmpb_fsm_proto_enumTypes[1].Descriptor()
+}
+
+func (Crash_Cause) Type() protoreflect.EnumType {
+	return &file_plugins_fsmpb_fsm_proto_enumTypes[1]
+}
+
+func (x Crash_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Crash_Cause.Descriptor instead.
+func (Crash_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{1, 1}
+}
+
 type Notice_Kind int32
 
 const (
@@ -62,11 +173,11 @@ func (x Notice_Kind) String() string {
 }
 
 func (Notice_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_plugins_fsmpb_fsm_proto_enumTypes[0].Descriptor()
+	return file_plugins_fsmpb_fsm_proto_enumTypes[2].Descriptor()
 }
 
 func (Notice_Kind) Type() protoreflect.EnumType {
-	return &file_plugins_fsmpb_fsm_proto_enumTypes[0]
+	return &file_plugins_fsmpb_fsm_proto_enumTypes[2]
 }
 
 func (x Notice_Kind) Number() protoreflect.EnumNumber {
@@ -75,7 +186,7 @@ func (x Notice_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Notice_Kind.Descriptor instead.
 func (Notice_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{5, 0}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{6, 0}
 }
 
 // Failure is an error that the machine returned. The gRPC status is only for errors of
@@ -83,8 +194,10 @@ func (Notice_Kind) EnumDescriptor() ([]byte, []int) {
 type Failure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// unsupported: the machine does not have this method.
-	Unsupported   bool   `protobuf:"varint,1,opt,name=unsupported,proto3" json:"unsupported,omitempty"`
-	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Unsupported bool   `protobuf:"varint,1,opt,name=unsupported,proto3" json:"unsupported,omitempty"`
+	Message     string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// crash says what has thrown in a batch. Without it, no group skips the command.
+	Crash         *Crash `protobuf:"bytes,3,opt,name=crash,proto3" json:"crash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -133,6 +246,85 @@ func (x *Failure) GetMessage() string {
 	return ""
 }
 
+func (x *Failure) GetCrash() *Crash {
+	if x != nil {
+		return x.Crash
+	}
+	return nil
+}
+
+// Crash describes an exception that has ended a batch. A group may skip a command only if
+// the command itself has thrown, and cause is EXCEPTION.
+type Crash struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Source Crash_Source           `protobuf:"varint,1,opt,name=source,proto3,enum=diarchy.plugin.v1.Crash_Source" json:"source,omitempty"`
+	Cause  Crash_Cause            `protobuf:"varint,2,opt,name=cause,proto3,enum=diarchy.plugin.v1.Crash_Cause" json:"cause,omitempty"`
+	// command is the index of the command that has thrown; 0 if that is not known.
+	Command uint64 `protobuf:"varint,3,opt,name=command,proto3" json:"command,omitempty"`
+	// text is for the command's sender. It has no stack, and no line of the program.
+	Text          string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Crash) Reset() {
+	*x = Crash{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Crash) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Crash) ProtoMessage() {}
+
+func (x *Crash) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Crash.ProtoReflect.Descriptor instead.
+func (*Crash) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Crash) GetSource() Crash_Source {
+	if x != nil {
+		return x.Source
+	}
+	return Crash_SOURCE_UNSPECIFIED
+}
+
+func (x *Crash) GetCause() Crash_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return Crash_CAUSE_UNSPECIFIED
+}
+
+func (x *Crash) GetCommand() uint64 {
+	if x != nil {
+		return x.Command
+	}
+	return 0
+}
+
+func (x *Crash) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 type Capabilities struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Digest  bool                   `protobuf:"varint,1,opt,name=digest,proto3" json:"digest,omitempty"`
@@ -159,7 +351,7 @@ type Capabilities struct {
 
 func (x *Capabilities) Reset() {
 	*x = Capabilities{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[1]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -171,7 +363,7 @@ func (x *Capabilities) String() string {
 func (*Capabilities) ProtoMessage() {}
 
 func (x *Capabilities) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[1]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -184,7 +376,7 @@ func (x *Capabilities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capabilities.ProtoReflect.Descriptor instead.
 func (*Capabilities) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{1}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Capabilities) GetDigest() bool {
@@ -279,7 +471,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[2]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +483,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[2]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +496,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{2}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *OpenRequest) GetDir() string {
@@ -349,7 +541,7 @@ type OpenReply struct {
 
 func (x *OpenReply) Reset() {
 	*x = OpenReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[3]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -361,7 +553,7 @@ func (x *OpenReply) String() string {
 func (*OpenReply) ProtoMessage() {}
 
 func (x *OpenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[3]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -374,7 +566,7 @@ func (x *OpenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenReply.ProtoReflect.Descriptor instead.
 func (*OpenReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{3}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *OpenReply) GetName() string {
@@ -450,7 +642,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[4]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -462,7 +654,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[4]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -475,7 +667,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{4}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Entry) GetIndex() uint64 {
@@ -534,7 +726,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[5]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -546,7 +738,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[5]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -559,7 +751,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{5}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Notice) GetKind() Notice_Kind {
@@ -603,7 +795,7 @@ type ApplyRequest struct {
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[6]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +807,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[6]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +820,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{6}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ApplyRequest) GetBatch() uint64 {
@@ -685,7 +877,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[7]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +889,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[7]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +902,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{7}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Result) GetValue() []byte {
@@ -755,7 +947,7 @@ type Output struct {
 
 func (x *Output) Reset() {
 	*x = Output{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[8]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +959,7 @@ func (x *Output) String() string {
 func (*Output) ProtoMessage() {}
 
 func (x *Output) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[8]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +972,7 @@ func (x *Output) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Output.ProtoReflect.Descriptor instead.
 func (*Output) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{8}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Output) GetResult() uint32 {
@@ -845,7 +1037,7 @@ type ApplyReply struct {
 
 func (x *ApplyReply) Reset() {
 	*x = ApplyReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[9]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +1049,7 @@ func (x *ApplyReply) String() string {
 func (*ApplyReply) ProtoMessage() {}
 
 func (x *ApplyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[9]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +1062,7 @@ func (x *ApplyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyReply.ProtoReflect.Descriptor instead.
 func (*ApplyReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{9}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ApplyReply) GetBatch() uint64 {
@@ -932,7 +1124,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[10]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1136,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[10]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1149,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{10}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *QueryRequest) GetData() []byte {
@@ -1006,7 +1198,7 @@ type QueryReply struct {
 
 func (x *QueryReply) Reset() {
 	*x = QueryReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[11]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1018,7 +1210,7 @@ func (x *QueryReply) String() string {
 func (*QueryReply) ProtoMessage() {}
 
 func (x *QueryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[11]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1031,7 +1223,7 @@ func (x *QueryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReply.ProtoReflect.Descriptor instead.
 func (*QueryReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{11}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *QueryReply) GetValue() []byte {
@@ -1066,7 +1258,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[12]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1270,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[12]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1283,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{12}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotRequest) GetHandover() bool {
@@ -1119,7 +1311,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[13]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1323,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[13]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1336,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{13}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotReply) GetCaptured() bool {
@@ -1207,7 +1399,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[14]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1411,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[14]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1424,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{14}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotInfo) GetIndex() uint64 {
@@ -1301,7 +1493,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1505,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1518,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RestoreRequest) GetInfo() *SnapshotInfo {
@@ -1374,7 +1566,7 @@ type RestoreReply struct {
 
 func (x *RestoreReply) Reset() {
 	*x = RestoreReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1578,7 @@ func (x *RestoreReply) String() string {
 func (*RestoreReply) ProtoMessage() {}
 
 func (x *RestoreReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1591,7 @@ func (x *RestoreReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreReply.ProtoReflect.Descriptor instead.
 func (*RestoreReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RestoreReply) GetFailure() *Failure {
@@ -1424,7 +1616,7 @@ type DigestRequest struct {
 
 func (x *DigestRequest) Reset() {
 	*x = DigestRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1628,7 @@ func (x *DigestRequest) String() string {
 func (*DigestRequest) ProtoMessage() {}
 
 func (x *DigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1641,7 @@ func (x *DigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
 func (*DigestRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
 }
 
 type DigestReply struct {
@@ -1462,7 +1654,7 @@ type DigestReply struct {
 
 func (x *DigestReply) Reset() {
 	*x = DigestReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1666,7 @@ func (x *DigestReply) String() string {
 func (*DigestReply) ProtoMessage() {}
 
 func (x *DigestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1679,7 @@ func (x *DigestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestReply.ProtoReflect.Descriptor instead.
 func (*DigestReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DigestReply) GetDigest() []byte {
@@ -1513,7 +1705,7 @@ type FreesRoomRequest struct {
 
 func (x *FreesRoomRequest) Reset() {
 	*x = FreesRoomRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1717,7 @@ func (x *FreesRoomRequest) String() string {
 func (*FreesRoomRequest) ProtoMessage() {}
 
 func (x *FreesRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1730,7 @@ func (x *FreesRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreesRoomRequest.ProtoReflect.Descriptor instead.
 func (*FreesRoomRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FreesRoomRequest) GetCommand() []byte {
@@ -1558,7 +1750,7 @@ type FreesRoomReply struct {
 
 func (x *FreesRoomReply) Reset() {
 	*x = FreesRoomReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1762,7 @@ func (x *FreesRoomReply) String() string {
 func (*FreesRoomReply) ProtoMessage() {}
 
 func (x *FreesRoomReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1775,7 @@ func (x *FreesRoomReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreesRoomReply.ProtoReflect.Descriptor instead.
 func (*FreesRoomReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FreesRoomReply) GetFrees() bool {
@@ -1608,7 +1800,7 @@ type ExamplesRequest struct {
 
 func (x *ExamplesRequest) Reset() {
 	*x = ExamplesRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1812,7 @@ func (x *ExamplesRequest) String() string {
 func (*ExamplesRequest) ProtoMessage() {}
 
 func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1825,7 @@ func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesRequest.ProtoReflect.Descriptor instead.
 func (*ExamplesRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExamplesRequest) GetQueries() bool {
@@ -1676,7 +1868,7 @@ type ExamplesReply struct {
 
 func (x *ExamplesReply) Reset() {
 	*x = ExamplesReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1880,7 @@ func (x *ExamplesReply) String() string {
 func (*ExamplesReply) ProtoMessage() {}
 
 func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1893,7 @@ func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesReply.ProtoReflect.Descriptor instead.
 func (*ExamplesReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ExamplesReply) GetExamples() [][]byte {
@@ -1734,7 +1926,7 @@ type InvariantRequest struct {
 
 func (x *InvariantRequest) Reset() {
 	*x = InvariantRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +1938,7 @@ func (x *InvariantRequest) String() string {
 func (*InvariantRequest) ProtoMessage() {}
 
 func (x *InvariantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +1951,7 @@ func (x *InvariantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvariantRequest.ProtoReflect.Descriptor instead.
 func (*InvariantRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *InvariantRequest) GetEntry() *Entry {
@@ -1800,7 +1992,7 @@ type InvariantReply struct {
 
 func (x *InvariantReply) Reset() {
 	*x = InvariantReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1812,7 +2004,7 @@ func (x *InvariantReply) String() string {
 func (*InvariantReply) ProtoMessage() {}
 
 func (x *InvariantReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1825,7 +2017,7 @@ func (x *InvariantReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvariantReply.ProtoReflect.Descriptor instead.
 func (*InvariantReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *InvariantReply) GetBroken() *Failure {
@@ -1843,7 +2035,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +2047,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +2060,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 type CloseReply struct {
@@ -1880,7 +2072,7 @@ type CloseReply struct {
 
 func (x *CloseReply) Reset() {
 	*x = CloseReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1892,7 +2084,7 @@ func (x *CloseReply) String() string {
 func (*CloseReply) ProtoMessage() {}
 
 func (x *CloseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1905,7 +2097,7 @@ func (x *CloseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseReply.ProtoReflect.Descriptor instead.
 func (*CloseReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CloseReply) GetFailure() *Failure {
@@ -1923,7 +2115,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +2127,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2140,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 type AttendReply struct {
@@ -1959,7 +2151,7 @@ type AttendReply struct {
 
 func (x *AttendReply) Reset() {
 	*x = AttendReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1971,7 +2163,7 @@ func (x *AttendReply) String() string {
 func (*AttendReply) ProtoMessage() {}
 
 func (x *AttendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1984,17 +2176,37 @@ func (x *AttendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendReply.ProtoReflect.Descriptor instead.
 func (*AttendReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 var File_plugins_fsmpb_fsm_proto protoreflect.FileDescriptor
 
 const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\n" +
-	"\x17plugins/fsmpb/fsm.proto\x12\x11diarchy.plugin.v1\"E\n" +
+	"\x17plugins/fsmpb/fsm.proto\x12\x11diarchy.plugin.v1\"u\n" +
 	"\aFailure\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\bR\vunsupported\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xb6\x02\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
+	"\x05crash\x18\x03 \x01(\v2\x18.diarchy.plugin.v1.CrashR\x05crash\"\xbb\x02\n" +
+	"\x05Crash\x127\n" +
+	"\x06source\x18\x01 \x01(\x0e2\x1f.diarchy.plugin.v1.Crash.SourceR\x06source\x124\n" +
+	"\x05cause\x18\x02 \x01(\x0e2\x1e.diarchy.plugin.v1.Crash.CauseR\x05cause\x12\x18\n" +
+	"\acommand\x18\x03 \x01(\x04R\acommand\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\"D\n" +
+	"\x06Source\x12\x16\n" +
+	"\x12SOURCE_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aCOMMAND\x10\x01\x12\t\n" +
+	"\x05TIMER\x10\x02\x12\n" +
+	"\n" +
+	"\x06NOTICE\x10\x03\"O\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tEXCEPTION\x10\x01\x12\n" +
+	"\n" +
+	"\x06MEMORY\x10\x02\x12\b\n" +
+	"\x04DISK\x10\x03\x12\n" +
+	"\n" +
+	"\x06IMPORT\x10\x04\"\xb6\x02\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2159,88 +2371,94 @@ func file_plugins_fsmpb_fsm_proto_rawDescGZIP() []byte {
 	return file_plugins_fsmpb_fsm_proto_rawDescData
 }
 
-var file_plugins_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_plugins_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_plugins_fsmpb_fsm_proto_goTypes = []any{
-	(Notice_Kind)(0),         // 0: diarchy.plugin.v1.Notice.Kind
-	(*Failure)(nil),          // 1: diarchy.plugin.v1.Failure
-	(*Capabilities)(nil),     // 2: diarchy.plugin.v1.Capabilities
-	(*OpenRequest)(nil),      // 3: diarchy.plugin.v1.OpenRequest
-	(*OpenReply)(nil),        // 4: diarchy.plugin.v1.OpenReply
-	(*Entry)(nil),            // 5: diarchy.plugin.v1.Entry
-	(*Notice)(nil),           // 6: diarchy.plugin.v1.Notice
-	(*ApplyRequest)(nil),     // 7: diarchy.plugin.v1.ApplyRequest
-	(*Result)(nil),           // 8: diarchy.plugin.v1.Result
-	(*Output)(nil),           // 9: diarchy.plugin.v1.Output
-	(*ApplyReply)(nil),       // 10: diarchy.plugin.v1.ApplyReply
-	(*QueryRequest)(nil),     // 11: diarchy.plugin.v1.QueryRequest
-	(*QueryReply)(nil),       // 12: diarchy.plugin.v1.QueryReply
-	(*SnapshotRequest)(nil),  // 13: diarchy.plugin.v1.SnapshotRequest
-	(*SnapshotReply)(nil),    // 14: diarchy.plugin.v1.SnapshotReply
-	(*SnapshotInfo)(nil),     // 15: diarchy.plugin.v1.SnapshotInfo
-	(*RestoreRequest)(nil),   // 16: diarchy.plugin.v1.RestoreRequest
-	(*RestoreReply)(nil),     // 17: diarchy.plugin.v1.RestoreReply
-	(*DigestRequest)(nil),    // 18: diarchy.plugin.v1.DigestRequest
-	(*DigestReply)(nil),      // 19: diarchy.plugin.v1.DigestReply
-	(*FreesRoomRequest)(nil), // 20: diarchy.plugin.v1.FreesRoomRequest
-	(*FreesRoomReply)(nil),   // 21: diarchy.plugin.v1.FreesRoomReply
-	(*ExamplesRequest)(nil),  // 22: diarchy.plugin.v1.ExamplesRequest
-	(*ExamplesReply)(nil),    // 23: diarchy.plugin.v1.ExamplesReply
-	(*InvariantRequest)(nil), // 24: diarchy.plugin.v1.InvariantRequest
-	(*InvariantReply)(nil),   // 25: diarchy.plugin.v1.InvariantReply
-	(*CloseRequest)(nil),     // 26: diarchy.plugin.v1.CloseRequest
-	(*CloseReply)(nil),       // 27: diarchy.plugin.v1.CloseReply
-	(*AttendRequest)(nil),    // 28: diarchy.plugin.v1.AttendRequest
-	(*AttendReply)(nil),      // 29: diarchy.plugin.v1.AttendReply
+	(Crash_Source)(0),        // 0: diarchy.plugin.v1.Crash.Source
+	(Crash_Cause)(0),         // 1: diarchy.plugin.v1.Crash.Cause
+	(Notice_Kind)(0),         // 2: diarchy.plugin.v1.Notice.Kind
+	(*Failure)(nil),          // 3: diarchy.plugin.v1.Failure
+	(*Crash)(nil),            // 4: diarchy.plugin.v1.Crash
+	(*Capabilities)(nil),     // 5: diarchy.plugin.v1.Capabilities
+	(*OpenRequest)(nil),      // 6: diarchy.plugin.v1.OpenRequest
+	(*OpenReply)(nil),        // 7: diarchy.plugin.v1.OpenReply
+	(*Entry)(nil),            // 8: diarchy.plugin.v1.Entry
+	(*Notice)(nil),           // 9: diarchy.plugin.v1.Notice
+	(*ApplyRequest)(nil),     // 10: diarchy.plugin.v1.ApplyRequest
+	(*Result)(nil),           // 11: diarchy.plugin.v1.Result
+	(*Output)(nil),           // 12: diarchy.plugin.v1.Output
+	(*ApplyReply)(nil),       // 13: diarchy.plugin.v1.ApplyReply
+	(*QueryRequest)(nil),     // 14: diarchy.plugin.v1.QueryRequest
+	(*QueryReply)(nil),       // 15: diarchy.plugin.v1.QueryReply
+	(*SnapshotRequest)(nil),  // 16: diarchy.plugin.v1.SnapshotRequest
+	(*SnapshotReply)(nil),    // 17: diarchy.plugin.v1.SnapshotReply
+	(*SnapshotInfo)(nil),     // 18: diarchy.plugin.v1.SnapshotInfo
+	(*RestoreRequest)(nil),   // 19: diarchy.plugin.v1.RestoreRequest
+	(*RestoreReply)(nil),     // 20: diarchy.plugin.v1.RestoreReply
+	(*DigestRequest)(nil),    // 21: diarchy.plugin.v1.DigestRequest
+	(*DigestReply)(nil),      // 22: diarchy.plugin.v1.DigestReply
+	(*FreesRoomRequest)(nil), // 23: diarchy.plugin.v1.FreesRoomRequest
+	(*FreesRoomReply)(nil),   // 24: diarchy.plugin.v1.FreesRoomReply
+	(*ExamplesRequest)(nil),  // 25: diarchy.plugin.v1.ExamplesRequest
+	(*ExamplesReply)(nil),    // 26: diarchy.plugin.v1.ExamplesReply
+	(*InvariantRequest)(nil), // 27: diarchy.plugin.v1.InvariantRequest
+	(*InvariantReply)(nil),   // 28: diarchy.plugin.v1.InvariantReply
+	(*CloseRequest)(nil),     // 29: diarchy.plugin.v1.CloseRequest
+	(*CloseReply)(nil),       // 30: diarchy.plugin.v1.CloseReply
+	(*AttendRequest)(nil),    // 31: diarchy.plugin.v1.AttendRequest
+	(*AttendReply)(nil),      // 32: diarchy.plugin.v1.AttendReply
 }
 var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
-	2,  // 0: diarchy.plugin.v1.OpenReply.capabilities:type_name -> diarchy.plugin.v1.Capabilities
-	1,  // 1: diarchy.plugin.v1.OpenReply.failure:type_name -> diarchy.plugin.v1.Failure
-	0,  // 2: diarchy.plugin.v1.Notice.kind:type_name -> diarchy.plugin.v1.Notice.Kind
-	5,  // 3: diarchy.plugin.v1.ApplyRequest.entries:type_name -> diarchy.plugin.v1.Entry
-	6,  // 4: diarchy.plugin.v1.ApplyRequest.notices:type_name -> diarchy.plugin.v1.Notice
-	8,  // 5: diarchy.plugin.v1.ApplyReply.results:type_name -> diarchy.plugin.v1.Result
-	1,  // 6: diarchy.plugin.v1.ApplyReply.failure:type_name -> diarchy.plugin.v1.Failure
-	9,  // 7: diarchy.plugin.v1.ApplyReply.outputs:type_name -> diarchy.plugin.v1.Output
-	1,  // 8: diarchy.plugin.v1.QueryReply.failure:type_name -> diarchy.plugin.v1.Failure
-	1,  // 9: diarchy.plugin.v1.SnapshotReply.failure:type_name -> diarchy.plugin.v1.Failure
-	15, // 10: diarchy.plugin.v1.RestoreRequest.info:type_name -> diarchy.plugin.v1.SnapshotInfo
-	1,  // 11: diarchy.plugin.v1.RestoreReply.failure:type_name -> diarchy.plugin.v1.Failure
-	1,  // 12: diarchy.plugin.v1.DigestReply.failure:type_name -> diarchy.plugin.v1.Failure
-	1,  // 13: diarchy.plugin.v1.ExamplesReply.failure:type_name -> diarchy.plugin.v1.Failure
-	5,  // 14: diarchy.plugin.v1.InvariantRequest.entry:type_name -> diarchy.plugin.v1.Entry
-	6,  // 15: diarchy.plugin.v1.InvariantRequest.notices:type_name -> diarchy.plugin.v1.Notice
-	8,  // 16: diarchy.plugin.v1.InvariantRequest.result:type_name -> diarchy.plugin.v1.Result
-	9,  // 17: diarchy.plugin.v1.InvariantRequest.outputs:type_name -> diarchy.plugin.v1.Output
-	1,  // 18: diarchy.plugin.v1.InvariantReply.broken:type_name -> diarchy.plugin.v1.Failure
-	1,  // 19: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 20: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
-	7,  // 21: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
-	11, // 22: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
-	13, // 23: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
-	16, // 24: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
-	18, // 25: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
-	20, // 26: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
-	22, // 27: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
-	24, // 28: diarchy.plugin.v1.Machine.Invariant:input_type -> diarchy.plugin.v1.InvariantRequest
-	26, // 29: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
-	28, // 30: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
-	4,  // 31: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
-	10, // 32: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
-	12, // 33: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
-	14, // 34: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
-	17, // 35: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
-	19, // 36: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
-	21, // 37: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
-	23, // 38: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
-	25, // 39: diarchy.plugin.v1.Machine.Invariant:output_type -> diarchy.plugin.v1.InvariantReply
-	27, // 40: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
-	29, // 41: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
-	31, // [31:42] is the sub-list for method output_type
-	20, // [20:31] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	4,  // 0: diarchy.plugin.v1.Failure.crash:type_name -> diarchy.plugin.v1.Crash
+	0,  // 1: diarchy.plugin.v1.Crash.source:type_name -> diarchy.plugin.v1.Crash.Source
+	1,  // 2: diarchy.plugin.v1.Crash.cause:type_name -> diarchy.plugin.v1.Crash.Cause
+	5,  // 3: diarchy.plugin.v1.OpenReply.capabilities:type_name -> diarchy.plugin.v1.Capabilities
+	3,  // 4: diarchy.plugin.v1.OpenReply.failure:type_name -> diarchy.plugin.v1.Failure
+	2,  // 5: diarchy.plugin.v1.Notice.kind:type_name -> diarchy.plugin.v1.Notice.Kind
+	8,  // 6: diarchy.plugin.v1.ApplyRequest.entries:type_name -> diarchy.plugin.v1.Entry
+	9,  // 7: diarchy.plugin.v1.ApplyRequest.notices:type_name -> diarchy.plugin.v1.Notice
+	11, // 8: diarchy.plugin.v1.ApplyReply.results:type_name -> diarchy.plugin.v1.Result
+	3,  // 9: diarchy.plugin.v1.ApplyReply.failure:type_name -> diarchy.plugin.v1.Failure
+	12, // 10: diarchy.plugin.v1.ApplyReply.outputs:type_name -> diarchy.plugin.v1.Output
+	3,  // 11: diarchy.plugin.v1.QueryReply.failure:type_name -> diarchy.plugin.v1.Failure
+	3,  // 12: diarchy.plugin.v1.SnapshotReply.failure:type_name -> diarchy.plugin.v1.Failure
+	18, // 13: diarchy.plugin.v1.RestoreRequest.info:type_name -> diarchy.plugin.v1.SnapshotInfo
+	3,  // 14: diarchy.plugin.v1.RestoreReply.failure:type_name -> diarchy.plugin.v1.Failure
+	3,  // 15: diarchy.plugin.v1.DigestReply.failure:type_name -> diarchy.plugin.v1.Failure
+	3,  // 16: diarchy.plugin.v1.ExamplesReply.failure:type_name -> diarchy.plugin.v1.Failure
+	8,  // 17: diarchy.plugin.v1.InvariantRequest.entry:type_name -> diarchy.plugin.v1.Entry
+	9,  // 18: diarchy.plugin.v1.InvariantRequest.notices:type_name -> diarchy.plugin.v1.Notice
+	11, // 19: diarchy.plugin.v1.InvariantRequest.result:type_name -> diarchy.plugin.v1.Result
+	12, // 20: diarchy.plugin.v1.InvariantRequest.outputs:type_name -> diarchy.plugin.v1.Output
+	3,  // 21: diarchy.plugin.v1.InvariantReply.broken:type_name -> diarchy.plugin.v1.Failure
+	3,  // 22: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
+	6,  // 23: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
+	10, // 24: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
+	14, // 25: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
+	16, // 26: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
+	19, // 27: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
+	21, // 28: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
+	23, // 29: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
+	25, // 30: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
+	27, // 31: diarchy.plugin.v1.Machine.Invariant:input_type -> diarchy.plugin.v1.InvariantRequest
+	29, // 32: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
+	31, // 33: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
+	7,  // 34: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
+	13, // 35: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
+	15, // 36: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
+	17, // 37: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
+	20, // 38: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
+	22, // 39: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
+	24, // 40: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
+	26, // 41: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
+	28, // 42: diarchy.plugin.v1.Machine.Invariant:output_type -> diarchy.plugin.v1.InvariantReply
+	30, // 43: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
+	32, // 44: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
+	34, // [34:45] is the sub-list for method output_type
+	23, // [23:34] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_plugins_fsmpb_fsm_proto_init() }
@@ -2253,8 +2471,8 @@ func file_plugins_fsmpb_fsm_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_fsmpb_fsm_proto_rawDesc), len(file_plugins_fsmpb_fsm_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   29,
+			NumEnums:      3,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

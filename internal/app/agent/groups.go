@@ -76,6 +76,7 @@ const ensureTry = 2 * time.Second
 func groupSpecOf(g config.Group) service.GroupSpec {
 	return service.GroupSpec{
 		Name: g.Name, Engine: g.Engine, Machine: g.Machine, Replicas: g.Replicas, Durability: g.Durability, Options: g.Options, Quota: g.Quota,
+		OnCrash: service.OnCrash(g.OnCrash),
 		Limits: service.Limits{
 			CommandBytes: g.Limits.CommandBytes, ResultBytes: g.Limits.ResultBytes, Sessions: g.Limits.Sessions,
 			SessionWindow: g.Limits.SessionWindow, SessionResultBytes: g.Limits.SessionResultBytes,

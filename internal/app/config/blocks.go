@@ -100,6 +100,9 @@ func (k *checker) group(g *Group) {
 		refuse("", "the name is reserved: choose another")
 	}
 	k.replicas(g, at, refuse)
+	if g.OnCrash != "" && g.OnCrash != "halt" && g.OnCrash != "skip" {
+		refuse("on_crash", `on_crash = %q: expected "halt" or "skip"`, g.OnCrash)
+	}
 	if g.Durability != "disk" && g.Durability != "memory" {
 		refuse("durability", `durability = %q: expected "disk" or "memory"`, g.Durability)
 	} else {

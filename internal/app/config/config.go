@@ -148,8 +148,10 @@ type Group struct {
 	Limits  Limits
 	// Quota limits the size of a new group's state, in bytes; 0 for no limit.
 	Quota int64
-	at    Place
-	where map[string]Place
+	// OnCrash is what a new group does with a command that crashes its machine: "halt" or "skip"; "" if not set.
+	OnCrash string
+	at      Place
+	where   map[string]Place
 }
 
 // Limits affect how commands are executed, so the catalogue records them. Zero fields take

@@ -89,6 +89,7 @@ var groupSettings = []setting[Group]{
 	{"durability", "", func(g *Group) any { return &g.Durability }},
 	{"options", "", func(g *Group) any { return &g.Options }},
 	{"quota", "", func(g *Group) any { return size{&g.Quota} }},
+	{"on_crash", "", func(g *Group) any { return &g.OnCrash }},
 	{"limits.command_bytes", "", func(g *Group) any { return sizeInt{&g.Limits.CommandBytes} }},
 	{"limits.result_bytes", "", func(g *Group) any { return sizeInt{&g.Limits.ResultBytes} }},
 	{"limits.sessions", "", func(g *Group) any { return &g.Limits.Sessions }},

@@ -13,7 +13,7 @@ func Spec(m *pb.GroupSpec) service.GroupSpec {
 	l := m.GetLimits()
 	spec := service.GroupSpec{
 		Name: m.GetName(), Engine: m.GetEngine(), Machine: m.GetMachine(), Replicas: int(m.GetReplicas()),
-		Durability: m.GetDurability(), Options: m.GetOptions(), Quota: m.GetQuota(),
+		Durability: m.GetDurability(), Options: m.GetOptions(), Quota: m.GetQuota(), OnCrash: service.OnCrash(m.GetOnCrash()),
 		Limits: service.Limits{
 			CommandBytes: int(l.GetCommandBytes()), ResultBytes: int(l.GetResultBytes()), Sessions: int(l.GetSessions()),
 			SessionWindow: int(l.GetSessionWindow()), SessionResultBytes: int(l.GetSessionResultBytes()),
@@ -31,6 +31,7 @@ func Message(s service.GroupSpec) *pb.GroupSpec {
 	l := s.Limits
 	m := &pb.GroupSpec{
 		Name: s.Name, Engine: s.Engine, Machine: s.Machine, Replicas: int64(s.Replicas), Durability: s.Durability, Options: s.Options, Quota: s.Quota,
+		OnCrash: string(s.OnCrash),
 		Limits: &pb.Limits{
 			CommandBytes: int64(l.CommandBytes), ResultBytes: int64(l.ResultBytes), Sessions: int64(l.Sessions),
 			SessionWindow: int64(l.SessionWindow), SessionResultBytes: int64(l.SessionResultBytes), CompareSeconds: int64(l.CompareSeconds),

@@ -4,6 +4,8 @@
 export const LATER = "the answer comes later: wait for this call";
 /** How a refusal begins if the command would grow the state beyond its quota. */
 export const OVER_QUOTA = "over the group's quota:";
+/** How it begins if the command has crashed the machine, and had no effect. */
+const SKIPPED = "the command was skipped:";
 
 /** Whether a request took effect. After "maybe" it may still do so. */
 export type Happened = "no" | "maybe" | "yes";
@@ -44,7 +46,8 @@ export class Refused extends DiarchyError {
   readonly value: Uint8Array;
 
   constructor(message: string, index = 0n, value: Uint8Array = new Uint8Array()) {
-    super(message, message.startsWith(OVER_QUOTA) ? "over_quota" : "refused", { happened: "yes", index });
+    const code = message.startsWith(OVER_QUOTA) ? "over_quota" : message.startsWith(SKIPPED) ? "skipped" : "refused";
+    super(message, code, { happened: code === "skipped" ? "no" : "yes", index });
     this.value = value;
   }
 }

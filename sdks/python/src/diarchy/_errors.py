@@ -5,6 +5,7 @@ import enum
 # The refusals of a machine that have a meaning for the node.
 LATER = "the answer comes later: wait for this call"
 OVER_QUOTA = "over the group's quota:"
+SKIPPED = "the command was skipped:"
 
 
 class Happened(enum.StrEnum):
@@ -35,6 +36,8 @@ class Refused(Error):
     def __init__(self, message: str, index: int = 0, value: bytes = b"") -> None:
         super().__init__(message, "over_quota" if message.startswith(OVER_QUOTA) else "refused", Happened.YES, index)
         self.value = value
+        if message.startswith(SKIPPED):  # it has crashed the machine, and had no effect
+            self.code, self.happened = "skipped", Happened.NO
 
     def __str__(self) -> str:
         return self.message

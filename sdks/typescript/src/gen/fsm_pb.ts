@@ -13,7 +13,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file fsm.proto.
  */
 export const file_fsm: GenFile = /*@__PURE__*/
-  fileDesc("Cglmc20ucHJvdG8SEWRpYXJjaHkucGx1Z2luLnYxIi8KB0ZhaWx1cmUSEwoLdW5zdXBwb3J0ZWQYASABKAgSDwoHbWVzc2FnZRgCIAEoCSLPAQoMQ2FwYWJpbGl0aWVzEg4KBmRpZ2VzdBgBIAEoCBIPCgdkdXJhYmxlGAIgASgIEg0KBXRpY2tzGAMgASgIEhAKCGNvbW1hbmRzGAQgASgIEg8KB3F1ZXJpZXMYBSABKAgSDQoFcXVvdGEYBiABKAgSGwoTcXVlcmllc19pZ25vcmVfdGltZRgHIAEoCBIOCgZldmVudHMYCCABKAgSDwoHY2FsbGVycxgJIAEoCBIRCglpbnZhcmlhbnQYCiABKAgSDAoEbmV4dBgLIAEoCCJHCgtPcGVuUmVxdWVzdBILCgNkaXIYASABKAkSFQoNY29tbWFuZF9ieXRlcxgCIAEoAxIUCgxyZXN1bHRfYnl0ZXMYAyABKAMi1QEKCU9wZW5SZXBseRIMCgRuYW1lGAEgASgJEg8KB3ZlcnNpb24YAiABKAkSNQoMY2FwYWJpbGl0aWVzGAMgASgLMh8uZGlhcmNoeS5wbHVnaW4udjEuQ2FwYWJpbGl0aWVzEgwKBGhvc3QYBCABKAwSKwoHZmFpbHVyZRgFIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSDAoEbGFuZRgGIAEoCBIUCgxsYW5lX3F1ZXJpZXMYByABKAgSEwoLc3RhdGVfYnl0ZXMYCCABKAMiZgoFRW50cnkSDQoFaW5kZXgYASABKAQSDAoEdGltZRgCIAEoEBIMCgRkYXRhGAMgASgMEg0KBXF1b3RhGAQgASgDEg4KBmNhbGxlchgFIAEoBBITCgtjYWxsZXJfbmFtZRgGIAEoDCKpAQoGTm90aWNlEiwKBGtpbmQYASABKA4yHi5kaWFyY2h5LnBsdWdpbi52MS5Ob3RpY2UuS2luZBIOCgZjYWxsZXIYAiABKAQSDAoEY2FsbBgDIAEoBCJTCgRLaW5kEg8KC1VOU1BFQ0lGSUVEEAASEAoMQ0FMTEVSX0VOREVEEAESEQoNQ0FMTF9HSVZFTl9VUBACEhUKEUFMTF9DQUxMRVJTX0VOREVEEAMingEKDEFwcGx5UmVxdWVzdBINCgViYXRjaBgBIAEoBBIpCgdlbnRyaWVzGAIgAygLMhguZGlhcmNoeS5wbHVnaW4udjEuRW50cnkSDAoEbGFzdBgDIAEoCBIMCgR0aW1lGAQgASgQEgwKBGhvc3QYBSABKAwSKgoHbm90aWNlcxgGIAMoCzIZLmRpYXJjaHkucGx1Z2luLnYxLk5vdGljZSIxCgZSZXN1bHQSDQoFdmFsdWUYASABKAwSCwoDZXJyGAIgASgMEgsKA2R1ZRgDIAEoECJjCgZPdXRwdXQSDgoGcmVzdWx0GAEgASgNEgwKBGNhbGwYAiABKAQSDQoFdG9waWMYAyABKAwSDAoEZGF0YRgEIAEoDBILCgNlcnIYBSABKAwSEQoJY29udGludWVzGAYgASgIIsMBCgpBcHBseVJlcGx5Eg0KBWJhdGNoGAEgASgEEioKB3Jlc3VsdHMYAiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5SZXN1bHQSDAoEbGFzdBgDIAEoCBIrCgdmYWlsdXJlGAQgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRITCgtzdGF0ZV9ieXRlcxgFIAEoAxIqCgdvdXRwdXRzGAYgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuT3V0cHV0IlUKDFF1ZXJ5UmVxdWVzdBIMCgRkYXRhGAEgASgMEg0KBWluZGV4GAIgASgEEgwKBHRpbWUYAyABKBASCgoCaWQYBCABKAQSDgoGY2FuY2VsGAUgASgIIlQKClF1ZXJ5UmVwbHkSDQoFdmFsdWUYASABKAwSKwoHZmFpbHVyZRgCIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSCgoCaWQYAyABKAQiIwoPU25hcHNob3RSZXF1ZXN0EhAKCGhhbmRvdmVyGAEgASgIIogBCg1TbmFwc2hvdFJlcGx5EhAKCGNhcHR1cmVkGAEgASgIEg0KBWNodW5rGAIgASgMEgsKA2VuZBgDIAEoCBIMCgRzaXplGAQgASgEEisKB2ZhaWx1cmUYBSABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlEg4KBmludGFjdBgGIAEoCCJ7CgxTbmFwc2hvdEluZm8SDQoFaW5kZXgYASABKAQSDAoEdGltZRgCIAEoEBIMCgRuYW1lGAMgASgJEg8KB3ZlcnNpb24YBCABKAkSDAoEc2l6ZRgFIAEoEhIMCgRob3N0GAYgASgMEhMKC2Ryb3BfZmllbGRzGAcgAygJIngKDlJlc3RvcmVSZXF1ZXN0Ei0KBGluZm8YASABKAsyHy5kaWFyY2h5LnBsdWdpbi52MS5TbmFwc2hvdEluZm8SDQoFY2h1bmsYAiABKAwSCwoDZW5kGAMgASgIEgwKBHNpemUYBCABKAQSDQoFYWJvcnQYBSABKAkiUAoMUmVzdG9yZVJlcGx5EisKB2ZhaWx1cmUYASABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlEhMKC3N0YXRlX2J5dGVzGAIgASgDIg8KDURpZ2VzdFJlcXVlc3QiSgoLRGlnZXN0UmVwbHkSDgoGZGlnZXN0GAEgASgMEisKB2ZhaWx1cmUYAiABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIiMKEEZyZWVzUm9vbVJlcXVlc3QSDwoHY29tbWFuZBgBIAEoDCIfCg5GcmVlc1Jvb21SZXBseRINCgVmcmVlcxgBIAEoCCJNCg9FeGFtcGxlc1JlcXVlc3QSDwoHcXVlcmllcxgBIAEoCBIMCgRzZWVkGAIgASgEEg0KBWNvdW50GAMgASgNEgwKBG5leHQYBCABKAgiTgoNRXhhbXBsZXNSZXBseRIQCghleGFtcGxlcxgBIAMoDBIrCgdmYWlsdXJlGAIgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSK+AQoQSW52YXJpYW50UmVxdWVzdBInCgVlbnRyeRgBIAEoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkVudHJ5EioKB25vdGljZXMYAiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5Ob3RpY2USKQoGcmVzdWx0GAMgASgLMhkuZGlhcmNoeS5wbHVnaW4udjEuUmVzdWx0EioKB291dHB1dHMYBCADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5PdXRwdXQiPAoOSW52YXJpYW50UmVwbHkSKgoGYnJva2VuGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSIOCgxDbG9zZVJlcXVlc3QiOQoKQ2xvc2VSZXBseRIrCgdmYWlsdXJlGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSIPCg1BdHRlbmRSZXF1ZXN0Ig0KC0F0dGVuZFJlcGx5MusGCgdNYWNoaW5lEkQKBE9wZW4SHi5kaWFyY2h5LnBsdWdpbi52MS5PcGVuUmVxdWVzdBocLmRpYXJjaHkucGx1Z2luLnYxLk9wZW5SZXBseRJLCgVBcHBseRIfLmRpYXJjaHkucGx1Z2luLnYxLkFwcGx5UmVxdWVzdBodLmRpYXJjaHkucGx1Z2luLnYxLkFwcGx5UmVwbHkoATABEkcKBVF1ZXJ5Eh8uZGlhcmNoeS5wbHVnaW4udjEuUXVlcnlSZXF1ZXN0Gh0uZGlhcmNoeS5wbHVnaW4udjEuUXVlcnlSZXBseRJSCghTbmFwc2hvdBIiLmRpYXJjaHkucGx1Z2luLnYxLlNuYXBzaG90UmVxdWVzdBogLmRpYXJjaHkucGx1Z2luLnYxLlNuYXBzaG90UmVwbHkwARJPCgdSZXN0b3JlEiEuZGlhcmNoeS5wbHVnaW4udjEuUmVzdG9yZVJlcXVlc3QaHy5kaWFyY2h5LnBsdWdpbi52MS5SZXN0b3JlUmVwbHkoARJKCgZEaWdlc3QSIC5kaWFyY2h5LnBsdWdpbi52MS5EaWdlc3RSZXF1ZXN0Gh4uZGlhcmNoeS5wbHVnaW4udjEuRGlnZXN0UmVwbHkSUwoJRnJlZXNSb29tEiMuZGlhcmNoeS5wbHVnaW4udjEuRnJlZXNSb29tUmVxdWVzdBohLmRpYXJjaHkucGx1Z2luLnYxLkZyZWVzUm9vbVJlcGx5ElIKCEV4YW1wbGVzEiIuZGlhcmNoeS5wbHVnaW4udjEuRXhhbXBsZXNSZXF1ZXN0GiAuZGlhcmNoeS5wbHVnaW4udjEuRXhhbXBsZXNSZXBseTABElMKCUludmFyaWFudBIjLmRpYXJjaHkucGx1Z2luLnYxLkludmFyaWFudFJlcXVlc3QaIS5kaWFyY2h5LnBsdWdpbi52MS5JbnZhcmlhbnRSZXBseRJHCgVDbG9zZRIfLmRpYXJjaHkucGx1Z2luLnYxLkNsb3NlUmVxdWVzdBodLmRpYXJjaHkucGx1Z2luLnYxLkNsb3NlUmVwbHkSTAoGQXR0ZW5kEiAuZGlhcmNoeS5wbHVnaW4udjEuQXR0ZW5kUmVxdWVzdBoeLmRpYXJjaHkucGx1Z2luLnYxLkF0dGVuZFJlcGx5MAFCKlooZ2l0aHViLmNvbS9kaWFyY2h5L2RpYXJjaHkvcGx1Z2lucy9mc21wYmIGcHJvdG8z");
+  fileDesc("Cglmc20ucHJvdG8SEWRpYXJjaHkucGx1Z2luLnYxIlgKB0ZhaWx1cmUSEwoLdW5zdXBwb3J0ZWQYASABKAgSDwoHbWVzc2FnZRgCIAEoCRInCgVjcmFzaBgDIAEoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoIp0CCgVDcmFzaBIvCgZzb3VyY2UYASABKA4yHy5kaWFyY2h5LnBsdWdpbi52MS5DcmFzaC5Tb3VyY2USLQoFY2F1c2UYAiABKA4yHi5kaWFyY2h5LnBsdWdpbi52MS5DcmFzaC5DYXVzZRIPCgdjb21tYW5kGAMgASgEEgwKBHRleHQYBCABKAkiRAoGU291cmNlEhYKElNPVVJDRV9VTlNQRUNJRklFRBAAEgsKB0NPTU1BTkQQARIJCgVUSU1FUhACEgoKBk5PVElDRRADIk8KBUNhdXNlEhUKEUNBVVNFX1VOU1BFQ0lGSUVEEAASDQoJRVhDRVBUSU9OEAESCgoGTUVNT1JZEAISCAoERElTSxADEgoKBklNUE9SVBAEIs8BCgxDYXBhYmlsaXRpZXMSDgoGZGlnZXN0GAEgASgIEg8KB2R1cmFibGUYAiABKAgSDQoFdGlja3MYAyABKAgSEAoIY29tbWFuZHMYBCABKAgSDwoHcXVlcmllcxgFIAEoCBINCgVxdW90YRgGIAEoCBIbChNxdWVyaWVzX2lnbm9yZV90aW1lGAcgASgIEg4KBmV2ZW50cxgIIAEoCBIPCgdjYWxsZXJzGAkgASgIEhEKCWludmFyaWFudBgKIAEoCBIMCgRuZXh0GAsgASgIIkcKC09wZW5SZXF1ZXN0EgsKA2RpchgBIAEoCRIVCg1jb21tYW5kX2J5dGVzGAIgASgDEhQKDHJlc3VsdF9ieXRlcxgDIAEoAyLVAQoJT3BlblJlcGx5EgwKBG5hbWUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRI1CgxjYXBhYmlsaXRpZXMYAyABKAsyHy5kaWFyY2h5LnBsdWdpbi52MS5DYXBhYmlsaXRpZXMSDAoEaG9zdBgEIAEoDBIrCgdmYWlsdXJlGAUgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRIMCgRsYW5lGAYgASgIEhQKDGxhbmVfcXVlcmllcxgHIAEoCBITCgtzdGF0ZV9ieXRlcxgIIAEoAyJmCgVFbnRyeRINCgVpbmRleBgBIAEoBBIMCgR0aW1lGAIgASgQEgwKBGRhdGEYAyABKAwSDQoFcXVvdGEYBCABKAMSDgoGY2FsbGVyGAUgASgEEhMKC2NhbGxlcl9uYW1lGAYgASgMIqkBCgZOb3RpY2USLAoEa2luZBgBIAEoDjIeLmRpYXJjaHkucGx1Z2luLnYxLk5vdGljZS5LaW5kEg4KBmNhbGxlchgCIAEoBBIMCgRjYWxsGAMgASgEIlMKBEtpbmQSDwoLVU5TUEVDSUZJRUQQABIQCgxDQUxMRVJfRU5ERUQQARIRCg1DQUxMX0dJVkVOX1VQEAISFQoRQUxMX0NBTExFUlNfRU5ERUQQAyKeAQoMQXBwbHlSZXF1ZXN0Eg0KBWJhdGNoGAEgASgEEikKB2VudHJpZXMYAiADKAsyGC5kaWFyY2h5LnBsdWdpbi52MS5FbnRyeRIMCgRsYXN0GAMgASgIEgwKBHRpbWUYBCABKBASDAoEaG9zdBgFIAEoDBIqCgdub3RpY2VzGAYgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuTm90aWNlIjEKBlJlc3VsdBINCgV2YWx1ZRgBIAEoDBILCgNlcnIYAiABKAwSCwoDZHVlGAMgASgQImMKBk91dHB1dBIOCgZyZXN1bHQYASABKA0SDAoEY2FsbBgCIAEoBBINCgV0b3BpYxgDIAEoDBIMCgRkYXRhGAQgASgMEgsKA2VychgFIAEoDBIRCgljb250aW51ZXMYBiABKAgiwwEKCkFwcGx5UmVwbHkSDQoFYmF0Y2gYASABKAQSKgoHcmVzdWx0cxgCIAMoCzIZLmRpYXJjaHkucGx1Z2luLnYxLlJlc3VsdBIMCgRsYXN0GAMgASgIEisKB2ZhaWx1cmUYBCABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlEhMKC3N0YXRlX2J5dGVzGAUgASgDEioKB291dHB1dHMYBiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5PdXRwdXQiVQoMUXVlcnlSZXF1ZXN0EgwKBGRhdGEYASABKAwSDQoFaW5kZXgYAiABKAQSDAoEdGltZRgDIAEoEBIKCgJpZBgEIAEoBBIOCgZjYW5jZWwYBSABKAgiVAoKUXVlcnlSZXBseRINCgV2YWx1ZRgBIAEoDBIrCgdmYWlsdXJlGAIgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRIKCgJpZBgDIAEoBCIjCg9TbmFwc2hvdFJlcXVlc3QSEAoIaGFuZG92ZXIYASABKAgiiAEKDVNuYXBzaG90UmVwbHkSEAoIY2FwdHVyZWQYASABKAgSDQoFY2h1bmsYAiABKAwSCwoDZW5kGAMgASgIEgwKBHNpemUYBCABKAQSKwoHZmFpbHVyZRgFIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSDgoGaW50YWN0GAYgASgIInsKDFNuYXBzaG90SW5mbxINCgVpbmRleBgBIAEoBBIMCgR0aW1lGAIgASgQEgwKBG5hbWUYAyABKAkSDwoHdmVyc2lvbhgEIAEoCRIMCgRzaXplGAUgASgSEgwKBGhvc3QYBiABKAwSEwoLZHJvcF9maWVsZHMYByADKAkieAoOUmVzdG9yZVJlcXVlc3QSLQoEaW5mbxgBIAEoCzIfLmRpYXJjaHkucGx1Z2luLnYxLlNuYXBzaG90SW5mbxINCgVjaHVuaxgCIAEoDBILCgNlbmQYAyABKAgSDAoEc2l6ZRgEIAEoBBINCgVhYm9ydBgFIAEoCSJQCgxSZXN0b3JlUmVwbHkSKwoHZmFpbHVyZRgBIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSEwoLc3RhdGVfYnl0ZXMYAiABKAMiDwoNRGlnZXN0UmVxdWVzdCJKCgtEaWdlc3RSZXBseRIOCgZkaWdlc3QYASABKAwSKwoHZmFpbHVyZRgCIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUiIwoQRnJlZXNSb29tUmVxdWVzdBIPCgdjb21tYW5kGAEgASgMIh8KDkZyZWVzUm9vbVJlcGx5Eg0KBWZyZWVzGAEgASgIIk0KD0V4YW1wbGVzUmVxdWVzdBIPCgdxdWVyaWVzGAEgASgIEgwKBHNlZWQYAiABKAQSDQoFY291bnQYAyABKA0SDAoEbmV4dBgEIAEoCCJOCg1FeGFtcGxlc1JlcGx5EhAKCGV4YW1wbGVzGAEgAygMEisKB2ZhaWx1cmUYAiABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIr4BChBJbnZhcmlhbnRSZXF1ZXN0EicKBWVudHJ5GAEgASgLMhguZGlhcmNoeS5wbHVnaW4udjEuRW50cnkSKgoHbm90aWNlcxgCIAMoCzIZLmRpYXJjaHkucGx1Z2luLnYxLk5vdGljZRIpCgZyZXN1bHQYAyABKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5SZXN1bHQSKgoHb3V0cHV0cxgEIAMoCzIZLmRpYXJjaHkucGx1Z2luLnYxLk91dHB1dCI8Cg5JbnZhcmlhbnRSZXBseRIqCgZicm9rZW4YASABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIg4KDENsb3NlUmVxdWVzdCI5CgpDbG9zZVJlcGx5EisKB2ZhaWx1cmUYASABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIg8KDUF0dGVuZFJlcXVlc3QiDQoLQXR0ZW5kUmVwbHky6wYKB01hY2hpbmUSRAoET3BlbhIeLmRpYXJjaHkucGx1Z2luLnYxLk9wZW5SZXF1ZXN0GhwuZGlhcmNoeS5wbHVnaW4udjEuT3BlblJlcGx5EksKBUFwcGx5Eh8uZGlhcmNoeS5wbHVnaW4udjEuQXBwbHlSZXF1ZXN0Gh0uZGlhcmNoeS5wbHVnaW4udjEuQXBwbHlSZXBseSgBMAESRwoFUXVlcnkSHy5kaWFyY2h5LnBsdWdpbi52MS5RdWVyeVJlcXVlc3QaHS5kaWFyY2h5LnBsdWdpbi52MS5RdWVyeVJlcGx5ElIKCFNuYXBzaG90EiIuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXF1ZXN0GiAuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXBseTABEk8KB1Jlc3RvcmUSIS5kaWFyY2h5LnBsdWdpbi52MS5SZXN0b3JlUmVxdWVzdBofLmRpYXJjaHkucGx1Z2luLnYxLlJlc3RvcmVSZXBseSgBEkoKBkRpZ2VzdBIgLmRpYXJjaHkucGx1Z2luLnYxLkRpZ2VzdFJlcXVlc3QaHi5kaWFyY2h5LnBsdWdpbi52MS5EaWdlc3RSZXBseRJTCglGcmVlc1Jvb20SIy5kaWFyY2h5LnBsdWdpbi52MS5GcmVlc1Jvb21SZXF1ZXN0GiEuZGlhcmNoeS5wbHVnaW4udjEuRnJlZXNSb29tUmVwbHkSUgoIRXhhbXBsZXMSIi5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcXVlc3QaIC5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcGx5MAESUwoJSW52YXJpYW50EiMuZGlhcmNoeS5wbHVnaW4udjEuSW52YXJpYW50UmVxdWVzdBohLmRpYXJjaHkucGx1Z2luLnYxLkludmFyaWFudFJlcGx5EkcKBUNsb3NlEh8uZGlhcmNoeS5wbHVnaW4udjEuQ2xvc2VSZXF1ZXN0Gh0uZGlhcmNoeS5wbHVnaW4udjEuQ2xvc2VSZXBseRJMCgZBdHRlbmQSIC5kaWFyY2h5LnBsdWdpbi52MS5BdHRlbmRSZXF1ZXN0Gh4uZGlhcmNoeS5wbHVnaW4udjEuQXR0ZW5kUmVwbHkwAUIqWihnaXRodWIuY29tL2RpYXJjaHkvZGlhcmNoeS9wbHVnaW5zL2ZzbXBiYgZwcm90bzM");
 
 /**
  * Failure is an error that the machine returned. The gRPC status is only for errors of
@@ -33,6 +33,13 @@ export type Failure = Message<"diarchy.plugin.v1.Failure"> & {
    * @generated from field: string message = 2;
    */
   message: string;
+
+  /**
+   * crash says what has thrown in a batch. Without it, no group skips the command.
+   *
+   * @generated from field: diarchy.plugin.v1.Crash crash = 3;
+   */
+  crash?: Crash | undefined;
 };
 
 /**
@@ -41,6 +48,120 @@ export type Failure = Message<"diarchy.plugin.v1.Failure"> & {
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
   messageDesc(file_fsm, 0);
+
+/**
+ * Crash describes an exception that has ended a batch. A group may skip a command only if
+ * the command itself has thrown, and cause is EXCEPTION.
+ *
+ * @generated from message diarchy.plugin.v1.Crash
+ */
+export type Crash = Message<"diarchy.plugin.v1.Crash"> & {
+  /**
+   * @generated from field: diarchy.plugin.v1.Crash.Source source = 1;
+   */
+  source: Crash_Source;
+
+  /**
+   * @generated from field: diarchy.plugin.v1.Crash.Cause cause = 2;
+   */
+  cause: Crash_Cause;
+
+  /**
+   * command is the index of the command that has thrown; 0 if that is not known.
+   *
+   * @generated from field: uint64 command = 3;
+   */
+  command: bigint;
+
+  /**
+   * text is for the command's sender. It has no stack, and no line of the program.
+   *
+   * @generated from field: string text = 4;
+   */
+  text: string;
+};
+
+/**
+ * Describes the message diarchy.plugin.v1.Crash.
+ * Use `create(CrashSchema)` to create a new message.
+ */
+export const CrashSchema: GenMessage<Crash> = /*@__PURE__*/
+  messageDesc(file_fsm, 1);
+
+/**
+ * @generated from enum diarchy.plugin.v1.Crash.Source
+ */
+export enum Crash_Source {
+  /**
+   * Something in the batch. In a machine without ticks, that is a command.
+   *
+   * @generated from enum value: SOURCE_UNSPECIFIED = 0;
+   */
+  SOURCE_UNSPECIFIED = 0,
+
+  /**
+   * @generated from enum value: COMMAND = 1;
+   */
+  COMMAND = 1,
+
+  /**
+   * A timer, also one that fires just before a command.
+   *
+   * @generated from enum value: TIMER = 2;
+   */
+  TIMER = 2,
+
+  /**
+   * @generated from enum value: NOTICE = 3;
+   */
+  NOTICE = 3,
+}
+
+/**
+ * Describes the enum diarchy.plugin.v1.Crash.Source.
+ */
+export const Crash_SourceSchema: GenEnum<Crash_Source> = /*@__PURE__*/
+  enumDesc(file_fsm, 1, 0);
+
+/**
+ * @generated from enum diarchy.plugin.v1.Crash.Cause
+ */
+export enum Crash_Cause {
+  /**
+   * @generated from enum value: CAUSE_UNSPECIFIED = 0;
+   */
+  CAUSE_UNSPECIFIED = 0,
+
+  /**
+   * An ordinary exception, which every replica would get.
+   *
+   * @generated from enum value: EXCEPTION = 1;
+   */
+  EXCEPTION = 1,
+
+  /**
+   * @generated from enum value: MEMORY = 2;
+   */
+  MEMORY = 2,
+
+  /**
+   * The disk, or anything else of the operating system.
+   *
+   * @generated from enum value: DISK = 3;
+   */
+  DISK = 3,
+
+  /**
+   * @generated from enum value: IMPORT = 4;
+   */
+  IMPORT = 4,
+}
+
+/**
+ * Describes the enum diarchy.plugin.v1.Crash.Cause.
+ */
+export const Crash_CauseSchema: GenEnum<Crash_Cause> = /*@__PURE__*/
+  enumDesc(file_fsm, 1, 1);
 
 /**
  * @generated from message diarchy.plugin.v1.Capabilities
@@ -120,7 +241,7 @@ export type Capabilities = Message<"diarchy.plugin.v1.Capabilities"> & {
  * Use `create(CapabilitiesSchema)` to create a new message.
  */
 export const CapabilitiesSchema: GenMessage<Capabilities> = /*@__PURE__*/
-  messageDesc(file_fsm, 1);
+  messageDesc(file_fsm, 2);
 
 /**
  * @generated from message diarchy.plugin.v1.OpenRequest
@@ -153,7 +274,7 @@ export type OpenRequest = Message<"diarchy.plugin.v1.OpenRequest"> & {
  * Use `create(OpenRequestSchema)` to create a new message.
  */
 export const OpenRequestSchema: GenMessage<OpenRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 2);
+  messageDesc(file_fsm, 3);
 
 /**
  * @generated from message diarchy.plugin.v1.OpenReply
@@ -212,7 +333,7 @@ export type OpenReply = Message<"diarchy.plugin.v1.OpenReply"> & {
  * Use `create(OpenReplySchema)` to create a new message.
  */
 export const OpenReplySchema: GenMessage<OpenReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 3);
+  messageDesc(file_fsm, 4);
 
 /**
  * @generated from message diarchy.plugin.v1.Entry
@@ -259,7 +380,7 @@ export type Entry = Message<"diarchy.plugin.v1.Entry"> & {
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
-  messageDesc(file_fsm, 4);
+  messageDesc(file_fsm, 5);
 
 /**
  * Notice tells a machine with capabilities.callers that a client no longer waits, or is
@@ -291,7 +412,7 @@ export type Notice = Message<"diarchy.plugin.v1.Notice"> & {
  * Use `create(NoticeSchema)` to create a new message.
  */
 export const NoticeSchema: GenMessage<Notice> = /*@__PURE__*/
-  messageDesc(file_fsm, 5);
+  messageDesc(file_fsm, 6);
 
 /**
  * @generated from enum diarchy.plugin.v1.Notice.Kind
@@ -325,7 +446,7 @@ export enum Notice_Kind {
  * Describes the enum diarchy.plugin.v1.Notice.Kind.
  */
 export const Notice_KindSchema: GenEnum<Notice_Kind> = /*@__PURE__*/
-  enumDesc(file_fsm, 5, 0);
+  enumDesc(file_fsm, 6, 0);
 
 /**
  * ApplyRequest is a batch or a part of one. A batch of more than 1 MiB is sent in
@@ -377,7 +498,7 @@ export type ApplyRequest = Message<"diarchy.plugin.v1.ApplyRequest"> & {
  * Use `create(ApplyRequestSchema)` to create a new message.
  */
 export const ApplyRequestSchema: GenMessage<ApplyRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 6);
+  messageDesc(file_fsm, 7);
 
 /**
  * @generated from message diarchy.plugin.v1.Result
@@ -406,7 +527,7 @@ export type Result = Message<"diarchy.plugin.v1.Result"> & {
  * Use `create(ResultSchema)` to create a new message.
  */
 export const ResultSchema: GenMessage<Result> = /*@__PURE__*/
-  messageDesc(file_fsm, 7);
+  messageDesc(file_fsm, 8);
 
 /**
  * Output is an event, or the answer to an earlier command. It belongs to a result, but
@@ -460,7 +581,7 @@ export type Output = Message<"diarchy.plugin.v1.Output"> & {
  * Use `create(OutputSchema)` to create a new message.
  */
 export const OutputSchema: GenMessage<Output> = /*@__PURE__*/
-  messageDesc(file_fsm, 8);
+  messageDesc(file_fsm, 9);
 
 /**
  * ApplyReply contains the results of a batch, in order: one for each entry, or one if
@@ -512,7 +633,7 @@ export type ApplyReply = Message<"diarchy.plugin.v1.ApplyReply"> & {
  * Use `create(ApplyReplySchema)` to create a new message.
  */
 export const ApplyReplySchema: GenMessage<ApplyReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 9);
+  messageDesc(file_fsm, 10);
 
 /**
  * @generated from message diarchy.plugin.v1.QueryRequest
@@ -555,7 +676,7 @@ export type QueryRequest = Message<"diarchy.plugin.v1.QueryRequest"> & {
  * Use `create(QueryRequestSchema)` to create a new message.
  */
 export const QueryRequestSchema: GenMessage<QueryRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 10);
+  messageDesc(file_fsm, 11);
 
 /**
  * @generated from message diarchy.plugin.v1.QueryReply
@@ -582,7 +703,7 @@ export type QueryReply = Message<"diarchy.plugin.v1.QueryReply"> & {
  * Use `create(QueryReplySchema)` to create a new message.
  */
 export const QueryReplySchema: GenMessage<QueryReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 11);
+  messageDesc(file_fsm, 12);
 
 /**
  * @generated from message diarchy.plugin.v1.SnapshotRequest
@@ -602,7 +723,7 @@ export type SnapshotRequest = Message<"diarchy.plugin.v1.SnapshotRequest"> & {
  * Use `create(SnapshotRequestSchema)` to create a new message.
  */
 export const SnapshotRequestSchema: GenMessage<SnapshotRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 12);
+  messageDesc(file_fsm, 13);
 
 /**
  * @generated from message diarchy.plugin.v1.SnapshotReply
@@ -652,7 +773,7 @@ export type SnapshotReply = Message<"diarchy.plugin.v1.SnapshotReply"> & {
  * Use `create(SnapshotReplySchema)` to create a new message.
  */
 export const SnapshotReplySchema: GenMessage<SnapshotReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 13);
+  messageDesc(file_fsm, 14);
 
 /**
  * @generated from message diarchy.plugin.v1.SnapshotInfo
@@ -704,7 +825,7 @@ export type SnapshotInfo = Message<"diarchy.plugin.v1.SnapshotInfo"> & {
  * Use `create(SnapshotInfoSchema)` to create a new message.
  */
 export const SnapshotInfoSchema: GenMessage<SnapshotInfo> = /*@__PURE__*/
-  messageDesc(file_fsm, 14);
+  messageDesc(file_fsm, 15);
 
 /**
  * @generated from message diarchy.plugin.v1.RestoreRequest
@@ -748,7 +869,7 @@ export type RestoreRequest = Message<"diarchy.plugin.v1.RestoreRequest"> & {
  * Use `create(RestoreRequestSchema)` to create a new message.
  */
 export const RestoreRequestSchema: GenMessage<RestoreRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 15);
+  messageDesc(file_fsm, 16);
 
 /**
  * @generated from message diarchy.plugin.v1.RestoreReply
@@ -770,7 +891,7 @@ export type RestoreReply = Message<"diarchy.plugin.v1.RestoreReply"> & {
  * Use `create(RestoreReplySchema)` to create a new message.
  */
 export const RestoreReplySchema: GenMessage<RestoreReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 16);
+  messageDesc(file_fsm, 17);
 
 /**
  * @generated from message diarchy.plugin.v1.DigestRequest
@@ -783,7 +904,7 @@ export type DigestRequest = Message<"diarchy.plugin.v1.DigestRequest"> & {
  * Use `create(DigestRequestSchema)` to create a new message.
  */
 export const DigestRequestSchema: GenMessage<DigestRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 17);
+  messageDesc(file_fsm, 18);
 
 /**
  * @generated from message diarchy.plugin.v1.DigestReply
@@ -805,7 +926,7 @@ export type DigestReply = Message<"diarchy.plugin.v1.DigestReply"> & {
  * Use `create(DigestReplySchema)` to create a new message.
  */
 export const DigestReplySchema: GenMessage<DigestReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 18);
+  messageDesc(file_fsm, 19);
 
 /**
  * @generated from message diarchy.plugin.v1.FreesRoomRequest
@@ -822,7 +943,7 @@ export type FreesRoomRequest = Message<"diarchy.plugin.v1.FreesRoomRequest"> & {
  * Use `create(FreesRoomRequestSchema)` to create a new message.
  */
 export const FreesRoomRequestSchema: GenMessage<FreesRoomRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 19);
+  messageDesc(file_fsm, 20);
 
 /**
  * @generated from message diarchy.plugin.v1.FreesRoomReply
@@ -841,7 +962,7 @@ export type FreesRoomReply = Message<"diarchy.plugin.v1.FreesRoomReply"> & {
  * Use `create(FreesRoomReplySchema)` to create a new message.
  */
 export const FreesRoomReplySchema: GenMessage<FreesRoomReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 20);
+  messageDesc(file_fsm, 21);
 
 /**
  * @generated from message diarchy.plugin.v1.ExamplesRequest
@@ -879,7 +1000,7 @@ export type ExamplesRequest = Message<"diarchy.plugin.v1.ExamplesRequest"> & {
  * Use `create(ExamplesRequestSchema)` to create a new message.
  */
 export const ExamplesRequestSchema: GenMessage<ExamplesRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 21);
+  messageDesc(file_fsm, 22);
 
 /**
  * ExamplesReply contains some of the examples, about 1 MiB at most. The end of the
@@ -904,7 +1025,7 @@ export type ExamplesReply = Message<"diarchy.plugin.v1.ExamplesReply"> & {
  * Use `create(ExamplesReplySchema)` to create a new message.
  */
 export const ExamplesReplySchema: GenMessage<ExamplesReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 22);
+  messageDesc(file_fsm, 23);
 
 /**
  * InvariantRequest has the command or tick that the machine has just executed. It is
@@ -943,7 +1064,7 @@ export type InvariantRequest = Message<"diarchy.plugin.v1.InvariantRequest"> & {
  * Use `create(InvariantRequestSchema)` to create a new message.
  */
 export const InvariantRequestSchema: GenMessage<InvariantRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 23);
+  messageDesc(file_fsm, 24);
 
 /**
  * @generated from message diarchy.plugin.v1.InvariantReply
@@ -962,7 +1083,7 @@ export type InvariantReply = Message<"diarchy.plugin.v1.InvariantReply"> & {
  * Use `create(InvariantReplySchema)` to create a new message.
  */
 export const InvariantReplySchema: GenMessage<InvariantReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 24);
+  messageDesc(file_fsm, 25);
 
 /**
  * @generated from message diarchy.plugin.v1.CloseRequest
@@ -975,7 +1096,7 @@ export type CloseRequest = Message<"diarchy.plugin.v1.CloseRequest"> & {
  * Use `create(CloseRequestSchema)` to create a new message.
  */
 export const CloseRequestSchema: GenMessage<CloseRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 25);
+  messageDesc(file_fsm, 26);
 
 /**
  * @generated from message diarchy.plugin.v1.CloseReply
@@ -992,7 +1113,7 @@ export type CloseReply = Message<"diarchy.plugin.v1.CloseReply"> & {
  * Use `create(CloseReplySchema)` to create a new message.
  */
 export const CloseReplySchema: GenMessage<CloseReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 26);
+  messageDesc(file_fsm, 27);
 
 /**
  * @generated from message diarchy.plugin.v1.AttendRequest
@@ -1005,7 +1126,7 @@ export type AttendRequest = Message<"diarchy.plugin.v1.AttendRequest"> & {
  * Use `create(AttendRequestSchema)` to create a new message.
  */
 export const AttendRequestSchema: GenMessage<AttendRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 27);
+  messageDesc(file_fsm, 28);
 
 /**
  * @generated from message diarchy.plugin.v1.AttendReply
@@ -1018,7 +1139,7 @@ export type AttendReply = Message<"diarchy.plugin.v1.AttendReply"> & {
  * Use `create(AttendReplySchema)` to create a new message.
  */
 export const AttendReplySchema: GenMessage<AttendReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 28);
+  messageDesc(file_fsm, 29);
 
 /**
  * Machine is one replica's state machine. Each process serves exactly one. The host
