@@ -227,6 +227,14 @@ func (g *Group) Rebuild(ctx context.Context, node string) error {
 	return err
 }
 
+// Accept accepts the state that the group has after another build of its machine has executed the log again. If
+// results have differed, the leader's state becomes the group's, and the former one is lost. That is refused while
+// a voter still serves the former state.
+func (g *Group) Accept(ctx context.Context) error {
+	_, err := unary(ctx, g.c, false, &pb.AcceptRequest{Group: g.name}, pb.DiarchyClient.Accept)
+	return err
+}
+
 // Skip unblocks a group whose state machine crashes on a command: the group continues
 // without that command. Pass the command's number, which is MachineStatus.Halted in Status.
 // If the answer is lost, retry; the command is skipped only once.

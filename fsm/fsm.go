@@ -127,6 +127,10 @@ type Process struct {
 	// SHA256 is the program's checksum, in hex.
 	SHA256  string
 	Started time.Time
+	// FilesSHA256 is a checksum of the other files in the plugin's configuration, or "" if it has none.
+	FilesSHA256 string
+	// Interpreter is what runs the program, such as "CPython 3.11.2", or "" if the plugin does not say.
+	Interpreter string
 }
 
 // Capabilities lists the optional features of a machine; the zero value has none. Query,

@@ -37,6 +37,7 @@ var procedures = map[string]need{
 	pb.DiarchyTryUpgradeProcedure:       {admin, groupData},
 	pb.DiarchyUpgradeProcedure:          {admin, groupData},
 	pb.DiarchyRebuildProcedure:          {admin, groupData},
+	pb.DiarchyAcceptProcedure:           {admin, groupData},
 	pb.DiarchyResolveProcedure:          {admin, groupData},
 	pb.DiarchyTakeSnapshotProcedure:     {admin, groupData},
 	pb.DiarchyChecksumProcedure:         {reader, groupData},
@@ -104,7 +105,7 @@ func (s *Server) limitCall(ctx context.Context, procedure string) (context.Conte
 	case pb.DiarchyAwaitCallsProcedure, pb.DiarchyWaitIndexProcedure, healthCheck, // these have limits of their own
 		pb.DiarchyVersionProcedure, pb.DiarchyListAccessProcedure: // and these never wait
 		return ctx, func() {}
-	case pb.DiarchyRebuildProcedure, pb.DiarchyDrainNodeProcedure, pb.DiarchyLeaveProcedure, pb.DiarchyStatusProcedure,
+	case pb.DiarchyRebuildProcedure, pb.DiarchyAcceptProcedure, pb.DiarchyDrainNodeProcedure, pb.DiarchyLeaveProcedure, pb.DiarchyStatusProcedure,
 		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure: // these need no limit unless the client has set one
 		limit = 0
 	case pb.DiarchyCreateGroupProcedure, pb.DiarchyDestroyGroupProcedure, pb.DiarchyChangeMembershipProcedure, pb.DiarchyReplaceProcedure,

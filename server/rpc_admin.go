@@ -76,6 +76,14 @@ func (p *rpc) Rebuild(ctx context.Context, m *pb.RebuildRequest) (*pb.RebuildRes
 	return &pb.RebuildResponse{}, toConnect(p.svc.Rebuild(ctx, m.Group, m.Node))
 }
 
+func (p *rpc) Accept(ctx context.Context, m *pb.AcceptRequest) (*pb.AcceptResponse, error) {
+	a, ok := p.svc.(service.Accepter)
+	if !ok {
+		return nil, toConnect(engine.ErrUnsupported.Because("this node cannot accept a group's state"))
+	}
+	return &pb.AcceptResponse{}, toConnect(a.Accept(ctx, m.Group))
+}
+
 func (p *rpc) TakeSnapshot(ctx context.Context, m *pb.TakeSnapshotRequest) (*pb.SnapshotReport, error) {
 	rep, err := p.svc.TakeSnapshot(ctx, m.Group)
 	return reportPB(rep), toConnect(err)

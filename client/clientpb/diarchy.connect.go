@@ -80,6 +80,8 @@ const (
 	DiarchyTryUpgradeProcedure = "/diarchy.v1.Diarchy/TryUpgrade"
 	// DiarchyRebuildProcedure is the fully-qualified name of the Diarchy's Rebuild RPC.
 	DiarchyRebuildProcedure = "/diarchy.v1.Diarchy/Rebuild"
+	// DiarchyAcceptProcedure is the fully-qualified name of the Diarchy's Accept RPC.
+	DiarchyAcceptProcedure = "/diarchy.v1.Diarchy/Accept"
 	// DiarchyResolveProcedure is the fully-qualified name of the Diarchy's Resolve RPC.
 	DiarchyResolveProcedure = "/diarchy.v1.Diarchy/Resolve"
 	// DiarchyTakeSnapshotProcedure is the fully-qualified name of the Diarchy's TakeSnapshot RPC.
@@ -181,6 +183,9 @@ type DiarchyClient interface {
 	TryUpgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
 	// Rebuild replaces a node's replica by the leader's state and ends its quarantine.
 	Rebuild(context.Context, *RebuildRequest) (*RebuildResponse, error)
+	// Accept ends the problems of a group whose log another build has executed again. If the results have
+	// differed, the leader's state becomes the group's. That is refused while a voter serves the former state.
+	Accept(context.Context, *AcceptRequest) (*AcceptResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
 	// (MachineStatus.halted).
 	Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error)
@@ -379,6 +384,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("Rebuild")),
 			connect.WithClientOptions(opts...),
 		),
+		accept: connect.NewClient[AcceptRequest, AcceptResponse](
+			httpClient,
+			baseURL+DiarchyAcceptProcedure,
+			connect.WithSchema(diarchyMethods.ByName("Accept")),
+			connect.WithClientOptions(opts...),
+		),
 		resolve: connect.NewClient[ResolveRequest, ResolveResponse](
 			httpClient,
 			baseURL+DiarchyResolveProcedure,
@@ -556,6 +567,7 @@ type diarchyClient struct {
 	upgrade          *connect.Client[UpgradeRequest, UpgradeResponse]
 	tryUpgrade       *connect.Client[UpgradeRequest, UpgradeResponse]
 	rebuild          *connect.Client[RebuildRequest, RebuildResponse]
+	accept           *connect.Client[AcceptRequest, AcceptResponse]
 	resolve          *connect.Client[ResolveRequest, ResolveResponse]
 	takeSnapshot     *connect.Client[TakeSnapshotRequest, SnapshotReport]
 	checksum         *connect.Client[ChecksumRequest, ChecksumResponse]
@@ -759,6 +771,15 @@ func (c *diarchyClient) TryUpgrade(ctx context.Context, req *UpgradeRequest) (*U
 // Rebuild calls diarchy.v1.Diarchy.Rebuild.
 func (c *diarchyClient) Rebuild(ctx context.Context, req *RebuildRequest) (*RebuildResponse, error) {
 	response, err := c.rebuild.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// Accept calls diarchy.v1.Diarchy.Accept.
+func (c *diarchyClient) Accept(ctx context.Context, req *AcceptRequest) (*AcceptResponse, error) {
+	response, err := c.accept.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -1027,6 +1048,9 @@ type DiarchyHandler interface {
 	TryUpgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
 	// Rebuild replaces a node's replica by the leader's state and ends its quarantine.
 	Rebuild(context.Context, *RebuildRequest) (*RebuildResponse, error)
+	// Accept ends the problems of a group whose log another build has executed again. If the results have
+	// differed, the leader's state becomes the group's. That is refused while a voter serves the former state.
+	Accept(context.Context, *AcceptRequest) (*AcceptResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
 	// (MachineStatus.halted).
 	Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error)
@@ -1219,6 +1243,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		DiarchyRebuildProcedure,
 		svc.Rebuild,
 		connect.WithSchema(diarchyMethods.ByName("Rebuild")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyAcceptHandler := connect.NewUnaryHandlerSimple(
+		DiarchyAcceptProcedure,
+		svc.Accept,
+		connect.WithSchema(diarchyMethods.ByName("Accept")),
 		connect.WithHandlerOptions(opts...),
 	)
 	diarchyResolveHandler := connect.NewUnaryHandlerSimple(
@@ -1417,6 +1447,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyTryUpgradeHandler.ServeHTTP(w, r)
 		case DiarchyRebuildProcedure:
 			diarchyRebuildHandler.ServeHTTP(w, r)
+		case DiarchyAcceptProcedure:
+			diarchyAcceptHandler.ServeHTTP(w, r)
 		case DiarchyResolveProcedure:
 			diarchyResolveHandler.ServeHTTP(w, r)
 		case DiarchyTakeSnapshotProcedure:
@@ -1562,6 +1594,10 @@ func (UnimplementedDiarchyHandler) TryUpgrade(context.Context, *UpgradeRequest) 
 
 func (UnimplementedDiarchyHandler) Rebuild(context.Context, *RebuildRequest) (*RebuildResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Rebuild is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) Accept(context.Context, *AcceptRequest) (*AcceptResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Accept is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error) {

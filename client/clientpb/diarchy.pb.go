@@ -3122,7 +3122,7 @@ func (x *Membership) GetCommitted() bool {
 
 type MachineStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// starting, replaying, running, slow, quarantined, down, halted or stopped.
+	// starting, replaying, running, slow, quarantined, rewritten, down, halted or stopped.
 	State    string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	Name     string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Version  string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
@@ -5844,6 +5844,86 @@ func (*RebuildResponse) Descriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{82}
 }
 
+type AcceptRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptRequest) Reset() {
+	*x = AcceptRequest{}
+	mi := &file_diarchy_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptRequest) ProtoMessage() {}
+
+func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
+func (*AcceptRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *AcceptRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+type AcceptResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptResponse) Reset() {
+	*x = AcceptResponse{}
+	mi := &file_diarchy_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptResponse) ProtoMessage() {}
+
+func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptResponse.ProtoReflect.Descriptor instead.
+func (*AcceptResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{84}
+}
+
 type ResolveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -5862,7 +5942,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5874,7 +5954,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5887,7 +5967,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{83}
+	return file_diarchy_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -5933,7 +6013,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5945,7 +6025,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5958,7 +6038,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{84}
+	return file_diarchy_proto_rawDescGZIP(), []int{86}
 }
 
 type TakeSnapshotRequest struct {
@@ -5970,7 +6050,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5982,7 +6062,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5995,7 +6075,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{85}
+	return file_diarchy_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -6025,7 +6105,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6037,7 +6117,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6050,7 +6130,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{86}
+	return file_diarchy_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -6132,7 +6212,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6144,7 +6224,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6157,7 +6237,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{87}
+	return file_diarchy_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -6204,7 +6284,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6216,7 +6296,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6229,7 +6309,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{88}
+	return file_diarchy_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -6262,7 +6342,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6274,7 +6354,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6287,7 +6367,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{89}
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -6309,7 +6389,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6321,7 +6401,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6334,7 +6414,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{90}
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -6370,7 +6450,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6382,7 +6462,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6395,7 +6475,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -6421,7 +6501,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6433,7 +6513,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6446,7 +6526,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -6467,7 +6547,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6479,7 +6559,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6492,7 +6572,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -6528,7 +6608,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6540,7 +6620,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6553,7 +6633,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -6611,7 +6691,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6623,7 +6703,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6636,7 +6716,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -6724,7 +6804,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6736,7 +6816,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6749,7 +6829,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 type ListNodesResponse struct {
@@ -6761,7 +6841,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6773,7 +6853,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6786,7 +6866,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -6818,7 +6898,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6830,7 +6910,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6843,7 +6923,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PoolMember) GetName() string {
@@ -6919,7 +6999,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6931,7 +7011,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6944,7 +7024,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -6983,7 +7063,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6995,7 +7075,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7008,7 +7088,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 type MembersResponse struct {
@@ -7020,7 +7100,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7032,7 +7112,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7045,7 +7125,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -7064,7 +7144,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7076,7 +7156,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7089,7 +7169,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -7109,7 +7189,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7121,7 +7201,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7134,7 +7214,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{103}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -7152,7 +7232,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7164,7 +7244,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7177,7 +7257,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{104}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 type LeaveResponse struct {
@@ -7188,7 +7268,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7200,7 +7280,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7213,7 +7293,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{105}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 type ForceLeaveRequest struct {
@@ -7225,7 +7305,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7237,7 +7317,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7250,7 +7330,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -7268,7 +7348,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7280,7 +7360,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7293,7 +7373,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 type Plugin struct {
@@ -7313,7 +7393,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7325,7 +7405,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7338,7 +7418,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Plugin) GetName() string {
@@ -7397,15 +7477,17 @@ type PluginProcess struct {
 	Pid   int64                  `protobuf:"varint,2,opt,name=pid,proto3" json:"pid,omitempty"`
 	State string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	// Unix nanoseconds.
-	Since         int64 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`
-	Restarts      int64 `protobuf:"varint,5,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	Since    int64 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`
+	Restarts int64 `protobuf:"varint,5,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	// What runs the plugin's program, such as "CPython 3.11.2"; empty if the plugin does not say.
+	Interpreter   string `protobuf:"bytes,6,opt,name=interpreter,proto3" json:"interpreter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7417,7 +7499,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7430,7 +7512,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -7468,6 +7550,13 @@ func (x *PluginProcess) GetRestarts() int64 {
 	return 0
 }
 
+func (x *PluginProcess) GetInterpreter() string {
+	if x != nil {
+		return x.Interpreter
+	}
+	return ""
+}
+
 type ListPluginsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -7476,7 +7565,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7488,7 +7577,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7501,7 +7590,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 type ListPluginsResponse struct {
@@ -7513,7 +7602,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7525,7 +7614,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7538,7 +7627,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -7557,7 +7646,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7569,7 +7658,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7582,7 +7671,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -7601,7 +7690,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7613,7 +7702,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7626,7 +7715,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -7644,7 +7733,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7656,7 +7745,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7669,7 +7758,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 type StatusResponse struct {
@@ -7687,7 +7776,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7699,7 +7788,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7712,7 +7801,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -7758,7 +7847,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7770,7 +7859,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7783,7 +7872,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 type VersionResponse struct {
@@ -7799,7 +7888,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7811,7 +7900,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7824,7 +7913,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -7869,7 +7958,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7881,7 +7970,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7894,7 +7983,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -7936,7 +8025,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7948,7 +8037,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7961,7 +8050,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Access) GetName() string {
@@ -8007,7 +8096,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8019,7 +8108,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8032,7 +8121,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 type ListAccessResponse struct {
@@ -8044,7 +8133,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8056,7 +8145,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8069,7 +8158,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -8091,7 +8180,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8103,7 +8192,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8116,7 +8205,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -8141,7 +8230,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8153,7 +8242,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8166,7 +8255,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 type RemoveAccessRequest struct {
@@ -8178,7 +8267,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8190,7 +8279,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8203,7 +8292,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{124}
+	return file_diarchy_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -8221,7 +8310,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8233,7 +8322,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8246,7 +8335,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{125}
+	return file_diarchy_proto_rawDescGZIP(), []int{127}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -8678,7 +8767,10 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0eRebuildRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"\x11\n" +
-	"\x0fRebuildResponse\"\x85\x01\n" +
+	"\x0fRebuildResponse\"%\n" +
+	"\rAcceptRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\x10\n" +
+	"\x0eAcceptResponse\"\x85\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
@@ -8786,13 +8878,14 @@ const file_diarchy_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x1c\n" +
 	"\tprotocols\x18\x05 \x03(\rR\tprotocols\x127\n" +
 	"\tprocesses\x18\x06 \x03(\v2\x19.diarchy.v1.PluginProcessR\tprocesses\x12\x18\n" +
-	"\aproblem\x18\a \x01(\tR\aproblem\"\x7f\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem\"\xa1\x01\n" +
 	"\rPluginProcess\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\x03R\x03pid\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\tR\x05state\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\x03R\x05since\x12\x1a\n" +
-	"\brestarts\x18\x05 \x01(\x03R\brestarts\"\x14\n" +
+	"\brestarts\x18\x05 \x01(\x03R\brestarts\x12 \n" +
+	"\vinterpreter\x18\x06 \x01(\tR\vinterpreter\"\x14\n" +
 	"\x12ListPluginsRequest\"C\n" +
 	"\x13ListPluginsResponse\x12,\n" +
 	"\aplugins\x18\x01 \x03(\v2\x12.diarchy.v1.PluginR\aplugins\"'\n" +
@@ -8856,7 +8949,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\xad\x1b\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\xee\x1b\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -8882,7 +8975,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\aUpgrade\x12\x1a.diarchy.v1.UpgradeRequest\x1a\x1b.diarchy.v1.UpgradeResponse\x12E\n" +
 	"\n" +
 	"TryUpgrade\x12\x1a.diarchy.v1.UpgradeRequest\x1a\x1b.diarchy.v1.UpgradeResponse\x12B\n" +
-	"\aRebuild\x12\x1a.diarchy.v1.RebuildRequest\x1a\x1b.diarchy.v1.RebuildResponse\x12B\n" +
+	"\aRebuild\x12\x1a.diarchy.v1.RebuildRequest\x1a\x1b.diarchy.v1.RebuildResponse\x12?\n" +
+	"\x06Accept\x12\x19.diarchy.v1.AcceptRequest\x1a\x1a.diarchy.v1.AcceptResponse\x12B\n" +
 	"\aResolve\x12\x1a.diarchy.v1.ResolveRequest\x1a\x1b.diarchy.v1.ResolveResponse\x12K\n" +
 	"\fTakeSnapshot\x12\x1f.diarchy.v1.TakeSnapshotRequest\x1a\x1a.diarchy.v1.SnapshotReport\x12E\n" +
 	"\bChecksum\x12\x1b.diarchy.v1.ChecksumRequest\x1a\x1c.diarchy.v1.ChecksumResponse\x12S\n" +
@@ -8926,7 +9020,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -9015,51 +9109,53 @@ var file_diarchy_proto_goTypes = []any{
 	(*TrialReport)(nil),              // 84: diarchy.v1.TrialReport
 	(*RebuildRequest)(nil),           // 85: diarchy.v1.RebuildRequest
 	(*RebuildResponse)(nil),          // 86: diarchy.v1.RebuildResponse
-	(*ResolveRequest)(nil),           // 87: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 88: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 89: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 90: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 91: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 92: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 93: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 94: diarchy.v1.ChecksumResponse
-	(*SaveSnapshotRequest)(nil),      // 95: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 96: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 97: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 98: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 99: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 100: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 101: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 102: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 103: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 104: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 105: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 106: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 107: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 108: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 109: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 110: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 111: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 112: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 113: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 114: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 115: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 116: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 117: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 118: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 119: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 120: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 121: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 122: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 123: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 124: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 125: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 126: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 127: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 128: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 129: diarchy.v1.RemoveAccessResponse
-	nil,                              // 130: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 131: diarchy.v1.EngineSettings.OptionsEntry
+	(*AcceptRequest)(nil),            // 87: diarchy.v1.AcceptRequest
+	(*AcceptResponse)(nil),           // 88: diarchy.v1.AcceptResponse
+	(*ResolveRequest)(nil),           // 89: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 90: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 91: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 92: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),             // 93: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),          // 94: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 95: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 96: diarchy.v1.ChecksumResponse
+	(*SaveSnapshotRequest)(nil),      // 97: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),            // 98: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),     // 99: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 100: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 101: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 102: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 103: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 104: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 105: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 106: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 107: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 108: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 109: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 110: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 111: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 112: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 113: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 114: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 115: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 116: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 117: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 118: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 119: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 120: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 121: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 122: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 123: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 124: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 125: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 126: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 127: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 128: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 129: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 130: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 131: diarchy.v1.RemoveAccessResponse
+	nil,                              // 132: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 133: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -9083,11 +9179,11 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	130, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	132, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	131, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	133, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	48,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
@@ -9109,20 +9205,20 @@ var file_diarchy_proto_depIdxs = []int32{
 	41,  // 44: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
 	41,  // 45: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
 	84,  // 46: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	92,  // 47: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	91,  // 48: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	90,  // 49: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	99,  // 50: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	103, // 51: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	102, // 52: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	113, // 53: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	112, // 54: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	112, // 55: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	99,  // 56: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	94,  // 47: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	93,  // 48: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	92,  // 49: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	101, // 50: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	105, // 51: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	104, // 52: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	115, // 53: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	114, // 54: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	114, // 55: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	101, // 56: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
 	49,  // 57: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	122, // 58: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	123, // 59: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	123, // 60: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	124, // 58: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	125, // 59: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	125, // 60: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
 	7,   // 61: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
 	9,   // 62: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
 	13,  // 63: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
@@ -9145,80 +9241,82 @@ var file_diarchy_proto_depIdxs = []int32{
 	82,  // 80: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
 	82,  // 81: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
 	85,  // 82: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	87,  // 83: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	89,  // 84: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	93,  // 85: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	95,  // 86: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	96,  // 87: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	98,  // 88: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	100, // 89: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	104, // 90: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	106, // 91: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	108, // 92: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	110, // 93: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	114, // 94: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	116, // 95: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	118, // 96: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	120, // 97: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	63,  // 98: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	66,  // 99: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	76,  // 100: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	68,  // 101: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	70,  // 102: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	72,  // 103: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	74,  // 104: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	124, // 105: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	126, // 106: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	128, // 107: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 108: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 109: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 110: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 111: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 112: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 113: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 114: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 115: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 116: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 117: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 118: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 119: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	51,  // 120: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	53,  // 121: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	58,  // 122: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	60,  // 123: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	62,  // 124: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	79,  // 125: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	81,  // 126: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	83,  // 127: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	83,  // 128: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	86,  // 129: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	88,  // 130: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	90,  // 131: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	94,  // 132: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	97,  // 133: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	97,  // 134: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	90,  // 135: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	101, // 136: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	105, // 137: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	107, // 138: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	109, // 139: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	111, // 140: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	115, // 141: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	117, // 142: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	119, // 143: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	121, // 144: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	64,  // 145: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	67,  // 146: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	77,  // 147: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	69,  // 148: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	71,  // 149: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	73,  // 150: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	75,  // 151: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	125, // 152: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	127, // 153: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	129, // 154: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	108, // [108:155] is the sub-list for method output_type
-	61,  // [61:108] is the sub-list for method input_type
+	87,  // 83: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	89,  // 84: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	91,  // 85: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	95,  // 86: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	97,  // 87: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	98,  // 88: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	100, // 89: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	102, // 90: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	106, // 91: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	108, // 92: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	110, // 93: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	112, // 94: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	116, // 95: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	118, // 96: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	120, // 97: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	122, // 98: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	63,  // 99: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	66,  // 100: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	76,  // 101: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	68,  // 102: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	70,  // 103: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	72,  // 104: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	74,  // 105: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	126, // 106: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	128, // 107: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	130, // 108: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 109: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 110: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 111: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 112: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 113: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 114: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 115: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 116: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 117: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 118: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 119: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 120: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	51,  // 121: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	53,  // 122: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	58,  // 123: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	60,  // 124: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	62,  // 125: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	79,  // 126: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	81,  // 127: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	83,  // 128: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	83,  // 129: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	86,  // 130: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	88,  // 131: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	90,  // 132: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	92,  // 133: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	96,  // 134: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	99,  // 135: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	99,  // 136: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	92,  // 137: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	103, // 138: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	107, // 139: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	109, // 140: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	111, // 141: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	113, // 142: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	117, // 143: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	119, // 144: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	121, // 145: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	123, // 146: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	64,  // 147: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	67,  // 148: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	77,  // 149: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	69,  // 150: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	71,  // 151: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	73,  // 152: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	75,  // 153: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	127, // 154: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	129, // 155: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	131, // 156: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	109, // [109:157] is the sub-list for method output_type
+	61,  // [61:109] is the sub-list for method input_type
 	61,  // [61:61] is the sub-list for extension type_name
 	61,  // [61:61] is the sub-list for extension extendee
 	0,   // [0:61] is the sub-list for field type_name
@@ -9229,14 +9327,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[119].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[121].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   128,
+			NumMessages:   130,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

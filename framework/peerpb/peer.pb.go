@@ -2199,6 +2199,50 @@ func (x *RebuildRequest) GetNode() string {
 	return ""
 }
 
+type AcceptRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptRequest) Reset() {
+	*x = AcceptRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptRequest) ProtoMessage() {}
+
+func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
+func (*AcceptRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *AcceptRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
 type TakeStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -2208,7 +2252,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2264,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2277,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -2256,7 +2300,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2312,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2325,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -2329,7 +2373,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2385,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2398,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -2381,7 +2425,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2437,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2450,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -2434,7 +2478,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2490,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2503,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -2492,7 +2536,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2504,7 +2548,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2517,7 +2561,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -2565,7 +2609,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2577,7 +2621,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2590,7 +2634,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -2764,7 +2808,9 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\tR\aversion\":\n" +
 	"\x0eRebuildRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node\"(\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\"%\n" +
+	"\rAcceptRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\"(\n" +
 	"\x10TakeStateRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"\x85\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
@@ -2792,7 +2838,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xeb\x0e\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xad\x0f\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -2813,7 +2859,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"TryUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12L\n" +
 	"\n" +
 	"TryMachine\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12B\n" +
-	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
+	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12@\n" +
+	"\x06Accept\x12\x1e.diarchy.peer.v1.AcceptRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
 	"\tTakeState\x12!.diarchy.peer.v1.TakeStateRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
 	"\aResolve\x12\x1f.diarchy.peer.v1.ResolveRequest\x1a\x16.diarchy.peer.v1.Empty\x12D\n" +
 	"\aPayload\x12\x1f.diarchy.peer.v1.PayloadRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
@@ -2837,7 +2884,7 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*Greeting)(nil),            // 0: diarchy.peer.v1.Greeting
 	(*Recovery)(nil),            // 1: diarchy.peer.v1.Recovery
@@ -2873,13 +2920,14 @@ var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*MachineRequest)(nil),      // 31: diarchy.peer.v1.MachineRequest
 	(*MachineReply)(nil),        // 32: diarchy.peer.v1.MachineReply
 	(*RebuildRequest)(nil),      // 33: diarchy.peer.v1.RebuildRequest
-	(*TakeStateRequest)(nil),    // 34: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 35: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 36: diarchy.peer.v1.PayloadRequest
-	(*StageRequest)(nil),        // 37: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 38: diarchy.peer.v1.BackupRequest
-	(*Chunk)(nil),               // 39: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 40: diarchy.peer.v1.ReportReply
+	(*AcceptRequest)(nil),       // 34: diarchy.peer.v1.AcceptRequest
+	(*TakeStateRequest)(nil),    // 35: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 36: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 37: diarchy.peer.v1.PayloadRequest
+	(*StageRequest)(nil),        // 38: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 39: diarchy.peer.v1.BackupRequest
+	(*Chunk)(nil),               // 40: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 41: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	1,  // 0: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
@@ -2910,45 +2958,47 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	31, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
 	31, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
 	33, // 27: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	34, // 28: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	35, // 29: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	36, // 30: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	37, // 31: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	38, // 32: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	38, // 33: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	39, // 34: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 35: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	3,  // 36: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	0,  // 37: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	7,  // 38: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	12, // 39: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	11, // 40: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	3,  // 41: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	21, // 42: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	24, // 43: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	15, // 44: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	18, // 45: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	18, // 46: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	3,  // 47: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	26, // 48: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	29, // 49: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	3,  // 50: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	40, // 51: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	40, // 52: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	32, // 53: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	3,  // 54: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	3,  // 55: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	3,  // 56: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	39, // 57: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	3,  // 58: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	39, // 59: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	39, // 60: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	40, // 61: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 62: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	3,  // 63: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	0,  // 64: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	38, // [38:65] is the sub-list for method output_type
-	11, // [11:38] is the sub-list for method input_type
+	34, // 28: diarchy.peer.v1.Peer.Accept:input_type -> diarchy.peer.v1.AcceptRequest
+	35, // 29: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	36, // 30: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	37, // 31: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	38, // 32: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	39, // 33: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	39, // 34: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	40, // 35: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 36: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	3,  // 37: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	0,  // 38: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	7,  // 39: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	12, // 40: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	11, // 41: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	3,  // 42: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	21, // 43: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	24, // 44: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	15, // 45: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	18, // 46: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	18, // 47: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	3,  // 48: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	26, // 49: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	29, // 50: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	3,  // 51: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	41, // 52: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	41, // 53: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	32, // 54: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	3,  // 55: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	3,  // 56: diarchy.peer.v1.Peer.Accept:output_type -> diarchy.peer.v1.Empty
+	3,  // 57: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	3,  // 58: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	40, // 59: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	3,  // 60: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	40, // 61: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	40, // 62: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	41, // 63: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 64: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	3,  // 65: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	0,  // 66: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	39, // [39:67] is the sub-list for method output_type
+	11, // [11:39] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
 	11, // [11:11] is the sub-list for extension extendee
 	0,  // [0:11] is the sub-list for field type_name
@@ -2965,7 +3015,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

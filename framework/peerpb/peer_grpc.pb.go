@@ -42,6 +42,7 @@ const (
 	Peer_TryUpgrade_FullMethodName   = "/diarchy.peer.v1.Peer/TryUpgrade"
 	Peer_TryMachine_FullMethodName   = "/diarchy.peer.v1.Peer/TryMachine"
 	Peer_Rebuild_FullMethodName      = "/diarchy.peer.v1.Peer/Rebuild"
+	Peer_Accept_FullMethodName       = "/diarchy.peer.v1.Peer/Accept"
 	Peer_TakeState_FullMethodName    = "/diarchy.peer.v1.Peer/TakeState"
 	Peer_Resolve_FullMethodName      = "/diarchy.peer.v1.Peer/Resolve"
 	Peer_Payload_FullMethodName      = "/diarchy.peer.v1.Peer/Payload"
@@ -95,6 +96,8 @@ type PeerClient interface {
 	TryMachine(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*MachineReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
 	Rebuild(ctx context.Context, in *RebuildRequest, opts ...grpc.CallOption) (*Empty, error)
+	// Accept accepts the group's present state, on the leader.
+	Accept(ctx context.Context, in *AcceptRequest, opts ...grpc.CallOption) (*Empty, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(ctx context.Context, in *TakeStateRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -315,6 +318,16 @@ func (c *peerClient) Rebuild(ctx context.Context, in *RebuildRequest, opts ...gr
 	return out, nil
 }
 
+func (c *peerClient) Accept(ctx context.Context, in *AcceptRequest, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Peer_Accept_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) TakeState(ctx context.Context, in *TakeStateRequest, opts ...grpc.CallOption) (*Empty, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
@@ -486,6 +499,8 @@ type PeerServer interface {
 	TryMachine(context.Context, *MachineRequest) (*MachineReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
 	Rebuild(context.Context, *RebuildRequest) (*Empty, error)
+	// Accept accepts the group's present state, on the leader.
+	Accept(context.Context, *AcceptRequest) (*Empty, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(context.Context, *TakeStateRequest) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -571,6 +586,9 @@ func (UnimplementedPeerServer) TryMachine(context.Context, *MachineRequest) (*Ma
 }
 func (UnimplementedPeerServer) Rebuild(context.Context, *RebuildRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Rebuild not implemented")
+}
+func (UnimplementedPeerServer) Accept(context.Context, *AcceptRequest) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method Accept not implemented")
 }
 func (UnimplementedPeerServer) TakeState(context.Context, *TakeStateRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method TakeState not implemented")
@@ -900,6 +918,24 @@ func _Peer_Rebuild_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Accept_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Accept(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Accept_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Accept(ctx, req.(*AcceptRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_TakeState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TakeStateRequest)
 	if err := dec(in); err != nil {
@@ -1110,6 +1146,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Rebuild",
 			Handler:    _Peer_Rebuild_Handler,
+		},
+		{
+			MethodName: "Accept",
+			Handler:    _Peer_Accept_Handler,
 		},
 		{
 			MethodName: "TakeState",

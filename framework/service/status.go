@@ -173,6 +173,10 @@ type MachineStatus struct {
 	PID     int       `json:"pid,omitempty"`
 	SHA256  string    `json:"sha256,omitempty"`
 	Started time.Time `json:"started,omitzero"`
+	// Interpreter is what runs the plugin, such as "CPython 3.11.2", if the plugin reports it.
+	Interpreter string `json:"interpreter,omitempty"`
+	// Replay is set if the machine has changed or computes differently, until that is mended or accepted.
+	Replay *Replay `json:"replay,omitempty"`
 	// Lost says why the previous instance of the machine ended, and LostAt when.
 	Lost   string    `json:"lost,omitempty"`
 	LostAt time.Time `json:"lost_at,omitzero"`

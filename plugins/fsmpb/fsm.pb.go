@@ -533,8 +533,11 @@ type OpenReply struct {
 	Lane bool `protobuf:"varint,6,opt,name=lane,proto3" json:"lane,omitempty"`
 	// lane_queries: the host may connect to the lane a second time, and send queries there
 	// in the same way. The machine answers them in any order.
-	LaneQueries   bool  `protobuf:"varint,7,opt,name=lane_queries,json=laneQueries,proto3" json:"lane_queries,omitempty"`
-	StateBytes    int64 `protobuf:"varint,8,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
+	LaneQueries bool  `protobuf:"varint,7,opt,name=lane_queries,json=laneQueries,proto3" json:"lane_queries,omitempty"`
+	StateBytes  int64 `protobuf:"varint,8,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
+	// interpreter is the name and version of what runs the program, such as "CPython 3.11.2". It is
+	// optional, and for people. The host keeps its first 64 characters.
+	Interpreter   string `protobuf:"bytes,9,opt,name=interpreter,proto3" json:"interpreter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -623,6 +626,13 @@ func (x *OpenReply) GetStateBytes() int64 {
 		return x.StateBytes
 	}
 	return 0
+}
+
+func (x *OpenReply) GetInterpreter() string {
+	if x != nil {
+		return x.Interpreter
+	}
+	return ""
 }
 
 type Entry struct {
@@ -2223,7 +2233,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
-	"\fresult_bytes\x18\x03 \x01(\x03R\vresultBytes\"\xa0\x02\n" +
+	"\fresult_bytes\x18\x03 \x01(\x03R\vresultBytes\"\xc2\x02\n" +
 	"\tOpenReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12C\n" +
@@ -2233,7 +2243,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x04lane\x18\x06 \x01(\bR\x04lane\x12!\n" +
 	"\flane_queries\x18\a \x01(\bR\vlaneQueries\x12\x1f\n" +
 	"\vstate_bytes\x18\b \x01(\x03R\n" +
-	"stateBytes\"\x94\x01\n" +
+	"stateBytes\x12 \n" +
+	"\vinterpreter\x18\t \x01(\tR\vinterpreter\"\x94\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x10R\x04time\x12\x12\n" +
