@@ -30,6 +30,9 @@ var sdk = []string{"fsm", "plugins/fsmpb", "plugins/internal/wire", "plugins/sdk
 // sdkParts are the internal packages that the SDK of some release imports.
 var sdkParts = []string{"internal/pipeline", "internal/portion", "internal/base/flow/pipeline", "internal/machine/portion"}
 
+// moved has today's place of the internal files that the tests of released examples import.
+var moved = map[string]string{"internal/mark/mark.go": "internal/base/text/mark/mark.go"}
+
 // TestReleasedProgramsCompile_long compiles the examples and the plugin project of each
 // release, with their tests, against today's packages.
 func TestReleasedProgramsCompile_long(t *testing.T) {
@@ -106,6 +109,9 @@ func releasedOverlay(t *testing.T, release string, dirs []string, optional ...st
 				replace[filepath.Join(root, dir, filepath.Base(f))] = by
 			}
 		}
+	}
+	for was, is := range moved {
+		replace[filepath.Join(root, was)] = filepath.Join(root, is)
 	}
 	b, err := json.Marshal(map[string]any{"Replace": replace})
 	path := filepath.Join(old, "overlay.json")
