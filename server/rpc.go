@@ -160,8 +160,9 @@ func (p *rpc) OpenSession(ctx context.Context, m *pb.OpenSessionRequest) (*pb.Op
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	err = p.s.openSession(ctx, callInfoFrom(ctx).sender, m.Group, id, m.Ordered, time.Duration(m.TimeoutMs)*time.Millisecond)
-	return &pb.OpenSessionResponse{TimeoutMs: m.TimeoutMs}, toConnect(err)
+	who := callInfoFrom(ctx).sender
+	err = p.s.openSession(ctx, who, m.Group, id, m.Ordered, time.Duration(m.TimeoutMs)*time.Millisecond)
+	return &pb.OpenSessionResponse{TimeoutMs: m.TimeoutMs}, toConnect(who.errorFor(m.Group, err))
 }
 
 func (p *rpc) CloseSession(ctx context.Context, m *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error) {
@@ -169,7 +170,8 @@ func (p *rpc) CloseSession(ctx context.Context, m *pb.CloseSessionRequest) (*pb.
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	return &pb.CloseSessionResponse{}, toConnect(p.s.closeSession(ctx, callInfoFrom(ctx).sender, m.Group, id))
+	who := callInfoFrom(ctx).sender
+	return &pb.CloseSessionResponse{}, toConnect(who.errorFor(m.Group, p.s.closeSession(ctx, who, m.Group, id)))
 }
 
 func (p *rpc) Tail(ctx context.Context, m *pb.TailRequest, out *connect.ServerStream[pb.TailResponse]) error {
