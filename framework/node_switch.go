@@ -101,6 +101,8 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 			add("the replica on %s does not run, and every member must take part: start it, or replace it", r.Name)
 		case r.Machine.State != "running" && r.Machine.State != "slow":
 			add("the machine on %s is %s", r.Name, r.Machine.State)
+		case r.Machine.SnapshotFailure != nil:
+			add("the machine on %s cannot write its state, and only a snapshot can replace the old engine's log", r.Name)
 		case len(engines) > 0 && !slices.Contains(engines, to.Engine):
 			add("%s has no engine %q", r.Name, to.Engine)
 		}

@@ -63,10 +63,16 @@ func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *
 	rep.Machine, rep.Name, rep.Version = machine, m.Name, m.Version
 	if m.Machine != machine || m.Upgrade != nil || o.DryRun {
 		began := time.Now()
-		if rep, err = co.tryMachine(ctx, g, &peerpb.MachineRequest{Group: info.ID[:], Machine: machine}, o); err != nil || o.DryRun {
+		t := replica.Trial{Machine: machine, UpgradeOptions: o}
+		if o.Replay {
+			if t.ReplayAfter, err = g.ReplayBase(ctx); err != nil {
+				return rep, err
+			}
+		}
+		if rep, err = co.tryMachine(ctx, info.ID, g, t); err != nil || o.DryRun {
 			return rep, err
 		}
-		if rep.Number, err = g.CommitUpgrade(ctx, machine, upgradeTimeoutFactor*time.Since(began)); err != nil {
+		if rep.Number, err = t.Commit(ctx, g, upgradeTimeoutFactor*time.Since(began)); err != nil {
 			return rep, err
 		}
 	}
@@ -79,8 +85,10 @@ func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *
 
 // tryMachine tries a machine on the leader, then on every member that can be reached (see
 // tryOnMembers).
-func (co *coordinator) tryMachine(ctx context.Context, g *replica.Group, q *peerpb.MachineRequest, o service.UpgradeOptions) (rep service.UpgradeReport, err error) {
-	opened, trial, err := replica.Trial{Machine: q.Machine, At: q.At, CompareFields: true, UpgradeOptions: o}.Run(ctx, g)
+func (co *coordinator) tryMachine(ctx context.Context, id engine.UUID, g *replica.Group, t replica.Trial) (rep service.UpgradeReport, err error) {
+	q := &peerpb.MachineRequest{Group: id[:], Machine: t.Machine, At: t.At, DropFields: t.DropFields, Replay: t.Replay, ReplayAfter: uint64(t.ReplayAfter)}
+	t.CompareFields = true
+	opened, trial, err := t.Run(ctx, g)
 	if err != nil {
 		return rep, refusedUpgrade(co.cfg.Name, err)
 	}
@@ -149,14 +157,15 @@ func (s *peerService) upgrade(ctx context.Context, q *peerpb.MachineRequest, dry
 		if err != nil {
 			return nil, err
 		}
-		return reportReply(s.coordinator.upgrade(ctx, t.info, g, q.Machine, service.UpgradeOptions{DropFields: q.DropFields, DryRun: dryRun}))
+		return reportReply(s.coordinator.upgrade(ctx, t.info, g, q.Machine, service.UpgradeOptions{DropFields: q.DropFields, DryRun: dryRun, Replay: q.Replay, AcceptFrom: q.AcceptFrom}))
 	})
 }
 
 // TryMachine implements peerpb.PeerServer.
 func (s *peerService) TryMachine(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.MachineReply, error) {
 	return replyWith(s, q.Group, func(g *replica.Group) (*peerpb.MachineReply, error) {
-		opened, _, err := replica.Trial{Machine: q.Machine, At: q.At}.Run(ctx, g)
+		o := service.UpgradeOptions{DropFields: q.DropFields, Replay: q.Replay}
+		opened, _, err := replica.Trial{Machine: q.Machine, At: q.At, ReplayAfter: engine.Position(q.ReplayAfter), UpgradeOptions: o}.Run(ctx, g)
 		return &peerpb.MachineReply{Name: opened.Name, Version: opened.Version}, err
 	})
 }
@@ -193,9 +202,9 @@ func (co *coordinator) resolve(ctx context.Context, id engine.UUID, g *replica.G
 		return err
 	}
 	if r.Upgrade != "" {
-		if _, err := co.tryMachine(ctx, g, &peerpb.MachineRequest{Group: id[:], Machine: r.Upgrade, At: r.At}, service.UpgradeOptions{DropFields: drop}); err != nil {
+		if _, err := co.tryMachine(ctx, id, g, replica.Trial{Machine: r.Upgrade, At: r.At, UpgradeOptions: service.UpgradeOptions{DropFields: drop}}); err != nil {
 			return err
 		}
 	}
-	return g.Resolve(ctx, r)
+	return g.ResolveDropping(ctx, r, drop)
 }

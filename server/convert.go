@@ -155,8 +155,15 @@ func machinePB(m service.MachineStatus) *pb.MachineStatus {
 		State: m.State, Name: m.Name, Version: m.Version, Since: unixNano(m.Since),
 		Restarts: int64(m.Restarts), Backlog: m.Backlog, Error: m.Err,
 		Pid: int64(m.PID), Sha256: m.SHA256, Started: unixNano(m.Started), Lost: m.Lost, LostAt: unixNano(m.LostAt),
-		Halted: haltedPB(m.Halted), Runs: m.Machine, Upgrade: upgrade,
+		Halted: haltedPB(m.Halted), Runs: m.Machine, Upgrade: upgrade, SnapshotFailure: snapshotFailurePB(m.SnapshotFailure),
 	}
+}
+
+func snapshotFailurePB(f *service.SnapshotFailure) *pb.SnapshotFailure {
+	if f == nil {
+		return nil
+	}
+	return &pb.SnapshotFailure{Cause: f.Cause, Tries: int64(f.Tries), Since: unixNano(f.Since), Fatal: f.Fatal}
 }
 
 func haltedPB(h *service.HaltedCommand) *pb.HaltedCommand {

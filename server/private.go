@@ -106,6 +106,10 @@ func withoutTexts(m service.MachineStatus) service.MachineStatus {
 		m.Halted = new(*m.Halted)
 		leaveOut(&m.Halted.Cause)
 	}
+	if m.SnapshotFailure != nil {
+		m.SnapshotFailure = new(*m.SnapshotFailure)
+		leaveOut(&m.SnapshotFailure.Cause)
+	}
 	return m
 }
 

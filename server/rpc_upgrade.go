@@ -20,9 +20,9 @@ func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun b
 	var rep service.UpgradeReport
 	switch u, ok := p.svc.(service.Upgrader); {
 	case ok:
-		rep, err = u.UpgradeWith(ctx, m.Group, m.Machine, service.UpgradeOptions{DropFields: m.DropFields, DryRun: dryRun})
-	case dryRun:
-		err = engine.ErrUnsupported.Because("this node has no dry run of an upgrade")
+		rep, err = u.UpgradeWith(ctx, m.Group, m.Machine, service.UpgradeOptions{DropFields: m.DropFields, DryRun: dryRun, Replay: m.Replay, AcceptFrom: m.AcceptFrom})
+	case dryRun, m.Replay:
+		err = engine.ErrUnsupported.Because("this node has no dry run of an upgrade, and no replay")
 	default:
 		rep, err = p.svc.Upgrade(ctx, m.Group, m.Machine)
 	}
@@ -33,7 +33,7 @@ func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun b
 	if t := rep.Trial; t != nil {
 		out.Trial = &pb.TrialReport{
 			FieldsCompared: t.FieldsCompared, InvariantChecked: t.InvariantChecked, Faults: t.Faults,
-			Commands: uint32(t.Commands), Differing: uint32(t.Differing), Differences: t.Differences,
+			Commands: uint32(t.Commands), Differing: uint32(t.Differing), Differences: t.Differences, FirstDiffering: t.FirstDiffering,
 		}
 	}
 	return out, nil

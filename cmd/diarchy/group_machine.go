@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // machineRow describes the state machine of one replica.
@@ -22,6 +23,8 @@ type machineRow struct {
 	LostAt time.Time `json:"lost_at,omitzero"`
 	// Halted describes the command that crashes the machine, if the machine is halted.
 	Halted *haltedRow `json:"halted,omitempty"`
+	// SnapshotFailure is set while the machine cannot write its state.
+	SnapshotFailure *service.SnapshotFailure `json:"snapshot_failure,omitempty"`
 }
 
 type haltedRow struct {
@@ -39,6 +42,9 @@ func machineRowOf(m *pb.MachineStatus) machineRow {
 	}
 	if h := m.GetHalted(); h != nil {
 		row.Halted = &haltedRow{h.GetNumber(), h.GetTick(), h.GetBytes(), h.GetFile(), h.GetCause()}
+	}
+	if f := m.GetSnapshotFailure(); f != nil {
+		row.SnapshotFailure = &service.SnapshotFailure{Cause: f.GetCause(), Tries: int(f.GetTries()), Since: timeOf(f.GetSince()), Fatal: f.GetFatal()}
 	}
 	return row
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
@@ -19,12 +20,16 @@ need a plugin block for the new version; send SIGHUP to an agent to load added b
 
 With --dry-run nothing changes. Copies of both versions also execute the recent commands
 again, and their answers are compared. The exit code is 1 if the new version has a fault.
-Answers that differ are shown, but are no fault.`
+Answers that differ are shown, but are no fault.
+
+--replay is the last resort for a machine that cannot write its state at all. The new
+version starts from the last snapshot, and executes the log since, while commands wait. If
+it answers a command differently than the clients were told, nothing changes, and the
+earliest such command is shown. To go on all the same, give its number to --accept-from.`
 
 func groupUpgradeCommand() *cobra.Command {
 	var plugin string
-	var drop []string
-	var dryRun bool
+	var o client.UpgradeOptions
 	cmd := &cobra.Command{
 		Use: "upgrade GROUP --plugin NAME@VERSION", Short: "Upgrade a group's state machine without downtime", Long: groupUpgradeLong,
 		Example: "  diarchy group upgrade orders --plugin orders@1.3.0 --dry-run\n  diarchy group upgrade orders --plugin orders@1.3.0", Args: exactly("GROUP"),
@@ -32,12 +37,15 @@ func groupUpgradeCommand() *cobra.Command {
 			if plugin == "" {
 				return usagef("'diarchy group upgrade' needs --plugin NAME@VERSION")
 			}
+			if o.AcceptFrom != 0 && !o.Replay {
+				return usagef("--accept-from needs --replay")
+			}
 			return call(cmd, func(ctx context.Context, t *target) error {
-				upgrade, show := t.Group(args[0]).UpgradeDropping, showUpgrade
-				if dryRun {
-					upgrade, show = t.Group(args[0]).TryUpgrade, showUpgradeTrial
+				show := showUpgrade
+				if o.DryRun {
+					show = showUpgradeTrial
 				}
-				up, err := upgrade(ctx, "plugin:"+plugin, drop...)
+				up, err := t.Group(args[0]).UpgradeWith(ctx, "plugin:"+plugin, o)
 				if err != nil {
 					return err
 				}
@@ -48,7 +56,7 @@ func groupUpgradeCommand() *cobra.Command {
 				if len(untried) > 0 {
 					fmt.Fprintf(cmd.ErrOrStderr(), "not tested, because the node or its state machine was down: %s; see 'diarchy group status %s'\n", strings.Join(untried, ", "), args[0])
 				}
-				return show(cmd, up, map[string]any{
+				return show(cmd, up, o.Replay, map[string]any{
 					"group": args[0], "plugin": plugin, "name": up.GetName(), "version": up.GetVersion(), "number": up.GetNumber(), "untried": untried,
 					"fields_compared": up.GetTrial().GetFieldsCompared(), "invariant_checked": up.GetTrial().GetInvariantChecked(),
 				})
@@ -56,41 +64,57 @@ func groupUpgradeCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&plugin, "plugin", "", "name and version of the plugin block to switch to: NAME@VERSION")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only try the new version on a copy of the state and the recent commands")
-	dropFieldFlag(cmd, &drop)
+	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only try the new version on a copy of the state and the recent commands")
+	cmd.Flags().BoolVar(&o.Replay, "replay", false, "last resort: let the new version execute the log since the last snapshot, in place of getting the state")
+	cmd.Flags().Uint64Var(&o.AcceptFrom, "accept-from", 0, "with --replay: the number of the first command whose answer may differ")
+	dropFieldFlag(cmd, &o.DropFields)
 	return cmd
 }
 
-func showUpgrade(cmd *cobra.Command, up *pb.UpgradeResponse, value map[string]any) error {
+func showUpgrade(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool, value map[string]any) error {
 	lines := []string{fmt.Sprintf("group %s runs %s: %s, version %s", value["group"], value["plugin"], up.GetName(), up.GetVersion())}
-	if value["kept"] = up.GetKept(); up.GetKept() != "" {
+	if value["kept"] = up.GetKept(); replayed && up.GetTrial() != nil {
+		lines = append(lines, differences(up.GetTrial(), true, value)...)
+	} else if up.GetKept() != "" {
 		lines = append(lines, "the state from before the upgrade is kept in "+up.GetKept())
 	} else if up.GetNumber() > 0 {
 		lines = append(lines, "the leader has not saved the state from before the upgrade, or not yet: see docs/schema-change.md")
 	}
-	return done(cmd, value, "%s", strings.Join(append(lines, notChecked(up.GetTrial())...), "\n"))
+	return done(cmd, value, "%s", strings.Join(append(lines, notChecked(up.GetTrial(), replayed)...), "\n"))
 }
 
-func showUpgradeTrial(cmd *cobra.Command, up *pb.UpgradeResponse, value map[string]any) error {
+func showUpgradeTrial(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool, value map[string]any) error {
 	t := up.GetTrial()
-	value["faults"], value["differences"] = notNil(t.GetFaults()), notNil(t.GetDifferences())
-	value["commands"], value["differing"] = t.GetCommands(), t.GetDiffering()
+	value["faults"] = notNil(t.GetFaults())
 	lines := []string{fmt.Sprintf("%s has loaded a copy of the state of group %s; nothing was changed", value["plugin"], value["group"])}
 	for _, fault := range t.GetFaults() {
 		lines = append(lines, "FAULT: "+fault)
 	}
-	lines = append(lines, fmt.Sprintf("%d of %d recent commands, executed again, get other answers", t.GetDiffering(), t.GetCommands()))
-	for _, d := range t.GetDifferences() {
-		lines = append(lines, "  "+d)
-	}
-	if err := done(cmd, value, "%s", strings.Join(append(lines, notChecked(t)...), "\n")); err != nil || len(t.GetFaults()) == 0 {
+	lines = append(lines, differences(t, replayed, value)...)
+	if err := done(cmd, value, "%s", strings.Join(append(lines, notChecked(t, replayed)...), "\n")); err != nil || len(t.GetFaults()) == 0 {
 		return err
 	}
 	return &silent{errors.New("faults")}
 }
 
-func notChecked(t *pb.TrialReport) (lines []string) {
-	if t != nil && !t.GetFieldsCompared() {
+// differences returns the lines about answers that differ, and adds the same to the value for JSON.
+func differences(t *pb.TrialReport, replayed bool, value map[string]any) []string {
+	value["commands"], value["differing"], value["differences"] = t.GetCommands(), t.GetDiffering(), notNil(t.GetDifferences())
+	lines := []string{fmt.Sprintf("%d of %d recent commands, executed again, get other answers", t.GetDiffering(), t.GetCommands())}
+	if replayed {
+		value["first_differing"] = t.GetFirstDiffering()
+		lines[0] = fmt.Sprintf("in the %d commands since the last snapshot, %d answers differ from those that clients have got", t.GetCommands(), t.GetDiffering())
+	}
+	for _, d := range t.GetDifferences() {
+		lines = append(lines, "  "+d)
+	}
+	return lines
+}
+
+func notChecked(t *pb.TrialReport, replayed bool) (lines []string) {
+	if t != nil && replayed {
+		lines = append(lines, "not checked for lost fields: the old version gives no state to compare")
+	} else if t != nil && !t.GetFieldsCompared() {
 		lines = append(lines, "not checked for lost fields: a version's snapshot is not JSON")
 	}
 	if t != nil && !t.GetInvariantChecked() {

@@ -43,6 +43,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	}
 	e.checkDigests(leader)
 	e.checkHalted()
+	e.checkSnapshots()
 	e.checkQuorum()
 	e.checkRoom(leader.NoRoom)
 	e.checkVoters()

@@ -86,6 +86,7 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 		{"Lfx", 3, retried(retriesWarnMin), "stopped(quorum-at-risk)", "replace g n3 n3"},
 		{"Lfm", 3, machineErr("entries after 0 " + NotCovered), "machine-down(quorum-at-risk)", "rebuild g n3"},
 		{"Lfm", 3, machineErr("it ended while idle"), "machine-down(quorum-at-risk)", status},
+		{"Lff", 3, ofC(func(s *service.ReplicaStatus) { s.Machine.SnapshotFailure = &service.SnapshotFailure{} }), "snapshots-fail", status},
 		{"Lff", 3, halted, "halted(machine-down)", status},
 		{"Lf-", 3, takenOver("disk"), "gone(quorum-at-risk)", "replace g n3 n3"},
 		{"Lfl", 3, nil, "too-few-voters even-voters", "promote g n3"},

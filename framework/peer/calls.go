@@ -143,7 +143,7 @@ func (p *Peer) UpgradeGroupWith(ctx context.Context, group engine.UUID, machine 
 		call = p.TryUpgrade
 	}
 	ctx, sent := WatchSent(ctx)
-	reply, err := call(ctx, &peerpb.MachineRequest{Group: group[:], Machine: machine, DropFields: o.DropFields})
+	reply, err := call(ctx, &peerpb.MachineRequest{Group: group[:], Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom})
 	if err != nil {
 		return rep, CallError(p.Node, err, !o.DryRun, sent.Load())
 	}

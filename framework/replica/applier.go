@@ -58,6 +58,7 @@ type applier struct {
 	toldOf            map[string]bool // the capabilities that the log has named as missing
 	skipTick          bool            // the group has decided to skip the tick of the control entry in hand
 	noSnapshots       bool            // the machine does not support snapshots
+	lostInHandover    engine.Position // of the upgrade in which the machine was last lost while it captured its state
 	quarantinedAt     engine.Position // position of the entry that quarantined this replica (see quarantine.go); 0 if it was not quarantined when last closed
 	snapshotAtOpen    engine.Position // position of the engine's snapshot when this replica opened
 	replayTo          engine.Position // the machine replays entries up to this position
@@ -74,6 +75,9 @@ type applier struct {
 type storedLog interface {
 	openSnapshot() (engine.Position, io.ReadCloser, error)
 	scan(from engine.Position, visit func(*engine.Entry) bool) (next engine.Position, err error)
+	// past returns an export whose state is not newer than the position "after", and whose log reaches "through".
+	// The caller calls the function when it has played it. Any goroutine may call past.
+	past(ctx context.Context, after, through engine.Position) (_ *Export, release func(), _ error)
 }
 
 // shared is the part of the applier that is safe for concurrent use.
@@ -165,6 +169,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 // use the result.
 func newApplier(s *shared) *applier {
 	a := &applier{shared: s, stored: s.consensus, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine()}
+	s.loadUnsaved()
 	if a.loadHalt(); a.quarantinedAt != 0 {
 		s.state.setUnproven()
 	}
@@ -202,6 +207,9 @@ func (a *applier) awaitWork() bool {
 	var ended <-chan struct{}
 	if a.machine != nil {
 		ended = a.opened.Lost
+		if f := a.state.unsaved.last.Load(); f != nil {
+			retry = time.After(max(f.untilRetry(a.runningSince), time.Second)) // it may be overdue, as while the machine is halted
+		}
 	} else if !a.aside.Load() {
 		retry = time.After(time.Until(a.reloadAt))
 	}

@@ -59,6 +59,8 @@ type exporter struct {
 // openState opens a snapshot. The reader is nil for the state of a new group.
 type openState func() (engine.Position, io.ReadCloser, error)
 
+func emptyState() (engine.Position, io.ReadCloser, error) { return 0, nil, nil }
+
 // copyOldest tries the states that this replica may have, the oldest first.
 func (x *exporter) copyOldest(ctx context.Context) (_ *staging.File, rep service.SnapshotReport, failure error) {
 	select {
@@ -67,7 +69,6 @@ func (x *exporter) copyOldest(ctx context.Context) (_ *staging.File, rep service
 	case <-ctx.Done():
 		return nil, rep, engine.ErrDeadline.Because("another export is being written: %v", ctx.Err())
 	}
-	emptyState := func() (engine.Position, io.ReadCloser, error) { return 0, nil, nil }
 	oldest, newest := x.consensus.openOldestSnapshot, x.consensus.openSnapshot
 	// A new snapshot may take the log away during a copy. The state that is then the oldest still has a long one.
 	for _, open := range []openState{emptyState, oldest, oldest, newest} {

@@ -105,6 +105,8 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("replicas_disputed", "Replicas whose machines differ, while none has a majority.", func(s *service.ReplicaStatus) float64 { return float64(s.Digests.Disputed()) })
 	gauge("machine_busy_seconds", "Duration of the current call into the machine.", func(*service.ReplicaStatus) float64 { return g.a.state.busyFor().Seconds() })
 	gauge("machine_restarts", "Deprecated: use diarchy_machine_lost_total. Machines lost since this replica started.", func(s *service.ReplicaStatus) float64 { return float64(s.Machine.Restarts) })
+	gauge("snapshots_failing", "1 while the machine cannot write its state.", func(s *service.ReplicaStatus) float64 { return oneIf(s.Machine.SnapshotFailure != nil) })
+	gauge("entries_since_snapshot", "Entries of the log that no snapshot covers.", func(s *service.ReplicaStatus) float64 { return float64(s.Between(s.Snapshot, s.Last)) })
 	gauge("state_bytes", "Size of the state, as the machine counts it; 0 if it does not.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Size) })
 	gauge("quota_bytes", "The group's limit on diarchy_state_bytes; 0 for none.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Quota) })
 	gauge("group_no_room", "1 on a leader that takes only commands that free memory or disk.", func(*service.ReplicaStatus) float64 { return oneIf(g.office.noRoom() != "") })

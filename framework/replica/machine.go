@@ -52,6 +52,8 @@ type machineState struct {
 	// These need no lock. They are nil for none.
 	upgrade   atomic.Pointer[pendingUpgrade]          // waits for its outcome; never modified
 	restoring atomic.Pointer[statefile.PayloadReader] // the snapshot that is being restored
+
+	unsaved unsaved
 }
 
 // A machine's status can also show these two states, which are not phases.
@@ -273,6 +275,7 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	m := service.MachineStatus{
 		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version, Aside: s.aside,
 		Since: s.since, Restarts: s.restarts, Machine: s.active.Name, UpgradedAt: s.active.Since, Upgrade: s.upgrade.Load().status(),
+		SnapshotFailure: s.unsaved.last.Load().status(),
 	}
 	if p := s.opened.Process; p != nil && s.held != nil && s.held.serving {
 		m.PID, m.SHA256, m.Started = p.PID, p.SHA256, p.Started

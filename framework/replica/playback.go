@@ -30,8 +30,8 @@ type Export struct {
 	file io.ReaderAt
 	// ahead has the entries for which an applier looks ahead: decisions, and the outcomes of upgrades.
 	ahead []engine.Entry
-	// end is the last position to play. Later entries are only for looking ahead.
-	end engine.Position
+	// first is the position of the state, and end the last position to play. Later entries are only for looking ahead.
+	first, end engine.Position
 }
 
 // OpenExport checks a file. It returns a *DamagedError if the file is damaged or cut short.
@@ -42,7 +42,7 @@ func OpenExport(ctx context.Context, file io.ReaderAt) (*Export, error) {
 		return nil, err
 	}
 	defer r.Close()
-	x.Group, x.SnapshotReport = r.Head.Group, r.Head.SnapshotReport
+	x.Group, x.SnapshotReport, x.first = r.Head.Group, r.Head.SnapshotReport, r.Head.First
 	if x.end = x.Position; x.Export.Unexecuted {
 		x.end = r.Head.Last
 	}
@@ -84,7 +84,7 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 	for i := range upgrades {
 		_, d := codec.ControlOf(&upgrades[i])
 		d.Uvarint()
-		changes[upgrades[i].Position] = string(d.Rest)
+		changes[upgrades[i].Position] = d.Successor().Machine
 	}
 	active := head.Active
 	x.Machines = []string{cmp.Or(active, head.FirstMachine)}
@@ -94,7 +94,7 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 		}
 		outcome := outcomeCommit
 		if guard.Decisions()[at].Machine != changes[at] {
-			outcome, _ = (&outcomeScanner{log: recordedLog{ahead: x.ahead}, upgrade: at, next: at + 1}).scan() // fails only if it is pending
+			outcome, _ = (&outcomeScanner{log: recordedLog{of: x}, upgrade: at, next: at + 1}).scan() // fails only if it is pending
 		}
 		switch outcome {
 		case outcomeCommit:
@@ -107,8 +107,8 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 
 // recordedLog is the storedLog of a Playback.
 type recordedLog struct {
-	file  *statefile.ExportReader
-	ahead []engine.Entry
+	file *statefile.ExportReader
+	of   *Export
 }
 
 func (l recordedLog) openSnapshot() (engine.Position, io.ReadCloser, error) {
@@ -119,8 +119,8 @@ func (l recordedLog) openSnapshot() (engine.Position, io.ReadCloser, error) {
 }
 
 func (l recordedLog) scan(from engine.Position, visit func(*engine.Entry) bool) (engine.Position, error) {
-	for i := range l.ahead {
-		if e := &l.ahead[i]; e.Position >= from && !visit(e) {
+	for i := range l.of.ahead {
+		if e := &l.of.ahead[i]; e.Position >= from && !visit(e) {
 			return e.Position, nil
 		}
 	}
@@ -177,7 +177,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 		file.Close()
 		return nil, err
 	}
-	a := &applier{shared: newShared(cfg, drawOrigin(), h, staged, func() {}), stored: recordedLog{file, x.ahead}}
+	a := &applier{shared: newShared(cfg, drawOrigin(), h, staged, func() {}), stored: recordedLog{file, x}}
 	p := &Playback{a: a, file: file, end: x.end, unwatch: context.AfterFunc(ctx, a.cancel)}
 	if a.at, err = a.restoreNewest(); err == nil {
 		err = a.st.sessions.Check()
@@ -273,7 +273,7 @@ func (p *Playback) Agreement() (agreed, differs uint64) { return p.agreed, p.dif
 // Backup writes the present state as Group.Backup does.
 func (p *Playback) Backup(w io.Writer) (service.SnapshotReport, error) {
 	return p.a.archiveOf(w, staging.Backup, false, func(write captureFunc) error {
-		state, at, err := p.a.capture(p.a.ctx)
+		state, at, err := p.a.capture(p.a.ctx, false)
 		if err != nil {
 			return err
 		}

@@ -170,7 +170,7 @@ func TestExportEndsBeforeAnUpgradeWithoutAnOutcome(t *testing.T) {
 		v.mustAdd(1, service.Session{})
 		v.engine.Hold() // so no outcome is committed
 		h := &codec.Header{Time: 1}
-		v.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(h, encodeUpgrade("sum@2", time.Minute))}, engine.Entry{Kind: engine.KindCommand, Data: entryOf(h, num(10))})
+		v.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(h, encodeUpgrade(codec.Successor{Machine: "sum@2"}, time.Minute))}, engine.Entry{Kind: engine.KindCommand, Data: entryOf(h, num(10))})
 		file, _ := v.export()
 		v.engine.Release()
 		if x, sum := v.playedSum(file); sum != 1 || len(x.Machines) != 1 {

@@ -37,6 +37,7 @@ func (a *applier) reload() error {
 	a.at, a.noSnapshots = at, false
 	a.lacksState.Store(false)
 	a.clearHaltIfCovered()
+	a.stateReplacedAt(at)
 	a.sinceSnapshot = backlog{}
 	a.replayTo = max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt)
 	a.ring.fallBehind()

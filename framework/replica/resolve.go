@@ -40,12 +40,24 @@ func (o *office) checkHalted() error {
 // let every replica try the other machine ([Trial]). Errors: ErrNotLeader, ErrConflict
 // (nothing changed), ErrMaybe.
 func (g *Group) Resolve(ctx context.Context, r service.Resolution) error {
+	return g.ResolveDropping(ctx, r, nil)
+}
+
+// ResolveDropping is Resolve with service.UpgradeOptions.DropFields.
+func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, fields []string) error {
 	h, err := g.CheckResolution(r)
 	if err != nil {
 		return err
 	}
-	_, err = g.proposer.controlUnchecked(ctx, poison.Decision{Number: r.At, Tick: h.Tick, At: h.Position, Overrules: h.Tried, Machine: r.Upgrade}.Body())
-	if err != nil {
+	d := poison.Decision{Number: r.At, Tick: h.Tick, At: h.Position, Overrules: h.Tried}
+	if !r.Skip {
+		to, err := Trial{Machine: r.Upgrade, UpgradeOptions: service.UpgradeOptions{DropFields: fields}}.successor(g.a)
+		if err != nil {
+			return err
+		}
+		d.Machine, d.DropFields = to.Machine, to.DropFields
+	}
+	if _, err = g.proposer.controlUnchecked(ctx, d.Body()); err != nil {
 		return err
 	}
 	// Until this replica's machine has passed the command, the caller's next one could still be refused.
@@ -89,7 +101,7 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 // the replica tries again.
 func (a *applier) switchMachine(d poison.Decision) error {
 	defer a.ring.notify() // notify again: switching may have consumed a wake-up that was meant for the method "run"
-	next, err := a.prepareSuccessor(statefile.ActiveMachine{Name: d.Machine, Since: d.At}, false)
+	next, err := a.prepareSuccessor(d.Successor(), d.At, false)
 	if err != nil {
 		return err
 	}

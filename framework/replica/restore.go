@@ -78,6 +78,7 @@ func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at en
 	if err := a.restoreStaged(hash, history, clock, at); err != nil {
 		return fmt.Errorf("restore of payload %x: %w", hash[:4], err)
 	}
+	a.stateReplacedAt(at)
 	a.witnessHistory() // before the followers of events hear that the old one has ended
 	first := a.isNew(at)
 	a.retainHistory(at)

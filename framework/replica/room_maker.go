@@ -71,7 +71,7 @@ func (r *roomMaker) shrink(ctx context.Context, free int64) {
 		return
 	}
 	at := r.progress.position()
-	if at <= r.consensus.status().Snapshot || !r.forSelf.due(at, r.group.Usage().Size, free, time.Now()) {
+	if at <= r.consensus.status().Snapshot || r.snapshotsFail() || !r.forSelf.due(at, r.group.Usage().Size, free, time.Now()) {
 		return
 	}
 	var err error
@@ -180,7 +180,7 @@ var ticksBeforeSnapshots = [...]int{0, 1, 128}
 // openWayBack does nothing unless this replica leads, and has stuck peers. Its own disk has so many free bytes.
 func (r *roomMaker) openWayBack(ctx context.Context, free int64) {
 	s := r.consensus.status()
-	if s.Role != engine.RoleLeader || r.consensus.volatile() {
+	if s.Role != engine.RoleLeader || r.consensus.volatile() || r.snapshotsFail() {
 		return
 	}
 	peers := r.cfg.stuckPeers(s.First)

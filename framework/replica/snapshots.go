@@ -24,10 +24,17 @@ func (b *backlog) isDue(p *SnapshotPolicy) bool {
 	return b.urgent || b.entries >= p.Entries || b.bytes >= p.Bytes
 }
 
-// snapshotIfDue starts a snapshot if enough was applied since the last one. Only the
-// applier's goroutine may call it.
+// isSnapshotDue reports whether enough was applied since the last snapshot, or the pause after a failure has ended.
+func (a *applier) isSnapshotDue() bool {
+	if f := a.state.unsaved.last.Load(); f != nil {
+		return f.untilRetry(a.runningSince) <= 0
+	}
+	return a.sinceSnapshot.isDue(&a.cfg.Snapshots)
+}
+
+// snapshotIfDue starts a snapshot if one is due. Only the applier's goroutine may call it.
 func (a *applier) snapshotIfDue() {
-	if a.noSnapshots || a.quarantined.Load() || !a.sinceSnapshot.isDue(&a.cfg.Snapshots) || a.state.phase() != phaseRunning {
+	if a.noSnapshots || a.quarantined.Load() || !a.isSnapshotDue() || a.state.phase() != phaseRunning {
 		return
 	}
 	if a.kept.Load().isUnfinished() {
@@ -38,9 +45,15 @@ func (a *applier) snapshotIfDue() {
 	default:
 		return // another snapshot is being written
 	}
-	w, at, err := a.capture(a.ctx)
-	if err != nil {
+	// A try that has not failed anew ends the failure, even if the engine has not asked for the bytes. Or it would be due for ever.
+	before := a.state.unsaved.last.Load()
+	end := func() {
+		a.forgetUnsaved(func(f *failedSnapshot) bool { return f == before && a.ctx.Err() == nil })
 		<-a.snapshotSlot
+	}
+	w, at, err := a.capture(a.ctx, false)
+	if err != nil {
+		end()
 		a.noSnapshots = errors.Is(err, engine.ErrUnsupported)
 		if a.noSnapshots {
 			a.log.Warn("no snapshots are possible, so the log of this group grows without limit", "err", err)
@@ -49,7 +62,7 @@ func (a *applier) snapshotIfDue() {
 	}
 	a.sinceSnapshot = backlog{}
 	go func() {
-		defer func() { <-a.snapshotSlot }()
+		defer end()
 		if _, err := a.storeSnapshot(a.ctx, w, at); err != nil && a.ctx.Err() == nil {
 			a.log.Error("snapshot failed", "position", at, "err", err)
 		}
@@ -58,7 +71,8 @@ func (a *applier) snapshotIfDue() {
 
 // capture captures the current state, between two batches. Only the applier's goroutine may
 // call it. The caller must call Machine.Release on the result.
-func (a *applier) capture(ctx context.Context) (*statefile.PayloadWriter, engine.Position, error) {
+// With "handover", the state is for another version of the machine, and must not become a snapshot.
+func (a *applier) capture(ctx context.Context, handover bool) (*statefile.PayloadWriter, engine.Position, error) {
 	if a.machine == nil {
 		return nil, 0, engine.ErrMachineDown
 	}
@@ -66,16 +80,9 @@ func (a *applier) capture(ctx context.Context) (*statefile.PayloadWriter, engine
 	if len(table) > statefile.InfoBytesMax/2 {
 		return nil, 0, engine.ErrUnsupported.Because("the session table has %d bytes, more than a snapshot can hold: lower limits.sessions or limits.session_window", len(table))
 	}
-	a.state.begin(time.Now())
-	s, err := a.machine.Snapshot(a.ctx)
-	a.state.end()
-	if errors.Is(err, fsm.ErrUnsupported) {
-		return nil, 0, engine.ErrUnsupported.Because("the machine %q has no snapshots", a.opened.Name)
-	}
+	s, err := a.captureMachine(handover)
 	if err != nil {
-		err = lostIn("snapshot", err)
-		a.machineLost(err)
-		return nil, 0, engine.ErrMachineDown.Because("%s", err)
+		return nil, 0, err
 	}
 	digest, err := a.st.digests.Encode()
 	if err != nil {
@@ -88,6 +95,26 @@ func (a *applier) capture(ctx context.Context) (*statefile.PayloadWriter, engine
 		MachineName: a.opened.Name, MachineVersion: a.opened.Version, Digest: digest, Sessions: table,
 		Skipped: a.st.skipped, SkippedAt: a.st.skippedAt, SwitchedAt: a.st.switchedAt,
 	}}, a.at, nil
+}
+
+func (a *applier) captureMachine(handover bool) (fsm.Snapshot, error) {
+	ctx := a.ctx
+	if handover {
+		ctx = fsm.WithHandover(ctx, fsm.Handover{})
+	}
+	a.state.begin(time.Now())
+	s, err := a.machine.Snapshot(ctx)
+	a.state.end()
+	switch {
+	case err == nil:
+		return judgedSnapshot{s, a.shared, a.at, handover}, nil
+	case errors.Is(err, fsm.ErrUnsupported):
+		return nil, engine.ErrUnsupported.Because("the machine %q has no snapshots", a.opened.Name)
+	case errors.Is(err, fsm.ErrUnsavable):
+		return nil, a.snapshotFailed(a.at, err, false)
+	}
+	defer a.machineLost(lostIn("snapshot", err))
+	return nil, a.snapshotFailed(a.at, err, true)
 }
 
 // sessionResultsMax limits the total size of the command results in a snapshot. A replica
@@ -125,17 +152,33 @@ type captureFunc func(context.Context, *statefile.PayloadWriter, engine.Position
 // snapshot is written until the function returns. The function's context ends when ctx ends
 // or the replica is closed.
 func (s *shared) captureNow(ctx context.Context, f captureFunc) error {
+	return s.captureAs(ctx, false, f)
+}
+
+// handOverNow is captureNow for another version of the machine.
+func (s *shared) handOverNow(ctx context.Context, f captureFunc) error {
+	return s.captureAs(ctx, true, f)
+}
+
+func (s *shared) takeSnapshotSlot(ctx context.Context) error {
 	select {
 	case s.snapshotSlot <- struct{}{}:
+		return nil
 	case <-ctx.Done():
 		return engine.ErrDeadline.Because("another snapshot is being written: %v", ctx.Err())
 	case <-s.ctx.Done():
 		return engine.ErrStopped
 	}
+}
+
+func (s *shared) captureAs(ctx context.Context, handover bool, f captureFunc) error {
+	if err := s.takeSnapshotSlot(ctx); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	j := &captureJob{s: s, ctx: ctx, got: make(chan captured, 1)}
+	j := &captureJob{s: s, ctx: ctx, handover: handover, got: make(chan captured, 1)}
 	s.ring.do(j.run)
 	var c captured
 	select {
@@ -160,10 +203,11 @@ func (s *shared) captureNow(ctx context.Context, f captureFunc) error {
 // delivers the state, or the caller claims it and stops waiting. There is at most one
 // request at a time, because the caller holds the token of snapshotSlot.
 type captureJob struct {
-	s       *shared
-	ctx     context.Context
-	claimed atomic.Bool
-	got     chan captured // capacity 1
+	s        *shared
+	ctx      context.Context
+	handover bool
+	claimed  atomic.Bool
+	got      chan captured // capacity 1
 }
 
 type captured struct {
@@ -179,7 +223,7 @@ func (j *captureJob) run(a *applier) {
 		c.err = engine.ErrStopped
 	} else if !j.claimed.Load() {
 		if c.err = a.checkGate(forCapture); c.err == nil {
-			c.w, c.at, c.err = a.capture(j.ctx)
+			c.w, c.at, c.err = a.capture(j.ctx, j.handover)
 		}
 	}
 	if j.claimed.CompareAndSwap(false, true) {

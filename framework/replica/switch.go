@@ -101,8 +101,11 @@ func (g *Group) FinishEra(ctx context.Context, in service.Era) error {
 	return g.consensus.log.Finish(ctx, in)
 }
 
-// CheckSnapshots returns ErrUnsupported if the machine has no snapshots.
+// CheckSnapshots returns ErrUnsupported if the machine has no snapshots, and ErrConflict while they fail.
 func (g *Group) CheckSnapshots(ctx context.Context) error {
+	if f := g.a.state.unsaved.last.Load(); f != nil {
+		return f.refusal(g.cfg.Identity.Name)
+	}
 	return g.a.captureNow(ctx, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 		w.Machine.Release()
 		return nil

@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/machine/census"
 	"github.com/diarchy/diarchy/internal/machine/script"
 )
@@ -23,37 +25,106 @@ type Trial struct {
 	Machine string
 	// At is the number of the command at which the group is halted, or 0. The new version must execute it.
 	At uint64
-	// CompareFields looks for fields of a JSON snapshot that the new version loses. One replica is enough.
+	// CompareFields looks for fields of a JSON snapshot that the new version loses, or with Replay for answers
+	// that differ. One replica is enough.
 	CompareFields bool
+	// ReplayAfter is the leader's [Group.ReplayBase]. It is only for Replay.
+	ReplayAfter engine.Position
 	service.UpgradeOptions
 }
 
 // Run returns ErrInvalid if the replica should not switch to the machine. A dry run returns that only if
 // the machine cannot load the state, and reports its other faults.
-func (t Trial) Run(ctx context.Context, g *Group) (opened fsm.Opened, rep service.TrialReport, err error) {
-	err = g.a.captureNow(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
-		r := &trialRun{Trial: t, g: g, state: *w}
+func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialReport, error) {
+	to, err := t.successor(g.a)
+	if err != nil {
+		return fsm.Opened{}, service.TrialReport{}, err
+	}
+	r := &trialRun{Trial: t, g: g, to: to, rehearses: t.DryRun && !t.Replay}
+	if t.Replay {
+		err = r.runOn(ctx, r.replayed)
+	} else if err = r.runOn(ctx, g.a.handOverNow); r.rehearses && r.old.Machine == nil && errors.Is(err, engine.ErrInvalid) {
+		// The running version cannot load what it has handed over. The new one may be made to mend just that.
+		note := "no command was executed again: " + service.ValidText(engine.AsError(err).Message)
+		r = &trialRun{Trial: t, g: g, to: to, rep: service.TrialReport{Differences: []string{note}}}
+		err = r.runOn(ctx, g.a.handOverNow)
+	}
+	if errors.Is(err, engine.ErrInvalid) && len(to.DropFields) < len(t.DropFields) {
+		err = engine.ErrInvalid.Because("%s (a machine learns of --drop-field only from feature level %d on: see 'diarchy upgrade status')", engine.AsError(err).Message, level.UpgradeTerms)
+	}
+	return r.next.Opened, r.rep, err
+}
+
+// successor returns the machine with the terms that all replicas can read.
+func (t Trial) successor(s *shared) (to codec.Successor, err error) {
+	if to.Machine = t.Machine; s.allRead(level.UpgradeTerms) {
+		to.DropFields = t.DropFields
+	} else if t.Replay {
+		return to, engine.ErrUnsupported.Because("--replay needs feature level %d: see 'diarchy upgrade status'; nothing was changed", level.UpgradeTerms)
+	}
+	if t.Replay {
+		to.Replays, to.After, to.AcceptFrom = true, t.ReplayAfter, t.AcceptFrom
+	}
+	switch {
+	case t.Machine == "" || len(t.Machine) > service.MachineBytesMax:
+		err = engine.ErrInvalid.Because("a machine's name has 1 to %d bytes", service.MachineBytesMax)
+	case len(to.Append(nil)) > successorBytesMax:
+		err = engine.ErrInvalid.Because("the fields to drop do not fit into %d bytes: name the ends of their paths, or '*'; nothing was changed", successorBytesMax)
+	}
+	return to, err
+}
+
+// successorBytesMax leaves room for the rest of a control entry.
+const successorBytesMax = service.ControlBytesMax - 64
+
+// runOn runs the trial with the state from a source.
+func (r *trialRun) runOn(ctx context.Context, state stateSource) error {
+	return state(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+		r.state = *w
 		defer r.close()
-		err := r.run(ctx)
-		switch opened, rep = r.next.Opened, r.rep; {
+		switch err := r.run(ctx); {
 		case ctx.Err() != nil:
-			return engine.ErrDeadline.Because("the trial of %s has not ended in time; nothing was changed: %v", t.Machine, ctx.Err())
+			return engine.ErrDeadline.Because("the trial of %s has not ended in time; nothing was changed: %v", r.Machine, ctx.Err())
 		case err != nil:
 			return engine.ErrInvalid.Because("%s", err)
-		case len(rep.Faults) > 0 && !t.DryRun:
-			return engine.ErrInvalid.Because("%s", strings.Join(rep.Faults, "; "))
+		case len(r.rep.Faults) > 0 && !r.DryRun:
+			return engine.ErrInvalid.Because("%s", strings.Join(r.rep.Faults, "; "))
 		}
 		return nil
 	})
-	return opened, rep, err
+}
+
+// replayed is the stateSource of a trial with Replay.
+func (r *trialRun) replayed(ctx context.Context, f captureFunc) error {
+	s := r.g.a
+	if err := s.checkGate(forCapture); err != nil {
+		return err
+	}
+	if err := s.takeSnapshotSlot(ctx); err != nil {
+		return err
+	}
+	defer func() { <-s.snapshotSlot }()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	old, _ := s.state.openedAs()
+	replay := &mendedReplay{
+		replica: s, log: s.consensus, to: r.to, name: old.Name, through: max(s.progress.position(), r.to.After), compares: r.CompareFields, onlyShows: r.DryRun,
+	}
+	return replay.capture(ctx, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+		r.rep = replay.report
+		return f(ctx, w, at)
+	})
 }
 
 // trialRun has the machines and the findings of one Trial.
 type trialRun struct {
 	Trial
 	g         *Group
+	to        codec.Successor
+	rehearses bool // both versions execute the recent commands
 	state     statefile.PayloadWriter
-	old, next script.Player // "old" only in a dry run
+	old, next script.Player // "old" only for a rehearsal
 	rep       service.TrialReport
 	cleanups  []func()
 }
@@ -65,8 +136,8 @@ func (r *trialRun) close() {
 }
 
 func (r *trialRun) run(ctx context.Context) (err error) {
-	if r.DryRun { // a snapshot is written only once, so the state passes through the old version's copy
-		if r.old, err = r.start(ctx, r.state.Info.Active.Name); err == nil {
+	if r.rehearses { // a snapshot is written only once, so the state passes through the old version's copy
+		if r.old, err = r.start(ctx, codec.Successor{Machine: r.state.Info.Active.Name}); err == nil {
 			r.state.Machine, err = r.old.Machine.Snapshot(ctx)
 		}
 		if err != nil {
@@ -74,10 +145,10 @@ func (r *trialRun) run(ctx context.Context) (err error) {
 		}
 	}
 	before := &countedSnapshot{Snapshot: r.state.Machine}
-	if r.CompareFields {
+	if r.CompareFields && !r.Replay {
 		r.state.Machine = before
 	}
-	if r.next, err = r.start(ctx, r.Machine); err != nil {
+	if r.next, err = r.start(ctx, r.to); err != nil {
 		return err
 	}
 	if before.census != nil {
@@ -86,21 +157,21 @@ func (r *trialRun) run(ctx context.Context) (err error) {
 		}
 	}
 	r.rep.InvariantChecked = r.next.Opened.Invariant != nil
-	if r.goesOn("with the group's state", r.next.Check(ctx, fsm.Step{})) && r.DryRun {
+	if r.goesOn("with the group's state", r.next.Check(ctx, fsm.Step{})) && r.rehearses {
 		r.rehearse(ctx)
 	}
 	return r.tryHalted(ctx, r.g.a, r.next.Machine, &r.state)
 }
 
 // start starts a machine with the state, and releases the snapshot: an Apply of its machine may wait for that.
-func (r *trialRun) start(ctx context.Context, machine string) (p script.Player, err error) {
+func (r *trialRun) start(ctx context.Context, to codec.Successor) (p script.Player, err error) {
 	defer r.state.Machine.Release()
 	dir, err := r.g.a.machineDirs.create(trialDirPrefix)
 	if err != nil {
 		return p, err
 	}
 	r.cleanups = append(r.cleanups, r.g.a.machineDirs.abandon(dir))
-	if p.Machine, p.Opened, err = r.g.a.startSuccessor(ctx, machine, dir, &r.state); err == nil {
+	if p.Machine, p.Opened, err = r.g.a.startSuccessor(ctx, to, dir, &r.state); err == nil {
 		p.Machine = triedMachine{p.Machine}
 		r.cleanups = append(r.cleanups, func() { _ = p.Machine.Close() }) // its state is thrown away
 	}
@@ -166,13 +237,17 @@ func (r *trialRun) rehearse(ctx context.Context) {
 			err = fmt.Errorf("for the old version, %w", err)
 		}
 		if r.rep.Commands++; err != nil {
-			if r.rep.Differing++; r.rep.Differing <= differencesMax {
-				r.rep.Differences = append(r.rep.Differences, service.ValidText(fmt.Sprintf("%s: %v", what, err)))
-			}
+			addDifference(&r.rep, what, err)
 		}
 		if old == nil || time.Now().After(end) {
 			return
 		}
+	}
+}
+
+func addDifference(rep *service.TrialReport, what string, difference error) {
+	if rep.Differing++; rep.Differing <= differencesMax {
+		rep.Differences = append(rep.Differences, service.ValidText(fmt.Sprintf("%s: %v", what, difference)))
 	}
 }
 

@@ -61,9 +61,9 @@ func (u *pendingUpgrade) status() *service.UpgradeStatus {
 	return &u.UpgradeStatus
 }
 
-func encodeUpgrade(machine string, timeout time.Duration) []byte {
+func encodeUpgrade(to codec.Successor, timeout time.Duration) []byte {
 	b := binary.AppendUvarint([]byte{byte(codec.ControlUpgrade)}, uint64(timeout.Milliseconds()))
-	return append(b, machine...)
+	return to.Append(b)
 }
 
 func encodeUpgradeOutcome(at engine.Position, yes bool) []byte {
@@ -74,8 +74,8 @@ func encodeUpgradeOutcome(at engine.Position, yes bool) []byte {
 // upgrade acts on a codec.ControlUpgrade. The entry's header is needed to answer the proposer.
 func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position) (refusal, err error) {
 	up := pendingUpgrade{timeout: time.Duration(min(d.Uvarint(), uint64(upgradeTimeoutMax.Milliseconds()))) * time.Millisecond}
-	up.At = at
-	up.Machine = string(d.Rest)
+	to := d.Successor()
+	up.At, up.Machine = at, to.Machine
 	if d.Bad || up.Machine == "" {
 		return nil, unknownEntry(at, errUnknownControl)
 	}
@@ -89,7 +89,7 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 	}
 	defer a.ring.notify() // notify again: the wait for the outcome may have consumed a wake-up that was meant for the method "run"
 	defer a.state.upgrade.Store(nil)
-	next, err := a.prepareSuccessor(statefile.ActiveMachine{Name: up.Machine, Since: at}, outcome == outcomePending)
+	next, err := a.prepareSuccessor(to, at, outcome == outcomePending)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +186,7 @@ func (s *outcomeScanner) read(e *engine.Entry) upgradeOutcome {
 type successor struct {
 	active  statefile.ActiveMachine
 	dir     string         // where the new machine keeps its data
-	state   statefile.Info // of the state that it takes over
+	state   statefile.Info // of the state that it takes over from the old machine; zero after a replay
 	machine fsm.Machine
 	opened  fsm.Opened
 	err     error
@@ -208,59 +208,86 @@ func (a *applier) discardSuccessor(s *successor) {
 	})
 }
 
-// prepareSuccessor captures the machine's state and starts to copy it to a new
-// machine. An error means that the old machine is lost. With "check", the new machine's invariant must
-// hold, because the state has changed since its trial. Once the group has decided, it no longer counts.
-func (a *applier) prepareSuccessor(runs statefile.ActiveMachine, check bool) (*successor, error) {
-	for claimed := false; !claimed; {
-		select {
-		case a.snapshotSlot <- struct{}{}: // only one state is written at a time
-			claimed = true
-		case <-a.ring.wake:
-			a.runJobs(a.ring.takeJobs()) // the snapshot that is being written may wait for one of these jobs (see ring.do)
-		case <-a.ctx.Done():
-			return nil, a.ctx.Err()
-		}
-	}
-	a.ring.notify() // notify again: the loop may have consumed a wake-up that was meant for the method "run"
-	s := &successor{active: runs, done: make(chan struct{})}
-	if a.machine == nil {
-		<-a.snapshotSlot
-		return nil, fsm.ErrLost
-	}
-	w, _, err := a.capture(a.ctx)
-	if a.machine == nil {
-		<-a.snapshotSlot
+// prepareSuccessor starts to give the state to the machine that takes over at a position. An error means that the
+// old machine is lost. With "check", the new machine must pass the checks of its trial again, because the state
+// has changed since. Once the group has decided, they no longer count.
+func (a *applier) prepareSuccessor(to codec.Successor, since engine.Position, check bool) (*successor, error) {
+	if err := a.awaitSnapshotSlot(); err != nil {
 		return nil, err
 	}
-	var ctx context.Context
-	ctx, s.cancel = context.WithCancel(a.ctx)
-	if err == nil {
-		if s.dir, err = a.machineDirs.create(dirPrefixOf(runs)); err != nil {
-			w.Machine.Release()
-		}
+	ctx, cancel := context.WithCancel(a.ctx)
+	s := &successor{active: statefile.ActiveMachine{Name: to.Machine, Since: since}, done: make(chan struct{}), cancel: cancel}
+	var state stateSource
+	if s.dir, s.err = a.machineDirs.create(dirPrefixOf(s.active)); s.err == nil {
+		state, s.err = a.stateFor(to, since, check)
 	}
-	if err != nil { // the machine has no snapshots, or the disk is full
+	if s.err != nil { // the machine gives no state, or the disk is full
 		<-a.snapshotSlot
-		s.err = err
-		close(s.done)
+		if close(s.done); a.machine == nil {
+			a.discardSuccessor(s)
+			return nil, s.err
+		}
 		return s, nil
 	}
 	go func() {
 		defer close(s.done)
 		defer func() { <-a.snapshotSlot }()
-		defer w.Machine.Release()
-		s.machine, s.opened, s.err = a.startSuccessor(ctx, runs.Name, s.dir, w)
-		if s.state = w.Info; s.err == nil && check {
-			s.err = script.Player{Machine: s.machine, Opened: s.opened}.Check(ctx, fsm.Step{})
-		}
+		s.err = state(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) (err error) {
+			defer w.Machine.Release()
+			if !to.Replays {
+				s.state = w.Info
+			}
+			if s.machine, s.opened, err = a.startSuccessor(ctx, to, s.dir, w); err == nil && check {
+				err = script.Player{Machine: s.machine, Opened: s.opened}.Check(ctx, fsm.Step{})
+			}
+			return err
+		})
 	}()
 	return s, nil
 }
 
+// awaitSnapshotSlot takes the token of snapshotSlot, because only one state is written at a time.
+func (a *applier) awaitSnapshotSlot() error {
+	for {
+		select {
+		case a.snapshotSlot <- struct{}{}:
+			a.ring.notify() // notify again: the loop may have consumed a wake-up that was meant for the method "run"
+			if a.machine == nil {
+				<-a.snapshotSlot
+				return fsm.ErrLost
+			}
+			return nil
+		case <-a.ring.wake:
+			a.runJobs(a.ring.takeJobs()) // the snapshot that is being written may wait for one of these jobs (see ring.do)
+		case <-a.ctx.Done():
+			return a.ctx.Err()
+		}
+	}
+}
+
+// A stateSource passes a state to a function, and returns the function's error.
+type stateSource func(context.Context, captureFunc) error
+
+// stateFor returns the present state for a successor. The caller must call the result once, from any goroutine.
+func (a *applier) stateFor(to codec.Successor, since engine.Position, check bool) (stateSource, error) {
+	if to.Replays {
+		r := &mendedReplay{replica: a.shared, log: a.stored, to: to, name: a.opened.Name, through: a.at, compares: check}
+		return r.capture, nil
+	}
+	if check && a.lostInHandover == since { // it must live to report this, or no leader would call the upgrade off
+		return nil, errors.New("the old machine was lost when it captured its state")
+	}
+	w, at, err := a.capture(a.ctx, true)
+	if a.machine == nil {
+		a.lostInHandover = since
+	}
+	return func(ctx context.Context, f captureFunc) error { return f(ctx, w, at) }, err
+}
+
 // startSuccessor starts a machine and restores a captured state into it. After an
 // error the machine is closed.
-func (s *shared) startSuccessor(ctx context.Context, name, dir string, w *statefile.PayloadWriter) (m fsm.Machine, opened fsm.Opened, err error) {
+func (s *shared) startSuccessor(ctx context.Context, to codec.Successor, dir string, w *statefile.PayloadWriter) (m fsm.Machine, opened fsm.Opened, err error) {
+	name := to.Machine
 	if m, err = s.newMachine(ctx, name); err != nil {
 		return nil, opened, fmt.Errorf("start machine %s: %w", name, err)
 	}
@@ -279,7 +306,7 @@ func (s *shared) startSuccessor(ctx context.Context, name, dir string, w *statef
 	case opened.Capabilities.Durable && s.home.outside(dir) == "":
 		return m, opened, engine.ErrUnsupported.Because("%s keeps its state on disk, and this replica has no directory for it", name)
 	}
-	return m, opened, copyState(ctx, w, m, opened.Capabilities.Durable)
+	return m, opened, copyState(fsm.WithHandover(ctx, fsm.Handover{DropFields: to.DropFields}), w, m, opened.Capabilities.Durable)
 }
 
 // copyState restores a captured state into another machine.
@@ -312,6 +339,7 @@ func (a *applier) activate(s *successor) {
 	a.machine, a.opened, a.st.active, a.noSnapshots = s.machine, s.opened, s.active, false
 	a.noteCapabilities()
 	a.endUnanswerable(s.active.Since)
+	a.stateReplacedAt(s.active.Since)
 	a.sinceSnapshot.urgent = true // so that the old machine is not needed any more
 	a.log.Info("another machine has taken over", "machine", s.active.Name, "version", s.opened.Version, "number", a.st.number)
 	a.closing.Go(func() {

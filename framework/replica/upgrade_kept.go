@@ -73,7 +73,7 @@ func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefil
 	}
 	defer file.Remove()
 	_, err = s.archiveOf(statefile.Within(s.ctx, file), staging.KeptState, false, func(write captureFunc) error {
-		state, err := old.Snapshot(s.ctx)
+		state, err := old.Snapshot(fsm.WithHandover(s.ctx, fsm.Handover{})) // a state that only the new version can load is worth keeping too
 		if err != nil {
 			return err
 		}

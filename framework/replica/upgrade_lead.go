@@ -24,10 +24,16 @@ const (
 // were ready in time and the group keeps its machine. The caller should first let every
 // replica try the machine ([Trial]).
 func (g *Group) CommitUpgrade(ctx context.Context, machine string, timeout time.Duration) (uint64, error) {
-	if machine == "" || len(machine) > service.MachineBytesMax {
-		return 0, engine.ErrInvalid.Because("a machine's name has 1 to %d bytes", service.MachineBytesMax)
+	return Trial{Machine: machine}.Commit(ctx, g, timeout)
+}
+
+// Commit is [Group.CommitUpgrade] with the options of the trial.
+func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uint64, error) {
+	to, err := t.successor(g.a)
+	if err != nil {
+		return 0, err
 	}
-	r, err := g.proposer.control(ctx, encodeUpgrade(machine, timeout))
+	r, err := g.proposer.control(ctx, encodeUpgrade(to, timeout))
 	return r.Token.Number, err
 }
 

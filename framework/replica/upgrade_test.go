@@ -158,7 +158,7 @@ func TestFollowerWaitsForTheUpgradeOutcome(t *testing.T) {
 			}
 			v.engine.Append(entry(engine.KindCommand, num(1)))
 			synctest.Wait() // the replica has replayed the whole log
-			v.engine.Append(entry(engine.KindControl, encodeUpgrade("sum@2", time.Second)), entry(engine.KindCommand, num(1)))
+			v.engine.Append(entry(engine.KindControl, encodeUpgrade(codec.Successor{Machine: "sum@2"}, time.Second)), entry(engine.KindCommand, num(1)))
 			at := v.engine.Status().Last - 1
 			time.Sleep(time.Hour)
 			if m := v.g.Status(); m.Number != 1 || m.Machine.Upgrade == nil || !m.Machine.Upgrade.Ready || m.Machine.Upgrade.At != at {
@@ -190,7 +190,7 @@ func TestUpgradeWaitsForAMissingMachine(t *testing.T) {
 		entry := func(k engine.Kind, body []byte) engine.Entry {
 			return engine.Entry{Kind: k, Data: entryOf(&codec.Header{Origin: 1, Time: 1}, body)}
 		}
-		v.engine.Append(entry(engine.KindCommand, num(1)), entry(engine.KindControl, encodeUpgrade("sum@2", time.Second)))
+		v.engine.Append(entry(engine.KindCommand, num(1)), entry(engine.KindControl, encodeUpgrade(codec.Successor{Machine: "sum@2"}, time.Second)))
 		at := v.engine.Status().Last
 		v.engine.Append(entry(engine.KindControl, encodeUpgradeOutcome(at, true)), entry(engine.KindCommand, num(1)))
 		time.Sleep(time.Minute)

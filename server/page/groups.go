@@ -143,6 +143,9 @@ func detail(r *service.ReplicaStatus) string {
 	if m.Halted != nil && m.State == "halted" {
 		words = "halted at " + m.Halted.What()
 	}
+	if m.SnapshotFailure != nil {
+		words += ", snapshots fail"
+	}
 	if m.Restarts > 0 {
 		words += ", " + plural(m.Restarts, "restart")
 	}

@@ -114,7 +114,7 @@ func (c *course) prepareSwitch(ctx context.Context, record datadir.Record) (err 
 		founders = w.Members
 	}
 	if founders != nil && !w.Decided {
-		if err = c.g.CheckSnapshots(ctx); err != nil && !errors.Is(err, engine.ErrUnsupported) {
+		if err = c.g.CheckSnapshots(ctx); err != nil && !errors.Is(err, engine.ErrUnsupported) && !errors.Is(err, engine.ErrConflict) {
 			return err
 		}
 	}
@@ -176,6 +176,8 @@ func (c *course) anchor(ctx context.Context, base engine.Position) error {
 	case c.g.LacksState():
 		return c.fetchState(ctx)
 	case s.Applied <= base || s.Machine.State != "running":
+		return nil
+	case s.Machine.SnapshotFailure != nil: // the replica tries again by itself
 		return nil
 	}
 	_, err := c.g.Snapshot(ctx)

@@ -180,7 +180,11 @@ func (x *run) move(ctx context.Context, upgrade bool) error {
 	}
 	_ = from.Machine.Close()
 	x.player, x.ledger.has = to, to.Opened.Capabilities
-	if err := to.Load(ctx, before); err != nil {
+	loading := ctx
+	if upgrade {
+		loading = fsm.WithHandover(ctx, fsm.Handover{DropFields: x.DropFields})
+	}
+	if err := to.Load(loading, before); err != nil {
 		return x.fail(err)
 	}
 	if upgrade {

@@ -135,9 +135,15 @@ func (m *machine) Digest(context.Context) ([]byte, error) {
 	return sum[:], err
 }
 
+// Unsavable is a key. While it has the value "yes", snapshots fail.
+const Unsavable = "unsavable"
+
 // Snapshot implements fsm.Machine.
 func (m *machine) Snapshot(context.Context) (fsm.Snapshot, error) {
 	st := m.state
+	if st.Values[Unsavable] == "yes" {
+		return nil, fsm.ErrUnsavable
+	}
 	if m.fault == "forgets" {
 		st.Writes = 0
 	}

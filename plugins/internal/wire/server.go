@@ -179,10 +179,14 @@ func (s *Server) query(ctx context.Context, q fsm.Query) ([]byte, error) {
 }
 
 // Snapshot implements the service.
-func (s *Server) Snapshot(_ *fsmpb.SnapshotRequest, stream grpc.ServerStreamingServer[fsmpb.SnapshotReply]) error {
-	snap, err := s.capture(stream.Context())
+func (s *Server) Snapshot(q *fsmpb.SnapshotRequest, stream grpc.ServerStreamingServer[fsmpb.SnapshotReply]) error {
+	ctx := stream.Context()
+	if q.GetHandover() {
+		ctx = fsm.WithHandover(ctx, fsm.Handover{})
+	}
+	snap, err := s.capture(ctx)
 	if err != nil {
-		return stream.Send(&fsmpb.SnapshotReply{Failure: failureOf(err)})
+		return stream.Send(&fsmpb.SnapshotReply{Failure: failureOf(err), Intact: errors.Is(err, fsm.ErrUnsavable)})
 	}
 	defer snap.Release()
 	if err := stream.Send(&fsmpb.SnapshotReply{Captured: true}); err != nil {
@@ -218,9 +222,12 @@ func (s *Server) Restore(stream grpc.ClientStreamingServer[fsmpb.RestoreRequest,
 		Name: first.GetInfo().GetName(), Version: first.GetInfo().GetVersion(),
 		Size: first.GetInfo().GetSize(), Host: first.GetInfo().GetHost(),
 	}
-	r := &chunkReader{next: stream.Recv}
+	ctx, r := stream.Context(), &chunkReader{next: stream.Recv}
+	if drop := first.GetInfo().GetDropFields(); len(drop) > 0 {
+		ctx = fsm.WithHandover(ctx, fsm.Handover{DropFields: drop})
+	}
 	s.state.Lock()
-	err = s.machine.Restore(stream.Context(), info, r)
+	err = s.machine.Restore(ctx, info, r)
 	size := s.stateBytes(err)
 	s.state.Unlock()
 	if err == nil {

@@ -15,9 +15,10 @@ import (
 
 // Snapshot implements fsm.Machine.
 func (c *Client) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
+	_, handover := fsm.HandoverOf(ctx)
 	life, end := context.WithCancel(c.life)
 	stop := context.AfterFunc(ctx, end)
-	s, err := c.capture(life, end)
+	s, err := c.capture(life, end, handover)
 	switch stopped := stop(); {
 	case stopped && err == nil:
 		return s, nil
@@ -28,8 +29,8 @@ func (c *Client) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	return nil, err
 }
 
-func (c *Client) capture(ctx context.Context, end context.CancelFunc) (*snapshot, error) {
-	stream, err := c.rpc.Snapshot(ctx, &fsmpb.SnapshotRequest{})
+func (c *Client) capture(ctx context.Context, end context.CancelFunc, handover bool) (*snapshot, error) {
+	stream, err := c.rpc.Snapshot(ctx, &fsmpb.SnapshotRequest{Handover: handover})
 	if err != nil {
 		return nil, c.failed(ctx, "snapshot", err)
 	}
@@ -37,6 +38,8 @@ func (c *Client) capture(ctx context.Context, end context.CancelFunc) (*snapshot
 	switch {
 	case err != nil:
 		return nil, c.failed(ctx, "snapshot", err)
+	case m.GetFailure() != nil && m.GetIntact():
+		return nil, unsavable(m.GetFailure().GetMessage())
 	case m.GetFailure() != nil:
 		return nil, errorOf(m.GetFailure())
 	case !m.GetCaptured():
@@ -44,6 +47,12 @@ func (c *Client) capture(ctx context.Context, end context.CancelFunc) (*snapshot
 	}
 	return &snapshot{c: c, ctx: ctx, stream: stream, end: end}, nil
 }
+
+// unsavable is an ErrUnsavable with the machine's own text.
+type unsavable string
+
+func (e unsavable) Error() string { return string(e) }
+func (e unsavable) Unwrap() error { return fsm.ErrUnsavable }
 
 // snapshot is a captured state. The plugin sends it while WriteTo reads it.
 type snapshot struct {
@@ -88,7 +97,8 @@ func (c *Client) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader
 	if err != nil {
 		return c.failed(ctx, "restore", err)
 	}
-	readErr := sendSnapshot(stream, info, r)
+	handover, _ := fsm.HandoverOf(ctx)
+	readErr := sendSnapshot(stream, info, handover.DropFields, r)
 	reply, err := stream.CloseAndRecv()
 	switch {
 	case readErr != nil:
@@ -103,9 +113,9 @@ func (c *Client) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader
 // sendSnapshot sends the snapshot in r. If r fails, it returns the error, and reports
 // this error to the plugin, too. It ignores errors of the stream, because CloseAndRecv
 // returns the reason for them.
-func sendSnapshot(stream grpc.ClientStreamingClient[fsmpb.RestoreRequest, fsmpb.RestoreReply], info fsm.SnapshotInfo, r io.Reader) error {
+func sendSnapshot(stream grpc.ClientStreamingClient[fsmpb.RestoreRequest, fsmpb.RestoreReply], info fsm.SnapshotInfo, drop []string, r io.Reader) error {
 	err := stream.Send(&fsmpb.RestoreRequest{Info: &fsmpb.SnapshotInfo{
-		Index: info.Index, Time: info.Time, Name: info.Name, Version: info.Version, Size: info.Size, Host: info.Host,
+		Index: info.Index, Time: info.Time, Name: info.Name, Version: info.Version, Size: info.Size, Host: info.Host, DropFields: drop,
 	}})
 	if err != nil {
 		return nil

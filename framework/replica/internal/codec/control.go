@@ -15,7 +15,7 @@ const (
 	ControlCloseSession   Control = 2  // body: 16 bytes id, 8 bytes owner unless it is zero
 	ControlTick           Control = 3  // no body
 	ControlRestore        Control = 4  // body: 32 bytes payload hash, 16 bytes new history
-	ControlUpgrade        Control = 5  // body: uvarint timeout in ms, the machine's name to the end
+	ControlUpgrade        Control = 5  // body: uvarint timeout in ms, and a Successor
 	ControlUpgradeOutcome Control = 6  // body: 8 bytes position of the upgrade, 1 byte: 1 commit, 0 abort
 	ControlDecision       Control = 7  // body: see poison.Decision
 	ControlCompare        Control = 10 // body: see digests.Comparison

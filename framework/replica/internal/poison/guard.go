@@ -203,6 +203,8 @@ type Decision struct {
 	// overrule another decision. 0 means that none is overruled.
 	Overrules engine.Position
 	Machine   string // as in GroupSpec.Machine; "" to skip
+	// DropFields are those of codec.Successor.
+	DropFields []string
 }
 
 // Body returns the control entry that proposes the decision.
@@ -210,12 +212,20 @@ func (d Decision) Body() []byte {
 	b := binary.AppendUvarint([]byte{byte(codec.ControlDecision), codec.BoolByte(d.Tick)}, d.Number)
 	b = binary.AppendUvarint(b, uint64(d.At))
 	b = binary.AppendUvarint(b, uint64(d.Overrules))
-	return append(b, d.Machine...)
+	return d.Successor().Append(b)
+}
+
+// Successor returns the machine that executes the command.
+func (d Decision) Successor() codec.Successor {
+	return codec.Successor{Machine: d.Machine, DropFields: d.DropFields}
 }
 
 // ReadDecision decodes the bytes that follow the control kind.
 func ReadDecision(d *codec.Decoder) Decision {
-	return Decision{Tick: d.Byte() == 1, Number: d.Uvarint(), At: engine.Position(d.Uvarint()), Overrules: engine.Position(d.Uvarint()), Machine: string(d.Rest)}
+	s := Decision{Tick: d.Byte() == 1, Number: d.Uvarint(), At: engine.Position(d.Uvarint()), Overrules: engine.Position(d.Uvarint())}
+	next := d.Successor()
+	s.Machine, s.DropFields = next.Machine, next.DropFields
+	return s
 }
 
 // What names the command or tick.

@@ -86,6 +86,15 @@ func (f *File) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
+// ReadAt needs no Rewind. A file that is read only in this way never counts as slow.
+func (f *File) ReadAt(b []byte, off int64) (n int, err error) {
+	err = f.do(func() (err error) {
+		n, err = f.stream.ReadAt(b, off)
+		return err
+	})
+	return n, err
+}
+
 func (f *File) isSlow() bool {
 	at := f.slowAt.Load()
 	return at != nil && time.Now().After(*at)

@@ -1,0 +1,31 @@
+package health
+
+import (
+	"strings"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// checkSnapshots makes one problem of all replicas whose machines cannot write their state. It quotes the first.
+func (e *examination) checkSnapshots() {
+	var failure *service.SnapshotFailure
+	var nodes []string
+	var entries int64
+	for i := range e.Replicas {
+		if r := &e.Replicas[i]; r.Machine.SnapshotFailure != nil {
+			if failure == nil {
+				failure = r.Machine.SnapshotFailure
+			}
+			nodes, entries = append(nodes, r.Name), max(entries, r.Between(r.Snapshot, r.Last))
+		}
+	}
+	if failure == nil {
+		return
+	}
+	p := e.add(service.Warning, "snapshots-fail", "", "the machine cannot write its state on %s, so there are no new snapshots or backups, and the log grows (%d entries since the last snapshot): %s",
+		strings.Join(nodes, ", "), entries, failure.Cause)
+	if failure.Fatal {
+		p.Text += "; each try costs a restart of the machine"
+	}
+	mention(p, "; mend the machine, and run '%s', as a last resort with --replay", e.command("upgrade", "--plugin NAME@VERSION"))
+}

@@ -1,0 +1,52 @@
+package codec
+
+import (
+	"encoding/binary"
+
+	"github.com/diarchy/diarchy/framework/engine"
+)
+
+// A Successor is the machine to which an upgrade or a decision changes a group, and the terms on which that
+// machine gets the state. It ends their entries:
+//
+//	terms     only from level.UpgradeTerms on, and only if there are any:
+//	          1 byte termsMark, 1 byte Replays, uvarint After, uvarint AcceptFrom,
+//	          uvarint number of DropFields, and each with its length
+//	          the machine's name, to the end
+type Successor struct {
+	Machine    string   // as in GroupSpec.Machine
+	DropFields []string // see fsm.Handover
+	// If Replays is true, the machine gets the state at the position After, and executes the log from there.
+	Replays    bool
+	After      engine.Position
+	AcceptFrom uint64 // see service.UpgradeOptions
+}
+
+// termsMark begins no machine's name.
+const termsMark = 0
+
+// Append appends the successor.
+func (s Successor) Append(b []byte) []byte {
+	if s.Replays || len(s.DropFields) > 0 {
+		b = append(b, termsMark, BoolByte(s.Replays))
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(s.After)), s.AcceptFrom)
+		b = binary.AppendUvarint(b, uint64(len(s.DropFields)))
+		for _, field := range s.DropFields {
+			b = AppendBytes(b, []byte(field))
+		}
+	}
+	return append(b, s.Machine...)
+}
+
+// Successor reads what Successor.Append wrote, which is all the rest.
+func (d *Decoder) Successor() (s Successor) {
+	if len(d.Rest) > 0 && d.Rest[0] == termsMark {
+		d.Byte()
+		s.Replays, s.After, s.AcceptFrom = d.Byte() == 1, engine.Position(d.Uvarint()), d.Uvarint()
+		for range d.Count(1) {
+			s.DropFields = append(s.DropFields, string(d.Bytes()))
+		}
+	}
+	s.Machine = string(d.Take(len(d.Rest)))
+	return s
+}

@@ -1,0 +1,315 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/script"
+)
+
+// The last resort for a machine that gives no state is an upgrade like any other, with another source of the state: a
+// Playback, in which the mended machine takes over at the last snapshot, and executes the log since.
+//
+// Each replica has its last snapshot at another position, and the mended machine may answer differently in between.
+// So the entry names the newest of them, and a replica with an older one lets its old machine go on to there.
+//
+// Only the machine's state is replaced. The applier has executed the log up to the upgrade on the old machine, and does
+// so in every replay. So the results in sessions, the events and the digests stay those that the clients have seen.
+
+// ReplayBase, called on the leader, returns the position of the newest snapshot that a member is known to have.
+// It refuses unless a member's machine has failed to write its state: no other reason justifies a change of the past.
+func (g *Group) ReplayBase(ctx context.Context) (engine.Position, error) {
+	s := g.consensus.status()
+	var asking sync.WaitGroup
+	for _, m := range s.Membership.Members {
+		if m.ID != g.cfg.Self && g.cfg.AskPeer != nil {
+			asking.Go(func() { g.cfg.AskPeer(ctx, m.ID) })
+		}
+	}
+	asking.Wait()
+	newest, failing := s.Snapshot, g.a.snapshotsFail()
+	for _, m := range s.Membership.Members {
+		if p, ok := g.cfg.peer(m.ID); ok {
+			newest, failing = max(newest, p.Snapshot), failing || p.Machine.SnapshotFailure != nil
+		}
+	}
+	if !failing {
+		return 0, engine.ErrConflict.Because("--replay is the last resort for a machine that cannot write its state, and this one has not failed to: upgrade without it; nothing was changed")
+	}
+	return newest, nil
+}
+
+// past implements storedLog. It takes the newest state that will do.
+func (c *consensus) past(ctx context.Context, after, through engine.Position) (*Export, func(), error) {
+	for _, open := range []openState{c.openSnapshot, c.openOldestSnapshot, emptyState} {
+		at, snapshot, err := open()
+		if errors.Is(err, engine.ErrNoSnapshot) {
+			continue
+		} else if err != nil {
+			return nil, nil, fmt.Errorf("open snapshot: %w", err)
+		}
+		if snapshot != nil {
+			defer snapshot.Close()
+		}
+		if at > after {
+			continue
+		}
+		x, release, err := c.exportFrom(ctx, at, snapshot, through)
+		if _, gone := errors.AsType[*engine.CompactedError](err); !gone {
+			return x, release, err
+		}
+	}
+	return nil, nil, fmt.Errorf("the replay begins after position %d, and here the entries up to it %s", after, health.NotCovered)
+}
+
+func (c *consensus) exportFrom(ctx context.Context, at engine.Position, snapshot io.Reader, through engine.Position) (x *Export, release func(), err error) {
+	file, err := c.shared.staged.Temp(staging.Backup) // unlike an export, it cannot wait until the log has stopped filling the disk
+	if err != nil {
+		return nil, nil, err
+	}
+	if _, err = (&exporter{shared: c.shared, committed: through}).write(ctx, at, snapshot, file); err == nil {
+		x, err = OpenExport(ctx, file)
+	}
+	if err != nil {
+		defer file.Remove()
+		return nil, nil, file.Blame(err)
+	}
+	x.end = through
+	return x, file.Remove, nil
+}
+
+// past implements storedLog.
+func (l recordedLog) past(_ context.Context, after, through engine.Position) (*Export, func(), error) {
+	if l.of.first > after {
+		return nil, nil, errors.New("it has replayed the log from before the export's first state")
+	}
+	x := *l.of
+	x.end = through
+	return &x, func() {}, nil
+}
+
+// A mendedReplay makes the state with which a successor that replays takes over.
+type mendedReplay struct {
+	replica *shared
+	log     storedLog
+	to      codec.Successor
+	name    string // the old machine's own
+	through engine.Position
+	// If "compares" is true, the old machine executes the log beside the mended one. The replay then fails at
+	// an answer that differs and is not accepted, unless it only shows those in its report.
+	compares, onlyShows bool
+	report              service.TrialReport
+}
+
+// capture is a stateSource. It returns ErrInvalid if the mended machine is at fault.
+func (r *mendedReplay) capture(ctx context.Context, f captureFunc) error {
+	x, release, err := r.log.past(ctx, r.to.After, r.through)
+	if err != nil {
+		return r.failure(ctx, err)
+	}
+	defer release()
+	mended, err := r.play(ctx, x, x.first == r.to.After)
+	if err != nil {
+		return r.failure(ctx, err)
+	}
+	defer mended.close()
+	if err := r.run(ctx, x, mended); err != nil {
+		return r.failure(ctx, err)
+	}
+	w, at, err := mended.a.capture(ctx, false)
+	if err != nil {
+		return r.failure(ctx, fmt.Errorf("on %s too, %w", r.to.Machine, err))
+	}
+	w.Info.MachineName = r.name // without a snapshot, nothing has compared the names yet
+	return f(ctx, w, at)
+}
+
+func (r *mendedReplay) failure(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return engine.ErrDeadline.Because("the replay on %s has not ended in time; nothing was changed: %v", r.to.Machine, ctx.Err())
+	}
+	return engine.ErrInvalid.Because("in the replay of the log, %s", err)
+}
+
+func (r *mendedReplay) run(ctx context.Context, x *Export, mended *replayer) error {
+	if err := mended.skipTo(r.to.After); err != nil {
+		return err
+	}
+	if !mended.isMended {
+		mended.isMended = true
+		if err := mended.a.switchMachine(poison.Decision{Machine: r.to.Machine, At: r.to.After}); err != nil {
+			return err
+		}
+	}
+	if !r.compares {
+		return mended.skipTo(r.through)
+	}
+	old, err := r.play(ctx, x, false)
+	if err != nil {
+		return err
+	}
+	defer old.close()
+	for err = old.skipTo(r.to.After); err == nil && old.hasUpTo(r.through); {
+		if err = cmp.Or(old.step(r.through), mended.step(r.through)); err == nil {
+			r.compare(old.answers, mended.answers)
+		}
+	}
+	if first := r.report.FirstDiffering; err == nil && !r.onlyShows && first != 0 && (r.to.AcceptFrom == 0 || first < r.to.AcceptFrom) {
+		return fmt.Errorf("%d answers differ from those that clients have got. The earliest is that to %s. If you can live with this, add --accept-from %d",
+			r.report.Differing, r.report.Differences[0], first)
+	}
+	return err
+}
+
+// compare gets the answers to the same entries. A machine without ticks has none for a tick.
+func (r *mendedReplay) compare(old, mended []answer) {
+	for i := range max(len(old), len(mended)) {
+		var was, is answer
+		if i < len(old) {
+			was = old[i]
+		}
+		if i < len(mended) {
+			is = mended[i]
+		}
+		what := was
+		if i >= len(old) {
+			what = is
+		}
+		if !what.isTick {
+			r.report.Commands++
+		}
+		if err := script.Same("the new version", is.result, "the old one", was.result); err != nil {
+			r.report.FirstDiffering = cmp.Or(r.report.FirstDiffering, what.entry.Index)
+			addDifference(&r.report, what.String(), err)
+		}
+	}
+}
+
+// A replayer is a Playback of the replica's own log, on the replica's machines.
+type replayer struct {
+	*Playback
+	removeDir func()
+	isMended  bool     // the mended machine stands for every machine that is started from now on
+	answers   []answer // of the last step
+}
+
+// An answer is what came of a command, or of the tick before it.
+type answer struct {
+	entry  fsm.Entry
+	isTick bool
+	result fsm.Result
+}
+
+func (a answer) String() string {
+	if a.isTick {
+		return service.CommandOrTick(a.entry.Index, true)
+	}
+	return script.ShownCommand(a.entry)
+}
+
+func (r *mendedReplay) play(ctx context.Context, x *Export, isMended bool) (*replayer, error) {
+	s := r.replica
+	dir, err := s.machineDirs.create(trialDirPrefix)
+	if err != nil {
+		return nil, err
+	}
+	p := &replayer{removeDir: s.machineDirs.abandon(dir), isMended: isMended}
+	p.Playback, err = x.Play(ctx, PlaybackConfig{Dir: s.home.outside(dir), Machines: func(name string) (fsm.Factory, error) {
+		return func(ctx context.Context) (fsm.Machine, error) {
+			m, runs := &replayedMachine{in: p}, name
+			if p.isMended {
+				runs, m.handover = r.to.Machine, &fsm.Handover{DropFields: r.to.DropFields}
+			} else if name == s.cfg.MachineName {
+				runs = ""
+			}
+			var err error
+			m.Machine, err = s.newMachine(ctx, runs)
+			return m, err
+		}, nil
+	}})
+	if err != nil {
+		p.removeDir()
+		return nil, err
+	}
+	return p, nil
+}
+
+func (p *replayer) close() {
+	p.Close()
+	p.removeDir()
+}
+
+// hasUpTo reports whether an entry is left at or before a position, or an error for the method "step".
+func (p *replayer) hasUpTo(to engine.Position) bool {
+	return p.nextErr != io.EOF && (p.nextErr != nil || p.next.Position <= to)
+}
+
+func (p *replayer) skipTo(to engine.Position) (err error) {
+	for err == nil && p.hasUpTo(to) {
+		err = p.step(to)
+	}
+	return err
+}
+
+// replayedCommandsMax limits a step, whose answers are in memory twice.
+const replayedCommandsMax = 32
+
+// step applies one control entry or some commands, at most up to a position.
+func (p *replayer) step(to engine.Position) (err error) {
+	p.answers = nil
+	if err := cmp.Or(p.a.ctx.Err(), p.nextErr); err != nil {
+		return err
+	}
+	switch kind, _ := codec.ControlOf(&p.next); {
+	case kind == codec.ControlUpgrade && p.isMended:
+		p.readNext()
+	case p.next.Kind == engine.KindControl:
+		_, err = p.Next()
+	default:
+		var commands []engine.Entry
+		for ; len(commands) < replayedCommandsMax && p.nextErr == nil && p.next.Kind != engine.KindControl && p.next.Position <= to; p.readNext() {
+			commands = append(commands, p.next)
+		}
+		err = p.a.applyBatch(commands, commands[len(commands)-1].Position)
+	}
+	return err
+}
+
+// A replayedMachine tells its replayer what it answers.
+type replayedMachine struct {
+	fsm.Machine
+	in       *replayer
+	handover *fsm.Handover // nil for an old machine
+}
+
+func (m *replayedMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	if err := m.Machine.Apply(ctx, b, results); err != nil {
+		return err
+	}
+	for i, result := range script.Copied(results) {
+		if len(b.Entries) > 0 {
+			m.in.answers = append(m.in.answers, answer{entry: b.Entries[i], result: result})
+		} else {
+			m.in.answers = append(m.in.answers, answer{entry: fsm.Entry{Index: m.in.a.st.number + 1}, isTick: true, result: fsm.Result{Out: result.Out}})
+		}
+	}
+	return nil
+}
+
+func (m *replayedMachine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader) error {
+	if m.handover != nil {
+		ctx = fsm.WithHandover(ctx, *m.handover)
+	}
+	return m.Machine.Restore(ctx, info, r)
+}
