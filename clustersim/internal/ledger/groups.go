@@ -15,6 +15,7 @@ const (
 	Destroy
 	Restore
 	Recover
+	Replay // an upgrade lets the new version execute what the old one has executed
 	events
 )
 

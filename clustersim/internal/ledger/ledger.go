@@ -84,6 +84,7 @@ type Ledger struct {
 	names      []string
 	untraced   []*Machine
 	garbling   [2]string // a node and a group, see Garble
+	spoiled    *Spoiling // nil while all snapshots work
 }
 
 // New returns an empty ledger, which reports a failed check to the function.
@@ -155,8 +156,9 @@ func (l *Ledger) Acknowledged(id ID) uint64 {
 
 // executed returns the entry of a command that a machine has just executed. The caller holds mu.
 func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
+	replays := m.history == nil && l.group(m.group).expected[Replay] > 0
 	for _, e := range m.at.children {
-		if e.Number == c.Index && e.Time == c.Time && e.Quota == c.Quota && e.version == m.version && bytes.Equal(e.Command, c.Data) {
+		if e.Number == c.Index && e.Time == c.Time && e.Quota == c.Quota && (e.version == m.version || replays) && bytes.Equal(e.Command, c.Data) {
 			if !bytes.Equal(e.result.Value, result.Value) || e.result.Err != result.Err {
 				l.fail(Agree, "%s has the result %q %q for %s, another replica had %q %q", m, result.Value, result.Err, e, e.result.Value, e.result.Err)
 			}

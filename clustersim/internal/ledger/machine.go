@@ -143,9 +143,12 @@ func (m *Machine) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 		return nil, err
 	}
 	s, err := m.Machine.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
 	m.l.mu.Lock()
 	defer m.l.mu.Unlock()
-	return snapshot{s, append(head(uint64(m.at.serial), len(sides)), sides...)}, err
+	return m.spoil(ctx, snapshot{s, append(head(uint64(m.at.serial), len(sides)), sides...)})
 }
 
 type snapshot struct {
