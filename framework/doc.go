@@ -42,6 +42,7 @@
 //	what a shortage does to replicas    node_aside.go
 //	how the feature level is raised     node_level.go
 //	how a quota is set                  node_quota.go
+//	how a group is told to skip         node_crash.go
 //	if a committed entry is lost        node_contradicted.go
 //	what needs no running node          node_offline.go
 //

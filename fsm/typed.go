@@ -59,6 +59,9 @@ type Typed[C, R any] struct {
 	// The time and the outputs of the command or tick that is being executed.
 	now int64
 	out []Output
+	// What is being executed, for a panic.
+	source  CrashSource
+	command uint64
 }
 
 // Apply implements [Machine].
@@ -75,11 +78,15 @@ func (t *Typed[C, R]) Apply(_ context.Context, b Batch, results []Result) error 
 		r.Out, t.out = t.out, nil
 		results[i] = r
 	}
+	t.source, t.command = InBatch, 0
 	if t.Due != nil || t.Timers.due != nil {
 		results[len(results)-1].Due = t.earliestDue()
 	}
 	return nil
 }
+
+// Executing implements [Tracked].
+func (t *Typed[C, R]) Executing() (source CrashSource, command uint64) { return t.source, t.command }
 
 // Now is the time of the command or tick that is being executed, in Unix nanoseconds. It is for the
 // handlers that get no Entry. After an outage it is much later than the At of a timer that fires.
@@ -120,17 +127,21 @@ func (t *Typed[C, R]) step(time int64, run func()) {
 	}
 	t.now = time
 	if t.Timers.fire != nil {
+		next := t.source
+		t.source = InTimer
 		t.Timers.fire(time)
+		t.source = next
 	}
 	run()
 }
 
 func (t *Typed[C, R]) tick(time int64, notices []Notice) {
+	t.source = InTimer
 	t.step(time, func() {
 		if t.Tick != nil {
 			t.Tick(time)
 		}
-		if t.Notice != nil {
+		if t.source = InNotice; t.Notice != nil {
 			for _, n := range notices {
 				t.Notice(n)
 			}
@@ -156,6 +167,7 @@ func (t *Typed[C, R]) earliestDue() (earliest int64) {
 // apply executes one command. It returns an error only if the machine is lost; all other
 // errors become Result.Err.
 func (t *Typed[C, R]) apply(e *Entry) (Result, error) {
+	t.source, t.command = InCommand, e.Index
 	command, err := t.decode(e.Data)
 	if err != nil {
 		t.step(e.Time, func() {})

@@ -47,6 +47,7 @@ func TestAlertsFire_monitoring(t *testing.T) {
 	f.do(os.Rename(backups, backups+"-moved")) // all further backups fail
 
 	f.exceedQuota(c.Group("on-vsr"))
+	f.skipCommand(c.Group("crashing"))
 	f.causeRepeatedFaults(c)
 	go func() { // the answer can take half a minute, because killed machines restart after longer and longer pauses
 		if _, err := c.Group("crashing").Propose(t.Context(), []byte("put key")); err == nil {
@@ -97,6 +98,16 @@ func faultyMachines(t *testing.T) func(node int) string {
 	return func(node int) string {
 		return group("crashing", "panics") + group("differing", []string{planted.Sound, planted.Sound, "clock"}[node])
 	}
+}
+
+// skipCommand lets a group skip a command on which its machine panics. Afterwards the group halts at such commands again.
+func (f *faults) skipCommand(g *client.Group) {
+	f.do(g.SetOnCrash(f.t.Context(), "skip"))
+	if _, err := g.Propose(f.t.Context(), []byte("put key")); client.CodeOf(err) != "skipped" {
+		f.t.Errorf("a command that crashes the machine: %v", err)
+	}
+	f.awaitAlert("CommandsSkipped")
+	f.do(g.SetOnCrash(f.t.Context(), "halt"))
 }
 
 // faults causes faults in a cluster that a Prometheus watches.

@@ -225,6 +225,15 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyQuotaNearlyUsed", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_commands_skipped_total{job="diarchy",group="orders",instance="n1"}', values: '0 0 1+0x20'}
+      - {series: 'diarchy_commands_skipped_total{job="diarchy",group="mended",instance="n1"}', values: '70+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyCommandsSkipped", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_quota_refusals_total{job="diarchy",group="orders",instance="n1"}', values: '0+5x20'}
       - {series: 'diarchy_quota_refusals_total{job="diarchy",group="mended",instance="n1"}', values: '70+0x20'}
     promql_expr_test:

@@ -82,6 +82,14 @@ groups:
           summary: 'The machine of group {{ $labels.group }} is halted'
           description: 'A command crashes the state machine on {{ $labels.instance }}. An operator has to decide about it.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-command-crashes-the-machine
+      - alert: DiarchyCommandsSkipped
+        expr: 'sum by (job, group) (increase(diarchy_commands_skipped_total[15m])) > 0'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Group {{ $labels.group }} skips commands that crash its machine'
+          description: 'Their senders get an error, and all others wait for a restart of the machine. Its author has a fault to mend.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-command-crashes-the-machine
       - alert: DiarchyMachineDown
         expr: 'diarchy_machine_running == 0 unless on (instance, group) (diarchy_machine_halted == 1 or diarchy_quarantined == 1)'
         for: 5m

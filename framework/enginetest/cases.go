@@ -30,6 +30,7 @@ var cases = []testCase{
 	{"MachineHangs", 3, caseMachineHangs},
 	{"LeaderWithoutMachineHandsOver", 3, caseMachineLost},
 	{"CommandKillsEveryMachine", 3, caseDeadly},
+	{"CommandThatThrowsIsSkipped", 3, caseSkipped},
 	{"LeaderDiskHangs", 3, caseDiskHangs},
 	{"LeaderDiskFails", 3, caseDiskFails},
 	{"LeaderDiskFull", 3, caseDiskFull},

@@ -8,7 +8,9 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // caseDeadly: if a command crashes every machine, all machines halt just before that
@@ -53,6 +55,35 @@ func caseDeadly(c *cluster) {
 			c.t.Errorf(mark.Unsafe+"%s: reports the skipped commands %v, expected only %d", n.id, s.Skipped, number)
 		}
 	}
+}
+
+// caseSkipped: a group that skips goes on without a command that throws. The leader does that only if the
+// command's entry has the term that its status shows.
+func caseSkipped(c *cluster) {
+	c.skips.Store(true)
+	c.write(put(1))
+	l := c.leader()
+	ctx, cancel := context.WithTimeout(context.Background(), within)
+	defer cancel()
+	r, err := l.g.Propose(ctx, service.Command{Data: crashCommand})
+	if err != nil || !fsm.IsSkipped(r.Err) {
+		c.t.Fatalf("a command that throws: %q, %v", r.Err, err)
+	}
+	c.write(put(2))
+	c.awaitCaughtUp()
+	for _, n := range c.nodes {
+		if s := n.g.Status(); !slices.Equal(s.Skipped, []uint64{r.Token.Number}) || s.Machine.Restarts > 1 {
+			c.t.Errorf("%s: has skipped the commands %v, with %d restarts", n.id, s.Skipped, s.Machine.Restarts)
+		}
+	}
+}
+
+// level is GroupConfig.ClusterLevel.
+func (c *cluster) level() int {
+	if c.skips.Load() {
+		return level.Skips
+	}
+	return level.Min
 }
 
 // awaitHalted waits until every machine has halted at the same command and a leader refuses

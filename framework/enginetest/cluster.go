@@ -37,6 +37,8 @@ type cluster struct {
 	faultyMachine string
 	// clockAt, if not 0, is the time that every node's clock shows.
 	clockAt atomic.Int64
+	// skips is true if the group skips commands that throw. It is then at level.Skips.
+	skips atomic.Bool
 
 	mu         sync.Mutex
 	nodes      []*node
@@ -143,6 +145,7 @@ func (n *node) tryStart() error {
 		Machine: n.ledger.factory, MachineName: "builtin:kv", Machines: n.ledger.version, Limits: c.limits, Streams: n.streams,
 		Heartbeat: c.s.Heartbeat, Election: c.s.Election, Snapshots: c.policy, Queues: c.queues,
 		PeerState: n.peerState, FetchPayload: c.fetchPayload, DiskFaults: n.disk, Logger: logger(c.t), Now: n.now,
+		SkipsCrashes: c.skips.Load, ClusterLevel: c.level,
 	})
 	if err != nil {
 		_ = n.streams.Close() // a synctest bubble cannot end while the node listens

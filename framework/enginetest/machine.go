@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -146,7 +145,7 @@ func (m *machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 	}
 	for _, e := range b.Entries {
 		if bytes.Equal(e.Data, crashCommand) {
-			return errors.New("this command crashes the machine")
+			return &fsm.Crash{Source: fsm.InCommand, Cause: fsm.ByException, Command: e.Index, Text: "this command crashes the machine"}
 		}
 	}
 	if err := m.Machine.Apply(ctx, b, results); err != nil {

@@ -43,6 +43,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	}
 	e.checkDigests(leader)
 	e.checkHalted()
+	e.checkSkips()
 	e.checkSnapshots()
 	e.checkQuorum()
 	e.checkRoom(leader.NoRoom)
@@ -181,6 +182,9 @@ func describe(r *service.ReplicaStatus) string {
 		}
 		return "is behind: it has not caught up with its leader yet"
 	case service.MachineDown, service.MachineSlow:
+		if r.Machine.Skipping {
+			return "is skipping a command that has thrown"
+		}
 		return strings.TrimSuffix("has a machine that is "+r.Machine.State+": "+r.Machine.Err, ": ")
 	case service.DiskSlow:
 		return "has a slow disk: a small write takes " + r.Disk.Sync.Round(time.Millisecond).String()
@@ -236,9 +240,13 @@ func (e *examination) checkHalted() {
 		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, a time update", at.What()),
 			"; '%s' switches to another version", e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION"))
 	default:
-		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s", at.What()),
+		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s", at.What())
+		mention(p,
 			"; check the command, then run '%s' to continue without it, or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the machine",
 			e.command("resolve", "--at", fmt.Sprint(at.Number), "--skip"))
+		if e.OnCrash != service.Skip {
+			p.Text += fmt.Sprintf("; after '%s' the group skips later commands that throw by itself", e.command("on-crash", "skip"))
+		}
 	}
 }
 

@@ -77,7 +77,7 @@ func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, cat
 		c = service.Impaired
 	case behind, follows && s.Era.Number < leader.Status.Era.Number: // it stores the new era's entries, but cannot execute them
 		c = service.Behind
-	case s.Machine.State == "slow":
+	case s.Machine.State == "slow", s.Machine.Skipping:
 		c = service.MachineSlow
 	case s.Machine.State != "running":
 		c = service.MachineDown
@@ -130,7 +130,7 @@ func Unready(s *service.ReplicaStatus) (why []string) {
 	if s.Err == "" && s.Leader == "" {
 		why = append(why, "no leader is known")
 	}
-	if s.Machine.State != "running" {
+	if s.Machine.State != "running" && !s.Machine.Skipping { // all replicas skip at once, and requests wait
 		why = append(why, strings.TrimSuffix("the machine is "+s.Machine.State+": "+s.Machine.Err, ": "))
 	}
 	return why

@@ -63,6 +63,7 @@ type applier struct {
 	snapshotAtOpen    engine.Position // position of the engine's snapshot when this replica opened
 	replayTo          engine.Position // the machine replays entries up to this position
 	poison            poison.Guard
+	skips             skipper
 	scannedTo         engine.Position // the log was scanned for decisions up to this position
 	pace              batchPace
 	executedAt        time.Time // when the machine got its last batch
@@ -120,6 +121,8 @@ type shared struct {
 	level         atomic.Int32             // replicatedState.level
 	halted        atomic.Pointer[halt]     // the command that crashes the machine; nil unless the machine is halted
 	skipped       atomic.Pointer[[]uint64] // replicatedState.skipped
+	lastSkip      atomic.Pointer[service.SkippedCommand]
+	putOff        putOffReads
 }
 
 // replicatedState is the state that all replicas share, apart from the machine's own.
@@ -156,6 +159,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.timekeeper = newTimekeeper(s)
 	s.progress.awaited = s.ring.endGathering
+	s.putOff.none = make(chan struct{}, 1)
 	s.snapshotBytes.Store(-1)
 	s.state.set(phaseStarting, nil)
 	s.level.Store(int32(max(1, c.CreatedLevel)))
@@ -170,6 +174,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 func newApplier(s *shared) *applier {
 	a := &applier{shared: s, stored: s.consensus, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine()}
 	s.loadUnsaved()
+	a.openSkipped()
 	if a.loadHalt(); a.quarantinedAt != 0 {
 		s.state.setUnproven()
 	}
@@ -206,7 +211,9 @@ func (a *applier) awaitWork() bool {
 	var retry <-chan time.Time
 	var ended <-chan struct{}
 	if a.machine != nil {
-		ended = a.opened.Lost
+		if ended = a.opened.Lost; a.skips.now.waits() {
+			retry = time.After(leadEvery)
+		}
 		if f := a.state.unsaved.last.Load(); f != nil {
 			retry = time.After(max(f.untilRetry(a.runningSince), time.Second)) // it may be overdue, as while the machine is halted
 		}
@@ -251,7 +258,7 @@ func (a *applier) advance(t taken) []engine.Entry {
 			return nil
 		}
 		t = taken{behind: true, through: t.through}
-	} else if a.state.phase() == Halted && !a.resumeIfDecided() {
+	} else if a.state.phase() == Halted && !a.resumeIfDecided() || a.mustWait() {
 		return nil
 	}
 	end := t.through
@@ -263,6 +270,8 @@ func (a *applier) advance(t taken) []engine.Entry {
 		err = a.catchUp()
 	}
 	switch {
+	case a.continueSkip(err):
+		return nil
 	case errors.Is(err, errHalted):
 		a.enterHalted()
 		return nil
@@ -298,6 +307,9 @@ func (a *applier) catchUp() error {
 			return fmt.Errorf("read log from %d: %w", a.at+1, err)
 		case len(entries) == 0 && through <= a.at:
 			return nil // the log cannot be read that far yet; the next announcement wakes this goroutine
+		}
+		if err := a.lookAhead(); err != nil {
+			return err
 		}
 		if err := a.apply(entries, through); err != nil {
 			return err
@@ -346,7 +358,7 @@ func (a *applier) apply(entries []engine.Entry, end engine.Position) error {
 		i += n
 	}
 	a.advanceTo(end)
-	return nil
+	return a.checkSkip()
 }
 
 const (

@@ -3,12 +3,14 @@ package replica
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -21,6 +23,10 @@ type batch struct {
 	entries []fsm.Entry
 	results []fsm.Result
 	steps   []step
+	// positions has the position of each of the entries.
+	positions []engine.Position
+	// skipText is the answer of the steps with the verdict sessions.Skipped.
+	skipText string
 	// weight is how large the results of the entries can get. It is counted only for a durable machine
 	// (see weigh).
 	weight int
@@ -51,7 +57,7 @@ func (b *batch) reset() {
 	clear(b.entries)
 	clear(b.results)
 	clear(b.steps)
-	b.entries, b.results, b.steps = b.entries[:0], b.results[:0], b.steps[:0]
+	b.entries, b.results, b.steps, b.positions = b.entries[:0], b.results[:0], b.steps[:0], b.positions[:0]
 	b.began, b.took, b.weight, b.unexecuted, b.doneResults, b.doneSteps = time.Time{}, 0, 0, 0, 0, 0
 }
 
@@ -90,7 +96,7 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 				return err
 			}
 		default:
-			a.admit(&h, data)
+			a.admit(&h, data, e.Position)
 		}
 		a.sinceSnapshot.entries++
 		a.sinceSnapshot.bytes += int64(len(e.Data))
@@ -107,7 +113,7 @@ func unknownEntry(at engine.Position, err error) error {
 
 // admit adds a command to the batch. For a retry or a refused command it adds only a step: the
 // caller gets an answer, but the machine does not execute the command.
-func (a *applier) admit(h *codec.Header, data []byte) {
+func (a *applier) admit(h *codec.Header, data []byte, at engine.Position) {
 	a.st.time = max(a.st.time, h.Time)
 	b, number := &a.batch, a.st.number+1
 	local := h.Origin == a.origin && h.Ref != 0
@@ -126,7 +132,7 @@ func (a *applier) admit(h *codec.Header, data []byte) {
 			return
 		}
 	}
-	a.st.number = number
+	a.st.number, b.positions = number, append(b.positions, at)
 	e := extend(&b.entries)
 	e.Index, e.Time, e.Data, e.Quota = number, a.st.time, data, a.st.quota.Bytes
 	if hasSession && a.st.level >= level.Callers {
@@ -193,12 +199,18 @@ func (a *applier) callApply(to engine.Position) error {
 	a.state.begin(start)
 	b.began = start
 	err := a.applyInPortions(fb)
+	if err != nil {
+		err = a.noteCrash(to, err) // before the answers that wait for the end of the call go on
+	}
 	a.state.end()
 	b.took = time.Since(start)
 	if b.took >= a.cfg.MachineStallAfter {
 		a.log.Warn("the machine is slow", "took", b.took, "commands", last+1, "from", b.entries[0].Index)
 	}
 	a.pace.observe(last+1, b.took, a.cfg.MachineStallAfter)
+	if errors.Is(err, errSkipBegins) {
+		return err
+	}
 	if err != nil {
 		a.noteDeath(to, err)
 		return lostIn(fmt.Sprintf("apply of commands %d to %d", b.entries[0].Index, b.entries[last].Index), err)
@@ -254,7 +266,7 @@ func (a *applier) finish(steps []step, resultsKnown bool) {
 func (a *applier) keep(s *step, resultsKnown bool) {
 	switch {
 	case s.verdict == sessions.Skipped:
-		a.st.sessions.Keep(s.session, s.seq, nil, skippedText(s.number)) // if that crowds the table, the next result tells too
+		a.st.sessions.Keep(s.session, s.seq, nil, a.batch.skipText) // if that crowds the table, the next result tells too
 	case s.verdict == sessions.Execute && resultsKnown:
 		res := &a.batch.results[s.result]
 		if a.st.sessions.Keep(s.session, s.seq, res.Value, res.Err) {
@@ -272,9 +284,9 @@ func (a *applier) answer(s *step, resultsKnown bool) (service.Receipt, error) {
 	case a.quarantined.Load():
 		return service.Receipt{}, errQuarantined
 	case s.verdict == sessions.Duplicate:
-		return s.session.Receipt(s.seq, a.history)
+		return a.answerRetry(s)
 	case s.verdict == sessions.Skipped:
-		r.Err = skippedText(s.number)
+		r.Err = a.batch.skipText
 	case s.verdict == sessions.Execute && !resultsKnown:
 		return r, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: s.number,
 			Message: fmt.Sprintf("command %d happened before the machine was started again; its result is not known", s.number)}
@@ -286,6 +298,15 @@ func (a *applier) answer(s *step, resultsKnown bool) (service.Receipt, error) {
 		}
 	}
 	return r, s.err
+}
+
+// answerRetry answers from the session. Even if the answer is gone there, it does not say that a skipped command has happened.
+func (a *applier) answerRetry(s *step) (service.Receipt, error) {
+	r, err := s.session.Receipt(s.seq, a.history)
+	if gone, ok := errors.AsType[*engine.Error](err); ok && slices.Contains(a.st.skipped, gone.Index) {
+		return service.Receipt{Token: service.Token{History: a.history, Number: gone.Index}, Err: poison.SkippedText(""), Duplicate: true}, nil
+	}
+	return r, err
 }
 
 // advanceTo publishes that everything up to the given position is applied. This includes

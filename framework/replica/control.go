@@ -103,7 +103,10 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		return a.poison.Check(s, at, a.st.skippedAt, a.st.switchedAt)
+		if refusal, err = a.poison.Check(s, at, a.st.skippedAt, a.st.switchedAt); err != nil && s.Threw {
+			err = a.undoCommand(s, at, err)
+		}
+		return refusal, err
 	}
 	return nil, unknownEntry(at, errUnknownControl)
 }

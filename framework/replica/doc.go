@@ -35,7 +35,7 @@
 //	tail       the newest commands               tail.go serves their subscribers
 //	statefile  snapshots, backups and exports    snapshots.go, backup.go, export.go; playback.go plays an export
 //	staging    payloads and temporary files      staging.go tries and fetches a backup, restore.go commits it
-//	poison     finds a command that crashes      halt.go stops the machine before it, resolve.go decides
+//	poison     finds a command that crashes      halt.go stops the machine before it, resolve.go decides; skip.go does without an operator
 //	digests    finds replicas that diverge       compare.go collects, quarantine.go acts
 //	turns      shares a node among heavy groups  consensus.go
 //

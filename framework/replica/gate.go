@@ -28,12 +28,16 @@ type condition struct {
 	serving     bool   // a machine is attached, and has its state
 	quarantined string // why the replica is quarantined, "" while it is not
 	leaving     bool   // the replica must stand aside, even if its machine still runs
+	skipping    bool   // the machine is started again in order to skip a command
 	aside       bool   // the replica has stood aside, and no machine has run or failed since
 	// unproven: the replica was rebuilt, or was quarantined when it last stopped, and no machine has caught up since.
 	unproven bool
 }
 
 var errUnproven = engine.ErrNotLeader.Because("this replica was quarantined or rebuilt, and its machine has not caught up yet")
+
+// errSkipping is returned as it is, because reads compare with it: they wait for the next machine.
+var errSkipping error = engine.ErrMachineDown.Because("this replica's machine is starting again, to skip a command")
 
 // refusal returns why a replica may not answer a request, or nil. It is always an error that means "did not
 // happen". A follower gets ErrNotLeader, with which nodes turn to another replica.
@@ -62,6 +66,8 @@ func (c condition) refusal(r request) error {
 		return errAskAnother
 	case c.phase == phaseStopped:
 		return engine.ErrStopped
+	case c.skipping:
+		return errSkipping
 	case c.err != nil:
 		return engine.ErrMachineDown.Because("this replica's machine is down: %s; the replica still stores and votes", c.err)
 	}

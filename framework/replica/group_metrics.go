@@ -21,6 +21,7 @@ type groupMetrics struct {
 	died      prometheus.Counter
 	full      prometheus.Counter
 	overQuota prometheus.Counter
+	skipped   prometheus.Counter
 	syncs     prometheus.Histogram
 	// Linearizable reads that this replica has begun as a follower.
 	readsServed, readsPassedOn prometheus.Counter
@@ -52,6 +53,7 @@ func newGroupMetrics() *groupMetrics {
 		died:      losses("died"),
 		full:      count("proposals_refused_total", "Commands refused because the queue of commands without a result was full.", nil),
 		overQuota: count("quota_refusals_total", "Commands proposed here that the machine refused because of the group's quota.", nil),
+		skipped:   count("commands_skipped_total", "Commands proposed here that threw, and that the group has skipped by itself.", nil),
 		syncs: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "diarchy", Name: "log_sync_duration_seconds",
 			Help:    "Time that a write of log entries takes until they are durable.",
@@ -61,7 +63,7 @@ func newGroupMetrics() *groupMetrics {
 	done := prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "diarchy", Name: "proposals_total", Help: proposalsHelp, ConstLabels: prometheus.Labels{"outcome": "done"},
 	}, func() float64 { return float64(m.latency.total()) })
-	m.all = []prometheus.Collector{&m.latency, done, m.snapshots, m.hung, m.died, m.full, m.overQuota, m.syncs,
+	m.all = []prometheus.Collector{&m.latency, done, m.snapshots, m.hung, m.died, m.full, m.overQuota, m.skipped, m.syncs,
 		m.readsServed, m.readsPassedOn, m.outcomes[engine.No], m.outcomes[engine.Maybe], m.outcomes[engine.Yes]}
 	return m
 }

@@ -42,19 +42,23 @@ func skippedText(number uint64) string {
 // before, admitCarefully executes it at once, in a batch of its own.
 func (a *applier) admitCarefully(h *codec.Header, data []byte, before, at engine.Position) error {
 	if !a.needsCare(at) {
-		a.admit(h, data)
+		a.admit(h, data, at)
 		return nil
 	}
 	if err := a.flush(before); err != nil {
 		return err
 	}
-	return a.executeAlone(at, func(skip bool) error {
-		a.admit(h, data)
+	err := a.executeAlone(at, func(skip bool) error {
+		a.admit(h, data, at)
 		if skip {
-			a.skip()
+			a.skip(h, at)
 		}
 		return a.flush(at)
 	})
+	if err != nil {
+		return err
+	}
+	return a.checkSkip()
 }
 
 // needsCare reports whether the command or tick at a position must be executed alone.
@@ -78,6 +82,8 @@ func (a *applier) executeAlone(at engine.Position, execute func(skip bool) error
 	switch do {
 	case poison.StayHalted:
 		return errHalted
+	case poison.Await:
+		return errSkipWaits
 	case poison.SwitchMachine:
 		if err := a.switchMachine(d); err != nil {
 			return err
@@ -90,7 +96,8 @@ func (a *applier) executeAlone(at engine.Position, execute func(skip bool) error
 	}
 	if do == poison.Skip {
 		a.st.skippedAt = poison.AddRecent(a.st.skippedAt, uint64(at))
-		a.sinceSnapshot.urgent = true // a replay from an older snapshot would need the decision again
+		// A replay from an older snapshot needs the decision again. A leader's own may be frequent: see finishSkip.
+		a.sinceSnapshot.urgent = a.sinceSnapshot.urgent || !d.Threw
 	}
 	if err := execute(do == poison.Skip); err != nil {
 		return err
@@ -107,12 +114,17 @@ func (a *applier) executeAlone(at engine.Position, execute func(skip bool) error
 
 // skip removes the newest command from the batch. The command keeps its number, and its
 // caller gets an application error.
-func (a *applier) skip() {
+func (a *applier) skip(h *codec.Header, at engine.Position) {
 	b := &a.batch
 	if len(b.entries) != 1 {
 		return // the session table has already refused the command
 	}
 	number := b.entries[0].Index
+	b.skipText = skippedText(number)
+	if _, d := a.poison.Action(at); d.Threw {
+		b.skipText = poison.SkippedText(d.Exception)
+		a.keepSkipped(&b.entries[0], d, h.Origin == a.origin)
+	}
 	for i := range b.steps {
 		b.steps[i].verdict = sessions.Skipped
 	}
@@ -120,7 +132,9 @@ func (a *applier) skip() {
 	clear(b.entries)
 	b.entries = b.entries[:0]
 	a.addSkipped(number)
-	a.log.Warn("command skipped", "number", number)
+	if a.isNew(at) {
+		a.log.Warn("command skipped", "number", number)
+	}
 }
 
 // noteDeath records that the machine died while it executed the entries after a.at, up to the

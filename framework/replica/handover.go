@@ -56,7 +56,7 @@ func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.
 	if h := l.halted.Load(); h != nil {
 		return "its machine is halted at " + h.What(), h.PassedBy
 	}
-	if !l.state.healthy(l.cfg.MachineStallAfter) {
+	if !l.state.mayLead(l.cfg.MachineStallAfter) {
 		return "its machine is " + l.state.status(l.cfg.MachineStallAfter).State, nil
 	}
 	c, majority := l.cfg.clockAmongPeers(s)

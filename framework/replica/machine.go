@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -41,11 +42,13 @@ type machineState struct {
 	restarts    int
 	lost        error // why the previous machine was lost
 	lostAt      time.Time
-	down        bool      // the machine was lost, and no machine has run since
-	aside       bool      // the replica has stood aside, and no machine has run or failed since
-	unproven    bool      // see condition
-	rebuilds    uint64    // the calls of setUnproven
-	busy        time.Time // when the current call into the machine began
+	down        bool          // the machine was lost, and no machine has run since
+	aside       bool          // the replica has stood aside, and no machine has run or failed since
+	skipping    bool          // a machine that worked has thrown, and the next has not passed the command yet (skip.go)
+	callEnded   chan struct{} // closed when the current call ends; nil unless an answer waits for that
+	unproven    bool          // see condition
+	rebuilds    uint64        // the calls of setUnproven
+	busy        time.Time     // when the current call into the machine began
 	held        *heldMachine
 	quarantined string // why the replica is quarantined, "" while it is not
 
@@ -78,10 +81,11 @@ func (s *machineState) setQuarantined(why string) {
 }
 
 // heldMachine is a machine that has not been closed yet. The goroutine that detaches it
-// from machineState must close it. machineState.mu guards the fields below fsm.Machine.
+// from machineState must close it. machineState.mu guards the fields below "spoiled".
 type heldMachine struct {
 	fsm.Machine
-	serving bool // the machine answers queries
+	spoiled atomic.Bool // its state may have effects of a command that is skipped
+	serving bool        // the machine answers queries
 	queries int
 	idle    chan struct{} // closed when queries falls to 0; nil unless a goroutine waits for that
 }
@@ -89,6 +93,10 @@ type heldMachine struct {
 func (s *machineState) set(p phase, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.setLocked(p, err)
+}
+
+func (s *machineState) setLocked(p phase, err error) {
 	if s.now == phaseStopped {
 		return
 	}
@@ -100,11 +108,39 @@ func (s *machineState) set(p phase, err error) {
 	}
 	s.down = p == phaseDown || s.down && p != phaseRunning
 	s.unproven = s.unproven && p != phaseRunning
+	s.skipping = s.skipping && p <= phaseRunning
 	s.now, s.since, s.err = p, now, err
 	if s.nextPhase != nil {
 		close(s.nextPhase)
 		s.nextPhase = nil
 	}
+}
+
+// beginSkip takes the machine out of service. It does not count as down, so requests wait for the next one.
+func (s *machineState) beginSkip(why error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.held != nil {
+		s.held.spoiled.Store(true)
+	}
+	s.restarts++
+	s.lost, s.lostAt, s.skipping = why, time.Now(), !s.down
+	s.setLocked(phaseStarting, nil)
+}
+
+func (s *machineState) endSkip() {
+	s.mu.Lock()
+	s.skipping = false
+	s.mu.Unlock()
+}
+
+// mayLead is like healthy, but also true during a skip in which the machine does not hang. The other replicas
+// skip too, and a new leader could not decide about the commands that this one has proposed.
+func (s *machineState) mayLead(stallAfter time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	skips := s.skipping && (s.busy.IsZero() || time.Since(s.busy) < poison.Patience)
+	return s.quarantined == "" && (skips || s.now == phaseRunning && !s.isSlow(stallAfter))
 }
 
 // loading returns nil unless the machine starts or replays, and will answer afterwards. Then it
@@ -203,7 +239,21 @@ func (s *machineState) begin(now time.Time) {
 func (s *machineState) end() {
 	s.mu.Lock()
 	s.busy = time.Time{}
+	if s.callEnded != nil {
+		close(s.callEnded)
+		s.callEnded = nil
+	}
 	s.mu.Unlock()
+}
+
+// endOfCall returns a channel that is closed when the current call into the machine ends, or nil without one.
+func (s *machineState) endOfCall() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.busy.IsZero() && s.callEnded == nil {
+		s.callEnded = make(chan struct{})
+	}
+	return s.callEnded
 }
 
 // isSlow reports whether the running machine has been in one call for too long. The caller holds mu.
@@ -259,7 +309,7 @@ func (s *machineState) condition() (_ condition, rebuilds uint64) {
 }
 
 func (s *machineState) conditionLocked() condition {
-	return condition{phase: s.now, err: s.err, serving: s.held != nil && s.held.serving, quarantined: s.quarantined, aside: s.aside, unproven: s.unproven}
+	return condition{phase: s.now, err: s.err, serving: s.held != nil && s.held.serving, quarantined: s.quarantined, aside: s.aside, unproven: s.unproven, skipping: s.skipping}
 }
 
 // healthy reports whether this replica can execute commands now.
@@ -273,7 +323,7 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := service.MachineStatus{
-		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version, Aside: s.aside,
+		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version, Aside: s.aside, Skipping: s.skipping,
 		Since: s.since, Restarts: s.restarts, Machine: s.active.Name, UpgradedAt: s.active.Since, Upgrade: s.upgrade.Load().status(),
 		SnapshotFailure: s.unsaved.last.Load().status(),
 	}

@@ -21,7 +21,7 @@ func (a *applier) applyInPortions(b fsm.Batch) error {
 	}
 	// Each call would cost a transaction, or an exchange with a plugin that a wrapper hides.
 	if a.opened.Capabilities.Durable || a.opened.Process != nil {
-		return a.machine.Apply(a.ctx, b, a.batch.results)
+		return portion.Call(a.ctx, a.machine, b, a.batch.results)
 	}
 	return portion.Apply(a.ctx, a.machine, b, a.batch.results, a.limits.ResultBytes, a.deliver)
 }
@@ -33,7 +33,7 @@ func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, e
 	if m, ok := a.machine.(portion.Streamer); ok {
 		err = a.stream(m, b, result[:], func(_ int, out []fsm.Output) { a.holdOutputs(out, at, b.Time) })
 	} else {
-		err = a.machine.Apply(a.ctx, b, result[:])
+		err = portion.Call(a.ctx, a.machine, b, result[:])
 	}
 	if a.state.end(); err == nil {
 		a.passOn(result[0].Out, at, b.Time)

@@ -188,9 +188,12 @@ func (b *readBatch) withoutMachine(err error) {
 	failing := b.g.a.state.failing(b.g.cfg.MachineStallAfter)
 	_, number, _, history := b.g.a.progress.get()
 	for i := range b.reads {
-		if failing || includes(service.Token{History: history, Number: number}, b.reads[i].After) {
+		switch reached := includes(service.Token{History: history, Number: number}, b.reads[i].After); {
+		case reached && err == errSkipping:
+			b.askNextMachine(i)
+		case reached || failing:
 			b.done(i, service.Answer{}, err)
-		} else {
+		default:
 			go b.askAfterToken(i)
 		}
 	}
@@ -248,6 +251,7 @@ type question struct {
 	token    service.Token
 	time     time.Time
 	age      time.Duration
+	skips    bool         // the group skips commands (skip_reads.go)
 	index    []int        // which reads were asked; nil for all
 	open     atomic.Int64 // queries without an answer, plus 1 until ask has returned
 
@@ -279,7 +283,7 @@ func (b *readBatch) newQuestion() (*question, error) {
 		if !a.queried.Load() {
 			a.queried.Store(true)
 		}
-		return &question{b: b, machine: m, token: service.Token{History: history, Number: number}, time: time.Unix(0, now), age: age}, nil
+		return &question{b: b, machine: m, token: service.Token{History: history, Number: number}, time: time.Unix(0, now), age: age, skips: a.skipsCrashes()}, nil
 	}
 }
 
@@ -386,6 +390,14 @@ func (q *question) hold(a heldAnswer) bool {
 
 // pass returns an answer to the caller.
 func (q *question) pass(k int, value []byte, err error) {
+	if q.skips {
+		q.passUnlessSpoiled(k, value, err)
+	} else {
+		q.reply(k, value, err)
+	}
+}
+
+func (q *question) reply(k int, value []byte, err error) {
 	b, i := q.b, q.read(k)
 	if err != nil {
 		b.done(i, service.Answer{}, err)

@@ -39,7 +39,7 @@ func (a *applier) reload() error {
 	a.clearHaltIfCovered()
 	a.stateReplacedAt(at)
 	a.sinceSnapshot = backlog{}
-	a.replayTo = max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt)
+	a.replayTo = a.resumeSkip(max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt))
 	a.ring.fallBehind()
 	a.state.set(phaseReplaying, nil)
 	a.serve()
@@ -188,6 +188,7 @@ func (a *applier) machinePosition() (engine.Position, error) {
 	// The replay begins after the last command that the machine has stored. Commands that were
 	// skipped before that point are not in the replay, so take their numbers from the machine's
 	// data.
+	a.poison.SetStored(r.SkippedAt)
 	a.addSkipped(r.Skipped...)
 	a.st.skippedAt = poison.AddRecent(a.st.skippedAt, r.SkippedAt...)
 	return r.At, nil

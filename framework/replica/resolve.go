@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
 // checkHalted returns an error if this replica leads and its machine is halted, or if it stands aside. It is
@@ -29,9 +30,12 @@ func (o *office) checkHalted() error {
 	if to, ok := o.group.survey().betterLeader(h.PassedBy); ok {
 		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), to)
 	}
-	name := o.cfg.Identity.Name
-	return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s; see 'diarchy group status %s', then 'diarchy group resolve %s --at %d --skip' or '--upgrade NAME@VERSION'",
-		name, h.What(), name, name, h.Number)
+	name, otherWay := o.cfg.Identity.Name, ""
+	if !h.Tick && !o.skipsCrashes() {
+		otherWay = "; after 'diarchy group on-crash " + name + " skip' the group skips later commands that throw by itself"
+	}
+	return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s; see 'diarchy group status %s', then 'diarchy group resolve %s --at %d --skip' or '--upgrade NAME@VERSION'%s",
+		name, h.What(), name, name, h.Number, otherWay)
 }
 
 // Resolve, called on the leader, decides about the command at which the group's machine
@@ -146,7 +150,7 @@ func (t Trial) tryHalted(ctx context.Context, s *shared, m fsm.Machine, w *state
 	if !stop.Tick {
 		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data, Quota: w.Info.Quota.Bytes, Caller: stop.Caller}}
 	}
-	if err := m.Apply(ctx, b, make([]fsm.Result, 1)); err != nil {
+	if err := portion.Call(ctx, m, b, make([]fsm.Result, 1)); err != nil {
 		return fmt.Errorf("it dies on %s as well: %w", stop.What(), err)
 	}
 	return nil

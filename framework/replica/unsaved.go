@@ -76,7 +76,8 @@ func (s *shared) snapshotFailed(at engine.Position, cause error, fatal bool) err
 	f := &failedSnapshot{At: at, Doubtful: errors.Is(cause, fsm.ErrLost), SnapshotFailure: service.SnapshotFailure{
 		Cause: service.ValidText(fmt.Sprintf("%.2000s", cause)), Tries: 1, Since: time.Now(), Fatal: fatal,
 	}}
-	if uint64(at) < u.replacedAt.Load() || s.ctx.Err() != nil { // the replica has closed that machine
+	_, threw := errors.AsType[*fsm.Crash](cause)                         // in a batch that ran meanwhile
+	if threw || uint64(at) < u.replacedAt.Load() || s.ctx.Err() != nil { // the replica has closed that machine
 		return engine.ErrMachineDown.Because("%s", f.Cause)
 	}
 	if before := u.last.Load(); before != nil {

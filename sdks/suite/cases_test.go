@@ -31,7 +31,7 @@ var lanes = [][]struct {
 	name string
 	run  func(*testing.T, *cluster)
 }{
-	{{"keys", keys}, {"errors", refusals}, {"lost answers", lostAnswers}, {"other cluster", otherCluster}, {"security", security}, {"watch", watch}},
+	{{"keys", keys}, {"errors", refusals}, {"skipped", skipped}, {"lost answers", lostAnswers}, {"other cluster", otherCluster}, {"security", security}, {"watch", watch}},
 	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}},
 	{{"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
 	{{"holder after outages", holderAfterOutages}, {"waiter after an outage", waiterAfterOutage}, {"paused waiter", pausedWaiter}, {"interrupted waiter", interruptedWaiter}},
@@ -85,6 +85,21 @@ func refusals(t *testing.T, c *cluster) {
 	equal(t, "the refusal", d.fails(toDesk("answer x"), "refused", "yes").Message, "nobody waits")
 	c.cutOff()
 	c.connect(t).fails(request{Op: "put", Key: "k", Timeout: 0.3}, "", "no")
+}
+
+func skipped(t *testing.T, c *cluster) {
+	const text = "the command was skipped: it crashed the machine, and had no effect: panic: "
+	d := c.connect(t)
+	equal(t, "the error", d.fails(toDesk("panic first"), "skipped", "no").Message, text+"first")
+
+	c.mute("panic again")
+	answer := d.begin(toDesk("panic again"))
+	eventually.True(t, "the command is skipped", func() bool {
+		s, _ := c.witness.Group("desk").Status(t.Context())
+		return strings.Contains(fmt.Sprint(s.GetProblems()), "panic: again")
+	})
+	c.mend()
+	equal(t, "the error of a retry", answer().Message, text+"again")
 }
 
 func lostAnswers(t *testing.T, c *cluster) {

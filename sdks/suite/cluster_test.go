@@ -48,7 +48,7 @@ func (s subject) start(t *testing.T, nodes int, more string, secure *tls.Config)
 	check(t, err)
 	blocks := fmt.Sprintf("plugin \"desk\" {\n path = %q\n sha256 = %q\n args = [\"desk\"]\n}\n", self, sum)
 	for _, g := range [][2]string{{"kv", "builtin:kv"}, {"desk", "plugin:desk"}} {
-		blocks += fmt.Sprintf("group %q {\n engine = %q\n machine = %q\n replicas = %d\n}\n", g[0], s.engine, g[1], nodes)
+		blocks += fmt.Sprintf("group %q {\n engine = %q\n machine = %q\n replicas = %d\n on_crash = \"skip\"\n}\n", g[0], s.engine, g[1], nodes)
 	}
 	c := &cluster{subject: s, relays: map[*dev.Node]*relay{}}
 	c.Cluster, err = dev.NewCluster(dev.ClusterConfig{Binary: s.binary, Dir: dir, Nodes: nodes, Blocks: blocks, AnyPorts: true, Faults: true, TLS: secure})

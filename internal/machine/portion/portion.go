@@ -47,7 +47,7 @@ func Weight(brief fsm.Brief, command []byte, resultBytes int) int {
 	return max(resultBytes, resultBytesMin)
 }
 
-// Apply is m.Apply in several calls. Whenever the results have reached HeldBytes and commands are
+// Apply is m.Apply in several calls of [Call]. Whenever the results have reached HeldBytes and commands are
 // left, it delivers the results and clears them. The remaining ones are in "results" when it returns.
 //
 // The machine must not be durable, because Batch.Host describes only the end of the batch.
@@ -57,9 +57,9 @@ func Apply(ctx context.Context, m fsm.Machine, b fsm.Batch, results []fsm.Result
 	for from := 0; ; {
 		to := from + firstCall(brief, b.Entries[from:], resultBytes)
 		if to == len(b.Entries) {
-			return m.Apply(ctx, fsm.Batch{Entries: b.Entries[from:], Time: b.Time, Host: b.Host, Notices: b.Notices}, results[from:])
+			return Call(ctx, m, fsm.Batch{Entries: b.Entries[from:], Time: b.Time, Host: b.Host, Notices: b.Notices}, results[from:])
 		}
-		if err := m.Apply(ctx, fsm.Batch{Entries: b.Entries[from:to:to], Time: b.Entries[to-1].Time}, results[from:to:to]); err != nil {
+		if err := Call(ctx, m, fsm.Batch{Entries: b.Entries[from:to:to], Time: b.Entries[to-1].Time}, results[from:to:to]); err != nil {
 			return err
 		}
 		if err := held.Add(to); err != nil {

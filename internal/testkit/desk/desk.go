@@ -17,6 +17,7 @@ import (
 //   - "wait" is answered later;
 //   - "answer TEXT" and "refuse TEXT" end the oldest call, and "all" answers each with "done";
 //   - "emit TOPIC TEXT" emits an event;
+//   - "panic TEXT" panics;
 //   - "who" returns the caller's name.
 func Command(text string) []byte {
 	b, _ := json.Marshal(text) // a string cannot fail
@@ -70,6 +71,8 @@ func (m *machine) handle(e fsm.Entry, command string) (string, error) {
 	case "emit":
 		topic, text, _ := strings.Cut(text, " ")
 		m.Emit(topic, text)
+	case "panic":
+		panic(text)
 	case "who":
 		return e.Caller.Name, nil
 	}

@@ -83,7 +83,7 @@ func (f *Engine) commit(batch []engine.Proposal) {
 	out := make([]engine.Entry, 0, len(batch))
 	for _, p := range batch {
 		f.Last += 2
-		out = append(out, engine.Entry{Position: f.Last, Term: 1, Kind: p.Kind, Data: p.Data})
+		out = append(out, engine.Entry{Position: f.Last, Term: f.term + 1, Kind: p.Kind, Data: p.Data})
 		f.Host.Resolve([]engine.Outcome{{Ref: p.Ref, Position: f.Last}})
 	}
 	f.Last++
@@ -110,7 +110,7 @@ func (f *Engine) Append(es ...engine.Entry) {
 	defer f.Mu.Unlock()
 	for i := range es {
 		f.Last++
-		es[i].Position, es[i].Term = f.Last, 1
+		es[i].Position, es[i].Term = f.Last, f.term+1
 	}
 	f.Log = append(f.Log, es...)
 	f.Host.Announce(es, f.Last)

@@ -393,6 +393,9 @@ func errorOf(f *fsmpb.Failure) error {
 	switch {
 	case f == nil:
 		return nil
+	case f.GetCrash() != nil:
+		c := f.GetCrash()
+		return &fsm.Crash{Source: fsm.CrashSource(c.GetSource()), Cause: fsm.CrashCause(c.GetCause()), Command: c.GetCommand(), Text: c.GetText(), Detail: f.GetMessage()}
 	case !f.GetUnsupported():
 		return errors.New(f.GetMessage())
 	case f.GetMessage() == fsm.ErrUnsupported.Error():

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"strings"
 	"sync"
@@ -154,9 +155,12 @@ func (s *Server) execute(ctx context.Context, in *batchIn, results []fsm.Result,
 	defer s.state.Unlock()
 	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host, Notices: in.notices}
 	if s.durable {
-		err = s.machine.Apply(ctx, b, results)
+		err = portion.Call(ctx, s.machine, b, results)
 	} else {
 		err = portion.Apply(ctx, s.machine, b, results, s.resultBytes, deliver)
+	}
+	if c, ok := errors.AsType[*fsm.Crash](err); ok && c.Stack != "" {
+		fmt.Fprintf(log.Writer(), "%s\n\n%s", c.Text, c.Stack) // as the runtime would, so the node makes one record of it
 	}
 	return s.stateBytes(err), err
 }
@@ -272,8 +276,14 @@ func failureOf(err error) *fsmpb.Failure {
 	if err == nil {
 		return nil
 	}
-	return &fsmpb.Failure{
+	f := &fsmpb.Failure{
 		Unsupported: errors.Is(err, fsm.ErrUnsupported),
 		Message:     strings.ToValidUTF8(err.Error(), "\uFFFD"),
 	}
+	if c, ok := errors.AsType[*fsm.Crash](err); ok {
+		f.Crash = &fsmpb.Crash{
+			Source: fsmpb.Crash_Source(c.Source), Cause: fsmpb.Crash_Cause(c.Cause), Command: c.Command, Text: strings.ToValidUTF8(c.Text, "\uFFFD"),
+		}
+	}
+	return f
 }

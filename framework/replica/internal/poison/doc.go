@@ -13,6 +13,10 @@
 //     replicas do the same at that command: they skip it, or switch to another machine
 //     that executes it.
 //
+// A group with service.Skip takes a shorter way if the machine says that a command has thrown (skip.go). A new
+// machine executes everything before the command and waits there, while the leader decides at once. A [Store]
+// keeps such commands.
+//
 // The [Guard] has only the rules, and belongs to the applier's goroutine. halt.go in package replica runs the machine,
-// scans the log, and saves the halt on disk. guard.go has all of the package.
+// scans the log, and saves the halt on disk. Read guard.go first.
 package poison

@@ -27,6 +27,8 @@ type Guard struct {
 	suspectsAfter, suspectsTo engine.Position // a machine died on a command in (suspectsAfter, suspectsTo]; both are 0 if no machine has died
 	deaths                    int             // how often in a row a machine died while it executed only the entry at suspectsTo
 	halt                      Halt            // zero while the machine is not halted
+	awaited                   engine.Position // a command that has thrown, and that the leader may skip; 0 for none
+	stored                    []uint64        // the positions that were skipped according to a durable machine's record
 	decisions                 map[engine.Position]Decision
 }
 
@@ -52,12 +54,13 @@ const (
 	Skip                        // the group has decided to skip the command
 	SwitchMachine               // the group has decided to execute the command alone on another machine
 	StayHalted                  // the group has not decided yet
+	Await                       // the command has thrown, and the leader has not decided yet
 )
 
 // NeedsCare reports whether the command or tick at a position must be executed alone.
 func (p *Guard) NeedsCare(at engine.Position) bool {
 	_, decided := p.decisions[at]
-	return decided || p.HaltedAt(at) || p.suspectsAfter < at && at <= p.suspectsTo
+	return decided || at == p.awaited || slices.Contains(p.stored, uint64(at)) || p.HaltedAt(at) || p.suspectsAfter < at && at <= p.suspectsTo
 }
 
 // HaltedAt reports whether the machine is halted at the command or tick at a position.
@@ -81,6 +84,10 @@ func (p *Guard) Action(at engine.Position) (do Action, d Decision) {
 		return SwitchMachine, d
 	case decided:
 		return Skip, d
+	case slices.Contains(p.stored, uint64(at)): // its decision is not known to be committed yet
+		return Skip, Decision{Threw: true}
+	case at == p.awaited:
+		return Await, d
 	}
 	return Execute, d
 }
@@ -118,6 +125,19 @@ func (p *Guard) Died(after, to engine.Position) (poison bool) {
 	return poison
 }
 
+// SetAwaited records the position of a command that has thrown, and that must wait for a decision; 0 for none.
+func (p *Guard) SetAwaited(at engine.Position) {
+	p.awaited = at
+	p.updateUntil()
+}
+
+// SetStored records where a durable machine has skipped. The replay of what it has stored must know that, or it
+// would tell a sender that the command has happened.
+func (p *Guard) SetStored(skippedAt []uint64) {
+	p.stored = skippedAt
+	p.updateUntil()
+}
+
 // SetHalt records the command that the machine is halted at, zero for none.
 func (p *Guard) SetHalt(h Halt) {
 	p.halt = h
@@ -135,7 +155,10 @@ func (p *Guard) StartAt(start engine.Position) {
 }
 
 func (p *Guard) updateUntil() {
-	p.until = max(p.suspectsTo, p.halt.At)
+	p.until = max(p.suspectsTo, p.halt.At, p.awaited)
+	for _, at := range p.stored {
+		p.until = max(p.until, engine.Position(at))
+	}
 	for at := range p.decisions {
 		p.until = max(p.until, at)
 	}
@@ -184,7 +207,7 @@ func (p *Guard) Check(d Decision, at engine.Position, skippedAt, switchedAt []ui
 // stored everything up to a position, and has skipped at the others.
 func (p *Guard) CheckStored(to engine.Position, skippedAt []uint64) error {
 	for at, d := range p.decisions {
-		if at <= to && d.Machine == "" && !slices.Contains(skippedAt, uint64(at)) {
+		if at <= to && d.Machine == "" && !inRecent(skippedAt, uint64(at)) {
 			return executedError(d)
 		}
 	}
@@ -205,13 +228,33 @@ type Decision struct {
 	Machine   string // as in GroupSpec.Machine; "" to skip
 	// DropFields are those of codec.Successor.
 	DropFields []string
+	// Threw: the leader has decided by itself to skip the command, which has thrown the given exception.
+	// Such a decision is proposed only at level.Skips or higher.
+	Threw     bool
+	Exception string
 }
+
+// The first byte of a decision, after the control kind.
+const (
+	aboutCommand = iota // the body ends with a codec.Successor
+	aboutTick           // likewise
+	aboutThrow          // the body ends with the exception
+)
 
 // Body returns the control entry that proposes the decision.
 func (d Decision) Body() []byte {
-	b := binary.AppendUvarint([]byte{byte(codec.ControlDecision), codec.BoolByte(d.Tick)}, d.Number)
+	about := byte(aboutCommand)
+	if d.Threw {
+		about = aboutThrow
+	} else if d.Tick {
+		about = aboutTick
+	}
+	b := binary.AppendUvarint([]byte{byte(codec.ControlDecision), about}, d.Number)
 	b = binary.AppendUvarint(b, uint64(d.At))
 	b = binary.AppendUvarint(b, uint64(d.Overrules))
+	if d.Threw {
+		return append(b, d.Exception...)
+	}
 	return d.Successor().Append(b)
 }
 
@@ -222,7 +265,12 @@ func (d Decision) Successor() codec.Successor {
 
 // ReadDecision decodes the bytes that follow the control kind.
 func ReadDecision(d *codec.Decoder) Decision {
-	s := Decision{Tick: d.Byte() == 1, Number: d.Uvarint(), At: engine.Position(d.Uvarint()), Overrules: engine.Position(d.Uvarint())}
+	about := d.Byte()
+	s := Decision{Tick: about == aboutTick, Threw: about == aboutThrow, Number: d.Uvarint(), At: engine.Position(d.Uvarint()), Overrules: engine.Position(d.Uvarint())}
+	if s.Threw {
+		s.Exception = string(d.Take(len(d.Rest)))
+		return s
+	}
 	next := d.Successor()
 	s.Machine, s.DropFields = next.Machine, next.DropFields
 	return s

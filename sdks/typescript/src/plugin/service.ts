@@ -5,6 +5,7 @@ import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Refused } from "../errors.js";
 import * as pb from "../gen/fsm_pb.js";
 import { Notice } from "./calls.js";
+import { crash } from "./crash.js";
 import { Entry, NO_BYTES, type Output } from "./entry.js";
 import { described, failure } from "./failure.js";
 import { duringHandover } from "./handover.js";
@@ -27,6 +28,7 @@ export class Service {
   #entries: Entry[] = []; // of a batch that has not yet arrived whole
   #lost = false; // the state may be half changed, so nobody may see it
   #halfway: Promise<void> | undefined;
+  #crash: pb.Crash | undefined; // what has thrown, if it was a command, a timer or a notice
 
   constructor(kind: new () => Machine) {
     this.#runner = new Runner(kind);
@@ -78,7 +80,11 @@ export class Service {
       yield* this.#machine.onCommit ? whenStored(replies) : replies;
     } catch (error) {
       this.#lost = true;
-      yield create(pb.ApplyReplySchema, { batch: request.batch, last: true, failure: failure(error) });
+      yield create(pb.ApplyReplySchema, {
+        batch: request.batch,
+        last: true,
+        failure: { ...failure(error), ...(this.#crash && { crash: this.#crash }) },
+      });
     }
   }
 
@@ -87,7 +93,8 @@ export class Service {
     let reply = create(pb.ApplyReplySchema, { batch });
     let size = 0;
     for (const [place, entry] of entries.entries()) {
-      const execute = (): Step => this.#runner.execute(entry, notices.map(toNotice));
+      const source = entry.index === 0 ? pb.Crash_Source.NOTICE : pb.Crash_Source.COMMAND;
+      const execute = (): Step => this.#watched(source, entry, () => this.#runner.execute(entry, notices.map(toNotice)));
       for (const part of this.#runner.isDue(entry) ? this.#afterTimers(entry, place, execute) : partsOf(execute(), place)) {
         const isResult = part.$typeName === "diarchy.plugin.v1.Result";
         const bytes = FIELD_BYTES + part.err.length + (isResult ? part.value.length : part.topic.length + part.data.length);
@@ -110,11 +117,22 @@ export class Service {
     let end: (() => void) | undefined;
     this.#halfway = new Promise((resolve) => (end = resolve));
     try {
-      while (this.#runner.isDue(entry)) yield* outputParts(this.#runner.fire(entry), place);
+      const fire = (): Output[] => this.#runner.fire(entry);
+      while (this.#runner.isDue(entry)) yield* outputParts(this.#watched(pb.Crash_Source.TIMER, entry, fire), place);
       yield* partsOf(execute(), place);
     } finally {
       this.#halfway = undefined;
       end?.();
+    }
+  }
+
+  /** Runs a part of a step, and notes it if that throws. */
+  #watched<T>(source: pb.Crash_Source, entry: Entry, part: () => T): T {
+    try {
+      return part();
+    } catch (error) {
+      this.#crash = crash(error, source, entry.index);
+      throw error;
     }
   }
 

@@ -13,6 +13,7 @@ from .._pb import fsm_pb2 as pb
 from .._values import to_bytes, to_text
 from . import _handover
 from ._calls import Notice
+from ._crash import crash
 from ._entry import Entry
 from ._machine import Machine, Output, Step, open_machine, reason
 from ._runner import Runner
@@ -32,6 +33,7 @@ class Service:
         self._lock = threading.Lock()  # around every call of the machine
         self._lost = False  # the state may be half changed, so no query may see it
         self._directory: str | None = None
+        self._crash: Any = None  # what has thrown, if it was a command, a timer or a notice
 
     def Open(self, request: Any) -> Any:
         machine, has = self._machine, self._runner.has
@@ -64,7 +66,7 @@ class Service:
                     replies = self._batch(request, entries or [Entry(time=request.time)])
                     yield from _when_stored(replies) if self._runner.has("on_commit") else replies
                 except Exception as error:
-                    yield pb.ApplyReply(batch=request.batch, last=True, failure=failure(error))
+                    yield pb.ApplyReply(batch=request.batch, last=True, failure=failure(error, self._crash))
                     return
                 entries = []
 
@@ -87,9 +89,15 @@ class Service:
         """Executes a step. Any number of timers may be due before it, so their outputs leave as they are made."""
         with self._lock:
             self._lost = True
-            while (outputs := self._runner.fire(step.entry)) is not None:
-                yield from _output_parts(place, outputs)
-            self._runner.finish(step)
+            source = pb.Crash.TIMER
+            try:
+                while (outputs := self._runner.fire(step.entry)) is not None:
+                    yield from _output_parts(place, outputs)
+                source = pb.Crash.COMMAND if step.entry.index else pb.Crash.NOTICE
+                self._runner.finish(step)
+            except Exception as error:
+                self._crash = crash(error, source, step.entry.index)
+                raise
             self._lost = False
         if step.outputs:
             yield from _output_parts(place, step.outputs)
@@ -211,10 +219,10 @@ def _result_part(step: Step) -> _Part:
     return "results", len(value) + len(err), {"value": value, "err": err}
 
 
-def failure(error: Exception) -> Any:
+def failure(error: Exception, thrown: Any = None) -> Any:
     if not isinstance(error, Refused):
         traceback.print_exception(error)  # into the node's log
-    return pb.Failure(message=_described(error))
+    return pb.Failure(message=_described(error), crash=thrown)
 
 
 def _described(error: Exception) -> str:

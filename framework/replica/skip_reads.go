@@ -1,0 +1,77 @@
+package replica
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+)
+
+// A skip fails no read, and no read sees what a skipped command did before it threw. So in a group that skips, an
+// answer waits for the end of the batch that the machine is executing. If that ends in a skip, the next machine
+// is asked.
+
+// putOffReads counts the reads that wait for the next machine, or for its answer.
+type putOffReads struct {
+	count atomic.Int64
+	none  chan struct{} // buffers one signal that the count has fallen to 0
+}
+
+// await waits a limited time until no read is put off.
+func (p *putOffReads) await(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for p.count.Load() > 0 && ctx.Err() == nil {
+		select {
+		case <-p.none:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// passUnlessSpoiled is the method "pass" for a group that skips. It does not block.
+func (q *question) passUnlessSpoiled(k int, value []byte, err error) {
+	b := q.b
+	settle := func() {
+		if q.machine.spoiled.Load() {
+			b.askNextMachine(q.read(k))
+		} else {
+			q.reply(k, value, err)
+		}
+	}
+	ended := b.g.a.state.endOfCall()
+	if ended == nil {
+		settle()
+		return
+	}
+	go func() {
+		select {
+		case <-ended:
+			settle()
+		case <-b.ctx.Done():
+			q.reply(k, nil, engine.ErrDeadline.Because("the machine has not finished its commands in time: %v", b.ctx.Err()))
+		}
+	}()
+}
+
+// askNextMachine asks the i-th query when the machine of a skip has loaded its state. It does not block.
+func (b *readBatch) askNextMachine(i int) {
+	p := &b.g.a.putOff
+	p.count.Add(1)
+	alone := &readBatch{g: b.g, ctx: b.ctx, reads: b.reads[i : i+1], mayBlock: true, done: func(_ int, a service.Answer, err error) {
+		if p.count.Add(-1) == 0 {
+			notify.Poke(p.none)
+		}
+		b.done(i, a, err)
+	}}
+	go func() {
+		if err := b.g.a.state.awaitLoaded(b.ctx); err != nil {
+			alone.fail(engine.ErrDeadline.Because("the machine is still starting again, to skip a command: %v", err))
+			return
+		}
+		alone.ask()
+	}()
+}

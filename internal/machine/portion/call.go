@@ -1,0 +1,72 @@
+package portion
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"path"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"syscall"
+
+	"github.com/diarchy/diarchy/fsm"
+)
+
+// Call is one call of m.Apply. It turns a panic into an *fsm.Crash.
+func Call(ctx context.Context, m fsm.Machine, b fsm.Batch, results []fsm.Result) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = crashOf(p, m, b)
+		}
+	}()
+	return m.Apply(ctx, b, results)
+}
+
+// crashOf must be called while the panic's stack is still there.
+func crashOf(p any, m fsm.Machine, b fsm.Batch) *fsm.Crash {
+	c := &fsm.Crash{Cause: causeOf(p), Text: fmt.Sprint("panic: ", p), Stack: string(debug.Stack())}
+	c.Detail = strings.Join(strings.Fields(c.Text), " ") + placeOfPanic()
+	if t, ok := m.(fsm.Tracked); ok {
+		c.Source, c.Command = t.Executing()
+	}
+	if c.Source == fsm.InBatch && len(b.Entries) == 1 {
+		c.Command = b.Entries[0].Index
+	}
+	return c
+}
+
+func causeOf(p any) fsm.CrashCause {
+	switch err, _ := p.(error); {
+	case errors.Is(err, bytes.ErrTooLarge), errors.Is(err, syscall.ENOMEM):
+		return fsm.ByMemory
+	case wraps[*fs.PathError](err), wraps[syscall.Errno](err), wraps[*net.OpError](err):
+		return fsm.ByDisk
+	case errors.Is(err, fsm.ErrLost): // the machine says that the command is not to blame
+		return 0
+	}
+	return fsm.ByException
+}
+
+func wraps[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
+}
+
+// placeOfPanic returns ", in FUNCTION at FILE:LINE" for the first frame below the panic that is not the runtime's.
+func placeOfPanic() string {
+	var callers [32]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(1, callers[:])])
+	for below, more := false, true; more; {
+		var f runtime.Frame
+		f, more = frames.Next()
+		if below && !strings.HasPrefix(f.Function, "runtime.") && !strings.HasPrefix(f.Function, "internal/runtime/") {
+			return fmt.Sprintf(", in %s at %s:%d", path.Base(f.Function), path.Base(f.File), f.Line)
+		}
+		below = below || f.Function == "runtime.gopanic"
+	}
+	return ""
+}

@@ -1,0 +1,40 @@
+"""A machine that throws in every way that a plugin must tell apart."""
+
+import importlib
+from dataclasses import dataclass, field
+from datetime import timedelta
+from pathlib import Path
+
+from diarchy.plugin import Machine, Timers, serve
+
+
+@dataclass
+class Brittle(Machine):
+    name = "brittle"
+    timers: Timers[int] = field(default_factory=Timers)
+
+    def on_command(self, data):
+        match data:
+            case b"exception":
+                raise KeyError("no such seat")
+            case b"memory":
+                bytearray(1 << 60)
+            case b"disk":
+                try:
+                    Path(__file__, "nothing").read_bytes()
+                except OSError as error:
+                    raise RuntimeError("no prices") from error
+            case b"import":
+                importlib.import_module(data.decode() + "_that_is_missing")
+            case b"timer":
+                self.timers.set("t", timedelta(0), 0)
+
+    def on_timer(self, key, value):
+        raise KeyError("no such seat")
+
+    def on_notice(self, notice):
+        raise KeyError("no such seat")
+
+
+if __name__ == "__main__":
+    serve(Brittle)
