@@ -25,6 +25,7 @@ var excuses = map[string]string{
 	"a replica catches up over a link that is faster than the writes": slow,
 	"a follower stops at the reserve of its disk":                     slow,
 	"a replica comes back when the state fits its disk":               slow,
+	"a group goes on after a command has thrown":                      slow,
 	"a moved replica leaves a disk that is short":                     slow,
 
 	`"ready" serves`:     advice,

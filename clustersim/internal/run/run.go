@@ -34,7 +34,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 }
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
-	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), clients.Kinds(), planted)
+	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.ThrowKinds(), clients.Kinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -98,6 +98,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		users.Check,
 		op.Mend,
 		op.Diverge,
+		op.Throw,
 		op.Rehearse,
 		users.Stop,
 		func() { bounds.Check(w) },

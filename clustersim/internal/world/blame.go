@@ -32,6 +32,7 @@ var (
 func (c *Computer) Judge(text string) {
 	switch w := c.w; {
 	case strings.Contains(text, "replica quarantined") && w.isRebuilt(groupOf(text)):
+	case strings.Contains(text, "is halted before") && groupOf(text) == BrittleGroup: // the operator judges that
 	case strings.Contains(text, "/replica is gone") && (w.Ledger.Expected(groupOf(text), ledger.Destroy) || c.WasShort.Load()):
 		// It was destroyed, or has moved and was deleted. A full disk had no room for the catalogue that says so.
 		// The next one from another node ends this.

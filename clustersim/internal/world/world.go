@@ -38,7 +38,9 @@ type World struct {
 	// Ledger knows what the machines were given.
 	Ledger *ledger.Ledger
 	Steps  Steps
-	// Machines is the nodes' framework.NodeConfig.Machines. A planted fault may wrap it before a node starts.
+	// SpoilBrittle is nil, or a planted fault that gets each new machine of BrittleGroup.
+	SpoilBrittle func(*Brittle)
+	// Machines makes the machines of all other groups. A planted fault may wrap it before a node starts.
 	Machines func(p *Process, group, machine string) (fsm.Factory, error)
 	// InSwitch is nil, or is set before a node starts. The operator calls it beside a switch of engines.
 	InSwitch SwitchFault
