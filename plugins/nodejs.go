@@ -1,30 +1,24 @@
 package plugins
 
 import (
-	"bytes"
 	"fmt"
-	"io"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/diarchy/diarchy/internal/base/system/shebang"
 )
 
 // nodeReserveMax bounds the memory that Node maps at its start without using it. RLIMIT_DATA counts that as
 // data. Node 24 maps 512 MiB for compiled code, and every version the stacks of its threads.
 const nodeReserveMax = 1 << 30
 
-var nodeProgram = regexp.MustCompile(`(^|[/\s])node(js)?[\d.-]*(\s|$)`)
+var nodeProgram = regexp.MustCompile(`(^|/)node(js)?[\d.-]*$`)
 
 // runsOnNode reports whether a program is Node, or names it after "#!". Its copy is at the second path.
 func runsOnNode(name, copied string) bool {
-	var head []byte
-	if f, err := os.Open(copied); err == nil { // else the start fails, and says why
-		head, _ = io.ReadAll(io.LimitReader(f, 256))
-		_ = f.Close()
-	}
-	if line, _, _ := bytes.Cut(head, []byte("\n")); bytes.HasPrefix(line, []byte("#!")) {
-		return nodeProgram.Match(line)
+	if c := shebang.Of(copied); c.Interpreter != "" {
+		return nodeProgram.MatchString(c.Interpreter) || slices.ContainsFunc(c.Args, nodeProgram.MatchString) // as after env
 	}
 	return nodeProgram.MatchString(name)
 }

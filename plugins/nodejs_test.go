@@ -14,6 +14,7 @@ func TestWhatRunsOnNode(t *testing.T) {
 		{"/opt/shop", "#!/usr/bin/node --enable-source-maps\n", true},
 		{"/opt/shop", "#!/usr/bin/env node\n", true},
 		{"/opt/shop", "#!/usr/bin/node-24", true},
+		{"/opt/shop", "#!/bin/sh\n':' //; exec '/my tools/node' \"$0\" \"$@\"\n", true},
 		{"/usr/bin/nodejs", "\x7fELF", true},
 		{"/opt/node", "#!/opt/node/bin/python3\n# node \n", false},
 		{"/opt/node/shop", "\x7fELF node ", false},

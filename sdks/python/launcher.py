@@ -29,5 +29,10 @@ except Exception as error:  # the node quotes only the last line, so that must n
     packed = os.path.dirname(__file__) + "/"
     places = [f"{f.filename.removeprefix(packed)}:{f.lineno}: " for f in traceback.extract_tb(error.__traceback__)[1:]]
     own = [place for place in places if not place.startswith(("/", "<", "diarchy/"))]
-    sys.exit(f"{own[-1] if own else ''}{type(error).__name__}: {error}")
+    what = f"{type(error).__name__}: {error}"
+    if isinstance(error, NotADirectoryError) and str(error.filename).startswith(packed):
+        what = (
+            f"a plugin is one file: put {os.path.basename(error.filename)} into a package, and read it with importlib.resources"
+        )
+    sys.exit(f"{own[-1] if own else ''}{what}")
 sys.exit("machine.py has ended without calling diarchy.plugin.serve")

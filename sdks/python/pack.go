@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/system/shebang"
 )
 
 //go:embed launcher.py
@@ -29,52 +31,98 @@ var projectName = regexp.MustCompile(`(?m)^\[project\].*\n(?:(?:[^\[\n].*)?\n)*?
 // Name returns the name in a project's pyproject.toml, or else that of its directory.
 func Name(dir string) string {
 	text, _ := os.ReadFile(filepath.Join(dir, "pyproject.toml"))
-	if m := projectName.FindSubmatch(text); m != nil {
+	if m := projectName.FindSubmatch(bytes.TrimPrefix(text, []byte("\ufeff"))); m != nil {
 		return string(m[1])
 	}
 	return filepath.Base(dir)
 }
 
 // Pack returns a project as one program for the interpreter at the given path: a zip application with
-// the project's modules, but not its tests. It adds [Package] unless the project has its own copy. Equal
-// files give equal bytes.
+// machine.py, the modules and packages that it imports, and their data files, but no tests. It adds [Package]
+// unless the project has its own copy. Equal files give equal bytes.
 func Pack(dir, interpreter string) ([]byte, error) {
-	if !path.IsAbs(interpreter) || strings.ContainsAny(interpreter, " \t\r\n") {
-		return nil, fmt.Errorf("the interpreter %q cannot follow \"#!\": expected an absolute path without spaces, such as /usr/bin/python3", interpreter)
+	header, err := shebang.Command{Interpreter: interpreter}.Header()
+	if err != nil {
+		return nil, fmt.Errorf("%w, such as /usr/bin/python3", err)
 	}
 	files := map[string][]byte{}
 	if !exists(dir, "diarchy", "__init__.py") {
 		files = Package()
 	}
-	if err := addModules(files, os.DirFS(dir), "."); err != nil {
+	files["__main__.py"] = launcher
+	if err := addImported(files, os.DirFS(dir)); err != nil {
 		return nil, fmt.Errorf("read the project in %s: %w", dir, err)
 	}
-	files["__main__.py"] = launcher
 	for _, name := range slices.Collect(maps.Keys(files)) {
 		for at := path.Dir(name); at != "."; at = path.Dir(at) {
 			files[at+"/"] = nil // Python needs it to find a package without __init__.py
 		}
 	}
-	return archive("#!"+interpreter+"\n", files)
+	return archive(header, files)
 }
 
-var notShipped = regexp.MustCompile(`^(\..*|tests|__pycache__|conftest\.py|test_.*\.py|.*_test\.py)$`)
+// Contents returns the sorted paths of the files that [Pack] has put into a program.
+func Contents(program []byte) (paths []string) {
+	z, err := zip.NewReader(bytes.NewReader(program), int64(len(program)))
+	if err != nil {
+		return nil
+	}
+	for _, f := range z.File {
+		if f.Name != "__main__.py" && !strings.HasSuffix(f.Name, "/") {
+			paths = append(paths, f.Name)
+		}
+	}
+	return paths
+}
 
-// addModules follows symbolic links, as Python does.
-func addModules(files map[string][]byte, project fs.FS, dir string) error {
-	entries, err := fs.ReadDir(project, dir)
-	for _, e := range entries {
-		name := path.Join(dir, e.Name())
-		if _, notVenv := fs.Stat(project, name+"/pyvenv.cfg"); notVenv == nil || notShipped.MatchString(e.Name()) {
-			continue
+// addImported adds the project's modules and packages that the files import, and what those import in turn.
+func addImported(files map[string][]byte, project fs.FS) error {
+	rest, err := fs.ReadDir(project, ".")
+	if err != nil {
+		return err
+	}
+	rest = slices.DeleteFunc(rest, func(e fs.DirEntry) bool { return e.Name() == "__main__.py" })
+	wanted := imports{names: map[string]bool{}}
+	for added := maps.Clone(files); len(added) > 0; maps.Copy(files, added) {
+		for name, source := range added {
+			if path.Ext(name) == ".py" {
+				wanted.read(name, source)
+			}
 		}
-		switch info, _ := fs.Stat(project, name); {
-		case err != nil:
-		case info != nil && info.IsDir():
-			err = addModules(files, project, name)
-		case path.Ext(name) == ".py":
-			files[name], err = fs.ReadFile(project, name)
+		clear(added)
+		var later []fs.DirEntry
+		for _, e := range rest {
+			if !wanted.has(strings.TrimSuffix(e.Name(), ".py")) {
+				later = append(later, e)
+			} else if err := add(added, project, e.Name(), false); err != nil {
+				return err
+			}
 		}
+		rest = later
+	}
+	return nil
+}
+
+var notShipped = regexp.MustCompile(`^(\..*|tests|__pycache__|node_modules|conftest\.py|test_.*\.py|.*_test\.py|.*\.py[ci]|.*~)$`)
+
+// add adds a module, or a directory with all its modules. In a package it adds data files too. It follows
+// symbolic links, as Python does.
+func add(files map[string][]byte, project fs.FS, name string, inPackage bool) (err error) {
+	has := func(file string) bool {
+		_, err := fs.Stat(project, name+"/"+file)
+		return err == nil
+	}
+	switch info, _ := fs.Stat(project, name); {
+	case notShipped.MatchString(path.Base(name)), has("pyvenv.cfg"):
+	case info != nil && info.IsDir():
+		entries, err := fs.ReadDir(project, name)
+		inPackage = inPackage || has("__init__.py")
+		for i := 0; err == nil && i < len(entries); i++ {
+			err = add(files, project, name+"/"+entries[i].Name(), inPackage)
+		}
+		return err
+	case path.Ext(name) == ".py", inPackage && info != nil && info.Mode().IsRegular():
+		files[name], err = fs.ReadFile(project, name)
 	}
 	return err
 }

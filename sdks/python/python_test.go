@@ -8,6 +8,7 @@ import (
 	"archive/zip"
 	"bytes"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -67,21 +68,36 @@ func diarchy(t *testing.T) string {
 
 func TestPack(t *testing.T) {
 	dir := t.TempDir()
-	for _, name := range strings.Fields("machine.py lib/deep/a.py diarchy/__init__.py test_machine.py tests/b.py .git/c.py env/pyvenv.cfg env/d.py secret.env") {
+	write := func(name, text string) {
 		check(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
-		check(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+		check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
+	for _, name := range strings.Fields(`lib/deep/a.py lib/notes.txt diarchy/__init__.py test_machine.py tests/b.py .git/c.py env/pyvenv.cfg env/d.py
+		secret.env worker.py fees.py tariff/prices/eu.json tariff/.env tariff/test_prices.py tariff/old.pyc __main__.py`) {
+		write(name, "")
+	}
+	write("tariff/__init__.py", "def fee():\n    from fees import FEE\n")
 	check(t, os.Symlink("lib/deep", filepath.Join(dir, "shared")))
-	packed, err := python.Pack(dir, "/bin/python")
-	check(t, err)
-	z, err := zip.NewReader(bytes.NewReader(packed), int64(len(packed)))
-	check(t, err)
-	var names []string
-	for _, f := range z.File {
-		names = append(names, f.Name)
+	const tariff = " fees.py machine.py tariff/__init__.py tariff/prices/eu.json"
+	for source, want := range map[string]string{
+		"# the worker\nimport os  # not worker":   " machine.py",
+		"\ufeffimport tariff\r\n":                 tariff,
+		"import os as o, \\\n  lib.deep.a as a":   " lib/deep/a.py machine.py",
+		"if x: from shared import a":              " machine.py shared/a.py",
+		"files('tariff').joinpath(p).read_text()": tariff,
+		`importlib.import_module(f"tariff.{x}")`:  tariff,
+		`importlib.import_module(f"tariff_{x}")`:  " fees.py lib/deep/a.py machine.py shared/a.py tariff/__init__.py tariff/prices/eu.json worker.py",
+	} {
+		write("machine.py", source)
+		packed, err := python.Pack(dir, "/bin/python")
+		check(t, err)
+		if got := python.Contents(packed); !slices.Equal(got, strings.Fields("diarchy/__init__.py"+want)) {
+			t.Errorf("%q: packed %v, want%s", source, got, want)
+		}
 	}
-	if want := strings.Fields("__main__.py diarchy/ diarchy/__init__.py lib/ lib/deep/ lib/deep/a.py machine.py shared/ shared/a.py"); !slices.Equal(names, want) {
-		t.Errorf("packed %v, want %v", names, want)
+	write("pyproject.toml", "\ufeff[project]\r\nname = \"shop\"\r\n")
+	if got := python.Name(dir); got != "shop" {
+		t.Errorf("with a byte order mark, the name is %q", got)
 	}
 	if _, err := python.Pack(dir, "python3"); err == nil {
 		t.Error("packed for an interpreter that a node cannot find")
@@ -91,14 +107,39 @@ func TestPack(t *testing.T) {
 	}
 }
 
+// 'pip install' and 'npm pack' take these files from the package's own directory.
+func TestPackagesHaveLicenceAndReadme(t *testing.T) {
+	license, err := os.ReadFile("../../LICENSE")
+	check(t, err)
+	for _, dir := range []string{".", "../typescript"} {
+		if copied, _ := os.ReadFile(dir + "/LICENSE"); !bytes.Equal(copied, license) {
+			t.Errorf("%s/LICENSE is no copy of the project's", dir)
+		}
+		_, err := os.Stat(dir + "/README.md")
+		check(t, err)
+	}
+	_, wheel, err := python.Wheel("1.0.0", license)
+	check(t, err)
+	z, err := zip.NewReader(bytes.NewReader(wheel), int64(len(wheel)))
+	check(t, err)
+	metadata, err := fs.ReadFile(z, "diarchy-1.0.0.dist-info/METADATA")
+	check(t, err)
+	for _, want := range []string{"\nLicense: MPL-2.0\n", "\n\n# diarchy\n"} {
+		if !strings.Contains(string(metadata), want) {
+			t.Errorf("%q is not in\n%s", want, metadata)
+		}
+	}
+}
+
 // A node quotes the last line of a plugin that does not start.
 func TestLastLineNamesTheMistake_python(t *testing.T) {
 	t.Parallel()
 	py, dir := interpreter(t), t.TempDir()
 	for source, want := range map[string]string{
-		"\ndef f(a b): pass":          "(machine.py, line 2)",
-		"import json\njson.loads('')": "machine.py:2: JSONDecodeError",
-		"":                            "without calling diarchy.plugin.serve",
+		"\ndef f(a b): pass":            "(machine.py, line 2)",
+		"import json\njson.loads('')":   "machine.py:2: JSONDecodeError",
+		"open(__file__ + '/../a.json')": "importlib.resources",
+		"":                              "without calling diarchy.plugin.serve",
 	} {
 		check(t, os.WriteFile(filepath.Join(dir, "machine.py"), []byte(source), 0o600))
 		packed, err := python.Pack(dir, py)

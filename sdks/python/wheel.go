@@ -14,12 +14,15 @@ import (
 //go:embed pyproject.toml
 var pyproject string
 
+//go:embed README.md
+var readme string
+
 // Wheel returns the package as a wheel, for a version as 'diarchy version' prints it. It does without
 // setuptools, so that a release depends only on the commit and on Go.
 func Wheel(version string, license []byte) (name string, wheel []byte, err error) {
 	version = strings.NewReplacer("-dev", ".dev0", "-rc.", "rc", "-", "").Replace(version)
 	metadata := "Metadata-Version: 2.1\nName: diarchy\nVersion: " + version + "\n"
-	for _, field := range [][2]string{{"description", "Summary"}, {"requires-python", "Requires-Python"}, {"dependencies", "Requires-Dist"}} {
+	for _, field := range [][2]string{{"description", "Summary"}, {"requires-python", "Requires-Python"}, {"dependencies", "Requires-Dist"}, {"classifiers", "Classifier"}} {
 		line := regexp.MustCompile(`(?m)^` + field[0] + ` = .*"`).FindString(pyproject)
 		if line == "" {
 			return "", nil, fmt.Errorf("pyproject.toml: expected %s in one line", field[0])
@@ -28,6 +31,7 @@ func Wheel(version string, license []byte) (name string, wheel []byte, err error
 			metadata += field[1] + ": " + value[1] + "\n"
 		}
 	}
+	metadata += "License: MPL-2.0\nDescription-Content-Type: text/markdown\n\n" + readme
 	files, info := Package(), "diarchy-"+version+".dist-info/"
 	files[info+"METADATA"], files[info+"LICENSE"] = []byte(metadata), license
 	files[info+"WHEEL"] = []byte("Wheel-Version: 1.0\nGenerator: diarchy\nRoot-Is-Purelib: true\nTag: py3-none-any\n")

@@ -1,7 +1,9 @@
 package typescript
 
 import (
+	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -9,7 +11,10 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+
+	"github.com/diarchy/diarchy/internal/base/system/shebang"
 )
 
 var plainName = regexp.MustCompile(`^\w[\w.-]*$`)
@@ -18,7 +23,7 @@ var plainName = regexp.MustCompile(`^\w[\w.-]*$`)
 func Name(dir string) string {
 	var project struct{ Name string }
 	text, _ := os.ReadFile(filepath.Join(dir, "package.json"))
-	if json.Unmarshal(text, &project) == nil && plainName.MatchString(path.Base(project.Name)) {
+	if json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &project) == nil && plainName.MatchString(path.Base(project.Name)) {
 		return path.Base(project.Name)
 	}
 	return filepath.Base(dir)
@@ -35,8 +40,9 @@ const (
 // Pack returns a project as one program for the Node at the given path: machine.ts with all that it imports,
 // and a source map. It runs the project's own esbuild, so equal files and packages give equal bytes.
 func Pack(ctx context.Context, dir, interpreter string) ([]byte, error) {
-	if !path.IsAbs(interpreter) || strings.ContainsAny(interpreter, " \t\r\n") {
-		return nil, fmt.Errorf("the interpreter %q cannot follow \"#!\": expected an absolute path without spaces, such as /usr/bin/node", interpreter)
+	header, err := shebang.Command{Interpreter: interpreter, Args: []string{"--enable-source-maps"}}.Header()
+	if err != nil {
+		return nil, fmt.Errorf("%w, such as /usr/bin/node", err)
 	}
 	esbuild, err := findEsbuild(dir)
 	if err != nil {
@@ -45,13 +51,29 @@ func Pack(ctx context.Context, dir, interpreter string) ([]byte, error) {
 	var said strings.Builder
 	cmd := exec.CommandContext(ctx, esbuild, "--bundle", "--platform=node", "--target=node20", "--format=cjs", "--main-fields=module,main",
 		"--sourcemap=inline", "--log-level=error", "--color=false",
-		"--banner:js=#!"+interpreter+" --enable-source-maps\n"+banner, "--footer:js="+footer)
+		"--banner:js="+header+banner, "--footer:js="+footer)
 	cmd.Dir, cmd.Stdin, cmd.Stderr = dir, strings.NewReader(entryPoint), &said
 	program, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("bundle the project in %s: %w\n%s", dir, err, strings.TrimSpace(said.String()))
 	}
 	return program, nil
+}
+
+// Contents returns the sorted paths of the files that [Pack] has put into a program, as its source map has them.
+func Contents(program []byte) []string {
+	const mark = "//# sourceMappingURL=data:application/json;base64,"
+	at := bytes.LastIndex(program, []byte(mark))
+	if at < 0 {
+		return nil
+	}
+	encoded, _, _ := bytes.Cut(program[at+len(mark):], []byte("\n"))
+	var sourceMap struct{ Sources []string }
+	if json.NewDecoder(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(encoded))).Decode(&sourceMap) != nil {
+		return nil
+	}
+	slices.Sort(sourceMap.Sources)
+	return slices.DeleteFunc(sourceMap.Sources, func(path string) bool { return path == "<stdin>" })
 }
 
 // findEsbuild looks where npm does: in the project, and then in a workspace around it.

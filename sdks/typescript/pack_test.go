@@ -14,7 +14,7 @@ import (
 func TestName(t *testing.T) {
 	dir := t.TempDir()
 	for manifest, want := range map[string]string{
-		`{"name":"orders"}`: "orders", `{"name":"@shop/orders"}`: "orders",
+		`{"name":"orders"}`: "orders", "\ufeff" + `{"name":"orders"}`: "orders", `{"name":"@shop/orders"}`: "orders",
 		`{"name":".."}`: filepath.Base(dir), `{}`: filepath.Base(dir), `nonsense`: filepath.Base(dir),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, "package.json"), []byte(manifest), 0o600); err != nil {
@@ -27,7 +27,7 @@ func TestName(t *testing.T) {
 }
 
 func TestPackSaysWhatIsMissing(t *testing.T) {
-	for interpreter, want := range map[string]string{"node": "absolute path", "/my tools/node": "without spaces", "/bin/node": "npm install"} {
+	for interpreter, want := range map[string]string{"node": "absolute path", "/my tools/node": "npm install", "/bin/node": "npm install"} {
 		if _, err := typescript.Pack(t.Context(), t.TempDir(), interpreter); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s gave %v, want %q", interpreter, err, want)
 		}

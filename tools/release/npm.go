@@ -23,11 +23,14 @@ func (r *release) writeNPM() error {
 	if err != nil {
 		return err
 	}
-	license, err := os.ReadFile(filepath.Join(r.source, "LICENSE"))
-	if err != nil {
-		return err
+	files := []file{{"package.json", 0o644, manifest}}
+	for _, name := range []string{"LICENSE", "README.md"} {
+		data, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			return err
+		}
+		files = append(files, file{name, 0o644, data})
 	}
-	files := []file{{"package.json", 0o644, manifest}, {"LICENSE", 0o644, license}}
 	compiled := os.DirFS(dir)
 	err = fs.WalkDir(compiled, "dist", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {

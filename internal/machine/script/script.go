@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
 )
 
 // FirstTime is the group's time when a script begins.
@@ -113,6 +114,10 @@ func (s Script) File(comment string) []byte {
 
 // Parse reads a script. It refuses numbers and times that no host would give.
 func Parse(file []byte) (Script, error) {
+	file, err := textfile.Decode(file)
+	if err != nil {
+		return nil, err
+	}
 	lines := strings.Split(string(file), "\n")
 	if strings.TrimSpace(lines[0]) != fileHead {
 		return nil, fmt.Errorf("it is no script: its first line is not %q", fileHead)

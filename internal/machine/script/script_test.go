@@ -191,3 +191,16 @@ func TestAScriptMayBeginWithAState(t *testing.T) {
 		}
 	}
 }
+
+func TestScriptsAsEditorsSaveThem(t *testing.T) {
+	const text = fileHead + "\r\ncommand 1 at 1s by 0 \"\" `grün`\r\n"
+	utf16 := []byte{0xff, 0xfe}
+	for _, r := range text {
+		utf16 = append(utf16, byte(r), 0)
+	}
+	for _, file := range []string{"\ufeff" + text, string(utf16), strings.ReplaceAll(text, "\n", "")} {
+		if s, err := Parse([]byte(file)); err != nil || len(s) != 1 || string(s[0].Data) != "grün" {
+			t.Errorf("%q: %v, %v", file, s, err)
+		}
+	}
+}
