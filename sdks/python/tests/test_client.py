@@ -57,8 +57,13 @@ class PureTest(unittest.TestCase):
             ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
             self.assertRegex(ended.stderr, "RuntimeError: gevent")
 
+    def test_forms_of_addresses(self):
+        for given in (["a:1", "[::1]:2"], [["a:1", "[::1]:2"]], [" a:1 , [::1]:2\n"], [{"a:1"}, "[::1]:2"]):
+            self.assertCountEqual(diarchy.Client(*given)._aio._cluster._configured, ["a:1", "[::1]:2"])
+
     def test_wrong_arguments(self):
-        self.assertRaisesRegex(ValueError, "host:port", diarchy.Client, "no port")
+        for wrong in ("no port", "a:1,", "a:65536", [], None, ("a", 1), b"a:1"):
+            self.assertRaisesRegex(ValueError, "host:port", diarchy.Client, wrong)
         self.assertRaisesRegex(TypeError, "not int", Op.put, "k", 5)
         self.assertRaisesRegex(ValueError, "ttl", Op.put, "k", "", ttl=0)
         self.assertRaisesRegex(ValueError, "64 bits", Op.add, "k", 1 << 63)

@@ -6,6 +6,7 @@ import itertools
 import logging
 import random
 import secrets
+import signal
 import time
 import unittest
 import uuid
@@ -14,7 +15,7 @@ from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from time import time_ns
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, NamedTuple, NotRequired, TypedDict
 
 from diarchy._pb import fsm_pb2 as pb
 from diarchy.plugin import Calls, Machine, NotDeterministic, Refused, Timers, command
@@ -29,6 +30,21 @@ class Colour(enum.Enum):
 @dataclass
 class Tree:
     branches: list["Tree"]
+
+
+@dataclass
+class Bush:
+    branches: list["Tree"]
+
+
+class Seat(NamedTuple):
+    row: int
+    held: timedelta = timedelta()
+
+
+class Order(TypedDict):
+    seat: Seat
+    next: NotRequired["Order"]
 
 
 def holding(hint, value=None, **methods):
@@ -50,6 +66,13 @@ class SnapshotTest(unittest.TestCase):
             (list[Colour | None], [None, Colour.RED]),
             (tuple[datetime, date, Decimal, uuid.UUID], (datetime.now(UTC), date.today(), Decimal("1.10"), uuid.uuid4())),
             (Tree, Tree([Tree([])])),
+            (list[timedelta], [timedelta(), timedelta(seconds=100), timedelta(microseconds=-10), timedelta.max, timedelta.min]),
+            (Order, {"next": {"seat": Seat(2)}, "seat": Seat(1, timedelta(days=1))}),
+            (list[Tree | Bush | None], [Bush([]), None, Tree([])]),
+            (list[Colour | uuid.UUID | str | float | int], ["red", Colour.RED, "0" * 32, uuid.UUID(int=0), "a", 1, 1.0]),
+            (list[list[date] | list[str] | dict[str, int]], [["2026-01-05"], [date(2026, 1, 5)], {"list[str]": 1}]),
+            (dict[uuid.UUID, dict[date, dict[Colour, int]]], {uuid.uuid4(): {date.max: {Colour.RED: 1}}}),
+            (dict[signal.Signals, int], {signal.SIGINT: 1}),
             (Any, {"b": [1, None], "a": {}}),
         ]:
             with self.subTest(hint):
@@ -64,6 +87,11 @@ class SnapshotTest(unittest.TestCase):
             (dict[str, int], {1: 1}, "x.1: is a int"),
             (deque[int], deque(maxlen=2), "maxlen"),
             (Any, [(1,)], "tuple"),
+            (list[list[int] | str], [[]] * 2, "x.1: is in the state twice"),
+            (int | str, 1.5, "fits none of the types int, str"),
+            (Seat, (1, timedelta()), "declared as Seat"),
+            (Order, {}, '"seat" is missing'),
+            (dict[date, int], {"2026-01-05": 1}, "declared as date"),
         ]:
             with self.subTest(why), self.assertRaisesRegex(ValueError, why):
                 holding(hint, value)().snapshot()
@@ -170,6 +198,31 @@ class CommandTest(unittest.TestCase):
         ]:
             with self.subTest(str(data)[:40]), self.assertRaisesRegex(Refused, why):
                 replica.propose(data)
+
+    def test_arguments_and_answers_of_the_states_types(self):
+        @command
+        def go(self, order: Order, plant: Tree | Bush | int = 0):
+            return {Colour.RED: order["seat"], date.min: type(plant).__name__}
+
+        replica = Replica(holding(int, 0, go=go))
+        for sent, seat, plant in [
+            ({"order": {"seat": [1, "P1DT1M0.5S"]}, "plant": {"branches": []}}, [1, "PT86460.5S"], "Tree"),
+            ({"order": {"seat": {"row": 1}}, "plant": {"Bush": {"branches": []}}}, [1, "PT0S"], "Bush"),
+        ]:
+            self.assertEqual(replica.propose({"go": sent}), {"red": seat, "0001-01-01": plant})
+        for held in ("P", "PT", "P1M", "90", "P999999D", "P" + "9" * 20 + "D"):
+            self.assertRaisesRegex(Refused, "held: expected a duration", replica.propose, {"go": {"order": {"seat": [1, held]}}})
+
+    def test_nothing_has_nan(self):
+        nan = {"mean": [float("nan")], "most": float("inf")}
+        self.assertRaisesRegex(Refused, "was executed, but .* NaN", in_command, lambda _: nan)
+        replica = Replica(
+            holding(Calls, Calls, on_command=lambda m, data: m.answer(m.x.pop(), nan) or m.emit("", nan) if data else m.x.wait())
+        )
+        call = replica.send("")
+        replica.propose("answer")
+        self.assertRaisesRegex(Refused, "NaN", call.result)
+        self.assertEqual(replica.events[0].data, b'{"mean":[null],"most":null}')
 
     def test_clocks_are_the_entrys(self):
         self.assertEqual(in_command(lambda _: [time.time(), time.monotonic(), time_ns() / 1e9]), [1.7e9] * 3)

@@ -4,6 +4,8 @@
 export const LATER = "the answer comes later: wait for this call";
 /** How a refusal begins if the command would grow the state beyond its quota. */
 export const OVER_QUOTA = "over the group's quota:";
+/** How a machine's error for a query begins if it is no refusal. */
+export const FAILED = "the machine has failed";
 /** How it begins if the command has crashed the machine, and had no effect. */
 const SKIPPED = "the command was skipped:";
 
@@ -39,7 +41,10 @@ export class DiarchyError extends Error {
   }
 }
 
-/** The machine's own answer to a command that it does not carry out. A machine throws it, and its client gets it. */
+/**
+ * The machine's own answer to a command or query that it does not carry out. A machine throws it, and its client gets it.
+ * For a query, the client's has the code "invalid", and has not happened.
+ */
 export class Refused extends DiarchyError {
   override name = "Refused";
   /** What the machine has returned beside its message. */
@@ -50,6 +55,18 @@ export class Refused extends DiarchyError {
     super(message, code, { happened: code === "skipped" ? "no" : "yes", index });
     this.value = value;
   }
+}
+
+class QueryRefused extends Refused {
+  override readonly code = "invalid";
+  override readonly happened = "no";
+}
+
+/** The refusal that a node reports with an error, if that is one. */
+export function queryRefusal(error: unknown): Refused | undefined {
+  if (!(error instanceof DiarchyError && error.code === "invalid" && error.message.startsWith("query: "))) return undefined;
+  const text = error.message.slice("query: ".length);
+  return text.startsWith(FAILED) || text.startsWith("answer too large (") ? undefined : new QueryRefused(text, error.index);
 }
 
 /** A key has another revision than expected, or a lock is another's. `index` is that revision, if it is known. */

@@ -296,6 +296,20 @@ suite("commands", () => {
     await promisify(setTimeout)(0);
   });
 
+  test("a date in place of a span is pointed out once", (t) => {
+    const warn = t.mock.method(console, "warn", () => {});
+    class Alarm extends Named {
+      timers = new Timers(() => {});
+      arm = command(z.boolean(), (wrong) => this.timers.set("a", wrong ? Date.now() + 1000 : 1e15, undefined));
+    }
+    const replica = new Replica(Alarm);
+    replica.propose({ arm: false });
+    assert.equal(warn.mock.callCount(), 0);
+    replica.propose({ arm: true });
+    assert.equal(warn.mock.callCount(), 1);
+    assert.match(String(warn.mock.calls[0]?.arguments[0]), /due in 54 years/);
+  });
+
   test("timers fire once, and in order", () => {
     const expected = new Map<string, number>();
     class Alarms extends Named {

@@ -7,7 +7,7 @@ import os
 import selectors
 import threading
 from _queue import SimpleQueue  # gevent replaces that of "queue", even if it leaves threads alone
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from . import aio
@@ -216,7 +216,12 @@ class Client:
     """A client of one cluster, for any number of threads. The arguments are those of `diarchy.aio.Client`."""
 
     def __init__(
-        self, *addresses: str, token: str | None = None, tls: TLS | None = None, timeout: float = 10, dead_after: float = 1
+        self,
+        *addresses: str | Iterable[str],
+        token: str | None = None,
+        tls: TLS | None = None,
+        timeout: float = 10,
+        dead_after: float = 1,
     ) -> None:
         self._aio = aio.Client(*addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
 

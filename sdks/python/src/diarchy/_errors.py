@@ -5,6 +5,8 @@ import enum
 # The refusals of a machine that have a meaning for the node.
 LATER = "the answer comes later: wait for this call"
 OVER_QUOTA = "over the group's quota:"
+# How a machine's error for a query begins if it is no refusal.
+FAILED = "the machine has failed"
 SKIPPED = "the command was skipped:"
 
 
@@ -31,7 +33,10 @@ class Error(Exception):
 
 
 class Refused(Error):
-    """The machine's own answer to a command that it does not carry out. A machine raises it, and its client gets it."""
+    """The machine's own answer to a command or query that it does not carry out. A machine raises it, and its client gets it.
+
+    For a query, the client's has the code "invalid", and has not happened.
+    """
 
     def __init__(self, message: str, index: int = 0, value: bytes = b"") -> None:
         super().__init__(message, "over_quota" if message.startswith(OVER_QUOTA) else "refused", Happened.YES, index)
@@ -41,6 +46,16 @@ class Refused(Error):
 
     def __str__(self) -> str:
         return self.message
+
+
+def query_refusal(error: Error) -> Refused | None:
+    """The refusal that a node reports with an error, if that is one."""
+    text = error.message.removeprefix("query: ")
+    if error.code != "invalid" or text == error.message or text.startswith((FAILED, "answer too large (")):
+        return None
+    refusal = Refused(text, error.index)
+    refusal.code, refusal.happened = error.code, error.happened
+    return refusal
 
 
 class Conflict(Error):

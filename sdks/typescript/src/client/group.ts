@@ -2,7 +2,7 @@
 
 import { inspect } from "node:util";
 
-import { DiarchyError } from "../errors.js";
+import { DiarchyError, queryRefusal } from "../errors.js";
 import * as pb from "../gen/diarchy_pb.js";
 import { Attempts, type Route } from "./retry.js";
 import { Session } from "./session.js";
@@ -80,7 +80,7 @@ export class Group {
     }
   }
 
-  /** Reads the state. */
+  /** Reads the state, or throws Refused if the machine refuses the query. */
   async query(query: unknown = "", options: ReadOptions = {}): Promise<Result> {
     const consistency = CONSISTENCIES.get(options.consistency ?? "linearizable");
     if (consistency === undefined) {
@@ -88,8 +88,12 @@ export class Group {
     }
     const request = { group: this.route.group, data: toBytes(query), consistency, after: checkToken(options.after) };
     const attempts = new Attempts(this.route, this.route.cluster.limit(options), { direct: true });
-    const answer = await attempts.ask((rpc, call) => rpc.query({ ...request, noForward: attempts.noForward }, call));
-    return new Result(answer.value, toToken(answer.token));
+    try {
+      const answer = await attempts.ask((rpc, call) => rpc.query({ ...request, noForward: attempts.noForward }, call));
+      return new Result(answer.value, toToken(answer.token));
+    } catch (error) {
+      throw queryRefusal(error) ?? error;
+    }
   }
 
   /** Yields a topic's events in order, without gaps or repeats when nodes fail. */

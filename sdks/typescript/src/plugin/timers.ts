@@ -37,10 +37,11 @@ export class Timers<T = void> implements Iterable<Timer<T>> {
     return this.#byKey.has(key);
   }
 
-  /** Sets or replaces a timer, for a date or for a number of milliseconds after the entry's time. */
+  /** Sets or replaces a timer, for a date or for a number of milliseconds after the entry's time: 1000, not Date.now() + 1000. */
   set(key: string, when: Date | number, value: T): void {
     const milliseconds = Math.min(Math.max(Number(when), -Number.MAX_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
     if (Number.isNaN(milliseconds)) throw new RangeError(`the timer ${JSON.stringify(key)} has no valid time`);
+    if (typeof when === "number") warnOfDate(key, milliseconds);
     const at = (typeof when === "number" ? currentEntry().time : 0n) + BigInt(Math.ceil(milliseconds)) * MILLISECOND;
     this.#add({ key, at: at < 1n ? 1n : at > NEVER ? NEVER : at, value });
   }
@@ -94,6 +95,19 @@ export class Timers<T = void> implements Iterable<Timer<T>> {
       free = vacated;
     }
   }
+}
+
+const YEAR_MS = 365.25 * 24 * 3600 * 1000;
+let warned = false;
+
+/** A span that is about as long as the time since 1970 was meant as a date. It is no error, since that would halt the group. */
+function warnOfDate(key: string, milliseconds: number): void {
+  if (warned || Math.abs(milliseconds - Number(currentEntry().time / MILLISECOND)) > 10 * YEAR_MS) return;
+  warned = true;
+  console.warn(
+    `[WARN] the timer ${JSON.stringify(key.slice(0, 60))} is due in ${Math.round(milliseconds / YEAR_MS)} years, because a number ` +
+      "counts from now: write 1000 or new Date(Date.now() + 1000), not Date.now() + 1000",
+  );
 }
 
 function isBefore(a: Timer<unknown>, b: Timer<unknown>): boolean {

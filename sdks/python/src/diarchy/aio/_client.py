@@ -1,6 +1,7 @@
 """The client, which owns all connections and sessions."""
 
 import asyncio
+from collections.abc import Iterable
 from typing import Self
 
 from .._values import TLS
@@ -14,11 +15,17 @@ from ._store import KV
 class Client:
     """A client of one cluster, for one event loop. One address (host:port) is enough: it learns the others.
 
+    Several addresses are several arguments, a list, or one text with commas between them.
     `timeout` is for requests without their own. A node that leaves a ping unanswered for `dead_after` is left.
     """
 
     def __init__(
-        self, *addresses: str, token: str | None = None, tls: TLS | None = None, timeout: float = 10, dead_after: float = 1
+        self,
+        *addresses: str | Iterable[str],
+        token: str | None = None,
+        tls: TLS | None = None,
+        timeout: float = 10,
+        dead_after: float = 1,
     ) -> None:
         self._cluster = Cluster(addresses, token, tls, timeout, dead_after)
         self._groups: dict[str, Group] = {}

@@ -5,7 +5,7 @@ import contextlib
 import logging
 import random
 import re
-from collections.abc import Coroutine, Sequence
+from collections.abc import Coroutine, Iterable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -27,15 +27,22 @@ _RECONNECT_AFTER = 0.25
 _log = logging.getLogger("diarchy")
 
 
+def _addresses(given: Sequence[object]) -> list[str]:
+    texts = [text for each in given for text in (each if isinstance(each, Iterable) and not isinstance(each, str) else [each])]
+    addresses = [address.strip() for text in texts for address in str(text).split(",")]
+    if not addresses or not all(_ADDRESS.fullmatch(a) and int(a.rpartition(":")[2]) < 1 << 16 for a in addresses):
+        raise ValueError(f"expected the client ports of some nodes as host:port, not {texts!r}")
+    return addresses
+
+
 class Cluster:
     """A learned address may belong to another cluster by now, so requests to it name the client's cluster.
 
     Only the configured addresses say which cluster that is. They may name a new one, as after a restore.
     """
 
-    def __init__(self, addresses: Sequence[str], token: str | None, tls: TLS | None, timeout: float, dead_after: float) -> None:
-        if not addresses or not all(isinstance(a, str) and _ADDRESS.fullmatch(a) for a in addresses):
-            raise ValueError(f"expected the client ports of some nodes as host:port, one in each argument, not {addresses!r}")
+    def __init__(self, given: Sequence[object], token: str | None, tls: TLS | None, timeout: float, dead_after: float) -> None:
+        addresses = _addresses(given)
         if token and not (token.isascii() and token.isprintable()):
             raise ValueError("the token has a line break or another character that no token has")
         if not (timeout > 0 and dead_after > 0):

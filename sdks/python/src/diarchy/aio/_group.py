@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator
 from typing import Any
 
-from .._errors import Error, Happened
+from .._errors import Error, Happened, query_refusal
 from .._pb import diarchy_pb2 as pb
 from .._values import Consistency, Event, Result, Token, to_bytes, to_datetime, to_text
 from ._link import Link
@@ -45,10 +45,15 @@ class Group:
         after: Token | None = None,
         timeout: float | None = None,
     ) -> Result:
-        """Reads the state, which is at least as new as `after`."""
+        """Reads the state, which is at least as new as `after`. Raises Refused if the machine refuses the query."""
         level = pb.Consistency.Value(f"CONSISTENCY_{consistency.upper()}")
         request = pb.QueryRequest(group=self._route.group, data=to_bytes(query), consistency=level, after=_token(after))
-        answer = await Attempts(self._route, timeout).ask("Query", request)
+        try:
+            answer = await Attempts(self._route, timeout).ask("Query", request)
+        except Error as error:
+            if refusal := query_refusal(error):
+                raise refusal from None
+            raise
         return Result(answer.value, Token(answer.token.history, answer.token.number))
 
     def events(

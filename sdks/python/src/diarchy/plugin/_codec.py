@@ -11,13 +11,14 @@ import enum
 import inspect
 import json
 import math
+import re
 import types
 import typing
 from collections import deque
 from collections.abc import Callable
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, NotRequired, Required
 from uuid import UUID
 
 from . import _handover
@@ -31,6 +32,7 @@ Converter = Callable[[Any, Seen], Any]
 
 _DEPTH_MAX = 64
 _EXPONENT_MAX = 100
+_SPAN_MAX = timedelta(days=365_000)
 _MUTABLE = (list, dict, set, deque, bytearray, Calls, Timers)
 _SCALARS = {str: "a string", int: "an integer", float: "a number", bool: "true or false", types.NoneType: "null"}
 
@@ -54,14 +56,34 @@ def _finite(text: str) -> Decimal:
     return number
 
 
+_DURATION = re.compile(r"(-?)P(?=.)(?:(\d+)D)?(?:T(?=.)(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d{1,6}))?S)?)?", re.ASCII)
+
+
+def _read_duration(text: str) -> timedelta:
+    """ISO 8601, without years and months, which have no fixed length."""
+    if not (match := _DURATION.fullmatch(text)):
+        raise ValueError
+    sign, *whole, fraction = match.groups("0")
+    days, hours, minutes, seconds = map(int, whole)
+    span = timedelta(days, seconds, int(fraction.ljust(6, "0")), minutes=minutes, hours=hours)
+    return -span if sign else span
+
+
+def _write_duration(span: timedelta) -> str:
+    seconds, rest = divmod(abs(span) // timedelta.resolution, 10**6)
+    return ("-" if span.days < 0 else "") + f"PT{seconds}.{rest:06}".rstrip("0").rstrip(".") + "S"
+
+
 # The types that are strings in JSON: how to read them, and how to write them.
 _TEXTS: dict[type, tuple[Callable[[str], Any], Callable[[Any], str]]] = {
     bytes: (lambda text: base64.b64decode(text, validate=True), lambda data: base64.b64encode(data).decode()),
     datetime: (datetime.fromisoformat, datetime.isoformat),
     date: (date.fromisoformat, date.isoformat),
+    timedelta: (_read_duration, _write_duration),
     Decimal: (_finite, str),
     UUID: (UUID, str),
 }
+_TEXT_NAMES: dict[type, str] = {bytes: "base64", timedelta: "a duration such as PT90S or P1DT12H"}
 
 
 def parse(data: bytes) -> Any:
@@ -98,12 +120,36 @@ def _plain(value: Any) -> Any:
     raise TypeError(f"a {type(value).__name__} cannot be written as JSON")
 
 
-_write = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, default=_plain).encode
+_write = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False, default=_plain).encode
 
 
-def dump(value: object) -> bytes:
+class NotFinite(ValueError):
+    """An answer has NaN or Infinity."""
+
+
+def dump(value: object, *, nan_as_null: bool = False) -> bytes:
     """An answer or event. Bytes stay as they are. A dataclass leaves out the fields that are None by default, and are None."""
-    return value if isinstance(value, bytes) else _write(value).encode(errors="backslashreplace")
+    if isinstance(value, bytes):
+        return value
+    try:
+        text = _write(value)
+    except (TypeError, ValueError):  # the quick way takes only the keys and numbers of JSON
+        text = _write(_writable(value, nan_as_null))
+    return text.encode(errors="backslashreplace")
+
+
+def _writable(value: Any, nan_as_null: bool) -> Any:
+    if isinstance(value, float) and not math.isfinite(value):
+        if not nan_as_null:
+            raise NotFinite("JSON has no NaN or Infinity")
+        return None
+    if value is None or isinstance(value, str | int | float):
+        return value
+    if isinstance(value, dict):
+        return {_writable(key, nan_as_null): _writable(each, nan_as_null) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_writable(each, nan_as_null) for each in value]
+    return _writable(_plain(value), nan_as_null)
 
 
 def inside(name: object, convert: Converter, value: Any, seen: Seen) -> Any:
@@ -156,10 +202,16 @@ def converter(hint: Any, records: dict[type, Converter]) -> Converter:
     if kind in (typing.Union, types.UnionType) and len(args) == 2 and types.NoneType in args:
         present = converter(args[args[0] is types.NoneType], records)
         return lambda value, seen: None if value is None else present(value, seen)
+    if kind in (typing.Union, types.UnionType):
+        return _union(args, records)
     if kind in (list, deque, tuple) and args:
         return _sequence(kind, [converter(each, records) for each in args if each is not ...], kind is tuple and ... not in args)
-    if kind is dict and args and args[0] in (str, int):
-        return _mapping(args[0], converter(args[1], records))
+    if kind is dict and args:
+        return _mapping(_key(args[0]), converter(args[1], records))
+    if hasattr(kind, "__required_keys__"):
+        return records.get(kind) or _typed_dict(kind, records)
+    if isinstance(kind, type) and issubclass(kind, tuple) and hasattr(kind, "_fields"):
+        return records.get(kind) or _named_tuple(kind, records)
     if isinstance(kind, type) and dataclasses.is_dataclass(kind):
         return records.get(kind) or record(kind, records)
     if kind in (set, frozenset):
@@ -186,7 +238,12 @@ def argument(hint: Any) -> Converter:
             raise Misfit(f"expected a Decimal with an exponent from -{_EXPONENT_MAX} to {_EXPONENT_MAX}")
         return parsed
 
-    return converter(hint, {datetime: moment, Decimal: number})
+    def span(value: Any, seen: Seen) -> Any:
+        if abs(parsed := _text(timedelta)(value, seen)) > _SPAN_MAX:
+            raise Misfit(f"expected a duration of at most {_SPAN_MAX.days} days")
+        return parsed
+
+    return converter(hint, {datetime: moment, Decimal: number, timedelta: span})
 
 
 def _expect(value: Any, kind: type, name: str, seen: Seen) -> None:
@@ -221,7 +278,7 @@ def _text(kind: type) -> Converter:
         try:
             parsed = read(text)
         except (ValueError, ArithmeticError):
-            raise Misfit(f"expected {'base64' if kind is bytes else 'a ' + kind.__name__}") from None
+            raise Misfit(f"expected {_TEXT_NAMES.get(kind, 'a ' + kind.__name__)}") from None
         return parsed if seen is None else text
 
     return convert
@@ -267,14 +324,28 @@ def _sequence(kind: type, elements: list[Converter], fixed: bool) -> Converter:
     return convert
 
 
-def _mapping(keys: type, values: Converter) -> Converter:
-    def key(name: Any, seen: Seen) -> Any:
-        _expect(name, str if seen is None else keys, "a string", seen)
+def _key(hint: Any) -> Converter:
+    """The keys of JSON are strings, so an integer is read from its digits."""
+    if isinstance(hint, typing.NewType):
+        return _key(hint.__supertype__)
+    if hint in (UUID, date):
+        return _text(hint)
+    if isinstance(hint, type) and issubclass(hint, enum.Enum) and {type(each.value) for each in hint} in ({str}, {int}):
+        return _choice([(str(each.value), each) for each in hint])
+    if hint not in (str, int):
+        raise TypeError(f"{hint} is no key in JSON: use str, int, UUID, date, or an enum of strings or of integers")
+
+    def convert(name: Any, seen: Seen) -> Any:
+        _expect(name, str if seen is None else hint, "a string", seen)
         try:
-            return keys(name)
+            return hint(name)
         except ValueError:
             raise Misfit("expected an integer as the key") from None
 
+    return convert
+
+
+def _mapping(key: Converter, values: Converter) -> Converter:
     def convert(value: Any, seen: Seen) -> Any:
         _expect(value, dict, "an object", seen)
         _once(value, seen)
@@ -283,12 +354,99 @@ def _mapping(keys: type, values: Converter) -> Converter:
     return convert
 
 
+def _tag(hint: Any) -> str:
+    """The name of a type, which is the same in every version of Python."""
+    kind, args = typing.get_origin(hint) or hint, typing.get_args(hint)
+    if kind is Annotated:
+        return _tag(args[0])
+    if kind in (typing.Union, types.UnionType):
+        return "|".join(map(_tag, args))
+    return getattr(kind, "__name__", str(kind)) + (f"[{','.join(map(_tag, args))}]" if args else "")
+
+
+def _union(hints: tuple[Any, ...], records: dict[type, Converter]) -> Converter:
+    """Reads {"TYPE": …}, or else the first type that fits. It writes the tag unless a scalar is read right without it."""
+    options = {_tag(hint): converter(hint, records) for hint in hints}
+    classes = {hint: _tag(hint) for hint in hints if isinstance(hint, type)}
+    if len(options) < len(hints):
+        raise TypeError(f"the types of a union need different names: {', '.join(map(_tag, hints))}")
+    none_fits = f"fits none of the types {', '.join(options)}"
+
+    def read(value: Any) -> Any:
+        if type(value) is dict and len(value) == 1 and (tag := next(iter(value))) in options:
+            return inside(tag, options[tag], value[tag], None)
+        for option in options.values():
+            with contextlib.suppress(Misfit):
+                return option(value, None)
+        raise Misfit(none_fits)
+
+    def write(value: Any, seen: set[int]) -> tuple[str, Any]:
+        if tag := classes.get(type(value)):
+            return tag, options[tag](value, seen)
+        for tag, option in options.items():
+            met: set[int] = set()  # a type that does not fit must leave no trace
+            try:
+                written = option(value, met)
+            except Misfit:
+                continue
+            if not met.isdisjoint(seen):
+                written = option(value, seen)  # this says which object is there twice
+            seen |= met
+            return tag, written
+        raise Misfit(none_fits)
+
+    def convert(value: Any, seen: Seen) -> Any:
+        if seen is None:
+            return read(value)
+        tag, written = write(value, seen)
+        return written if type(written) in _SCALARS and type(read(written)) is type(value) else {tag: written}
+
+    return convert
+
+
+def _typed_dict(kind: Any, records: dict[type, Converter]) -> Converter:
+    fields: dict[str, Converter] = {}
+    required: list[str] = []
+
+    def convert(value: Any, seen: Seen) -> Any:
+        converted = members(fields, required, value, seen)
+        _once(value, seen)
+        return {name: converted[name] for name in value if name in converted}  # a dict keeps its order
+
+    records[kind] = convert
+    for name, hint in typing.get_type_hints(kind, include_extras=True).items():
+        mark = typing.get_origin(hint)
+        if mark is Required or (mark is not NotRequired and name in kind.__required_keys__):
+            required.append(name)
+        fields[name] = converter(typing.get_args(hint)[0] if mark in (Required, NotRequired) else hint, records)
+    return convert
+
+
+def _named_tuple(kind: Any, records: dict[type, Converter]) -> Converter:
+    """It is written as an object, so that fields can be added. An array is read too, since an answer has that form."""
+    fields: dict[str, Converter] = {}
+    required = [name for name in kind._fields if name not in kind._field_defaults]
+
+    def convert(value: Any, seen: Seen) -> Any:
+        if seen is not None:
+            _expect(value, kind, "an object", seen)
+            return members(fields, required, value._asdict(), seen)
+        if type(value) is list and len(value) <= len(fields):
+            value = dict(zip(fields, value, strict=False))
+        return kind(**members(fields, required, value))
+
+    records[kind] = convert
+    hints = typing.get_type_hints(kind, include_extras=True)
+    fields.update({name: converter(hints.get(name, Any), records) for name in kind._fields})
+    return convert
+
+
 def _anything(value: Any, seen: Seen) -> Any:
     if seen is None or type(value) in _SCALARS:
         return value
     if type(value) not in (list, dict):
         raise Misfit(f"is a {type(value).__name__}, but Any stands for the types of JSON")
-    return (_sequence(list, [_anything], False) if type(value) is list else _mapping(str, _anything))(value, seen)
+    return (_sequence(list, [_anything], False) if type(value) is list else _mapping(_key(str), _anything))(value, seen)
 
 
 def members(fields: dict[str, Converter], required: list[str], value: Any, seen: Seen = None) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """Makes the standard library's clocks and random numbers those of the entry, while one is being executed.
 
-At all other times, and in other threads, they work as before. This catches mistakes, and is no sandbox:
-files, the network and extensions in C are left to `diarchy plugin verify`.
+At all other times, and in other threads, they work as before, except under `plugin verify`. This catches mistakes, and
+is no sandbox: files, the network and extensions in C are left to `diarchy plugin verify`.
 """
 
 import ctypes
@@ -52,6 +52,23 @@ def install() -> None:
     _replace_in_c(datetime, "utcnow", _now)
     _replace_in_c(date, "today", lambda entry, _, cls: _now(entry) if issubclass(cls, datetime) else entry.when.date())
 
+    if setting := os.environ.get("DIARCHY_VERIFY_CLOCK"):
+        _move_clock(setting)
+
+
+def _move_clock(setting: str) -> None:
+    """For `plugin verify`: outside of entries, dates begin at a time in Unix seconds. With " still" they stay there."""
+    seconds, _, still = setting.partition(" ")
+    start, began, monotonic = int(seconds) * 10**9, time.monotonic_ns(), time.monotonic_ns
+
+    def moved() -> Entry:
+        return Entry(time=start if still else start + monotonic() - began)
+
+    for name in ("time", "time_ns", "gmtime", "localtime", "ctime", "asctime", "strftime"):
+        getattr(time, name).outside = moved
+    for owner, name in ((datetime, "now"), (datetime, "utcnow"), (date, "today")):
+        vars(owner)[name].__func__.outside = moved
+
 
 def rebind(module: str) -> None:
     """For a module that has run `from time import time` before it imported this package."""
@@ -77,12 +94,17 @@ def _forbid(what: str, instead: str) -> Callable[..., None]:
 class _Guarded:
     """It is no function, so that like the original it stays unbound in a class that says `converter = time.gmtime`."""
 
+    outside: Callable[[], Entry] | None = None  # stands in while no entry is being executed
+
     def __init__(self, real: Callable[..., Any], inside: Callable[..., Any]) -> None:
         functools.update_wrapper(self, real)
         self._real, self._inside = real, inside
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         entry = executing.get()
+        # gRPC compares its deadlines with the kernel's clock.
+        if entry is None and self.outside and not sys._getframe(1).f_globals.get("__name__", "").startswith("grpc."):
+            entry = self.outside()
         return self._real(*args, **kwargs) if entry is None else self._inside(entry, self._real, *args, **kwargs)
 
 

@@ -71,15 +71,13 @@ class Machine:
         return current()
 
     def emit(self, topic: str, value: object) -> None:
-        """Announces an event."""
-        self._send(Output(topic, _codec.dump(value)))
+        """Announces an event. NaN and Infinity become null in it."""
+        self._send(Output(topic, _codec.dump(value, nan_as_null=True)))
 
     def answer(self, call: Call, value: object) -> None:
         """Answers a command that waits. The value may be a Refused."""
-        if isinstance(value, Refused):
-            self._send(Output(call=call.index, data=value.value, error=reason(value)))
-        else:
-            self._send(Output(call=call.index, data=_codec.dump(value)))
+        data, error = outcome(value)
+        self._send(Output(call=call.index, data=data, error=error))
 
     def _send(self, output: Output) -> None:
         if self._outputs is None:
@@ -174,6 +172,16 @@ def open_machine(machine: Machine, directory: Path | None, command_bytes: int, r
 
 def _cached(function: F) -> F:
     return typing.cast(F, functools.cache(function))  # keeps the types of the arguments
+
+
+def outcome(answer: object) -> tuple[bytes, str]:
+    """The value and the error that a command's client gets."""
+    if isinstance(answer, Refused):
+        return answer.value, reason(answer)
+    try:
+        return _codec.dump(answer), ""
+    except _codec.NotFinite:
+        return b"", "the command was executed, but its answer cannot be written as JSON: look for NaN or Infinity"
 
 
 def reason(refusal: Refused) -> str:

@@ -8,7 +8,7 @@ from .._errors import Refused
 from . import _codec, _guard
 from ._calls import Calls, Notice
 from ._entry import Entry, executing
-from ._machine import Machine, Output, Step, methods, reason, state_converter
+from ._machine import Machine, Output, Step, methods, outcome, state_converter
 from ._timers import Timers
 
 
@@ -79,9 +79,9 @@ class Runner:
             machine.on_notice(dataclasses.replace(notice, withdrawn=withdrawn))
         if step.entry.index:
             try:
-                step.value = _codec.dump(machine.on_command(step.entry.data))
+                step.value, step.error = outcome(machine.on_command(step.entry.data))
             except Refused as refusal:
-                step.value, step.error = refusal.value, reason(refusal)
+                step.value, step.error = outcome(refusal)
 
     def query(self, entry: Entry) -> bytes:
         outside = executing.set(entry)

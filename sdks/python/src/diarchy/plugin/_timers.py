@@ -22,6 +22,8 @@ class Timers(Generic[T]):
 
     def set(self, key: str, when: timedelta | datetime, value: T) -> None:
         """Sets or replaces a timer. A timedelta counts from the entry's time."""
+        if not isinstance(when, timedelta | datetime):
+            raise TypeError(f"a timer needs a timedelta or a datetime, not {when!r:.40}: write timedelta(seconds=1) or the like")
         start, span = (0, when - EPOCH) if isinstance(when, datetime) else (current().time, when)
         at = min(max(start + span // _MICROSECOND * 1000, 1), (1 << 63) - 1)
         self._set[key] = at, value
