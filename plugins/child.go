@@ -278,8 +278,8 @@ func (c *child) end() {
 	}
 }
 
-// exit describes how the process ended. Call it only after done is closed.
-func (c *child) exit() string {
+// ending describes how the process ended. Call it only after done is closed.
+func (c *child) ending() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := "ended"
@@ -292,9 +292,6 @@ func (c *child) exit() string {
 		s += fmt.Sprintf("; limits.memory allows it %d MiB of data", c.limits.MemoryBytes>>20)
 	case c.oomKilled:
 		s += fmt.Sprintf("; it exceeded its memory limit of %d MiB (limits.memory)", c.limits.MemoryBytes>>20)
-	}
-	if words := c.output.lastOutput(); words != "" {
-		s += "; its last output: " + words
 	}
 	return s
 }

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/system/shebang"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 	"github.com/diarchy/diarchy/plugins/internal/wire"
 )
@@ -175,16 +176,42 @@ func (p *process) startError(ctx context.Context, err error) error {
 	case failed != nil:
 		return failed
 	case first == "" && c.endedItself():
-		return fmt.Errorf("it is not a Diarchy plugin (the main function of a plugin in Go calls sdk.Serve): it sent no handshake and %s", c.exit())
+		return p.endedEarly()
 	case first == "":
 		return fmt.Errorf("it closed its standard output before the handshake; it was killed%s", p.quoted())
 	case core != strconv.Itoa(plugin.CoreProtocolVersion) || app == "":
-		return fmt.Errorf("its first line of output is %q, not a handshake; a Diarchy plugin calls sdk.Serve and prints nothing before that", clip(first, quoteBytes))
+		return fmt.Errorf("its first line of output is %q, not a handshake; a Diarchy plugin %s, and prints nothing before that", clip(first, quoteBytes), p.howItServes())
 	case app != strconv.Itoa(fsmpb.ProtocolVersion):
 		return fmt.Errorf("it speaks version %s of the plugin protocol, but this node speaks version %d; build it with the SDK of this release", clip(app, quoteBytes), fsmpb.ProtocolVersion)
 	}
 	return fmt.Errorf("%s%s", oneLine(err), p.quoted())
 }
+
+// endedEarly explains the end of a process before its handshake. What the process has said comes
+// first, because that is the cause.
+func (p *process) endedEarly() error {
+	words, end := p.child.output.lastOutput(), "it sent no handshake and "+p.child.ending()
+	switch {
+	case words == "":
+		return fmt.Errorf("it is not a Diarchy plugin, which %s: %s", p.howItServes(), end)
+	case p.isScript():
+		return fmt.Errorf("%s (its last output); %s", words, end)
+	}
+	return fmt.Errorf("%s (its last output); %s, so it has failed or is not a Diarchy plugin", words, end)
+}
+
+func (p *process) isScript() bool { return shebang.Of(p.child.staged.path).Interpreter != "" }
+
+// howItServes says what a plugin must do, in the terms of its language.
+func (p *process) howItServes() string {
+	if p.isScript() {
+		return "comes from 'diarchy plugin build' or follows docs/plugin-protocol.md"
+	}
+	return "calls sdk.Serve"
+}
+
+// exit describes how the process ended, with its last output.
+func (p *process) exit() string { return p.child.ending() + p.quoted() }
 
 // quoted returns the process's last output, to be added to an error text.
 func (p *process) quoted() string {
@@ -216,7 +243,7 @@ func (p *process) explain(cause error) error {
 		return fmt.Errorf("%s was killed: %w", who, *hang)
 	}
 	if p.child.endedItself() {
-		return fmt.Errorf("%s %s", who, p.child.exit())
+		return fmt.Errorf("%s %s", who, p.exit())
 	}
 	p.log.Error("plugin killed", "pid", p.child.ID(), "because", cause)
 	return fmt.Errorf("%s was killed: %w", who, cause)

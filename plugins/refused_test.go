@@ -132,6 +132,8 @@ func everythingRefused(t *testing.T) map[string]refused {
 		"empty":               {at(program(t, "", 0o755)), []string{"empty"}},
 		"another machine's":   {at(program(t, elfOfAnotherMachine, 0o755)), []string{"EM_RISCV", runtime.GOARCH}},
 		"missing interpreter": {at(program(t, "#!/no/such/python\n", 0o755)), []string{"interpreter", "/no/such/python"}},
+		"script that fails":   {at(program(t, "#!/bin/sh\necho no table >&2\n", 0o755)), []string{": no table (its last output); it sent no handshake"}},
+		"byte order mark":     {at(program(t, "\ufeff#!/bin/sh\n", 0o755)), []string{"byte order mark"}},
 		"ends at once":        {role(t, "exit0"), []string{"exit status 0", "sdk.Serve"}},
 		"fails at once":       {role(t, "exit3"), []string{"exit status 3", "no such table"}},
 		"prints first":        {role(t, "garbage"), []string{"hello, world", "not a handshake"}},

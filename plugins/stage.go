@@ -308,6 +308,8 @@ func kind(path string) string {
 		return "it is empty"
 	case strings.HasPrefix(line, "#!"):
 		return fmt.Sprintf("it is a script that begins with %q", line)
+	case strings.HasPrefix(line, "\ufeff#!"):
+		return "a byte order mark hides its #! line; save it as UTF-8 without one"
 	case !strings.ContainsRune(line, 0):
 		return "it is a text file without a #! line"
 	}

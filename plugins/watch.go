@@ -80,7 +80,7 @@ func (p *process) watch() {
 			p.check(&p.snapshots, &snapshots, every)
 		case <-p.child.done:
 			if !p.stopping.Load() {
-				p.log.Error("plugin process ended", "pid", p.child.ID(), "reason", p.child.exit())
+				p.log.Error("plugin process ended", "pid", p.child.ID(), "reason", p.exit())
 			}
 			return
 		}

@@ -96,7 +96,7 @@ func withoutUserData(_ []string, a slog.Attr) slog.Attr {
 		return slog.String(a.Key, fsm.ErrLost.Error()+"; the reason is "+leftOut)
 	}
 	text := a.Value.Resolve().String()
-	if strings.HasPrefix(text, "/v1/") || strings.Contains(text, "its last output: ") { // a request's path may contain a key
+	if strings.HasPrefix(text, "/v1/") || strings.Contains(text, "its last output") { // a request's path may contain a key
 		return slog.String(a.Key, leftOut)
 	}
 	return a
