@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/verify"
 )
@@ -31,7 +32,7 @@ func comparedMachine(ctx context.Context, text, exe, home string) (m machineUnde
 		return machineUnderTest{name: text}, nil
 	case text == "plugin:kv":
 		sum, err := filehash.SHA256(exe)
-		return machineUnderTest{name: text, plugins: pluginBlock("kv", exe, sum, nil, "plugin-serve", "kv")}, err
+		return machineUnderTest{name: text, plugins: dev.PluginBlock("kv", exe, sum, nil, "plugin-serve", "kv")}, err
 	case kind != "plugin" || path == "":
 		return m, usagef("--machine %q: expected builtin:kv, plugin:kv or plugin:PATH", text)
 	}
@@ -48,7 +49,7 @@ func comparedMachine(ctx context.Context, text, exe, home string) (m machineUnde
 	if err := quickVerify(ctx, spec, filepath.Join(home, "v")); err != nil {
 		return m, fmt.Errorf("--machine %s: %w", text, err)
 	}
-	m = machineUnderTest{name: "plugin:" + name, plugins: pluginBlock(name, program, sum, nil)}
+	m = machineUnderTest{name: "plugin:" + name, plugins: dev.PluginBlock(name, program, sum, nil)}
 	if m.commands, _, err = examplesOf(ctx, spec, filepath.Join(home, "r"), comparedCommands); err != nil {
 		return m, fmt.Errorf("--machine %s: %w", text, err)
 	}
@@ -97,7 +98,7 @@ func examplesOf(ctx context.Context, spec plugins.Spec, dir string, n int) (comm
 		return nil, nil, err
 	}
 	if opened.Commands == nil {
-		return nil, nil, fmt.Errorf("machine %s has no example commands, so there is nothing to send: make its Open return Commands", opened.Name)
+		return nil, nil, fmt.Errorf("machine %s has no example commands, so there is nothing to send: write some (%s)", opened.Name, verify.PlaceOfExamples(spec.Path))
 	}
 	commands, err = opened.Commands(ctx, 1, n)
 	if err != nil {

@@ -29,6 +29,8 @@ group on that engine.
 
 All data is in a temporary directory, which Ctrl-C removes. With --data-dir the data
 stays, and the next 'diarchy dev' continues from it. A second Ctrl-C stops at once.
+If you have edited the plugin meanwhile, the groups start with the build that they ran, and
+are upgraded to the present files. These also execute a command that has halted a group.
 
 --debug runs your plugin under a debugger in this terminal, and --attach waits for one that
 you start in any debugger. There is then one node with one group, so each command reaches a
@@ -42,6 +44,7 @@ the engines side by side. The exit code is 0 if everything passed, otherwise 1.`
 func devCommand(io stdio) *cobra.Command {
 	r := dev.Run{Machine: "kv", Engines: engineNames()}
 	var dir, plugin, engine string
+	var files []string
 	var check bool
 	var debug debugFlags
 	cmd := &cobra.Command{
@@ -76,13 +79,13 @@ func devCommand(io stdio) *cobra.Command {
 			if err := debug.check(); err != nil {
 				return err
 			}
-			return runDev(cmd.Context(), io, &r, devChoice{dir, plugin, engine, check, debug})
+			return runDev(cmd.Context(), io, &r, devChoice{dir, plugin, engine, files, check, debug})
 		},
 	}
 	cmd.Flags().IntVar(&r.Nodes, "nodes", 3, "number of nodes")
 	cmd.Flags().StringVar(&dir, "data-dir", "", "keep the data in this directory and continue from it")
 	cmd.Flags().StringVar(&plugin, "plugin", "", "run this state machine instead of the bundled one: a program, or the directory of a project in Go, Python or TypeScript")
-	cmd.Flags().StringSliceVar(&r.PluginFiles, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
+	cmd.Flags().StringSliceVar(&files, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
 	cmd.Flags().StringVar(&engine, "engine", "", "create a group on this engine only: "+strings.Join(engineNames(), ", "))
 	debug.addTo(cmd)
 	cmd.Flags().BoolVar(&check, "check", false, "test the cluster and exit with 0 or 1")
@@ -98,6 +101,7 @@ func devCommand(io stdio) *cobra.Command {
 // means the default.
 type devChoice struct {
 	dir, plugin, engine string
+	files               []string
 	check               bool
 	debug               debugFlags
 }
@@ -149,68 +153,62 @@ func runDev(ctx context.Context, io stdio, r *dev.Run, c devChoice) error {
 const writtenCommands = 10_000
 
 // devPlugins sets the state machine that the groups run.
-func devPlugins(ctx context.Context, io stdio, r *dev.Run, exe string, c devChoice) error {
-	path, args, plugin := exe, []string{"plugin-serve", "kv"}, c.plugin
-	if plugin != "" {
-		program, err := programAt(ctx, plugin, filepath.Join(r.Dir, "plugin"), c.debug.goFlags()...)
-		if err != nil {
-			return fmt.Errorf("--plugin: %w", err)
+func devPlugins(ctx context.Context, io stdio, r *dev.Run, exe string, c devChoice) (err error) {
+	if c.plugin == "" {
+		sum, err := filehash.SHA256(exe)
+		r.Plugin = func(broken bool) string {
+			if broken {
+				return dev.PluginBlock(r.Machine, exe, sum, nil, "plugin-serve", "kv-corrupt")
+			}
+			return dev.PluginBlock(r.Machine, exe, sum, nil, "plugin-serve", "kv")
 		}
-		path, args, r.Machine = program, nil, filepath.Base(program)
+		return err
 	}
+	if r.Builds, err = dev.OpenBuilds(r.Dir); err != nil {
+		return err
+	}
+	spec, err := (&pluginFlags{files: c.files}).spec(ctx, c.plugin, nil, filepath.Join(r.Dir, "built"), c.debug.goFlags()...)
+	if err != nil {
+		return fmt.Errorf("--plugin: %w", err)
+	}
+	commands, queries, mute := devExamples(ctx, spec)
+	r.Machine, r.Examples = spec.Name, func() ([][]byte, [][]byte, error) { return commands, queries, mute }
 	if c.debug.given() {
-		d, err := c.debug.prepare(plugins.Spec{Path: path}, r.Dir)
-		if err != nil {
+		if r.Debug, err = devDebug(io, c.debug, spec, r.Dir); err != nil {
 			return err
 		}
-		r.Debug = &dev.Debug{Socket: d.Socket(), Advice: d.advice, Run: func(ctx context.Context) error {
-			if err := d.run(ctx, io); !errors.Is(err, errCtrlC) {
-				return err
-			}
-			return nil
-		}}
-	}
-	sum, err := filehash.SHA256(path)
-	if err != nil {
-		return fmt.Errorf("read the plugin: %w", err)
-	}
-	files, hashes := []string{}, map[string]string{}
-	for _, name := range r.PluginFiles {
-		sum, err := filehash.SHA256(filepath.Join(filepath.Dir(path), name))
-		if err != nil {
-			return fmt.Errorf("--plugin-files: %w", err)
+	} else if broken, ok := errors.AsType[*plugins.Error](mute); ok {
+		if !r.Builds.Has(spec.Name) {
+			return broken.Err
 		}
-		files, hashes[name] = append(files, dev.Quote(name)+" = "+dev.Quote(sum)), sum
+		fmt.Fprintf(io.out, "%v\nThe present files cannot start, so the groups go on with the builds that they have.\n", broken.Err)
+		return nil
 	}
-	if plugin != "" {
-		r.Examples = func(ctx context.Context) (commands, queries [][]byte, err error) {
-			home, err := os.MkdirTemp("", "dx-") // short, because a socket's path has a length limit
-			if err != nil {
-				return nil, nil, err
-			}
-			defer os.RemoveAll(home)
-			return examplesOf(ctx, plugins.Spec{Name: r.Machine, Path: path, SHA256: sum, Files: hashes}, home, writtenCommands)
-		}
-	}
-	r.Plugin = func(broken bool) string {
-		words := args
-		if broken {
-			words = []string{"plugin-serve", "kv-corrupt"}
-		}
-		return pluginBlock(r.Machine, path, sum, files, words...)
-	}
-	return nil
+	r.Present, err = r.Builds.Add(spec.Name, spec.Path, c.files)
+	return err
 }
 
-// pluginBlock formats a plugin block of a node's configuration. Each element of the argument
-// "files" has the form `"name" = "checksum"`.
-func pluginBlock(name, path, sum string, files []string, args ...string) string {
-	quoted := []string{}
-	for _, a := range args {
-		quoted = append(quoted, dev.Quote(a))
+// devExamples also finds out whether the plugin starts.
+func devExamples(ctx context.Context, spec plugins.Spec) (commands, queries [][]byte, err error) {
+	home, err := os.MkdirTemp("", "dx-") // short, because a socket's path has a length limit
+	if err != nil {
+		return nil, nil, err
 	}
-	return fmt.Sprintf("plugin %s {\n  path   = %s\n  sha256 = %s\n  args   = [%s]\n  files  = { %s }\n}\n",
-		dev.Quote(name), dev.Quote(path), dev.Quote(sum), strings.Join(quoted, ", "), strings.Join(files, ", "))
+	defer os.RemoveAll(home)
+	return examplesOf(ctx, spec, home, writtenCommands)
+}
+
+func devDebug(io stdio, flags debugFlags, spec plugins.Spec, dir string) (*dev.Debug, error) {
+	d, err := flags.prepare(spec, dir)
+	if err != nil {
+		return nil, err
+	}
+	return &dev.Debug{Socket: d.Socket(), Advice: d.advice, Run: func(ctx context.Context) error {
+		if err := d.run(ctx, io); !errors.Is(err, errCtrlC) {
+			return err
+		}
+		return nil
+	}}, nil
 }
 
 // commandName returns the command that starts this program from another shell: its name if

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -20,9 +21,10 @@ const pluginBuildLong = `Pack a project in Python or TypeScript into one file, a
 configuration. The block is called NAME@VERSION, after the version that machine.py or machine.ts
 sets. Every node needs the same version of Python or Node at the path of --interpreter.
 
-In Python, the file has the project's modules and the package diarchy. The nodes also need
-grpcio, protobuf and whatever else the project imports. In TypeScript, the file has all that
-machine.ts imports.`
+In Python, the file has machine.py, the project's modules and packages that it imports, their
+data files, and the package diarchy. The nodes also need grpcio, protobuf and other installed
+libraries. In TypeScript, the file has all that machine.ts imports. What was packed and what
+was left out is listed on standard error.`
 
 func pluginBuildCommand() *cobra.Command {
 	var out, interpreter string
@@ -43,16 +45,21 @@ func pluginBuildCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			sum, err := language.build(cmd.Context(), dir, interpreter, file)
+			program, err := language.build(cmd.Context(), dir, interpreter, file)
 			if err != nil {
 				return err
+			}
+			sum, files := fmt.Sprintf("%x", sha256.Sum256(program)), contentsOf(dir, language.contents(program))
+			if !jsonOutput(cmd) {
+				files.print(cmd.ErrOrStderr())
 			}
 			source, err := os.ReadFile(filepath.Join(dir, language.source))
 			if err != nil {
 				return err
 			}
 			label := name + "@" + versionIn(source)
-			return done(cmd, map[string]string{"plugin": label, "path": file, "sha256": sum}, "plugin %q {\n  path   = %s\n  sha256 = %q\n}", label, dev.Quote(file), sum)
+			return done(cmd, map[string]any{"plugin": label, "path": file, "sha256": sum, "packed": files.packed, "left_out": notNil(files.leftOut)},
+				"plugin %q {\n  path   = %s\n  sha256 = %q\n}", label, dev.Quote(file), sum)
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", "", "the file to write (default DIR/bin/NAME)")

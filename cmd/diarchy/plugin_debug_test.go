@@ -48,7 +48,7 @@ func TestAttachedPluginOutlastsEveryDeadline(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		blocks := strings.Replace(pluginBlock("kv", binary, sum, nil, "plugin-serve", "kv"), "{\n", "{\n  batch_deadline = \"1s\"\n  load_deadline = \"1s\"\n", 1) +
+		blocks := strings.Replace(dev.PluginBlock("kv", binary, sum, nil, "plugin-serve", "kv"), "{\n", "{\n  batch_deadline = \"1s\"\n  load_deadline = \"1s\"\n", 1) +
 			fmt.Sprintf("group \"kv\" {\n  engine = %q\n  machine = \"plugin:kv\"\n  replicas = 1\n}\n", engine)
 		cl := newAgents(t, dev.ClusterConfig{Binary: binary, Dir: dir, Nodes: 1, Blocks: blocks, AnyPorts: true, DebugSocket: socket})
 		if err := cl.Start(eventually.Context(t)); err != nil {

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -26,19 +25,20 @@ type interpreted struct {
 	interpreter func(context.Context) (string, error)
 	projectName func(dir string) string
 	pack        func(ctx context.Context, dir, interpreter string) ([]byte, error)
+	contents    func(program []byte) []string
 }
 
 var interpretedLanguages = []interpreted{
 	{
 		name: "python", source: "machine.py",
 		test:    func(interpreter string) string { return shellQuoted(cmp.Or(interpreter, "python3")) + " -m unittest" },
-		library: python.Package, interpreter: python.Interpreter, projectName: python.Name,
+		library: python.Package, interpreter: python.Interpreter, projectName: python.Name, contents: python.Contents,
 		pack: func(_ context.Context, dir, interpreter string) ([]byte, error) { return python.Pack(dir, interpreter) },
 	},
 	{
 		name: "typescript", source: "machine.ts",
 		test:    func(string) string { return "npm install && npm test" },
-		library: typescript.Package, interpreter: typescript.Interpreter, projectName: typescript.Name,
+		library: typescript.Package, interpreter: typescript.Interpreter, projectName: typescript.Name, contents: typescript.Contents,
 		pack: typescript.Pack,
 	},
 }
@@ -53,19 +53,19 @@ func languageOf(dir string) (interpreted, bool) {
 	return interpreted{}, false
 }
 
-// build writes a project's program, and returns its checksum. Without an interpreter it finds one.
-func (l interpreted) build(ctx context.Context, dir, interpreter, file string) (sum string, err error) {
+// build writes a project's program, and returns it. Without an interpreter it finds one.
+func (l interpreted) build(ctx context.Context, dir, interpreter, file string) (program []byte, err error) {
 	if interpreter == "" {
 		if interpreter, err = l.interpreter(ctx); err != nil {
-			return "", err
+			return nil, err
 		}
 	}
-	program, err := l.pack(ctx, dir, interpreter)
+	program, err = l.pack(ctx, dir, interpreter)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	if err := cmp.Or(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, program, 0o755)); err != nil {
-		return "", fmt.Errorf("write the plugin: %w", err)
+		return nil, fmt.Errorf("write the plugin: %w", err)
 	}
-	return fmt.Sprintf("%x", sha256.Sum256(program)), nil
+	return program, nil
 }

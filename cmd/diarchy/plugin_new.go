@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,16 +19,21 @@ const pluginNewLong = `Write the project of a new plugin: a state machine with t
 and tests. The tests check the answers, the rules for replicated state machines, and a
 cluster of three nodes on both engines. The project builds and passes its tests; change it
 from there. A project in Python or TypeScript has a copy of the package diarchy, and tests
-that need no cluster.`
+that need no cluster.
+
+NAME may be a path, such as src/orders or ".". The plugin is then named after its last part.`
 
 func pluginNewCommand() *cobra.Command {
 	var o scaffold.Options
 	var lang string
 	cmd := &cobra.Command{
 		Use: "new NAME", Short: "Write a complete, tested plugin project", Long: pluginNewLong,
-		Example: "  diarchy plugin new orders\n  diarchy plugin new orders --lang python --dir src/orders", Args: exactly("NAME"),
+		Example: "  diarchy plugin new orders\n  diarchy plugin new src/orders --lang python", Args: exactly("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.Name, o.Module = args[0], module.Source
+			o.Module = module.Source
+			if err := nameProject(&o, args[0]); err != nil {
+				return err
+			}
 			switch i := slices.IndexFunc(interpretedLanguages, func(l interpreted) bool { return l.name == lang }); {
 			case i >= 0 && o.Source != "":
 				return usagef("--source is for Go: with --lang %s, a project gets its package from this program", lang)
@@ -49,6 +56,21 @@ func pluginNewCommand() *cobra.Command {
 	cmd.Flags().StringVar(&o.Dir, "dir", "", "where to write the project: an empty or new directory (default ./NAME)")
 	cmd.Flags().StringVar(&o.Source, "source", "", "a checkout of Diarchy to build with (default: this program's version, or the checkout it was built from)")
 	return cmd
+}
+
+var notInProjectNames = regexp.MustCompile(`[^a-z0-9]+`)
+
+// nameProject sets the project's name, and for a path also its directory.
+func nameProject(o *scaffold.Options, nameOrPath string) error {
+	if o.Name = nameOrPath; nameOrPath != "." && !strings.Contains(filepath.ToSlash(nameOrPath), "/") {
+		return nil
+	}
+	if o.Dir != "" {
+		return usagef("%s is a path, and --dir is one too: with --dir, give only the plugin's name", nameOrPath)
+	}
+	dir, err := filepath.Abs(nameOrPath)
+	o.Dir, o.Name = dir, strings.Trim(notInProjectNames.ReplaceAllString(strings.ToLower(filepath.Base(dir)), "-"), "-")
+	return err
 }
 
 func newInterpretedProject(cmd *cobra.Command, o scaffold.Options, l interpreted) error {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/diarchy/diarchy/internal/base/files/textfile"
 	"github.com/diarchy/diarchy/internal/base/text/display"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/verify"
 	"github.com/spf13/cobra"
@@ -31,8 +33,8 @@ networks, as far as this system allows. Invalid commands must not crash the mach
 its memory must not keep growing. If PATH is the directory of a Go program, a failure is
 reported with the likely cause and the source lines.
 
-The commands are the state machine's own examples (Commands in the result of Open), or
-those of --corpus, or otherwise random bytes, which prove little. The commands that cause a
+The commands are the state machine's own examples, or those of --corpus, or otherwise
+random bytes, which prove little. Commands that were never sent are named. Those that cause a
 failure are reduced to as few as possible and written to a file for --corpus. Such a file
 has one command a line, as plain text or, if it has unprintable bytes, as a Go string in "".
 
@@ -116,7 +118,7 @@ func runVerify(ctx context.Context, cmd *cobra.Command, f *verifyFlags, path str
 	}
 	o.RunDir = filepath.Join(dir, "run")
 	o.Source = sourceOf(path)
-	p := &verifyPrinter{cmd: cmd, flags: f, path: path, args: args, name: o.Plugin.Name}
+	p := &verifyPrinter{cmd: cmd, flags: f, path: path, args: args, name: o.Plugin.Name, examples: verify.PlaceOfExamples(o.Plugin.Path)}
 	o.Progress = p.progress
 	r, err := verify.Run(ctx, o)
 	p.clear()
@@ -159,11 +161,25 @@ func (f *pluginFlags) add(cmd *cobra.Command) {
 // spec describes the plugin at path. If it must be built, its program goes into dir.
 func (f *pluginFlags) spec(ctx context.Context, path string, args []string, dir string, goFlags ...string) (plugins.Spec, error) {
 	program, err := programAt(ctx, path, dir, goFlags...)
+	if err == nil {
+		err = placeFiles(path, program, f.files)
+	}
 	files := map[string]string{}
 	for _, name := range f.files {
 		files[name] = ""
 	}
 	return plugins.Spec{Name: pluginName(program), Path: program, Files: files, Args: args, Env: f.env, AllowUnpinned: true}, err
+}
+
+// placeFiles copies the files of --plugin-files from a project to the program that was built from it.
+func placeFiles(project, program string, names []string) error {
+	if info, err := os.Stat(project); err != nil || !info.IsDir() {
+		return err
+	}
+	if err := dev.CopyFiles(filepath.Dir(program), project, names); err != nil {
+		return fmt.Errorf("--plugin-files: %w", err)
+	}
+	return nil
 }
 
 // exitError returns an error if the exit code must be 1.
@@ -237,14 +253,16 @@ func pluginName(path string) string {
 
 // A verifyPrinter prints the result of each check as soon as the check has ended.
 type verifyPrinter struct {
-	cmd     *cobra.Command
-	flags   *verifyFlags
-	path    string // as given on the command line
-	args    []string
-	name    string
-	printed int
-	running bool // the terminal shows which check is running
-	err     error
+	cmd   *cobra.Command
+	flags *verifyFlags
+	path  string // as given on the command line
+	args  []string
+	name  string
+	// examples is where the author writes example commands.
+	examples string
+	printed  int
+	running  bool // the terminal shows which check is running
+	err      error
 }
 
 // progress prints the new results, and shows which check starts next.
@@ -299,14 +317,15 @@ func (p *verifyPrinter) outcome(c *verify.Outcome) {
 	switch c.Result {
 	case verify.Blocked: // verifyPrinter.conclude prints the number of blocked checks
 	case verify.Failed, verify.Differs:
-		format := "FAILED  %-25s broken: %s\n        %s\n"
+		format := "FAILED  %-25s broken: %s\n"
 		if c.Result == verify.Differs {
-			format = "warning %-25s not so: %s\n        %s\n"
+			format = "warning %-25s not so: %s\n"
 		}
-		fmt.Fprintf(out, format, c.Name, c.Promise, strings.ReplaceAll(c.Detail, "\n", "\n        "))
+		fmt.Fprintf(out, format, c.Name, c.Promise)
 		for _, cause := range c.Causes {
 			fmt.Fprintf(out, "        likely cause: %s; %s%s\n", cause.Name, cause.Remedy, places("\n          ", cause))
 		}
+		fmt.Fprintf(out, "        %s\n", strings.ReplaceAll(c.Detail, "\n", "\n        "))
 		if c.Saved != "" {
 			fmt.Fprintf(out, "        To reproduce it: %s\n", p.reproduceCommand(c))
 		}
@@ -383,6 +402,13 @@ func (p *verifyPrinter) conclude(r *verify.Report) {
 	for _, c := range r.Doubts {
 		fmt.Fprintf(out, "\nwarning: the answers may depend on %s; a run on one computer cannot show this%s\n  to fix it, %s\n", c.Name, places("\n  ", c), c.Remedy)
 	}
+	if r.FarTimerYears > 0 {
+		fmt.Fprintf(out, "\nnote: a timer is due in %d years; it was probably given a time, such as now plus a second, where a span was expected\n", r.FarTimerYears)
+	}
+	if len(r.Unsent) > 0 {
+		fmt.Fprintf(out, "\nnot tested, because no example sent them: the commands %s\n  to fix it, add them to %s\n", strings.Join(r.Unsent, ", "), cmp.Or(p.flags.corpus, p.examples))
+		warned = ", but not all commands were tested"
+	}
 	if len(r.Doubts)+count[verify.Differs] > 0 {
 		warned = ", but see the warnings above"
 	}
@@ -398,6 +424,6 @@ func (p *verifyPrinter) conclude(r *verify.Report) {
 		}
 		fmt.Fprintln(out, ".")
 	case verify.Unproven:
-		fmt.Fprintf(out, "\nNothing is proven: the machine refused %d of %d commands. Make its Open return Commands, or give a file of commands with --corpus.\n", r.Refused, r.Commands)
+		fmt.Fprintf(out, "\nNothing is proven: the machine refused %d of %d commands. Write examples that it accepts (%s), or give a file of commands with --corpus.\n", r.Refused, r.Commands, p.examples)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
 // TestSchemaChange_long follows docs/schema-change.md, and must see each line of output that the page has.
@@ -29,7 +30,7 @@ func TestSchemaChange_long(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		blocks += pluginBlock("orders@"+version, path, sum, nil)
+		blocks += dev.PluginBlock("orders@"+version, path, sum, nil)
 		return path
 	}
 	expect := func(code int, want, line string) string {

@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -30,8 +31,8 @@ const (
 type Options struct {
 	// Name is the name of the plugin, its program, its module and its groups.
 	Name string
-	// Dir is the directory to create; "" means Name. Its parent must exist. Dir itself may
-	// exist if it is empty.
+	// Dir is the directory to create; "" means Name. It may exist if it is empty, or has only
+	// a repository of Git and a virtual environment.
 	Dir string
 	// Source is a checkout of Diarchy to build with. "" chooses a source automatically;
 	// see originOf.
@@ -130,16 +131,22 @@ func quoted(path string) string {
 	return path
 }
 
+// isPreparation reports whether people make an entry before they begin a project in its directory.
+func isPreparation(e fs.DirEntry) bool { return e.Name() == ".git" || e.Name() == ".venv" }
+
 // write writes all files into dir, or none.
 func write(dir string, files map[string][]byte) error {
-	there, err := os.ReadDir(dir)
-	if err == nil && len(there) > 0 {
+	there, _ := os.ReadDir(dir) // MkdirAll reports what is wrong with it
+	if len(slices.DeleteFunc(there, isPreparation)) > 0 {
 		return fmt.Errorf("%s is not empty: choose another name, or another directory with --dir", dir)
 	}
-	absent := errors.Is(err, fs.ErrNotExist)
-	if absent {
-		err = os.Mkdir(dir, 0o755)
+	var absent []string // the deepest first
+	for at := dir; at != filepath.Dir(at); at = filepath.Dir(at) {
+		if _, err := os.Lstat(at); errors.Is(err, fs.ErrNotExist) {
+			absent = append(absent, at)
+		}
 	}
+	err := os.MkdirAll(dir, 0o755)
 	if err != nil {
 		return fmt.Errorf("the project's directory: %w", err)
 	}
@@ -152,12 +159,12 @@ func write(dir string, files map[string][]byte) error {
 	if err == nil {
 		return nil
 	}
-	left, _ := os.ReadDir(dir) // dir was empty before, so everything in it is new
-	for _, e := range left {
+	left, _ := os.ReadDir(dir) // all else in it is new
+	for _, e := range slices.DeleteFunc(left, isPreparation) {
 		_ = os.RemoveAll(filepath.Join(dir, e.Name()))
 	}
-	if absent {
-		_ = os.Remove(dir)
+	for _, made := range absent {
+		_ = os.Remove(made)
 	}
 	return fmt.Errorf("write the project: %w", err)
 }

@@ -142,7 +142,6 @@ func TestErrorsLeaveNothingBehind(t *testing.T) {
 		{Options{Name: "con", Dir: fresh}, "expected up to 40"},
 		{Options{Name: "orders", Dir: full}, "is not empty"},
 		{Options{Name: "orders", Dir: file}, "not a directory"},
-		{Options{Name: "orders", Dir: fresh + "/deeper"}, "no such file or directory"},
 		{Options{Name: "orders", Dir: fresh, Source: full}, "not a checkout of Diarchy"},
 	} {
 		if _, err := New(c.o); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {

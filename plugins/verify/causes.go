@@ -27,31 +27,20 @@ const (
 	unsaved     cause = "state that no snapshot has"
 )
 
-var causes = []struct {
-	cause
-	remedy string
-}{
-	{theClock, "use e.When() for the time of a command"},
-	{timeZone, "e.When() is in UTC; do not convert it to another time zone"},
-	{chance, "use e.Rand() for random numbers, e.ID() for identifiers and fsm.Sorted for maps, and collect the results of goroutines in a fixed order"},
-	{locale, "compare and format text independently of the locale"},
-	{environment, "put the value into the command, or set the variable to the same value on all nodes, and here with --env"},
-	{directory, "keep data in the state and its snapshots, or below fsm.Dir"},
-	{hostName, "put the name into the command"},
-	{processors, "combine the results of parallel computations in a fixed order"},
-	{network, "send the request before the command is proposed, and put the answer into the command"},
-	{files, "keep data in the state and its snapshots, or below fsm.Dir"},
-	{floats, "write float64(a*b) + c instead of a*b + c, or use integers"},
-	{unsaved, "Snapshot must contain everything that commands change, and Restore must replace it"},
-}
-
-func (c cause) remedy() string {
-	for _, x := range causes {
-		if x.cause == c {
-			return x.remedy
-		}
-	}
-	return ""
+// remedies say what to do instead, unless the plugin's language has its own words.
+var remedies = map[cause]string{
+	theClock:    "use the time of the command's entry",
+	timeZone:    "compute in UTC",
+	chance:      "derive random numbers and identifiers from the command's entry, and iterate in a fixed order",
+	locale:      "compare and format text independently of the locale",
+	environment: "put the value into the command, or set the variable to the same value on all nodes, and here with --env",
+	directory:   "keep data in the state and its snapshots, or in the directory that Open gets",
+	hostName:    "put the name into the command",
+	processors:  "combine the results of parallel computations in a fixed order",
+	network:     "send the request before the command is proposed, and put the answer into the command",
+	files:       "keep data in the state and its snapshots, or in the directory that Open gets",
+	floats:      "write float64(a*b) + c instead of a*b + c, or use integers",
+	unsaved:     "Snapshot must contain everything that commands change, and Restore must replace it",
 }
 
 // An experiment runs processes that differ in one aspect at most. If this computer allows it
@@ -144,8 +133,8 @@ type Cause struct {
 func (v *verifier) withSuspects(list []cause) []Cause {
 	var all, placed []Cause
 	for _, c := range list {
-		x := Cause{Name: string(c), Remedy: c.remedy()}
-		for _, s := range v.suspects {
+		x := Cause{Name: string(c), Remedy: v.processes.language.remedy(c)}
+		for _, s := range v.source.suspects {
 			if s.Cause == x.Name {
 				x.Suspects = append(x.Suspects, s)
 			}

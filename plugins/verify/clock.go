@@ -3,7 +3,6 @@ package verify
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -33,7 +32,7 @@ const (
 // some commands reach that age within this second. So if the machine has such a timeout, the
 // two processes give different answers.
 func checkClock(ctx context.Context, v *verifier, list [][]byte) (string, error) {
-	if slices.ContainsFunc(v.processes.aspects, func(a aspect) bool { return a.cause == theClock }) {
+	if v.varies(theClock) {
 		return "", fmt.Errorf("%w: the other checks run with different clocks", fsmtest.ErrNotApplicable)
 	}
 	first, err := v.processes.startOpened(ctx, placeA)

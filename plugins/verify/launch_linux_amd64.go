@@ -134,22 +134,44 @@ func (t *tracee) stopped() error {
 	}
 }
 
-func (t *tracee) findKernelCode() error {
-	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", t.pid))
+// kernelCode returns the address and the content of a process's vDSO.
+func kernelCode(pid int) (at uintptr, image []byte, err error) {
+	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
-		return err
+		return 0, nil, err
 	}
 	var end uintptr
 	for line := range strings.Lines(string(maps)) {
 		if strings.Contains(line, "[vdso]") {
-			_, err = fmt.Sscanf(line, "%x-%x", &t.code, &end)
+			_, err = fmt.Sscanf(line, "%x-%x", &at, &end)
 		}
 	}
-	if err != nil || end <= t.code {
-		return errors.Join(errors.New("it has no vDSO"), err)
+	if err != nil || end <= at {
+		return 0, nil, errors.Join(errors.New("it has no vDSO"), err)
 	}
-	t.image = make([]byte, end-t.code)
-	if _, err := syscall.PtracePeekText(t.pid, t.code, t.image); err != nil {
+	memory, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))
+	if err != nil {
+		return 0, nil, err
+	}
+	defer memory.Close()
+	image = make([]byte, end-at)
+	_, err = memory.ReadAt(image, int64(at))
+	return at, image, err
+}
+
+// hasOwnClock reports whether a plugin that serves still has the clock that launch has given it. Every program
+// gets a new vDSO. So the clock is lost if the process has executed another program, or only waits for
+// a child, as a shell does.
+func hasOwnClock(pid int) bool {
+	_, usual, err := kernelCode(os.Getpid())
+	_, theirs, err2 := kernelCode(pid)
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
+	return err == nil && err2 == nil && !bytes.Equal(usual, theirs) && (len(threads) > 1 || len(children) == 0)
+}
+
+func (t *tracee) findKernelCode() (err error) {
+	if t.code, t.image, err = kernelCode(t.pid); err != nil {
 		return err
 	}
 	file, err := elf.NewFile(bytes.NewReader(t.image))
@@ -157,7 +179,7 @@ func (t *tracee) findKernelCode() error {
 		return err
 	}
 	// Programs use only the segments. Behind them are the section headers, and then perhaps zeros.
-	t.free = end - roomBytes
+	t.free = t.code + uintptr(len(t.image)) - roomBytes
 	for _, p := range file.Progs {
 		t.free = max(t.free, t.code+uintptr(p.Vaddr+p.Memsz))
 	}

@@ -14,3 +14,5 @@ func (s surroundings) launch(cmd *exec.Cmd) error {
 	cmd.Env = append(s.env[:len(s.env):len(s.env)], cmd.Env...)
 	return cmd.Start()
 }
+
+func hasOwnClock(int) bool { return false }

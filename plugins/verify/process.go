@@ -1,12 +1,14 @@
 package verify
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/base/system/shebang"
 	"github.com/diarchy/diarchy/internal/machine/crowd"
 	"github.com/diarchy/diarchy/plugins"
 )
@@ -32,10 +35,11 @@ const (
 
 // processes starts processes of the plugin.
 type processes struct {
-	host    *plugins.Host
-	factory fsm.Factory
-	sha256  string
-	seed    uint64
+	host     *plugins.Host
+	factory  fsm.Factory
+	sha256   string
+	language *language
+	seed     uint64
 	// disk contains a directory for each machine's data. dirs contains the working
 	// directories of the processes.
 	disk, dirs string
@@ -59,9 +63,14 @@ func newProcesses(o Options, inSource []string) (*processes, error) {
 		return nil, err
 	}
 	p := &processes{disk: filepath.Join(o.RunDir, "disk"), dirs: filepath.Join(o.RunDir, "dirs"), sha256: sum, seed: o.Seed}
+	p.language = languageOf(o.Plugin.Path)
 	for _, a := range aspects(inSource) {
 		_, unknown := time.LoadLocation("Pacific/Kiritimati")
-		switch key := a.setBy(o.Plugin.Env); {
+		switch key, fixed := a.setBy(o.Plugin.Env), a.setBy(p.language.fixed); {
+		case fixed != "":
+			p.alike = append(p.alike, fmt.Sprintf("%s: the plugin sets it itself, on nodes too", fixed))
+		case a.isClock() && p.language == inPython && !bytes.Contains(pythonGuard(o.Plugin.Path), []byte(pythonClockKey)):
+			p.alike = append(p.alike, "the clock: the plugin's package diarchy is too old; delete the project's copy of it")
 		case key != "":
 			p.alike = append(p.alike, fmt.Sprintf("%s: the plugin's environment sets %s", a.cause, key))
 		case a.cause == timeZone && unknown != nil:
@@ -75,7 +84,7 @@ func newProcesses(o Options, inSource []string) (*processes, error) {
 	}
 	spec := o.Plugin
 	spec.SHA256 = sum // all processes run the same program, even if the file changes
-	spec.Launch = func(cmd *exec.Cmd) error { return p.next.launch(cmd) }
+	spec.Launch = p.launch
 	p.host, err = plugins.New(plugins.Options{RunDir: filepath.Join(o.RunDir, "run"), Logger: o.Logger, Specs: []plugins.Spec{spec}})
 	if err != nil {
 		return nil, err
@@ -88,6 +97,19 @@ func newProcesses(o Options, inSource []string) (*processes, error) {
 		return nil, err
 	}
 	return p, nil
+}
+
+// launch starts a process in the surroundings p.next. It passes over the shell that starts some interpreters, because
+// a program that the shell executes gets the real clock back.
+func (p *processes) launch(cmd *exec.Cmd) error {
+	if c := shebang.Of(cmd.Path); c.ThroughShell {
+		cmd.Path, cmd.Args = c.Interpreter, slices.Concat([]string{c.Interpreter}, c.Args, []string{cmd.Path}, cmd.Args[1:])
+	}
+	s := p.next
+	if p.language == inPython && s.clock != (clock{}) {
+		cmd.Env, s.clock = append(slices.Clip(cmd.Env), pythonClockKey+"="+s.clock.String()), clock{}
+	}
+	return s.launch(cmd)
 }
 
 func (p *processes) close() { _ = p.host.Close() } // the caller removes RunDir
@@ -150,12 +172,28 @@ func (p *processes) surroundingsOf(where place) (s surroundings, err error) {
 // settle removes the aspects with which the machine does not start. For example, the machine
 // may need a hidden file, or this system may not support the aspect. The test processes also
 // execute some commands, so that later processes find the files that an earlier process has
-// left behind.
+// left behind. settle also removes the clock if a process has not kept the one that it was given.
 func (p *processes) settle(ctx context.Context, commands [][]byte) {
+	lostClock := false
 	starts := func(aspects ...aspect) bool {
 		p.aspects = aspects
-		return p.starts(ctx, placeA, commands) && p.starts(ctx, placeB, commands)
+		for _, where := range []place{placeA, placeB} {
+			m, err := p.startOpened(ctx, where)
+			if err != nil {
+				return false
+			}
+			lostClock = lostClock || slices.ContainsFunc(aspects, aspect.isClock) && p.language != inPython && !hasOwnClock(m.opened.Process.PID)
+			_ = feed(ctx, m, commands, func([]fsm.Result) error { return nil }) // the checks will report errors
+			_ = m.Close()
+		}
+		return true
 	}
+	defer func() {
+		if lostClock {
+			p.aspects = slices.DeleteFunc(p.aspects, aspect.isClock)
+			p.alike = append(p.alike, "the clock: the plugin starts another program, which gets the real one")
+		}
+	}()
 	all, kept := p.aspects, []aspect{}
 	if starts(all...) {
 		return
@@ -171,16 +209,6 @@ func (p *processes) settle(ctx context.Context, commands [][]byte) {
 		p.aspects = nil
 		p.alike = append(p.alike, "everything else: the machine does not start if all of it differs")
 	}
-}
-
-func (p *processes) starts(ctx context.Context, where place, commands [][]byte) bool {
-	m, err := p.startOpened(ctx, where)
-	if err != nil {
-		return false
-	}
-	defer m.Close()
-	_ = feed(ctx, m, commands, func([]fsm.Result) error { return nil }) // the checks will report errors
-	return true
 }
 
 // differed describes what differs between processes at placeA and processes at placeB.

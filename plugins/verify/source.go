@@ -44,22 +44,28 @@ type listed struct {
 	}
 }
 
-// suspects analyses the source of the Go program in dir: its package, and the packages
+// An analysis is what the source of a program tells.
+type analysis struct {
+	suspects []Suspect
+	commands []string // see commands.go
+}
+
+// analyse reads the source of the Go program in dir: its package, and the packages
 // of its module below dir. It gets the types of all other packages from the compiler's
 // export data.
-func suspects(ctx context.Context, dir string) ([]Suspect, error) {
+func analyse(ctx context.Context, dir string) (a analysis, err error) {
 	if dir == "" {
-		return nil, nil
+		return a, nil
 	}
-	dir, err := filepath.Abs(dir)
+	dir, err = filepath.Abs(dir)
 	if err != nil {
-		return nil, err
+		return a, err
 	}
 	list := exec.CommandContext(ctx, "go", "list", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,CgoFiles,ImportMap,Module", ".")
 	list.Dir = dir
 	out, err := list.Output()
 	if err != nil {
-		return nil, fmt.Errorf("list the packages of %s: %w", dir, err)
+		return a, fmt.Errorf("list the packages of %s: %w", dir, err)
 	}
 	exports := map[string]string{}
 	var ours []listed
@@ -68,7 +74,7 @@ func suspects(ctx context.Context, dir string) ([]Suspect, error) {
 		if err := in.Decode(&p); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
-			return nil, err
+			return a, err
 		}
 		exports[p.ImportPath] = p.Export
 		if p.Module != nil && p.Module.Main && (p.Dir == dir || strings.HasPrefix(p.Dir, dir+string(filepath.Separator))) {
@@ -81,14 +87,15 @@ func suspects(ctx context.Context, dir string) ([]Suspect, error) {
 	for _, p := range ours {
 		s := &scan{dir: dir, files: files, info: &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}, Defs: map[*ast.Ident]types.Object{}}}
 		if err := s.read(p, compiled); err != nil {
-			return nil, err
+			return a, err
 		}
-		found = append(found, s.found...)
+		found, a.commands = append(found, s.found...), append(a.commands, s.commandNames()...)
 	}
 	slices.SortFunc(found, func(a, b Suspect) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.What, b.What))
 	})
-	return slices.Compact(found), nil
+	a.suspects = slices.Compact(found)
+	return a, nil
 }
 
 // A scan analyses one package.

@@ -11,7 +11,8 @@ import (
 
 func TestSuspects(t *testing.T) {
 	const dir = "testdata/suspects"
-	found, err := suspects(t.Context(), dir)
+	source, err := analyse(t.Context(), dir)
+	found := source.suspects
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,9 +40,18 @@ func TestSuspects(t *testing.T) {
 // fsm.Drift lists what can make the replicas of a group differ. It must contain every cause
 // that this package looks for, because users see fsm.Drift in the error of such a group.
 func TestDriftNamesEveryCause(t *testing.T) {
-	for _, c := range causes {
-		if !strings.Contains(fsm.Drift, string(c.cause)) || c.remedy == "" {
-			t.Errorf("%s: not in fsm.Drift, or without a remedy", c.cause)
+	for c := range remedies {
+		if !strings.Contains(fsm.Drift, string(c)) || inAnother.remedy(c) == "" {
+			t.Errorf("%s: not in fsm.Drift, or without a remedy", c)
 		}
+	}
+}
+
+func TestCommandsThatWereNotSent(t *testing.T) {
+	source, err := analyse(t.Context(), "../scaffold/project")
+	left := unsent(source.commands)
+	left.strike([][]byte{[]byte(`{"add":{"take":1}}`), []byte("take")})
+	if err != nil || len(left) != 1 || left[0] != "take" {
+		t.Errorf("%q, %v", left, err)
 	}
 }

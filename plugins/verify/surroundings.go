@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,14 @@ type clock struct {
 	still bool
 }
 
+// String returns the value of pythonClockKey.
+func (c clock) String() string {
+	if c.still {
+		return fmt.Sprint(c.at, " still")
+	}
+	return fmt.Sprint(c.at)
+}
+
 // shift returns the difference to the host's clock, in seconds.
 func (c clock) shift() int64 { return c.at - time.Now().Unix() }
 
@@ -46,6 +55,8 @@ type aspect struct {
 	// set applies the aspect to the surroundings, with the first or the other value.
 	set func(s *surroundings, p *processes, other bool) error
 }
+
+func (a aspect) isClock() bool { return a.cause == theClock }
 
 // variables returns an aspect that consists of environment variables.
 func variables(c cause, one, other string, keys ...string) aspect {

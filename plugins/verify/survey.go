@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/plugins"
 )
 
 const (
@@ -31,7 +32,9 @@ const (
 // generates commands, and measures how many of them the machine accepts and how fast.
 func (v *verifier) survey(ctx context.Context) error {
 	m, err := v.processes.startOpened(ctx, plain)
-	if err != nil {
+	if e, ok := errors.AsType[*plugins.Error](err); ok {
+		return fmt.Errorf("%w; %w", e.Err, fsmtest.ErrNoVerdict) // the cause first, and not the path of a temporary file
+	} else if err != nil {
 		return err
 	}
 	defer m.Close()
@@ -54,7 +57,20 @@ func (v *verifier) survey(ctx context.Context) error {
 	if err != nil && !errors.Is(err, fsm.ErrLost) {
 		return err
 	}
+	v.unsent = v.commandNames(ctx, m)
+	v.unsent.strike(v.commands)
 	return nil
+}
+
+// farTimerYears returns in how many years a timer is due, if that is about as many as have passed
+// since 1970. Otherwise it returns 0.
+func farTimerYears(due int64) int {
+	const year = 36525 * day / 100
+	span := due/int64(time.Second) - commandsFrom
+	if span < commandsFrom-year || span > commandsFrom+year {
+		return 0
+	}
+	return int((span + year/2) / year)
 }
 
 // draw generates the commands and queries.
@@ -98,6 +114,7 @@ func (v *verifier) measure(ctx context.Context, m openedMachine) {
 	refusals := map[string]int{}
 	_ = feed(ctx, m, v.commands, func(results []fsm.Result) error {
 		for _, r := range results {
+			v.report.FarTimerYears = max(v.report.FarTimerYears, farTimerYears(r.Due))
 			if r.Err == "" || r.Err == fsm.Later {
 				v.report.Accepted++
 			} else {

@@ -11,7 +11,8 @@
 // process.go (the processes) and surroundings.go (what differs between the processes).
 // causes.go and source.go look for the reason of a fault. revived.go is the machine
 // that is killed. shrink.go and corpus.go handle the lists of commands. scripts.go has the
-// checks of invariants and upgrades.
+// checks of invariants and upgrades. language.go has the advice for each language, and commands.go
+// finds the commands that were not sent.
 package verify
 
 import (
@@ -107,6 +108,12 @@ type Report struct {
 	// Refusals lists the application errors, most frequent first. They show which kinds
 	// of command were always rejected and so never tested.
 	Refusals []Refusal `json:"refusals,omitempty"`
+	// Unsent lists the machine's commands that the run has not sent, and so has not tested. They are known
+	// only for commands of the form {"NAME": …}, and in Go only with Options.Source.
+	Unsent []string `json:"unsent,omitempty"`
+	// FarTimerYears is set if a timer was due after about as many years as have passed since 1970. A
+	// time was then probably given in place of a span.
+	FarTimerYears int `json:"far_timer_years,omitempty"`
 	// PerSecond is how many commands one process executed per second, in batches.
 	PerSecond int `json:"per_second"`
 
@@ -210,8 +217,8 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	}
 	// Ignore the error: if the source cannot be analysed, the report only lacks the suspicious
 	// lines.
-	v.suspects, _ = suspects(ctx, o.Source)
-	if v.processes, err = newProcesses(o, variablesRead(v.suspects)); err != nil {
+	v.source, _ = analyse(ctx, o.Source)
+	if v.processes, err = newProcesses(o, variablesRead(v.source.suspects)); err != nil {
 		return nil, err
 	}
 	defer v.processes.close()
@@ -238,7 +245,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		}
 		v.report.Checks = append(v.report.Checks, outcome)
 	}
-	v.report.Verdict = v.verdict()
+	v.report.Verdict, v.report.Unsent = v.verdict(), v.unsent
 	v.progress("")
 	return &v.report, nil
 }
@@ -272,7 +279,8 @@ type verifier struct {
 	old       *processes    // of Options.From
 	script    script.Script // of Options.Script
 	opened    fsm.Opened    // by a process that has ended
-	suspects  []Suspect
+	source    analysis
+	unsent    unsent
 	commands  [][]byte
 	queries   [][]byte
 	// unequal: equal states write different snapshots, so the checks do not compare

@@ -219,3 +219,22 @@ func TestShortCorpusLeavesNoCheckOut(t *testing.T) {
 		t.Errorf("%+v", r.Checks)
 	}
 }
+
+// Only the process that verify starts has the moved clock.
+func TestClockOfAnotherProgramIsNotClaimed(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("no process has its own clock here")
+	}
+	for _, line := range []string{"exec '%s'", "'%s'; exit"} {
+		o := withPlugin(t, served.Env(planted.Sound), verify.Options{Commands: 10, Only: []string{"open"}})
+		wrapper := t.TempDir() + "/wrapper"
+		if err := os.WriteFile(wrapper, fmt.Appendf(nil, "#!/bin/sh\n"+line+"\n", o.Plugin.Path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		o.Plugin = plugins.Spec{Name: "p", Path: wrapper, Env: o.Plugin.Env, AllowUnpinned: true}
+		r, err := verify.Run(t.Context(), o)
+		if err != nil || strings.Contains(fmt.Sprint(r.Differed), "clock") || !strings.Contains(fmt.Sprint(r.Alike), "the clock") {
+			t.Errorf("%s: %+v, %v", line, r, err)
+		}
+	}
+}

@@ -42,6 +42,9 @@ type ClusterConfig struct {
 	// node, counted from 0.
 	Blocks   string
 	BlocksOf func(i int) string
+	// Builds, if set, add their plugin blocks. A node then counts as ready without its machines,
+	// which may be halted.
+	Builds *Builds
 	// With AnyPorts the nodes get any free ports, not the preferred ones.
 	AnyPorts bool
 	LogLevel string
@@ -116,11 +119,9 @@ func NewCluster(c ClusterConfig) (*Cluster, error) {
 		n.cluster = cl
 		cl.Nodes = append(cl.Nodes, n)
 	}
-	for i, n := range cl.Nodes {
-		if err := cl.writeConfig(i, n); err != nil {
-			cl.tree.Kill()
-			return nil, err
-		}
+	if err := cl.writeConfigs(); err != nil {
+		cl.tree.Kill()
+		return nil, err
 	}
 	return cl, nil
 }
@@ -201,7 +202,18 @@ const SameTimeout = 500 * time.Millisecond
 
 var sameTimeouts = fmt.Sprintf("timing {\n  heartbeat = %[1]q\n  election  = %[1]q\n}\n", SameTimeout)
 
-func (cl *Cluster) writeConfig(i int, n *Node) error {
+func (cl *Cluster) writeConfigs() (err error) {
+	var builds string
+	if cl.c.Builds != nil {
+		builds, err = cl.c.Builds.Blocks()
+	}
+	for i := 0; err == nil && i < len(cl.Nodes); i++ {
+		err = cl.writeConfig(i, cl.Nodes[i], builds)
+	}
+	return err
+}
+
+func (cl *Cluster) writeConfig(i int, n *Node, builds string) error {
 	var join []string
 	for _, other := range cl.Nodes {
 		if other != n {
@@ -218,7 +230,7 @@ func (cl *Cluster) writeConfig(i int, n *Node) error {
 	}
 	text := fmt.Sprintf(nodeConfig, Quote(n.Name), Quote(n.DataDir),
 		Quote(Loopback(n.Gossip)), strings.Join(join, ", "), cl.c.Nodes,
-		Quote(Loopback(n.Peer)), Quote(n.ClientAddr()), Quote(cl.c.LogLevel), timeouts, blocks)
+		Quote(Loopback(n.Peer)), Quote(n.ClientAddr()), Quote(cl.c.LogLevel), timeouts, builds+blocks)
 	if err := os.WriteFile(n.Config, []byte(text), 0o600); err != nil {
 		return fmt.Errorf("write the configuration of node %s: %w", n.Name, err)
 	}
@@ -334,7 +346,7 @@ func (n *Node) ready(ctx context.Context, last error) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	probe := "/readyz"
-	if n.cluster.c.DebugSocket != "" {
+	if n.cluster.c.DebugSocket != "" || n.cluster.c.Builds != nil {
 		probe = "/readyz/clients"
 	}
 	answer, err := n.Get(ctx, probe)

@@ -8,5 +8,6 @@
 //
 // The package contains no consensus logic. It starts, kills, pauses and restarts processes,
 // injects faults into their networks and disks, chooses ports, writes configurations and
-// runs a client. Read process.go first, then cluster.go, faults.go and check.go.
+// runs a client. Read process.go first, then cluster.go, faults.go and check.go. builds.go and
+// bring.go keep a group's state across edits of the user's plugin.
 package dev

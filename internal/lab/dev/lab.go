@@ -44,11 +44,11 @@ const (
 	StateCut     = "cut off"
 )
 
-func newLab(ctx context.Context, r *Run, follow func(*Node)) *Lab {
+func newLab(r *Run, follow func(*Node)) *Lab {
 	l := &Lab{run: r, follow: follow, killed: map[*Process]bool{}, commands: puts()}
 	if r.Examples != nil {
 		var err error
-		l.commands, l.queries, err = r.Examples(ctx)
+		l.commands, l.queries, err = r.Examples()
 		switch {
 		case err != nil:
 			l.commands, l.mute = nil, err.Error()

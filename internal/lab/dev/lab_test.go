@@ -1,7 +1,6 @@
 package dev
 
 import (
-	"context"
 	"errors"
 	"testing"
 )
@@ -10,19 +9,19 @@ import (
 // examples there is no load, and Mute returns the reason.
 func TestLoadCommandsAreValid(t *testing.T) {
 	for name, c := range map[string]struct {
-		examples func(context.Context) (commands, queries [][]byte, err error)
+		examples func() (commands, queries [][]byte, err error)
 		mute     string
 		try, ask string
 	}{
 		"the bundled one": {nil, "", "kv put greeting hello -g g", "kv get greeting -g g"},
-		"yours": {func(context.Context) ([][]byte, [][]byte, error) {
+		"yours": {func() ([][]byte, [][]byte, error) {
 			return [][]byte{{0}, []byte("it's"), []byte(`{"add":1}`)}, [][]byte{nil, []byte("item 1")}, nil
 		}, "", `propose g '{"add":1}'`, "query g 'item 1'"},
-		"in bytes":    {func(context.Context) ([][]byte, [][]byte, error) { return [][]byte{{0}}, nil, nil }, "", "propose g COMMAND", "query g QUERY"},
-		"without any": {func(context.Context) ([][]byte, [][]byte, error) { return nil, nil, errors.New("it gives none") }, "it gives none", "propose g COMMAND", "query g QUERY"},
+		"in bytes":    {func() ([][]byte, [][]byte, error) { return [][]byte{{0}}, nil, nil }, "", "propose g COMMAND", "query g QUERY"},
+		"without any": {func() ([][]byte, [][]byte, error) { return nil, nil, errors.New("it gives none") }, "it gives none", "propose g COMMAND", "query g QUERY"},
 	} {
 		r := &Run{Groups: []Group{{Name: "g"}}, Examples: c.examples}
-		l := newLab(t.Context(), r, nil)
+		l := newLab(r, nil)
 		if l.Mute() != c.mute || (l.Rate() > 0) != (c.mute == "") || c.mute != "" && l.Do(ActLoad, "") == nil {
 			t.Errorf("%s: rate %d, mute %q", name, l.Rate(), l.Mute())
 		}

@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,20 +33,21 @@ type Run struct {
 	Nodes    int
 	AnyPorts bool
 	LogLevel string
-	// All groups run the plugin named Machine, with a replica on every node. Plugin returns the
-	// plugin's configuration block. If its argument is true, the block is for a plugin that
-	// corrupts its state.
+	// All groups run the plugin named Machine, with a replica on every node. For the bundled
+	// plugin, Plugin returns its configuration block. If its argument is true, the block is for a
+	// plugin that corrupts its state.
 	Groups  []Group
 	Machine string
 	Plugin  func(broken bool) string
+	// For the user's plugin, Builds has the blocks. Present is the label of the build to which the
+	// groups are brought, or "" if they stay as they are.
+	Builds  *Builds
+	Present string
 	// Engines are the names of the program's engines, between which groups can switch.
 	Engines []string
 	// Examples returns commands and queries that the user's machine accepts. It is nil for
 	// the bundled machine.
-	Examples func(context.Context) (commands, queries [][]byte, err error)
-	// PluginFiles are other files that the user's plugin reads, relative to its program's
-	// directory.
-	PluginFiles []string
+	Examples func() (commands, queries [][]byte, err error)
 	// Debug is nil unless the user debugs the plugin. The run must then have one node and one group.
 	Debug *Debug
 	// Break makes Check fail in one of the ways in Breaks.
@@ -90,13 +92,16 @@ var (
 func (r *Run) Serve(ctx context.Context) error {
 	return r.runUntilStopped(ctx, func(ctx context.Context) error {
 		statuses, err := r.start(ctx)
+		if err == nil && r.Builds != nil && r.Debug == nil {
+			err = r.bringGroups(ctx, statuses)
+		}
 		if err != nil {
 			return err
 		}
 		ctx, end := context.WithCancel(ctx)
 		defer end()
 		w := &watch{ctx: ctx, ended: make(chan ending)}
-		lab := newLab(ctx, r, w.follow)
+		lab := newLab(r, w.follow)
 		defer lab.close()
 		if r.Site != nil {
 			stop, err := r.openSite(lab)
@@ -105,7 +110,7 @@ func (r *Run) Serve(ctx context.Context) error {
 			}
 			defer stop()
 		}
-		r.introduce(ctx, statuses, lab)
+		r.introduce(statuses, lab)
 		if r.Debug == nil {
 			return r.watch(w, lab)
 		}
@@ -231,11 +236,13 @@ func (r *Run) end(hurry <-chan struct{}) error {
 }
 
 // blocks returns the plugin and group blocks of the i-th node, counted from 0.
-func (r *Run) blocks(i int) string {
-	text := r.Plugin(r.Break == breakCorrupt && i == r.Nodes-1)
+func (r *Run) blocks(i int) (text string) {
+	if r.Plugin != nil {
+		text = r.Plugin(r.Break == breakCorrupt && i == r.Nodes-1)
+	}
 	for _, g := range r.Groups {
 		text += fmt.Sprintf("\ngroup %s {\n  engine   = %s\n  machine  = %s\n  replicas = %d\n%s}\n",
-			Quote(g.Name), Quote(g.Engine), Quote("plugin:"+r.Machine), r.Nodes, timingLine(g.Engine))
+			Quote(g.Name), Quote(g.Engine), Quote("plugin:"+cmp.Or(r.Present, r.Machine)), r.Nodes, timingLine(g.Engine))
 	}
 	return text
 }
@@ -259,15 +266,24 @@ func timingLine(engine string) string {
 // engineOf returns what a group runs on now. One in a kept directory may have switched.
 func engineOf(s *pb.GroupStatusResponse) string { return s.GetInfo().GetSpec().GetEngine() }
 
-// start starts the cluster and waits until all replicas of every group are running. It
-// returns the status of each group.
+// start starts the cluster and waits until all replicas of every group are running, or halted at
+// a command of the user's plugin. It returns the status of each group.
 func (r *Run) start(ctx context.Context) ([]*pb.GroupStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	config, started := ClusterConfig{
 		Binary: r.Binary, Dir: r.Dir, Nodes: r.Nodes, AnyPorts: r.AnyPorts, LogLevel: r.LogLevel,
-		BlocksOf: r.blocks, Faults: r.Site != nil && runtime.GOOS != "windows",
+		BlocksOf: r.blocks, Builds: r.Builds, Faults: r.Site != nil && runtime.GOOS != "windows",
 	}, AllRunning(r.Nodes)
+	if r.Builds != nil {
+		running := started
+		started = func(s *pb.GroupStatusResponse) error {
+			if machineOf(s).GetState() == "halted" {
+				return settled(s)
+			}
+			return cmp.Or(running(s), settled(s))
+		}
+	}
 	if r.Debug != nil { // the machine comes when the user likes
 		config.DebugSocket, started = r.Debug.Socket, func(*pb.GroupStatusResponse) error { return nil }
 	}
@@ -295,7 +311,7 @@ func (r *Run) start(ctx context.Context) ([]*pb.GroupStatusResponse, error) {
 }
 
 // introduce prints the nodes, the groups and the commands to try.
-func (r *Run) introduce(ctx context.Context, statuses []*pb.GroupStatusResponse, lab *Lab) {
+func (r *Run) introduce(statuses []*pb.GroupStatusResponse, lab *Lab) {
 	found := fmt.Sprintf("%d nodes found each other by gossip", r.Nodes)
 	if r.Nodes == 1 {
 		found = "One node runs"
@@ -314,7 +330,7 @@ func (r *Run) introduce(ctx context.Context, statuses []*pb.GroupStatusResponse,
 	fmt.Fprintln(w, "\nGROUP\tENGINE\tNODE\tROLE\tPLUGIN PID")
 	for i, g := range r.Groups {
 		for _, n := range r.cluster.Nodes {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", g.Name, engineOf(statuses[i]), n.Name, roleOf(statuses[i], n), r.pluginOf(ctx, n, g))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", g.Name, engineOf(statuses[i]), n.Name, roleOf(statuses[i], n), pluginOf(statuses[i], n))
 		}
 	}
 	_ = w.Flush()
@@ -340,12 +356,13 @@ func roleOf(s *pb.GroupStatusResponse, n *Node) string {
 	return "-"
 }
 
-func (r *Run) pluginOf(ctx context.Context, n *Node, g Group) string {
-	pid, err := n.PluginPID(ctx, r.Machine, g.Name)
-	if err != nil {
-		return "-"
+func pluginOf(s *pb.GroupStatusResponse, n *Node) string {
+	for _, x := range s.GetReplicas() {
+		if pid := x.GetMachine().GetPid(); x.GetName() == n.Name && pid != 0 {
+			return fmt.Sprint(pid)
+		}
 	}
-	return fmt.Sprint(pid)
+	return "-"
 }
 
 // commands returns three command lines that a user can try on the last group.

@@ -1,0 +1,160 @@
+package dev
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"time"
+
+	"connectrpc.com/connect"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+)
+
+// Bring brings a group to the build with a label of ClusterConfig.Builds, with its state. It does what an operator does: it
+// gives the nodes the plugin block, and upgrades the group. If a command has halted the group, it resolves that with the build.
+// Last, it prunes the builds. It returns what it has changed, or "" if the group runs that build already.
+//
+// If the group refuses the build, the error says why, and the group keeps the one that it has. Do not call it concurrently.
+func (cl *Cluster) Bring(ctx context.Context, group, label string) (changed string, err error) {
+	before, err := cl.AwaitGroup(ctx, group, settled)
+	if err == nil {
+		err = cl.install(ctx, label)
+	}
+	if err != nil {
+		return "", err
+	}
+	leader, err := cl.Leader(before)
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, cl.prune(ctx, leader)) }()
+	machine := "plugin:" + label
+	switch m := machineOf(before); {
+	case m.GetRuns() == machine:
+		return "", nil
+	case m.GetState() == "halted":
+		changed = fmt.Sprintf("has executed command %d, which had halted it, with %s", m.GetHalted().GetNumber(), label)
+		_, err = leader.RPC().Resolve(ctx, &pb.ResolveRequest{Group: group, At: m.GetHalted().GetNumber(), Upgrade: machine})
+	default:
+		changed = "was upgraded to " + label
+		_, err = leader.RPC().Upgrade(ctx, &pb.UpgradeRequest{Group: group, Machine: machine})
+	}
+	if e, ok := errors.AsType[*connect.Error](err); ok {
+		return "", errors.New(e.Message())
+	} else if err != nil {
+		return "", err
+	}
+	_, err = cl.AwaitGroup(ctx, group, func(s *pb.GroupStatusResponse) error {
+		if runs := machineOf(s).GetRuns(); runs != machine {
+			return fmt.Errorf("group %s still runs %s", group, runs)
+		}
+		return settled(s)
+	})
+	return changed, err
+}
+
+// settled is a condition for AwaitGroup: the replicas that can be reached run the same machine, and have
+// executed the whole log or are halted in it. A machine that runs may still be on its way to a command that
+// crashes it.
+func settled(s *pb.GroupStatusResponse) error {
+	leading := machineOf(s)
+	for _, r := range s.GetReplicas() {
+		switch m := r.GetMachine(); {
+		case !r.GetReachable() && r.GetNode() != s.GetLeader():
+		case m.GetState() != "running" && m.GetState() != "halted":
+			return fmt.Errorf("the machine of group %s on %s is %s: %s", s.GetInfo().GetSpec().GetName(), r.GetName(), m.GetState(), m.GetError())
+		case m.GetState() != leading.GetState(), m.GetRuns() != leading.GetRuns(), m.GetState() == "running" && r.GetApplied() < r.GetLast():
+			return fmt.Errorf("the replica of group %s on %s is still behind", s.GetInfo().GetSpec().GetName(), r.GetName())
+		}
+	}
+	return nil
+}
+
+// machineOf returns the leader's machine.
+func machineOf(s *pb.GroupStatusResponse) *pb.MachineStatus {
+	for _, r := range s.GetReplicas() {
+		if r.GetNode() == s.GetLeader() {
+			return r.GetMachine()
+		}
+	}
+	return nil
+}
+
+// labelOf returns the label of the plugin that a group runs.
+func labelOf(s *pb.GroupStatusResponse) string {
+	return strings.TrimPrefix(machineOf(s).GetRuns(), "plugin:")
+}
+
+// install makes the running nodes load the block of a build, unless they have started with it.
+func (cl *Cluster) install(ctx context.Context, label string) error {
+	if err := cl.writeConfigs(); err != nil {
+		return err
+	}
+	for _, n := range cl.Nodes {
+		for told := false; cl.stateOf(n) == StateRunning; told = true {
+			_, err := n.RPC().PluginInfo(ctx, &pb.PluginInfoRequest{Name: label})
+			if err == nil {
+				break
+			}
+			if !told && n.Process().Signal(syscall.SIGHUP) != nil || !notify.Sleep(ctx, 20*time.Millisecond) {
+				return fmt.Errorf("node %s has not loaded %s: %w (its log: %s)", n.Name, label, err, n.Log)
+			}
+		}
+	}
+	return nil
+}
+
+// prune removes the old builds that no group runs.
+func (cl *Cluster) prune(ctx context.Context, ask *Node) error {
+	all, err := ask.RPC().ListGroups(ctx, &pb.ListGroupsRequest{})
+	if err != nil {
+		return nil // the next call prunes
+	}
+	var inUse []string
+	for _, g := range all.GetGroups() {
+		s, err := cl.Status(ctx, g.GetSpec().GetName())
+		if err != nil {
+			return nil
+		}
+		inUse = append(inUse, strings.TrimPrefix(g.GetSpec().GetMachine(), "plugin:"))
+		for _, r := range s.GetReplicas() {
+			inUse = append(inUse, strings.TrimPrefix(r.GetMachine().GetRuns(), "plugin:"))
+		}
+	}
+	return errors.Join(cl.c.Builds.Prune(inUse...), cl.writeConfigs())
+}
+
+// bringGroups brings the run's groups to the present build, and tells the user. It updates their statuses.
+func (r *Run) bringGroups(ctx context.Context, statuses []*pb.GroupStatusResponse) error {
+	for i, g := range r.Groups {
+		var refusal error
+		changed := ""
+		if r.Present != "" {
+			within, cancel := context.WithTimeout(ctx, startWithin)
+			changed, refusal = r.cluster.Bring(within, g.Name, r.Present)
+			cancel()
+		}
+		s, err := r.cluster.Status(ctx, g.Name)
+		if err != nil {
+			return err
+		}
+		statuses[i] = s
+		if changed != "" {
+			fmt.Fprintf(r.Out, "%s %s\n", g.Name, changed)
+		}
+		if refusal != nil {
+			fmt.Fprintf(r.Out, "%s runs %s, and not the present files: %v\n", g.Name, labelOf(s), refusal)
+		}
+		if m := machineOf(s); m.GetState() == "halted" {
+			fmt.Fprintf(r.Out, "%s is halted at command %d: %s\n  mend the machine and start again, or go on without the command: %s group resolve %[1]s --at %[2]d --skip\n",
+				g.Name, m.GetHalted().GetNumber(), m.GetHalted().GetCause(), r.Command)
+		} else if refusal != nil {
+			fmt.Fprintf(r.Out, "  mend the machine and start again, or add flags to: %s group upgrade %s --plugin %s\n", r.Command, g.Name, r.Present)
+		}
+	}
+	return nil
+}
