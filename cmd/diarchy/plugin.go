@@ -50,11 +50,12 @@ type pluginRow struct {
 }
 
 type processRow struct {
-	Group    string    `json:"group"`
-	PID      int64     `json:"pid"`
-	State    string    `json:"state"`
-	Since    time.Time `json:"since"`
-	Restarts int64     `json:"restarts"`
+	Group       string    `json:"group"`
+	PID         int64     `json:"pid"`
+	State       string    `json:"state"`
+	Since       time.Time `json:"since"`
+	Restarts    int64     `json:"restarts"`
+	Interpreter string    `json:"interpreter,omitempty"`
 }
 
 func pluginRowOf(p *pb.Plugin) pluginRow {
@@ -63,7 +64,7 @@ func pluginRowOf(p *pb.Plugin) pluginRow {
 		Protocols: p.GetProtocols(), Problem: p.GetProblem(), Processes: []processRow{},
 	}
 	for _, x := range p.GetProcesses() {
-		r.Processes = append(r.Processes, processRow{x.GetGroup(), x.GetPid(), x.GetState(), time.Unix(0, x.GetSince()), x.GetRestarts()})
+		r.Processes = append(r.Processes, processRow{x.GetGroup(), x.GetPid(), x.GetState(), time.Unix(0, x.GetSince()), x.GetRestarts(), x.GetInterpreter()})
 	}
 	return r
 }
@@ -93,8 +94,8 @@ func printPlugin(cmd *cobra.Command, p *pb.Plugin) error {
 	}
 	rows := [][]string{}
 	for _, x := range r.Processes {
-		rows = append(rows, []string{x.Group, fmt.Sprint(x.PID), x.State, age(time.Since(x.Since)), fmt.Sprint(x.Restarts)})
+		rows = append(rows, []string{x.Group, fmt.Sprint(x.PID), x.State, age(time.Since(x.Since)), fmt.Sprint(x.Restarts), orDash(x.Interpreter)})
 	}
 	fmt.Fprintln(cmd.OutOrStdout())
-	return writeTable(cmd.OutOrStdout(), []string{"GROUP", "PID", "STATE", "SINCE", "RESTARTS"}, rows)
+	return writeTable(cmd.OutOrStdout(), []string{"GROUP", "PID", "STATE", "SINCE", "RESTARTS", "INTERPRETER"}, rows)
 }

@@ -106,11 +106,11 @@ func pluginOf(i plugins.Info) *pb.Plugin {
 		Protocols: []uint32{fsmpb.ProtocolVersion},
 	}
 	for _, r := range i.Running {
-		state := "starting"
+		process := &pb.PluginProcess{Group: r.Group, Pid: int64(r.PID), State: "starting", Since: r.Started.UnixNano()}
 		if r.Machine != nil {
-			state = "running"
+			process.State, process.Interpreter = "running", r.Machine.Process.Interpreter
 		}
-		p.Processes = append(p.Processes, &pb.PluginProcess{Group: r.Group, Pid: int64(r.PID), State: state, Since: r.Started.UnixNano()})
+		p.Processes = append(p.Processes, process)
 	}
 	return p
 }

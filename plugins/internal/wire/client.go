@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -38,6 +40,7 @@ type Client struct {
 	replyBytesMax int
 	// commandBytes and resultBytes are the group's limits. Open sends them to the plugin.
 	commandBytes, resultBytes int
+	interpreter               string // set by Open
 
 	// apply carries the batches: Begin sends them, Finish receives the results.
 	apply  batches
@@ -119,6 +122,7 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 		}
 		c.queries = newQueries(c, conn)
 	}
+	c.interpreter = fmt.Sprintf("%.64s", strings.Map(printable, r.GetInterpreter()))
 	var size func() int64
 	if c.size.Store(r.GetStateBytes()); r.GetCapabilities().GetQuota() {
 		size = c.size.Load
@@ -423,3 +427,13 @@ type statusError struct{ *status.Status }
 
 func (e *statusError) Error() string              { return e.Message() }
 func (e *statusError) GRPCStatus() *status.Status { return e.Status }
+
+// Interpreter returns what runs the plugin's program, or "" if the plugin has not said so. Call it after Open.
+func (c *Client) Interpreter() string { return c.interpreter }
+
+func printable(r rune) rune {
+	if !unicode.IsPrint(r) {
+		return ' '
+	}
+	return r
+}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log"
 	"net"
+	"runtime"
 	"strings"
 	"sync"
 
@@ -72,7 +73,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 	}
 	return &fsmpb.OpenReply{
 		Name: o.Name, Version: o.Version, Host: o.Host, Failure: failureOf(err), Lane: s.events.Lane != nil, LaneQueries: s.events.Lane != nil,
-		StateBytes: s.stateBytes(err),
+		StateBytes: s.stateBytes(err), Interpreter: runtime.Version(),
 		Capabilities: &fsmpb.Capabilities{
 			Digest: o.Capabilities.Digest, Durable: o.Capabilities.Durable, Ticks: o.Capabilities.Ticks,
 			Events: o.Capabilities.Events, Callers: o.Capabilities.Callers, Invariant: o.Invariant != nil, Next: o.Next != nil,

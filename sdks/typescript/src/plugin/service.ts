@@ -66,6 +66,7 @@ export class Service {
       host,
       lane: true,
       laneQueries: true,
+      interpreter: `Node ${process.versions.node}`,
       stateBytes: this.#size(),
     };
   }

@@ -1,5 +1,6 @@
 """The service Machine of docs/plugin-protocol.md: messages in, messages out. Its methods have the protocol's names."""
 
+import platform
 import tempfile
 import threading
 import traceback
@@ -55,6 +56,7 @@ class Service:
         return pb.OpenReply(
             name=machine.name, version=machine.version, capabilities=capabilities, host=host,
             lane=True, lane_queries=True, state_bytes=machine.state_bytes(),
+            interpreter=f"{platform.python_implementation()} {platform.python_version()}",
         )  # fmt: skip
 
     def Apply(self, requests: Iterable[Any]) -> Iterator[Any]:
