@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,7 @@ type hosted struct {
 	// live has the same value as the field "group" while the replica takes requests, and is
 	// nil otherwise.
 	live    atomic.Pointer[replica.Group]
+	closing atomic.Pointer[replica.Group] // no longer live, but a lone voter still logs its last digest
 	logGate logGate
 	helm    *helm.Helm
 
@@ -201,7 +203,7 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours, TempBudget: r.room.Temp,
 		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
 		ClusterTime: func(now time.Time) (time.Time, bool) {
-			now, ok := r.rollCall.ClusterTime(now, r.live.Load())
+			now, ok := r.rollCall.ClusterTime(now, cmp.Or(r.live.Load(), r.closing.Load()))
 			return now, ok && r.rollCall.Witness(id, info.Incarnation) == ""
 		},
 		Machines:  func(name string) (fsm.Factory, error) { return r.cfg.Machines(info.Name, name) },
@@ -287,6 +289,7 @@ func (r *hosted) close(g *replica.Group) {
 	r.mu.Lock()
 	ctx := r.closeCtx
 	r.mu.Unlock()
+	r.closing.Store(g)
 	if err := g.Close(ctx); err != nil {
 		r.log.Warn("close replica", "group", r.info().Name, "err", err)
 	}

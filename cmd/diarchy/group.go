@@ -28,7 +28,7 @@ func groupCommand(io stdio) *cobra.Command {
 		changeCommand("demote", pb.ChangeOp_CHANGE_OP_DEMOTE, "Make a voter a learner"),
 		changeCommand("remove", pb.ChangeOp_CHANGE_OP_REMOVE, "Remove a node's replica from the group"),
 		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(), groupQuotaCommand(), groupOnCrashCommand(), groupEngineCommand(),
-		groupUpgradeCommand(), groupRebuildCommand(), groupResolveCommand(), groupRecoverCommand(), groupExportCommand(), snapshotCommand(io),
+		groupUpgradeCommand(), groupRebuildCommand(), groupAcceptCommand(), groupResolveCommand(), groupRecoverCommand(), groupExportCommand(), snapshotCommand(io),
 	))
 }
 

@@ -42,6 +42,8 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 		}
 	}
 	e.checkDigests(leader)
+	e.checkReplays()
+	e.checkInterpreters()
 	e.checkHalted()
 	e.checkSkips()
 	e.checkSnapshots()
@@ -157,7 +159,7 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 		e.add(service.Warning, "stands-aside", r.Name, "replica %s stands aside: it stores and votes, and executes commands again when its node has the memory for the group's state", r.Name)
 	case m.State == "slow":
 		e.add(service.Warning, nameOf(service.MachineSlow), r.Name, "the machine of replica %s is slow: %s", r.Name, m.Err)
-	case m.State == "down", m.State == "halted", r.Condition == service.MachineDown && m.State != "quarantined":
+	case m.State == "down", m.State == "halted", r.Condition == service.MachineDown && m.State != "quarantined" && m.State != service.MachineRewritten:
 		p := e.add(service.Warning, nameOf(service.MachineDown), r.Name, "the machine of replica %s is %s", r.Name, strings.TrimSuffix(m.State+": "+m.Err, ": "))
 		if len(e.Placed) > 1 && strings.Contains(m.Err, NotCovered) {
 			advise(p, "; '%s' gives it the leader's state", e.command("rebuild", r.Name))

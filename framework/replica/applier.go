@@ -60,6 +60,8 @@ type applier struct {
 	noSnapshots       bool            // the machine does not support snapshots
 	lostInHandover    engine.Position // of the upgrade in which the machine was last lost while it captured its state
 	quarantinedAt     engine.Position // position of the entry that quarantined this replica (see quarantine.go); 0 if it was not quarantined when last closed
+	inQuarantine      bool            // the log has quarantined this replica
+	audit             audit
 	snapshotAtOpen    engine.Position // position of the engine's snapshot when this replica opened
 	replayTo          engine.Position // the machine replays entries up to this position
 	poison            poison.Guard
@@ -112,7 +114,7 @@ type shared struct {
 	machineDirs   dirStore
 	kept          atomic.Pointer[keptState] // of the last upgrade
 	compared      atomic.Pointer[service.DigestReport]
-	quarantined   atomic.Bool
+	quarantined   atomic.Bool // by the log, or because its past was rewritten (builds.go)
 	aside         atomic.Bool // the machine must be closed (aside.go)
 	lacksState    atomic.Bool // the last start of a machine has failed with errNoState
 	renumbering   atomic.Bool // the group was recovered, and its numbers may not have jumped yet (see numbers.go)
@@ -172,7 +174,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 // newApplier must be called after the engine has started. Only the goroutine of method run may
 // use the result.
 func newApplier(s *shared) *applier {
-	a := &applier{shared: s, stored: s.consensus, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine()}
+	a := &applier{shared: s, stored: s.consensus, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
 	s.loadUnsaved()
 	a.openSkipped()
 	if a.loadHalt(); a.quarantinedAt != 0 {
@@ -216,6 +218,9 @@ func (a *applier) awaitWork() bool {
 		}
 		if f := a.state.unsaved.last.Load(); f != nil {
 			retry = time.After(max(f.untilRetry(a.runningSince), time.Second)) // it may be overdue, as while the machine is halted
+		}
+		if a.audit.OnProbation() {
+			retry = time.After(leadEvery) // nothing announces that the log was cut
 		}
 	} else if !a.aside.Load() {
 		retry = time.After(time.Until(a.reloadAt))
@@ -279,6 +284,7 @@ func (a *applier) advance(t taken) []engine.Entry {
 		a.machineLost(err)
 		return nil
 	}
+	a.concludeAudit()
 	a.snapshotIfDue()
 	clear(t.entries)
 	return t.entries

@@ -322,7 +322,8 @@ func (a *applier) publish() {
 	a.publishUsage()
 	a.reach(a.at, a.st.number)
 	a.progress.set(a.at, a.st.number, a.st.time, a.history)
-	if a.at < a.replayTo || a.state.phase() != phaseReplaying {
+	a.audit.Advance(a.at, a.st.number)
+	if a.at < a.replayTo || a.audit.Holds() || a.state.phase() != phaseReplaying {
 		return
 	}
 	a.runningSince = time.Now()

@@ -23,12 +23,35 @@ func (l *leader) compareReplicas(ctx context.Context, s *engine.Status) {
 // nil if there is none.
 func (l *leader) nextComparison(s *engine.Status) *digests.Comparison {
 	own := l.compared.Load()
-	if own == nil || l.cfg.PeerState == nil || len(s.Membership.Members) < 2 || l.quarantined.Load() {
+	if own == nil || l.cfg.PeerState == nil || l.quarantined.Load() {
 		return nil
+	}
+	if len(s.Membership.Members) < 2 && !l.state.healthy(patienceOfLeader) {
+		return nil // no machine would execute the entry
 	}
 	members := l.collectDigests(s.Membership, own)
 	_, number, _, _ := l.progress.get()
 	return digests.Next(own, members, number)
+}
+
+// logLastDigest lets a lone voter that is closing log the digest of its last command, so that its next replay can be
+// compared to the end. One entry marks the point, and the next has its digest. Other groups go on without this replica.
+func (g *Group) logLastDigest(ctx context.Context) {
+	s, l := g.office.look()
+	if l == nil || s.Membership.Voters() != 1 || g.consensus.volatile() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
+	defer cancel()
+	for range 2 {
+		c := l.nextComparison(&s)
+		if c == nil {
+			return
+		}
+		if _, err := g.proposer.controlUnchecked(ctx, c.Encode()); err != nil {
+			return // the next replay has less to compare
+		}
+	}
 }
 
 func (l *leader) collectDigests(ms engine.Membership, own *service.DigestReport) []digests.Member {

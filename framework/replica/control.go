@@ -85,6 +85,9 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 			a.st.digests.Quarantine(id, a.st.number)
 		} else {
 			a.st.digests.Readmit(id, a.st.number)
+			if id == a.cfg.Self {
+				a.voidAudit(at)
+			}
 		}
 		a.applyQuarantine(at)
 		return nil, nil

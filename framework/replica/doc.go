@@ -36,7 +36,7 @@
 //	statefile  snapshots, backups and exports    snapshots.go, backup.go, export.go; playback.go plays an export
 //	staging    payloads and temporary files      staging.go tries and fetches a backup, restore.go commits it
 //	poison     finds a command that crashes      halt.go stops the machine before it, resolve.go decides; skip.go does without an operator
-//	digests    finds replicas that diverge       compare.go collects, quarantine.go acts
+//	digests    finds replicas that diverge       compare.go collects, quarantine.go acts; builds.go audits a replay
 //	turns      shares a node among heavy groups  consensus.go
 //
 // outputs.go passes a machine's events and later answers on, and early.go holds those that arrive before their

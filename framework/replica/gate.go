@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // This file is the gate: it alone decides whether this replica may answer. There are two questions. Can what the
@@ -27,14 +28,16 @@ type condition struct {
 	err         error  // why the machine is down
 	serving     bool   // a machine is attached, and has its state
 	quarantined string // why the replica is quarantined, "" while it is not
-	leaving     bool   // the replica must stand aside, even if its machine still runs
-	skipping    bool   // the machine is started again in order to skip a command
-	aside       bool   // the replica has stood aside, and no machine has run or failed since
-	// unproven: the replica was rebuilt, or was quarantined when it last stopped, and no machine has caught up since.
+	// replay is what the replica's last replay has found, or nil. A new program may have rewritten the past.
+	replay   *service.Replay
+	leaving  bool // the replica must stand aside, even if its machine still runs
+	skipping bool // the machine is started again in order to skip a command
+	aside    bool // the replica has stood aside, and no machine has run or failed since
+	// unproven: the replica was rebuilt, was quarantined when it last stopped, or has a new program, and no machine has caught up since.
 	unproven bool
 }
 
-var errUnproven = engine.ErrNotLeader.Because("this replica was quarantined or rebuilt, and its machine has not caught up yet")
+var errUnproven = engine.ErrNotLeader.Because("this replica was quarantined or rebuilt or has a new program, and its machine has not caught up yet")
 
 // errSkipping is returned as it is, because reads compare with it: they wait for the next machine.
 var errSkipping error = engine.ErrMachineDown.Because("this replica's machine is starting again, to skip a command")
@@ -56,7 +59,7 @@ func (c condition) refusal(r request) error {
 		}
 	}
 	switch runs := c.phase == phaseRunning || c.phase == Halted; {
-	case runs && c.quarantined != "":
+	case runs && (c.quarantined != "" || c.replay.Rewrites()):
 		return onlyHere(c.distrust())
 	case runs && c.serving:
 		return nil
@@ -77,6 +80,8 @@ func (c condition) refusal(r request) error {
 // distrust returns why what the replica has executed may differ from the group's, or nil.
 func (c condition) distrust() error {
 	switch {
+	case c.replay.Rewrites():
+		return engine.ErrNotLeader.Because("this replica does not serve: %s; 'diarchy group status' shows the ways out", c.replay)
 	case c.quarantined != "":
 		return engine.ErrNotLeader.Because("this replica is quarantined: %s", c.quarantined)
 	case c.unproven:

@@ -40,6 +40,7 @@ func (g *Group) Close(ctx context.Context) error {
 	g.stop()
 	g.loops.Wait()
 	g.drain(ctx)
+	g.logLastDigest(ctx)
 	g.transferBeforeClose(ctx)
 	err := g.consensus.close(ctx)
 	g.a.state.set(phaseStopped, nil)

@@ -9,7 +9,7 @@ import (
 )
 
 // home is the directory of a replica. Besides the engine's directory it has the staged payloads, the
-// machines' directories, and the records of a halt and of a quarantine.
+// machines' directories, and the records of a halt, of a quarantine, and of the builds that have run the log.
 type home struct {
 	fs  storage.FS
 	dir string

@@ -50,7 +50,8 @@ type machineState struct {
 	rebuilds    uint64        // the calls of setUnproven
 	busy        time.Time     // when the current call into the machine began
 	held        *heldMachine
-	quarantined string // why the replica is quarantined, "" while it is not
+	quarantined string          // why the replica is quarantined, "" while it is not
+	replay      *service.Replay // see condition; never modified
 
 	// These need no lock. They are nil for none.
 	upgrade   atomic.Pointer[pendingUpgrade]          // waits for its outcome; never modified
@@ -78,6 +79,14 @@ func (s *machineState) setQuarantined(why string) {
 	s.mu.Lock()
 	s.quarantined = why
 	s.mu.Unlock()
+}
+
+// setReplay reports whether the finding is another than before.
+func (s *machineState) setReplay(found *service.Replay) (changed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed, s.replay = s.replay != found, found
+	return changed
 }
 
 // heldMachine is a machine that has not been closed yet. The goroutine that detaches it
@@ -309,26 +318,26 @@ func (s *machineState) condition() (_ condition, rebuilds uint64) {
 }
 
 func (s *machineState) conditionLocked() condition {
-	return condition{phase: s.now, err: s.err, serving: s.held != nil && s.held.serving, quarantined: s.quarantined, aside: s.aside, unproven: s.unproven, skipping: s.skipping}
+	return condition{phase: s.now, err: s.err, serving: s.held != nil && s.held.serving, quarantined: s.quarantined, replay: s.replay, aside: s.aside, unproven: s.unproven, skipping: s.skipping}
 }
 
 // healthy reports whether this replica can execute commands now.
 func (s *machineState) healthy(stallAfter time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.now == phaseRunning && s.quarantined == "" && !s.isSlow(stallAfter)
+	return s.now == phaseRunning && s.quarantined == "" && !s.replay.Rewrites() && !s.isSlow(stallAfter)
 }
 
 func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := service.MachineStatus{
-		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version, Aside: s.aside, Skipping: s.skipping,
+		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version, Aside: s.aside, Skipping: s.skipping, Replay: s.replay,
 		Since: s.since, Restarts: s.restarts, Machine: s.active.Name, UpgradedAt: s.active.Since, Upgrade: s.upgrade.Load().status(),
 		SnapshotFailure: s.unsaved.last.Load().status(),
 	}
 	if p := s.opened.Process; p != nil && s.held != nil && s.held.serving {
-		m.PID, m.SHA256, m.Started = p.PID, p.SHA256, p.Started
+		m.PID, m.SHA256, m.Started, m.Interpreter = p.PID, p.SHA256, p.Started, p.Interpreter
 	}
 	if s.lost != nil {
 		m.Lost, m.LostAt = s.lost.Error(), s.lostAt
@@ -339,6 +348,9 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	}
 	if s.now == phaseRunning && s.quarantined != "" {
 		m.State, m.Err = machineQuarantined, s.quarantined
+	}
+	if s.now == phaseRunning && s.replay.Rewrites() {
+		m.State, m.Err = service.MachineRewritten, s.replay.String()
 	}
 	if s.err != nil {
 		m.Err = s.err.Error()

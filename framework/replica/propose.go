@@ -128,7 +128,7 @@ func (p *proposer) checkCommand(ctx context.Context, c *service.Command) error {
 		return err
 	}
 	if p.quarantined.Load() {
-		return errHandingOver
+		return p.whyQuarantined()
 	}
 	if err := p.checkRenumbered(); err != nil {
 		return err

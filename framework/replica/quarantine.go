@@ -16,7 +16,7 @@ import (
 // leadership over, does not answer clients (gate.go), and does not take or send snapshots.
 
 var (
-	errQuarantined = engine.ErrMaybe.Because("this replica was quarantined before it could answer: its results differ from the majority's")
+	errQuarantined = engine.ErrMaybe.Because("this replica was quarantined before it could answer: its results differ from the group's")
 	errHandingOver = engine.ErrNotLeader.Because("this replica is quarantined and hands leadership over")
 )
 
@@ -29,6 +29,8 @@ func (a *applier) compare(d *codec.Decoder, at engine.Position) error {
 		return unknownEntry(at, errUnknownControl)
 	}
 	ds := &a.st.digests
+	a.audit.Check(ds, &c, a.cfg.Self, at)
+	a.applyAudit()
 	ds.FindDivergent(&c)
 	if a.isNew(at) {
 		a.logFindings(c.Number)
@@ -90,21 +92,33 @@ func (a *applier) logFindings(number uint64) {
 // may start the quarantine again.
 func (a *applier) applyQuarantine(at engine.Position) {
 	ds := &a.st.digests
-	a.compared.Store(ds.Clone())
+	a.compared.Store(a.audit.Report(ds))
 	now := ds.Quarantined(a.cfg.Self)
-	if now == a.quarantined.Load() || !now && at < a.replayTo {
+	if now == a.inQuarantine || !now && at < a.replayTo {
 		return
 	}
 	why := ""
 	if now {
 		why = ds.Standing(a.cfg.Self).String()
 	}
-	a.quarantined.Store(now)
+	a.inQuarantine = now
+	a.noteDistrust()
 	a.state.setQuarantined(why)
 	if err := a.saveQuarantine(now, at); err != nil {
 		a.log.Warn("the quarantine of this replica could not be saved: after a restart it may briefly answer stale reads", "err", err)
 	}
 	a.changed()
+}
+
+// noteDistrust is called when a quarantine begins or ends, and when the audit's finding changes.
+func (a *applier) noteDistrust() { a.quarantined.Store(a.inQuarantine || a.audit.Found.Rewrites()) }
+
+// whyQuarantined is the refusal of a command while the field "quarantined" is set.
+func (s *shared) whyQuarantined() error {
+	if c, _ := s.state.condition(); c.replay.Rewrites() && s.consensus.mustLead() == nil {
+		return onlyHere(c.distrust()) // no other replica may be fit to lead
+	}
+	return errHandingOver
 }
 
 // A quarantine begins with an entry in the log. After a restart, the replica must not

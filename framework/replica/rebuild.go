@@ -24,6 +24,8 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 	switch _, member := s.Membership.Find(id); {
 	case s.Role != engine.RoleLeader:
 		return NotLeader(s)
+	case g.Status().Machine.Replay.Rewrites():
+		return engine.ErrConflict.Because("another build has rewritten the leader's own state: see 'diarchy group status %s'; nothing was changed", g.cfg.Identity.Name)
 	case id == g.cfg.Self && allAreQuarantined(g.a.compared.Load(), s.Membership):
 		_, err := g.proposer.controlUnchecked(ctx, append([]byte{byte(codec.ControlReadmit)}, id...))
 		return err

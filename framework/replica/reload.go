@@ -23,11 +23,18 @@ func (a *applier) reload() error {
 	a.closeMachine()
 	a.state.set(phaseStarting, nil)
 	a.changed()
+	if err := a.discardRewrittenData(); err != nil {
+		return err
+	}
 	at, err := a.restoreNewest()
 	if err != nil {
 		return err
 	}
-	if at > max(a.progress.position(), a.snapshotAtOpen) {
+	foreign := at > max(a.progress.position(), a.snapshotAtOpen)
+	if err := a.beginAudit(foreign); err != nil {
+		return err
+	}
+	if foreign {
 		// The snapshot came from another replica, and its state includes commands that
 		// this replica has not executed. The replica will never have their results, so
 		// their callers must get an error. Otherwise they would wait for ever.
@@ -66,6 +73,7 @@ func (a *applier) witnessHistory() {
 
 func (a *applier) serve() {
 	a.witnessHistory()
+	a.meetBuild()
 	a.state.serve(a.opened, a.st.active)
 }
 

@@ -86,6 +86,7 @@ func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at en
 		return err
 	}
 	a.at = at
+	a.voidAudit(at)
 	a.applyQuarantine(at)
 	a.publish()
 	a.serve()

@@ -193,7 +193,7 @@ func (c *course) memberEras(ctx context.Context, members []engine.Member) map[en
 	out := map[engine.NodeID]memberEra{}
 	for range members {
 		if s := <-answers; s.Node != "" && s.Role != engine.RoleStopped.String() {
-			out[s.Node] = memberEra{s.Era, s.Machine.State == "quarantined"}
+			out[s.Node] = memberEra{s.Era, s.Machine.State == "quarantined" || s.Machine.State == service.MachineRewritten}
 		}
 	}
 	return out

@@ -11,6 +11,8 @@
 // its replica cannot continue the sum. It is blind: it reports no digests until the
 // leader makes all replicas restart their sums.
 //
-// The package only computes. It asks no replica and closes no gate: compare.go and quarantine.go in package replica do.
-// Its verdicts depend on the log alone, so all replicas reach the same. Read digests.go first.
+// The digests in the log also tell whether a replay has the results that the commands first had (audit.go).
+//
+// The package only computes. It asks no replica and closes no gate: compare.go, quarantine.go and builds.go in package replica do.
+// Its verdicts on divergence depend on the log alone, so all replicas reach the same. Read digests.go first.
 package digests

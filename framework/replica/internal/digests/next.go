@@ -111,5 +111,7 @@ func digestsAt(members []Member, number uint64, wait bool) ([]memberDigest, bool
 		}
 		out = append(out, d)
 	}
-	return out, len(kinds) > 1 || known > 1 && 2*known > voters
+	// A lone voter has nobody to differ from, but its replays need its digests in the log (see Audit).
+	lone := !slices.ContainsFunc(out, func(d memberDigest) bool { return d.voter && d.word != digestKnown }) && known == 1
+	return out, len(kinds) > 1 || lone || known > 1 && 2*known > voters
 }

@@ -1,0 +1,196 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/storage"
+)
+
+// A replay by another build may give other results than those that were acknowledged. digests.Audit finds that out,
+// and this file acts on it. A replica whose past a new program has rewritten behaves like a quarantined one, but
+// writes nothing about it to the log. Its snapshot and log stay as they were, so the former build mends it.
+
+// buildsFile has a digests.Record. Earlier releases neither write nor read it.
+const buildsFile = "builds.json"
+
+// audit is the applier's digests.Audit, with what is on the disk. That of a Playback has never begun, and does nothing.
+type audit struct {
+	digests.Audit
+	saved     digests.Record
+	begun     bool
+	endAtOpen engine.Position // the end of the log when this replica opened
+}
+
+func (s *shared) loadAudit() audit {
+	var r digests.Record
+	if err := storage.ReadJSON(s.home.fs, s.home.path(buildsFile), &r); err != nil {
+		if r = (digests.Record{}); !errors.Is(err, fs.ErrNotExist) {
+			s.log.Warn("cannot read which build has run this replica's log: the present one counts as that", "err", err)
+		}
+	}
+	return audit{Audit: digests.Audit{Record: r}, saved: r, endAtOpen: s.consensus.status().Last}
+}
+
+// discardRewrittenData is called before a machine starts. A durable one would go on from the state that was rewritten.
+func (a *applier) discardRewrittenData() error {
+	if !a.audit.Found.Rewrites() {
+		return nil
+	}
+	a.discardOutputs()
+	a.ignoreMachineData = true
+	return removeMachineDirs(a.home, machineDirPrefix)
+}
+
+// beginAudit is called when a machine has loaded a state, which may have come from another replica.
+func (a *applier) beginAudit(foreign bool) error {
+	if a.audit.Found.Rewrites() {
+		if a.machineStoredTo != 0 {
+			return fmt.Errorf("another build has rewritten the data that machine %q keeps outside its directory, and no snapshot can replace it: delete that data", a.opened.Name)
+		}
+		a.ignoreMachineData = false
+	}
+	ds := &a.st.digests
+	a.audit.begun = true
+	a.audit.Begin(digests.Start{
+		Number: a.st.number, Epoch: ds.Epoch, Marked: ds.Marked, Foreign: foreign, End: max(a.audit.endAtOpen, a.progress.position()),
+	})
+	return nil
+}
+
+// meetBuild is called before a machine serves. In a replayed upgrade, the replica may have served already.
+func (a *applier) meetBuild() {
+	if !a.audit.begun {
+		return
+	}
+	a.audit.Meet(digests.Machine{Name: a.st.active.Name, Build: buildOf(&a.opened)}, a.st.active.Since)
+	if a.audit.Holds() {
+		a.state.setUnproven()
+		a.state.set(phaseReplaying, nil)
+	}
+	a.applyAudit()
+}
+
+func buildOf(o *fsm.Opened) service.Build {
+	b := service.Build{Version: service.ValidText(o.Version)}
+	if p := o.Process; p != nil {
+		b.SHA256, b.FilesSHA256, b.Interpreter = p.SHA256, p.FilesSHA256, p.Interpreter
+	}
+	return b
+}
+
+// concludeAudit is called when the applier has executed all that it knows to be committed.
+func (a *applier) concludeAudit() {
+	if a.audit.OnProbation() && a.machine != nil && a.audit.Conclude(a.at, a.consensus.status().Last) {
+		a.applyAudit()
+		a.publish()
+	}
+}
+
+// voidAudit is called at an entry that makes this replica's state the group's.
+func (a *applier) voidAudit(at engine.Position) {
+	a.audit.Void(at)
+	a.applyAudit()
+}
+
+// applyAudit publishes and saves the audit's record, if that has changed.
+func (a *applier) applyAudit() {
+	found := a.audit.Found
+	if a.state.setReplay(found) {
+		a.noteDistrust()
+		a.logReplay(found)
+		a.changed()
+	}
+	if a.audit.Equal(a.audit.saved) {
+		return
+	}
+	// One attempt for each change: the next replay finds the same again.
+	a.audit.saved = a.audit.Record
+	if err := storage.WriteJSON(a.home.fs, a.home.path(buildsFile), a.audit.Record); err != nil {
+		a.log.Warn("cannot save which build runs this replica's log", "err", err)
+	}
+}
+
+func (a *applier) logReplay(found *service.Replay) {
+	next := "see 'diarchy group status " + a.cfg.Identity.Name + "'"
+	switch {
+	case found.Rewrites():
+		a.log.Error("this replica does not serve", "because", found.String(), "next", next)
+	case found.HasDiffered():
+		a.log.Warn("this replica's past has changed", "because", found.String(), "next", next)
+	case found != nil:
+		a.log.Info("another build runs this replica", "because", found.String())
+	}
+}
+
+// Accept, called on the leader, ends the problems that the replicas' replays have found (see service.Accepter). It
+// returns the members that it has quarantined, which the caller must rebuild: replicas replay from different
+// snapshots, so even those with the same new build may have different states.
+func (g *Group) Accept(ctx context.Context) (rebuild []engine.NodeID, err error) {
+	s, l := g.office.look()
+	if l == nil {
+		return nil, NotLeader(s)
+	}
+	v, err := l.freshSurvey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var members []service.ReplicaStatus
+	for _, m := range v.Membership.Members {
+		members = append(members, v.judged(m.ID))
+	}
+	plan, err := health.Accept(g.cfg.Identity.Name, g.cfg.Self, members)
+	if err != nil {
+		return nil, err
+	}
+	if !plan.Imposes {
+		return nil, g.proposer.proposeForEach(ctx, codec.ControlReadmit, plan.Reporting...)
+	}
+	for _, m := range members {
+		if m.Node != g.cfg.Self {
+			rebuild = append(rebuild, m.Node)
+		}
+	}
+	if err := l.imposeState(ctx, rebuild); err != nil {
+		return nil, err
+	}
+	// Without this snapshot, the next build would replay the commands that were rewritten, and not be compared.
+	switch _, err := g.Snapshot(ctx); {
+	case errors.Is(err, engine.ErrUnsupported): // then all have replayed the whole log, and none can be rebuilt
+		return nil, g.proposer.proposeForEach(ctx, codec.ControlReadmit, slices.DeleteFunc(plan.Reporting, func(id engine.NodeID) bool { return id == g.cfg.Self })...)
+	case err != nil:
+		g.cfg.Logger.Warn("no snapshot was taken of the accepted state", "err", err)
+	}
+	return rebuild, nil
+}
+
+// imposeState makes this replica's state the group's. The others are quarantined first, so two states never serve.
+func (l *leader) imposeState(ctx context.Context, others []engine.NodeID) error {
+	p := &l.group.proposer
+	if err := p.proposeForEach(ctx, codec.ControlQuarantine, others...); err != nil {
+		return err
+	}
+	if _, err := p.control(ctx, (&digests.Comparison{Restart: true}).Encode()); err != nil {
+		return err
+	}
+	return p.proposeForEach(ctx, codec.ControlReadmit, l.cfg.Self)
+}
+
+// proposeForEach commits one entry for each node. Its body is the node's id.
+func (p *proposer) proposeForEach(ctx context.Context, kind codec.Control, nodes ...engine.NodeID) error {
+	for _, id := range nodes {
+		if _, err := p.control(ctx, append([]byte{byte(kind)}, id...)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
