@@ -83,15 +83,16 @@ type Ledger struct {
 	groups     map[string]*group
 	names      []string
 	untraced   []*Machine
-	garbling   [2]string // a node and a group, see Garble
-	spoiled    *Spoiling // nil while all snapshots work
+	garbling   [2]string                // a node and a group, see Garble
+	builds     map[[2]string]*installed // by node and group
+	spoiled    *Spoiling                // nil while all snapshots work
 }
 
 // New returns an empty ledger, which reports a failed check to the function.
 func New(t *trace.Writer, fail func(check, format string, args ...any)) *Ledger {
 	return &Ledger{
 		trace: t, fail: fail, entries: []*Entry{{}},
-		executions: map[string][]*Entry{}, histories: map[ID]*history{}, groups: map[string]*group{},
+		executions: map[string][]*Entry{}, histories: map[ID]*history{}, groups: map[string]*group{}, builds: map[[2]string]*installed{},
 	}
 }
 

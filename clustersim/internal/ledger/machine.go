@@ -34,6 +34,7 @@ type Machine struct {
 	l                    *Ledger
 	node, group, version string
 	alive                func() bool
+	installed            *installed
 
 	// The ledger's mutex guards the rest.
 	at       *Entry
@@ -50,8 +51,9 @@ func (l *Ledger) Factory(node string, alive func() bool, group, name string) (fs
 	return func(context.Context) (fsm.Machine, error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		root, main := l.entries[0], kv.New()
-		return &Machine{Machine: main, sides: newSides(main), l: l, node: node, group: group, version: versions[name], alive: alive, at: root, traced: root}, nil
+		root, main, installed := l.entries[0], kv.New(), l.installedOn(node, group)
+		installed.rewrote = false
+		return &Machine{Machine: main, sides: newSides(main), l: l, node: node, group: group, version: versions[name], alive: alive, installed: installed, at: root, traced: root}, nil
 	}, nil
 }
 
@@ -69,6 +71,7 @@ func (m *Machine) record(f func()) {
 // Open implements fsm.Machine.
 func (m *Machine) Open(ctx context.Context) (fsm.Opened, error) {
 	o, err := m.Machine.Open(ctx)
+	o.Process = &fsm.Process{SHA256: string(m.Build())}
 	if o.Version = m.version; m.version == versions[BrokenMachine] {
 		o.Invariant = func(context.Context, fsm.Step) error { return errors.New("it never holds") }
 	}
@@ -108,6 +111,7 @@ func (m *Machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 		}
 		m.l.compare(m, digest)
 		m.garble(b, results)
+		m.rewrite(b, results)
 		if time.Since(m.l.untraced[0].tracedAt) > time.Second {
 			m.l.flush()
 		}

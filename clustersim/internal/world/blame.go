@@ -25,7 +25,7 @@ var (
 	// engineOfLog matches where a recovery's report names the engine of the group, or of one of its eras.
 	engineOfLog = regexp.MustCompile(`(?:, engine |in era \d+ \()([^,)]+)`)
 	// misbehaviour matches a verdict on a machine. The simulated machines are deterministic and never die.
-	misbehaviour = regexp.MustCompile(`replica quarantined|machines differ|is halted before`)
+	misbehaviour = regexp.MustCompile(`replica quarantined|past has changed|machines differ|is halted before`)
 )
 
 // Judge checks what a node says about itself: in its log, its status, or the error with which it exits.
@@ -33,6 +33,7 @@ func (c *Computer) Judge(text string) {
 	switch w := c.w; {
 	case strings.Contains(text, "replica quarantined") && w.isRebuilt(groupOf(text)):
 	case strings.Contains(text, "is halted before") && groupOf(text) == BrittleGroup: // the operator judges that
+	case strings.Contains(text, "past has changed") && w.isRebuilt(groupOf(text)):
 	case strings.Contains(text, "/replica is gone") && (w.Ledger.Expected(groupOf(text), ledger.Destroy) || c.WasShort.Load()):
 		// It was destroyed, or has moved and was deleted. A full disk had no room for the catalogue that says so.
 		// The next one from another node ends this.

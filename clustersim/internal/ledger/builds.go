@@ -1,0 +1,62 @@
+package ledger
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/kv"
+)
+
+// A Build is the checksum of the program that a node has for a group's machines.
+type Build string
+
+// OtherBuild alone computes differently: it has another result for Telltale. The ledger gets the right one.
+const (
+	FirstBuild Build = "first"
+	SameBuild  Build = "same"
+	OtherBuild Build = "other"
+)
+
+// Telltale returns a command that no client sends.
+func Telltale() []byte { return kv.Delete("telltale") }
+
+// installed is a node's build for a group.
+type installed struct {
+	build   Build
+	rewrote bool // its newest machine has given Telltale another result
+}
+
+// Install sets the build of a group's machines on a node, which must not run.
+func (l *Ledger) Install(node, group string, b Build) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.builds[[2]string{node, group}] = &installed{build: b}
+}
+
+// HasRewritten reports whether the newest machine on a node has executed Telltale with another result.
+func (l *Ledger) HasRewritten(node, group string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.installedOn(node, group).rewrote
+}
+
+// installedOn is called with the ledger's mutex held.
+func (l *Ledger) installedOn(node, group string) *installed {
+	if i := l.builds[[2]string{node, group}]; i != nil {
+		return i
+	}
+	return &installed{build: FirstBuild}
+}
+
+// rewrite is called after the ledger has got a batch. The caller holds the ledger's mutex.
+func (m *Machine) rewrite(b fsm.Batch, results []fsm.Result) {
+	for i := 0; m.installed.build == OtherBuild && i < len(b.Entries); i++ {
+		if bytes.Equal(b.Entries[i].Data, Telltale()) {
+			results[i].Value, m.installed.rewrote = append(slices.Clip(results[i].Value), '!'), true
+		}
+	}
+}
+
+// Build returns the machine's build.
+func (m *Machine) Build() Build { return m.installed.build }
