@@ -103,7 +103,7 @@ func differences(t *pb.TrialReport, replayed bool, value map[string]any) []strin
 	lines := []string{fmt.Sprintf("%d of %d recent commands, executed again, get other answers", t.GetDiffering(), t.GetCommands())}
 	if replayed {
 		value["first_differing"] = t.GetFirstDiffering()
-		lines[0] = fmt.Sprintf("in the %d commands since the last snapshot, %d answers differ from those that clients have got", t.GetCommands(), t.GetDiffering())
+		lines[0] = fmt.Sprintf("commands since the last snapshot: %d; answers that differ from those that clients have got: %d", t.GetCommands(), t.GetDiffering())
 	}
 	for _, d := range t.GetDifferences() {
 		lines = append(lines, "  "+d)

@@ -22,7 +22,7 @@ func (e *examination) checkSnapshots() {
 	if failure == nil {
 		return
 	}
-	p := e.add(service.Warning, "snapshots-fail", "", "the machine cannot write its state on %s, so there are no new snapshots or backups, and the log grows (%d entries since the last snapshot): %s",
+	p := e.add(service.Warning, "snapshots-fail", "", "snapshots and backups fail on %s, and the log has grown by %d entries: %s",
 		strings.Join(nodes, ", "), entries, failure.Cause)
 	if failure.Fatal {
 		p.Text += "; each try costs a restart of the machine"

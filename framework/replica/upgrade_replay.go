@@ -166,7 +166,7 @@ func (r *mendedReplay) run(ctx context.Context, x *Export, mended *replayer) err
 		}
 	}
 	if first := r.report.FirstDiffering; err == nil && !r.onlyShows && first != 0 && (r.to.AcceptFrom == 0 || first < r.to.AcceptFrom) {
-		return fmt.Errorf("%d answers differ from those that clients have got. The earliest is that to %s. If you can live with this, add --accept-from %d",
+		return fmt.Errorf("answers differ from those that clients have got, %d in all. The earliest is that to %s. If you can live with this, add --accept-from %d",
 			r.report.Differing, r.report.Differences[0], first)
 	}
 	return err
