@@ -108,12 +108,14 @@ func (m mistakes) test(t *testing.T) {
 	m.edit(t, project, func(string) string { return m.machine })
 	check(t, os.WriteFile(project+"/prices.json", nil, 0o600))
 	expect(run(t, project, binary, "plugin", "build", ".", "--interpreter", interpreter), `packed: diarchy/, machine\.`, `left out: .*prices\.json`)
-	if out := verify(project + "/bin/m"); runtime.GOOS == "linux" && runtime.GOARCH == "amd64" && !strings.Contains(out, "the clock: the machine does not start") {
+	out := verify(project + "/bin/m")
+	untraceable := m.name == inTypeScript.name && strings.Contains(out, "the host's name: the machine does not start") // as in some containers
+	if runtime.GOOS == "linux" && runtime.GOARCH == "amd64" && !untraceable {
 		expect(out, append(m.advice, "likely cause: the clock", "no example sent them: the commands forgotten\n")...)
 	}
 
 	node := start(t, project, binary, "dev", "--any-ports", "--nodes", "1", "--engine", "vsr", "--plugin", "bin/m")
 	check(t, os.RemoveAll(project+"/machine.test.ts")) // it is for another machine
 	expect(m.language.client(t, project, strings.Replace(m.client, "ADDR", node.await(t, `DIARCHY_ADDR=([\d.:]+)\s`), 1)),
-		`(?i)^true invalid no no such item\n\w+ invalid no .*a bug.*\n\w+ invalid no .*JSON has no NaN`)
+		`(?i)^true invalid no no such item\nfalse invalid no .*a bug.*\nfalse invalid no .*JSON has no NaN`)
 }

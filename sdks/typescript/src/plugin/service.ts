@@ -2,7 +2,7 @@
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 
-import { Refused } from "../errors.js";
+import { FAILED, Refused } from "../errors.js";
 import * as pb from "../gen/fsm_pb.js";
 import { Notice } from "./calls.js";
 import { crash } from "./crash.js";
@@ -144,7 +144,8 @@ export class Service {
       if (value.length > RESULT_BYTES_MAX) throw new Refused(`answer too large (${value.length} > ${RESULT_BYTES_MAX})`);
       return create(pb.QueryReplySchema, { id, value });
     } catch (error) {
-      return create(pb.QueryReplySchema, { id, failure: failure(error) });
+      const prefix = error instanceof Refused ? "" : `${FAILED} in this query: `; // or clients would take it for a refusal
+      return create(pb.QueryReplySchema, { id, failure: { message: prefix + failure(error).message } });
     }
   }
 
@@ -245,7 +246,7 @@ export class Service {
   }
 
   #checkAlive(): void {
-    if (this.#lost) throw new Refused("the machine has failed, and is about to be replaced");
+    if (this.#lost) throw new Refused(`${FAILED}, and is about to be replaced`);
   }
 }
 

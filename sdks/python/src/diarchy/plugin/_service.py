@@ -9,7 +9,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from .._errors import Refused
+from .._errors import FAILED, Refused
 from .._pb import fsm_pb2 as pb
 from .._values import to_bytes, to_text
 from . import _handover
@@ -109,12 +109,15 @@ class Service:
         try:
             with self._lock:
                 if self._lost:
-                    raise Refused("the machine has failed, and is about to be replaced")
+                    raise Refused(f"{FAILED}, and is about to be replaced")
                 value = self._runner.query(Entry(request.index, request.time, request.data))
             if len(value) > _RESULT_BYTES_MAX:
                 raise Refused(f"answer too large ({len(value)} > {_RESULT_BYTES_MAX})")
         except Exception as error:
-            return pb.QueryReply(id=request.id, failure=failure(error))
+            why = failure(error)
+            if not isinstance(error, Refused):  # or clients would take it for one
+                why.message = f"{FAILED} in this query: {why.message}"
+            return pb.QueryReply(id=request.id, failure=why)
         return pb.QueryReply(id=request.id, value=value)
 
     def Snapshot(self, request: Any) -> Iterator[Any]:
