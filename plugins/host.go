@@ -204,7 +204,7 @@ func (h *Host) start(ctx context.Context, s Spec, group string) (fsm.Machine, er
 	if err := p.start(ctx); err != nil {
 		return nil, err
 	}
-	return &instance{Client: p.machine, process: p}, nil
+	return &instance{Client: p.machine, process: p, filesSHA256: program.filesSHA256}, nil
 }
 
 // prepare registers a process before its start, so that Close can find it.

@@ -25,6 +25,8 @@ import (
 type staged struct {
 	path   string
 	sha256 string
+	// filesSHA256 covers Spec.Files, and is "" without any.
+	filesSHA256 string
 }
 
 // stage copies s's files into a subdirectory of dir. The subdirectory's name is a hash of the
@@ -42,14 +44,14 @@ func stage(s Spec, dir string) (staged, error) {
 	if err != nil {
 		return staged{}, err
 	}
-	content := sha256.New()
+	content, files := sha256.New(), sha256.New()
 	fmt.Fprintf(content, "%s\n", sum)
 	for _, name := range slices.Sorted(maps.Keys(s.Files)) {
 		sum, err := copyCompanion(s, name, fresh)
 		if err != nil {
 			return staged{}, err
 		}
-		fmt.Fprintf(content, "%s %s\n", sum, name)
+		fmt.Fprintf(io.MultiWriter(content, files), "%s %s\n", sum, name)
 	}
 	place := filepath.Join(dir, hex.EncodeToString(content.Sum(nil)))
 	if err := moveInto(fresh, place, append(slices.Collect(maps.Keys(s.Files)), filepath.Base(s.Path))); err != nil {
@@ -60,7 +62,11 @@ func stage(s Spec, dir string) (staged, error) {
 			return fail(err)
 		}
 	}
-	return staged{path: filepath.Join(place, filepath.Base(s.Path)), sha256: sum}, nil
+	made := staged{path: filepath.Join(place, filepath.Base(s.Path)), sha256: sum}
+	if len(s.Files) > 0 {
+		made.filesSHA256 = hex.EncodeToString(files.Sum(nil))
+	}
+	return made, nil
 }
 
 // makeReadable lets all users read the files in a directory, and execute the executable

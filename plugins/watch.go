@@ -127,7 +127,8 @@ func (p *process) giveUp(c *call, deadline time.Duration) {
 // except Query, whose caller sets a deadline.
 type instance struct {
 	*wire.Client
-	process *process
+	process     *process
+	filesSHA256 string
 }
 
 // Open implements fsm.Machine.
@@ -143,7 +144,7 @@ func (m *instance) Open(ctx context.Context) (fsm.Opened, error) {
 	o, err := m.Client.Open(ctx)
 	if err == nil {
 		pid, _ := strconv.Atoi(p.child.ID())
-		o.Lost, o.Process = p.child.done, &fsm.Process{PID: pid, SHA256: p.sha256, Started: p.started}
+		o.Lost, o.Process = p.child.done, &fsm.Process{PID: pid, SHA256: p.sha256, Started: p.started, FilesSHA256: m.filesSHA256, Interpreter: m.Interpreter()}
 		if check := o.Invariant; check != nil {
 			o.Invariant = func(ctx context.Context, last fsm.Step) error {
 				p.calls.await(checking)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -73,6 +74,9 @@ func (l language) queuesAgree(t *testing.T) {
 	t.Parallel()
 	inGo, model := open(t, fsmtest.InProcess(func() fsm.Machine { return jobs.New() }))
 	other, opened := open(t, factory(t, l.packed(t, l.queue)))
+	if said := opened.Process.Interpreter; !regexp.MustCompile(`^(CPython 3|Node \d+)\.\d+\.\d+`).MatchString(said) {
+		t.Errorf("the interpreter is %q", said)
+	}
 	r, now := rand.New(rand.NewPCG(1, 1)), int64(1e18)
 	for index := uint64(1); index < 2000; index++ {
 		now += r.Int64N(int64(2 * time.Second))
