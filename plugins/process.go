@@ -242,6 +242,9 @@ func (p *process) explain(cause error) error {
 	if hang := p.hang.Load(); hang != nil {
 		return fmt.Errorf("%s was killed: %w", who, *hang)
 	}
+	if _, threw := errors.AsType[*fsm.Crash](cause); threw { // also if the process has ended itself since
+		return fmt.Errorf("%s has thrown: %w", who, cause)
+	}
 	if p.child.endedItself() {
 		return fmt.Errorf("%s %s", who, p.exit())
 	}

@@ -30,10 +30,11 @@ import (
 // on "boom" and "disk", and on the word in "allergy". "wait" and "answer NUMBER" make a call, and "timer" sets
 // a timer that panics.
 type brittles struct {
-	made, executed, snapshots atomic.Int64
-	allergy                   atomic.Value
-	durable, untracked        bool
-	startTakes, commandTakes  time.Duration
+	made, snapshots          atomic.Int64
+	allergy                  atomic.Value
+	durable, untracked       bool
+	startTakes, commandTakes time.Duration
+	queryTakes               time.Duration
 }
 
 type brittle struct {
@@ -66,7 +67,6 @@ func (b *brittles) factory(context.Context) (fsm.Machine, error) {
 }
 
 func (m *brittle) handle(e fsm.Entry, word string) (string, error) {
-	m.all.executed.Add(1)
 	m.mu.Lock()
 	m.state.Words = append(m.state.Words, word)
 	m.mu.Unlock()
@@ -112,6 +112,7 @@ func (m *brittle) store(host []byte) error {
 }
 
 func (m *brittle) Query(context.Context, fsm.Query) ([]byte, error) {
+	time.Sleep(m.all.queryTakes)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return []byte(strings.Join(m.state.Words, ",")), nil
@@ -192,6 +193,16 @@ func (r *skipRig) read(c service.Consistency) []string {
 		return []string{err.Error()}
 	}
 	return strings.Split(string(a.Value), ",")
+}
+
+func (r *skipRig) tailUpTo(number uint64) (words []string) {
+	_ = r.g.TailFrom(context.Background(), service.Token{Number: 1}, func(e service.TailEntry) error {
+		if words = append(words, string(e.Data)); e.Number == number {
+			return io.EOF
+		}
+		return nil
+	})
+	return words
 }
 
 func (r *skipRig) expectMachines(want int64) {
@@ -279,7 +290,7 @@ func TestRequestsWaitForASkip(t *testing.T) {
 // The commands that wait fill the leader's queue, and each throws.
 func TestThrowsWithoutPauseStarveNobody(t *testing.T) {
 	set := func(r *rig) { r.cfg.Queues.Proposals, r.engine.KeepLog = 40, true }
-	skipping(t, &brittles{startTakes: time.Second}, set, func(t *testing.T, r *skipRig) {
+	skipping(t, &brittles{startTakes: time.Second, queryTakes: time.Millisecond}, set, func(t *testing.T, r *skipRig) {
 		r.begin("a")()
 		synctest.Wait()
 		crashed := r.begin(slices.Repeat([]string{"boom"}, 40)...)
@@ -431,14 +442,7 @@ func TestFollowerUndoesACommandThatItHasSurvived(t *testing.T) {
 		r.expectMachines(2)
 		r.expect("state", r.read(service.Stale), "a", "b")
 		r.expect("events", r.topics(service.EventQuery{After: from, Prefix: true}), "a", "b")
-		var tail []string
-		_ = r.g.TailFrom(t.Context(), service.Token{Number: 1}, func(e service.TailEntry) error {
-			if tail = append(tail, string(e.Data)); e.Number == 3 {
-				return io.EOF
-			}
-			return nil
-		})
-		r.expect("tail", tail, "a", "b")
+		r.expect("tail", r.tailUpTo(3), "a", "b")
 	})
 }
 
@@ -462,6 +466,7 @@ func TestRetryOfASkippedCommandNeverHearsThatItHappened(t *testing.T) {
 		r.engine.Mu.Unlock()
 		r.engine.Lead(true)
 		r.expect("a retry", r.begin("boom")(), unexplained)
+		r.expect("tail", r.tailUpTo(2), "a")
 		r.expectMachines(3)
 	})
 	skipping(t, &brittles{}, func(r *rig) { r.cfg.Limits.SessionResultBytes = 8 }, func(t *testing.T, r *skipRig) {

@@ -132,7 +132,7 @@ func (p *Guard) SetAwaited(at engine.Position) {
 }
 
 // SetStored records where a durable machine has skipped. The replay of what it has stored must know that, or it
-// would tell a sender that the command has happened.
+// would count the command as executed.
 func (p *Guard) SetStored(skippedAt []uint64) {
 	p.stored = skippedAt
 	p.updateUntil()
