@@ -48,6 +48,7 @@ func TestAlertsFire_monitoring(t *testing.T) {
 
 	f.exceedQuota(c.Group("on-vsr"))
 	f.skipCommand(c.Group("crashing"))
+	f.spoilState(c.Group("differing"))
 	f.causeRepeatedFaults(c)
 	go func() { // the answer can take half a minute, because killed machines restart after longer and longer pauses
 		if _, err := c.Group("crashing").Propose(t.Context(), []byte("put key")); err == nil {
@@ -163,6 +164,16 @@ func (f *faults) causeRepeatedFaults(c *client.Client) {
 	f.awaitAlert("ReplicaQuarantined")
 	f.awaitAlert("LeaderChangesOften")
 	f.awaitAlert("MachineDown", `group="crashing"`) // not "differing": there, the quarantined replica causes the same alert
+}
+
+func (f *faults) spoilState(g *client.Group) {
+	_, err := g.Propose(f.t.Context(), []byte("put "+planted.Unsavable+" yes"))
+	f.do(err)
+	stop := f.repeat(func(ctx context.Context) { _, _ = g.TakeSnapshot(ctx) })
+	f.awaitAlert("LogGrows")
+	stop()
+	_, err = g.Propose(f.t.Context(), []byte("put "+planted.Unsavable+" no"))
+	f.do(err)
 }
 
 func (f *faults) exceedQuota(g *client.Group) {

@@ -88,6 +88,17 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyMachineDown", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_snapshots_failing{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
+      - {series: 'diarchy_entries_since_snapshot{job="diarchy",group="orders",instance="n1"}', values: '100+100x10'}
+      - {series: 'diarchy_snapshots_failing{job="diarchy",group="orders",instance="n2"}', values: '0+0x10'}
+      - {series: 'diarchy_entries_since_snapshot{job="diarchy",group="orders",instance="n2"}', values: '100+100x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyLogGrows", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_quarantined{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_machine_halted{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'}
       - {series: 'diarchy_machine_running{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'} # a quarantined machine does not count as down

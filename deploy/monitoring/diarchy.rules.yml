@@ -98,6 +98,14 @@ groups:
           summary: 'The machine of group {{ $labels.group }} does not run'
           description: 'The state machine on {{ $labels.instance }} is down, slow or still replaying.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-machine-that-is-slow-hangs-or-crashes
+      - alert: DiarchyLogGrows
+        expr: 'diarchy_entries_since_snapshot and on (instance, group) diarchy_snapshots_failing == 1'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The log of group {{ $labels.group }} grows, because its snapshots fail'
+          description: 'The state machine on {{ $labels.instance }} cannot write its state. {{ $value | humanize }} entries are in no snapshot, and backups fail.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#snapshots-fail
       - alert: DiarchyReplicaQuarantined
         expr: 'diarchy_quarantined == 1 or diarchy_replicas_disputed > 0'
         for: 1m

@@ -17,11 +17,14 @@ const (
 // excuses has the checks that are not about safety. All others are, also new and renamed ones.
 // A check may stand here only if no client can lose a write or get a wrong answer when it fails.
 var excuses = map[string]string{
-	"it comes back":                   slow,
-	"the cluster forms":               slow,
-	"every operation ends":            slow,
-	"a node that is gone is replaced": slow,
-	"a healthy group can switch":      slow,
+	"it comes back":                                                   slow,
+	"the cluster forms":                                               slow,
+	"every operation ends":                                            slow,
+	"a node that is gone is replaced":                                 slow,
+	"a group serves while its snapshots fail":                         slow,
+	"a snapshot that fails is tried seldom":                           slow,
+	"an upgrade ends failing snapshots":                               slow,
+	"a healthy group can switch":                                      slow,
 	"a replica catches up over a link that is faster than the writes": slow,
 	"a follower stops at the reserve of its disk":                     slow,
 	"a replica comes back when the state fits its disk":               slow,
@@ -34,6 +37,7 @@ var excuses = map[string]string{
 	`"no problem" is true`:                           advice,
 	`"no problem" knows of a replica that is behind`: advice,
 	"a restart waits for lost votes":                 advice,
+	"what the machine says of its snapshot is told":  advice,
 	"no intact disk is called damaged":               advice,
 
 	"goroutines are bounded":  accounting,

@@ -34,7 +34,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 }
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
-	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), planted)
+	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -47,6 +47,7 @@ func Counters() []string {
 	names = append(names, faults.Counters()...)
 	names = append(names, operator.Counters()...)
 	names = append(names, operator.DivergenceTried, operator.FormerBuildTried, operator.AcceptTried)
+	names = append(names, operator.SpoilCounters()...)
 	names = append(names, clients.Counters()...)
 	return names
 }
@@ -98,6 +99,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		users.Check,
 		op.Mend,
 		op.Diverge,
+		op.Spoil,
 		op.Throw,
 		op.Rehearse,
 		op.ChangeBuilds,
