@@ -238,6 +238,38 @@ func TestNoRoomAlert_monitoring(t *testing.T) {
 	f.awaitAlert("NoRoom")
 }
 
+// TestPastRewrittenAlert_monitoring lets a lone machine that reads the clock execute its log again.
+func TestPastRewrittenAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	machines := faultyMachines(t)
+	cl := start(t, func(int) string {
+		return machines(2) + "group \"lone\" {\n machine = \"plugin:differing\"\n replicas = 1\n}\n"
+	}, "differing")
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	g := f.connect().Group("lone")
+	eventually.NoError(t, "the group takes a command", func() error {
+		_, err := g.Propose(t.Context(), []byte("stamp key"))
+		return err
+	})
+	stop := f.repeat(func(ctx context.Context) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(3 * time.Second): // if the log has no digest yet, the next round finds one
+		}
+		for _, n := range cl.Nodes {
+			if pid, err := n.PluginPID(ctx, "differing", "lone"); err == nil {
+				_ = offspring.Signal(pid, os.Kill)
+			}
+		}
+	})
+	f.await("the replay differs", `diarchy_group_problem{problem="replay-differs"}`)
+	stop()
+	f.awaitAlert("PastRewritten", `severity="critical"`)
+}
+
 // TestCertificateAlert_monitoring: Prometheus uses the example configuration to read the metrics of a node
 // with TLS and tokens. The node's certificate expires tomorrow.
 func TestCertificateAlert_monitoring(t *testing.T) {

@@ -109,6 +109,15 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaQuarantined", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n1",problem="past-rewritten",severity="critical"}', values: '1+0x10'}
+      - {series: 'diarchy_group_problem{job="diarchy",group="stock",instance="n1",problem="build-changed",severity="note"}', values: '1+0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyPastRewritten", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_disk_free_bytes{job="diarchy",instance="n1"}', values: '5+0x10'}
       - {series: 'diarchy_disk_size_bytes{job="diarchy",instance="n1"}', values: '100+0x10'}
     promql_expr_test:

@@ -114,6 +114,13 @@ groups:
           summary: 'Replicas of group {{ $labels.group }} compute different results'
           description: 'The replica on {{ $labels.instance }} is quarantined, or no majority agrees on the right result.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-machine-computes-different-results-on-one-replica
+      - alert: DiarchyPastRewritten
+        expr: 'max by (job, group, severity) (diarchy_group_problem{problem=~"past-rewritten|replay-differs"}) == 1'
+        for: 1m
+        annotations:
+          summary: 'A replay of group {{ $labels.group }} has other results than its commands first had'
+          description: 'Another build or library has executed the log again. ''diarchy group status {{ $labels.group }}'' says what has changed, and the ways out.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#another-build-has-executed-the-log
       - alert: DiarchyQuotaNearlyUsed
         expr: 'max by (job, group) (diarchy_state_bytes / (diarchy_quota_bytes > 0)) >= 0.8'
         for: 5m
