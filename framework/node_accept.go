@@ -26,7 +26,7 @@ func (n *Node) Accept(ctx context.Context, group string) error {
 		},
 		func(p *peer.Peer) (struct{}, error) {
 			ctx, sent := peer.WatchSent(ctx)
-			_, err := p.Bulk.Accept(ctx, &peerpb.AcceptRequest{Group: t.info.ID[:]})
+			_, err := p.Bulk.AcceptState(ctx, &peerpb.AcceptRequest{Group: t.info.ID[:]})
 			return struct{}{}, peer.CallError(p.Node, err, true, sent.Load())
 		})
 	return n.router.clientError(err)
@@ -49,8 +49,8 @@ func (co *coordinator) accept(ctx context.Context, group engine.UUID, g *replica
 	return nil
 }
 
-// Accept implements peerpb.PeerServer.
-func (s *peerService) Accept(ctx context.Context, q *peerpb.AcceptRequest) (*peerpb.Empty, error) {
+// AcceptState implements peerpb.PeerServer.
+func (s *peerService) AcceptState(ctx context.Context, q *peerpb.AcceptRequest) (*peerpb.Empty, error) {
 	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
 		return s.coordinator.accept(ctx, engine.UUID(q.Group), g)
 	})

@@ -2838,7 +2838,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xad\x0f\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xb2\x0f\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -2859,8 +2859,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"TryUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12L\n" +
 	"\n" +
 	"TryMachine\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12B\n" +
-	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12@\n" +
-	"\x06Accept\x12\x1e.diarchy.peer.v1.AcceptRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
+	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12E\n" +
+	"\vAcceptState\x12\x1e.diarchy.peer.v1.AcceptRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
 	"\tTakeState\x12!.diarchy.peer.v1.TakeStateRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
 	"\aResolve\x12\x1f.diarchy.peer.v1.ResolveRequest\x1a\x16.diarchy.peer.v1.Empty\x12D\n" +
 	"\aPayload\x12\x1f.diarchy.peer.v1.PayloadRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
@@ -2958,7 +2958,7 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	31, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
 	31, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
 	33, // 27: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	34, // 28: diarchy.peer.v1.Peer.Accept:input_type -> diarchy.peer.v1.AcceptRequest
+	34, // 28: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
 	35, // 29: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
 	36, // 30: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
 	37, // 31: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
@@ -2986,7 +2986,7 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	41, // 53: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
 	32, // 54: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
 	3,  // 55: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	3,  // 56: diarchy.peer.v1.Peer.Accept:output_type -> diarchy.peer.v1.Empty
+	3,  // 56: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
 	3,  // 57: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
 	3,  // 58: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
 	40, // 59: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk

@@ -42,7 +42,7 @@ const (
 	Peer_TryUpgrade_FullMethodName   = "/diarchy.peer.v1.Peer/TryUpgrade"
 	Peer_TryMachine_FullMethodName   = "/diarchy.peer.v1.Peer/TryMachine"
 	Peer_Rebuild_FullMethodName      = "/diarchy.peer.v1.Peer/Rebuild"
-	Peer_Accept_FullMethodName       = "/diarchy.peer.v1.Peer/Accept"
+	Peer_AcceptState_FullMethodName  = "/diarchy.peer.v1.Peer/AcceptState"
 	Peer_TakeState_FullMethodName    = "/diarchy.peer.v1.Peer/TakeState"
 	Peer_Resolve_FullMethodName      = "/diarchy.peer.v1.Peer/Resolve"
 	Peer_Payload_FullMethodName      = "/diarchy.peer.v1.Peer/Payload"
@@ -96,8 +96,8 @@ type PeerClient interface {
 	TryMachine(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*MachineReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
 	Rebuild(ctx context.Context, in *RebuildRequest, opts ...grpc.CallOption) (*Empty, error)
-	// Accept accepts the group's present state, on the leader.
-	Accept(ctx context.Context, in *AcceptRequest, opts ...grpc.CallOption) (*Empty, error)
+	// AcceptState accepts the group's present state, on the leader.
+	AcceptState(ctx context.Context, in *AcceptRequest, opts ...grpc.CallOption) (*Empty, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(ctx context.Context, in *TakeStateRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -318,10 +318,10 @@ func (c *peerClient) Rebuild(ctx context.Context, in *RebuildRequest, opts ...gr
 	return out, nil
 }
 
-func (c *peerClient) Accept(ctx context.Context, in *AcceptRequest, opts ...grpc.CallOption) (*Empty, error) {
+func (c *peerClient) AcceptState(ctx context.Context, in *AcceptRequest, opts ...grpc.CallOption) (*Empty, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
-	err := c.cc.Invoke(ctx, Peer_Accept_FullMethodName, in, out, cOpts...)
+	err := c.cc.Invoke(ctx, Peer_AcceptState_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -499,8 +499,8 @@ type PeerServer interface {
 	TryMachine(context.Context, *MachineRequest) (*MachineReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
 	Rebuild(context.Context, *RebuildRequest) (*Empty, error)
-	// Accept accepts the group's present state, on the leader.
-	Accept(context.Context, *AcceptRequest) (*Empty, error)
+	// AcceptState accepts the group's present state, on the leader.
+	AcceptState(context.Context, *AcceptRequest) (*Empty, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(context.Context, *TakeStateRequest) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -587,8 +587,8 @@ func (UnimplementedPeerServer) TryMachine(context.Context, *MachineRequest) (*Ma
 func (UnimplementedPeerServer) Rebuild(context.Context, *RebuildRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Rebuild not implemented")
 }
-func (UnimplementedPeerServer) Accept(context.Context, *AcceptRequest) (*Empty, error) {
-	return nil, status.Error(codes.Unimplemented, "method Accept not implemented")
+func (UnimplementedPeerServer) AcceptState(context.Context, *AcceptRequest) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptState not implemented")
 }
 func (UnimplementedPeerServer) TakeState(context.Context, *TakeStateRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method TakeState not implemented")
@@ -918,20 +918,20 @@ func _Peer_Rebuild_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Peer_Accept_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+func _Peer_AcceptState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AcceptRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(PeerServer).Accept(ctx, in)
+		return srv.(PeerServer).AcceptState(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Peer_Accept_FullMethodName,
+		FullMethod: Peer_AcceptState_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(PeerServer).Accept(ctx, req.(*AcceptRequest))
+		return srv.(PeerServer).AcceptState(ctx, req.(*AcceptRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1148,8 +1148,8 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Peer_Rebuild_Handler,
 		},
 		{
-			MethodName: "Accept",
-			Handler:    _Peer_Accept_Handler,
+			MethodName: "AcceptState",
+			Handler:    _Peer_AcceptState_Handler,
 		},
 		{
 			MethodName: "TakeState",
