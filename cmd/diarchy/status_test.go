@@ -25,7 +25,7 @@ func TestStatusText(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := out.String()
-	if strings.Count(text, long) != 2 || strings.Index(text, "\nn2 ") > strings.Index(text, "\nn3 ") || strings.Count(text, "skipped command 7,") != 1 || !strings.Contains(text, "command 9,") {
+	if strings.Count(text, long) != 2 || strings.Index(text, "\nn2 ") > strings.Index(text, "\nn3 ") || !strings.Contains(text, "state machine: 7 9\n") {
 		t.Errorf("the status is\n%s", text)
 	}
 }

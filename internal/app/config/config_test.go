@@ -139,6 +139,7 @@ group "orders" {
   durability = "disk"
   options    = { log_store = "wal" }
   quota      = "2GiB"
+  on_crash   = "skip"
   limits {
     command_bytes        = "2MiB"
     result_bytes         = 4096
@@ -215,7 +216,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 		}},
 		Groups: []Group{{
 			Name: "orders", Engine: "raft", Machine: "plugin:orders", Replicas: 3, Durability: "disk",
-			Options: map[string]string{"log_store": "wal"}, Quota: 2 << 30,
+			Options: map[string]string{"log_store": "wal"}, Quota: 2 << 30, OnCrash: "skip",
 			Limits: Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5},
 		}},
 		Timing: Timing{

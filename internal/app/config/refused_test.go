@@ -23,7 +23,7 @@ func TestInvalidConfigurations(t *testing.T) {
 		{"version twice", head + "plugin \"p\" {\n version = \"1\"\n}\nplugin \"p@1\" {}", `node.hcl:7: plugin "p@1" already exists at node.hcl:4`},
 		{"plugin of two versions", head + "plugin \"p@1\" {\n version = \"2\"\n}", `node.hcl:4: plugin "p@1": version = "2": expected the one in the block's name`},
 		{"plugin of no version", head + "plugin \"p@\" {}", `node.hcl:4: plugin "p@": version = "": expected the one in the block's name`},
-		{"plugin by its name, of which there is a version", head + "plugin \"p@1\" {}\ngroup \"g\" {\n machine = \"plugin:p\"\n}", `node.hcl:6: group "g": machine = "plugin:p": there is no block plugin "p"`},
+		{"plugin by its name, of which there is a later version", head + "plugin \"p@2\" {}\ngroup \"g\" {\n machine = \"plugin:p\"\n}", `node.hcl:6: group "g": machine = "plugin:p": there is no block plugin "p"`},
 		{"plugin twice", head + "plugin \"p\" {}\nplugin \"p\" {}", `node.hcl:5: plugin "p" already exists at node.hcl:4`},
 		{"group twice", head + "group \"p\" {}\ngroup \"p\" {}", `node.hcl:5: group "p" already exists at node.hcl:4`},
 		{"broken syntax", head + `peer {`, `node.hcl:4: Unclosed configuration block`},
