@@ -114,6 +114,8 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 	if len(all) == 0 && !slices.ContainsFunc(s.Replicas, func(r service.ReplicaStatus) bool { return r.Snapshot != 0 }) {
 		if _, err := n.Backup(ctx, s.Name, io.Discard); errors.Is(err, engine.ErrUnsupported) {
 			add("its machine has no snapshots, and only a snapshot can replace the old engine's log")
+		} else if errors.Is(err, engine.ErrConflict) {
+			add("its machine cannot write its state, and only a snapshot can replace the old engine's log")
 		}
 	}
 	return all

@@ -26,12 +26,21 @@ import (
 // stall begins a switch to vsr, and returns when all replicas have seen the seal. It cannot finish without snapshots.
 func (r *switchRig) stall(noSnapshots *atomic.Bool) {
 	r.t.Helper()
-	noSnapshots.Store(true)
 	_, err := r.ask(service.SwitchRequest{Engine: "vsr"})
 	r.must(err)
+	noSnapshots.Store(true) // any earlier, and the switch would be refused
 	for _, name := range []string{"n1", "n2", "n3"} {
 		r.await(name, "the replica has seen the seal", func(s service.ReplicaStatus) bool { return s.Era.Number == 1 })
 	}
+}
+
+func TestNoSwitchBeginsIfTheFirstSnapshotFails(t *testing.T) {
+	switchingWithout(t, func(t *testing.T, r *switchRig, noSnapshots *atomic.Bool) {
+		noSnapshots.Store(true)
+		if _, err := r.ask(service.SwitchRequest{Engine: "vsr"}); !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), "cannot write its state") {
+			t.Error(err)
+		}
+	})
 }
 
 func TestConfigurationMayNameEarlierSettings(t *testing.T) {
@@ -106,7 +115,7 @@ func TestDrainWaitsForASwitch(t *testing.T) {
 			t.Errorf("after a minute: %q, %v", s.Problems, err)
 		}
 		noSnapshots.Store(false)
-		if rep, err := drain(time.Minute); err != nil || rep.Group != "g" {
+		if rep, err := drain(10 * time.Minute); err != nil || rep.Group != "g" { // failed snapshots are tried again seldom
 			t.Errorf("afterwards: %+v, %v", rep, err)
 		}
 	})

@@ -163,9 +163,9 @@ func TestRecoverFinishesASealedSwitch(t *testing.T) {
 					r.add()
 					r.settle()
 				}
-				noSnapshots.Store(true)
 				_, err := r.ask(last)
 				r.must(err)
+				noSnapshots.Store(true)
 				r.await("n1", "n1 has seen the seal", func(s service.ReplicaStatus) bool { return s.Era.Number == len(c.steps) })
 				r.add()
 				r.stopMembers()
