@@ -95,8 +95,7 @@ func cpuProfile(r *request, d time.Duration) ([]byte, error) {
 func (s *Server) statusWithoutData(ctx context.Context) nodeStatus {
 	st := s.status(ctx)
 	for name, r := range st.Replicas {
-		r.Machine = withoutTexts(r.Machine)
-		st.Replicas[name] = r
+		st.Replicas[name] = withoutTexts(r)
 	}
 	if len(st.Missing) > 0 { // these reasons quote the same texts of state machines
 		st.Missing = []string{fmt.Sprintf("%d reasons: see /readyz", len(st.Missing))}

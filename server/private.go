@@ -65,12 +65,8 @@ func (s sender) groupFor(group string, st service.GroupStatus) service.GroupStat
 // replicaFor returns a replica's status as the sender may see it.
 func (s sender) replicaFor(group string, r service.ReplicaStatus) service.ReplicaStatus {
 	if !s.mayReadAll(group) {
-		r.Machine = withoutTexts(r.Machine)
+		r = withoutTexts(r)
 		leaveOut(&r.Err)
-		if r.LastSkip != nil {
-			r.LastSkip = new(*r.LastSkip)
-			leaveOut(&r.LastSkip.Exception)
-		}
 		leaveOut(&r.Era.NextErr)
 		r.Leaderships = slices.Clone(r.Leaderships)
 		for i := range r.Leaderships {
@@ -94,8 +90,13 @@ func (s sender) errorFor(group string, err error) error {
 	return err
 }
 
-// withoutTexts returns a machine's status without the texts that the machine has written.
-func withoutTexts(m service.MachineStatus) service.MachineStatus {
+// withoutTexts returns a replica's status without the texts that its machine has written.
+func withoutTexts(r service.ReplicaStatus) service.ReplicaStatus {
+	if r.LastSkip != nil {
+		r.LastSkip = new(*r.LastSkip)
+		leaveOut(&r.LastSkip.Exception)
+	}
+	m := &r.Machine
 	leaveOut(&m.Err)
 	leaveOut(&m.Lost)
 	if m.Upgrade != nil {
@@ -110,7 +111,7 @@ func withoutTexts(m service.MachineStatus) service.MachineStatus {
 		m.SnapshotFailure = new(*m.SnapshotFailure)
 		leaveOut(&m.SnapshotFailure.Cause)
 	}
-	return m
+	return r
 }
 
 func leaveOut(text *string) {

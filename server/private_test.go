@@ -24,6 +24,7 @@ func (n telling) LocalStatus(group string) (service.ReplicaStatus, error) {
 	r.Err, r.Machine.State, r.Machine.Err, r.Machine.Lost = card, "down", card, card
 	r.Machine.Upgrade, r.Machine.Halted = &service.UpgradeStatus{Err: card}, &service.HaltedCommand{Cause: card}
 	r.Machine.SnapshotFailure = &service.SnapshotFailure{Cause: card}
+	r.LastSkip = &service.SkippedCommand{Exception: card}
 	r.Leaderships = []service.Leadership{{Why: card}}
 	return r, err
 }
@@ -55,10 +56,18 @@ func (n telling) WaitIndex(ctx context.Context, group string, _ uint64) (uint64,
 	return 0, err
 }
 
+func (telling) OpenSession(context.Context, string, service.SessionID, service.SessionOptions) error {
+	return engine.ErrMachineDown.Because(card)
+}
+
+func (telling) CloseSession(context.Context, string, service.SessionID) error {
+	return engine.ErrGroupDown.Because(card)
+}
+
 func TestAMachinesTextNeedsTheRightToItsGroup(t *testing.T) {
 	rules := &fakeRules{Node: servertest.New(1).Node(0)}
 	grant := func(name, groups, keys string) service.Grant {
-		return service.Grant{Name: name, Token: hashOf(name), Rules: []service.AccessRule{{Right: service.MayRead, Groups: groups, Keys: keys}}}
+		return service.Grant{Name: name, Token: hashOf(name), Rules: []service.AccessRule{{Right: service.MayWrite, Groups: groups, Keys: keys}}}
 	}
 	rules.set(grant("whole", "orders", ""), grant("keys", "orders", "a/"), grant("other", "stock", ""))
 	guarded, open := newServer(t, Config{Service: telling{rules}, AdminToken: "admin"}), newServer(t, Config{Service: telling{rules}})
@@ -67,6 +76,8 @@ func TestAMachinesTextNeedsTheRightToItsGroup(t *testing.T) {
 		"GET /v1/groups/orders/kv/a/1?index=1", `POST /diarchy.v1.Diarchy/WaitIndex {"group":"orders"}`,
 		`POST /diarchy.v1.Diarchy/Query {"group":"orders","data":"` + base64.StdEncoding.EncodeToString(kv.GetQuery("a/1")) + `"}`,
 		`POST /diarchy.v1.Diarchy/GroupStatus {"group":"orders"}`, `POST /diarchy.v1.Diarchy/GroupStatus {"group":"orders","local":true}`,
+		`POST /diarchy.v1.Diarchy/OpenSession {"group":"orders","session":"AQEBAQEBAQEBAQEBAQEBAQ=="}`,
+		`POST /diarchy.v1.Diarchy/CloseSession {"group":"orders","session":"AQEBAQEBAQEBAQEBAQEBAQ=="}`,
 	} {
 		ask := func(s *Server, token string) string {
 			parts := strings.Split(line+" ", " ")
