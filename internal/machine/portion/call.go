@@ -28,7 +28,7 @@ func Call(ctx context.Context, m fsm.Machine, b fsm.Batch, results []fsm.Result)
 
 // crashOf must be called while the panic's stack is still there.
 func crashOf(p any, m fsm.Machine, b fsm.Batch) *fsm.Crash {
-	c := &fsm.Crash{Cause: causeOf(p), Text: fmt.Sprint("panic: ", p), Stack: string(debug.Stack())}
+	c := &fsm.Crash{Cause: causeOf(p), Text: fmt.Sprintf("panic: %.4096s", fmt.Sprint(p)), Stack: string(debug.Stack())}
 	c.Detail = strings.Join(strings.Fields(c.Text), " ") + placeOfPanic()
 	if t, ok := m.(fsm.Tracked); ok {
 		c.Source, c.Command = t.Executing()

@@ -399,7 +399,8 @@ func errorOf(f *fsmpb.Failure) error {
 		return nil
 	case f.GetCrash() != nil:
 		c := f.GetCrash()
-		return &fsm.Crash{Source: fsm.CrashSource(c.GetSource()), Cause: fsm.CrashCause(c.GetCause()), Command: c.GetCommand(), Text: c.GetText(), Detail: f.GetMessage()}
+		return &fsm.Crash{Source: fsm.CrashSource(c.GetSource()), Cause: fsm.CrashCause(c.GetCause()), Command: c.GetCommand(),
+			Text: fmt.Sprintf("%.8192s", c.GetText()), Detail: fmt.Sprintf("%.16384s", f.GetMessage())}
 	case !f.GetUnsupported():
 		return errors.New(f.GetMessage())
 	case f.GetMessage() == fsm.ErrUnsupported.Error():
