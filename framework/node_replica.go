@@ -290,6 +290,7 @@ func (r *hosted) close(g *replica.Group) {
 	ctx := r.closeCtx
 	r.mu.Unlock()
 	r.closing.Store(g)
+	defer r.closing.Store(nil)
 	if err := g.Close(ctx); err != nil {
 		r.log.Warn("close replica", "group", r.info().Name, "err", err)
 	}

@@ -213,14 +213,10 @@ func (a *applier) awaitWork() bool {
 	var retry <-chan time.Time
 	var ended <-chan struct{}
 	if a.machine != nil {
-		if ended = a.opened.Lost; a.skips.now.waits() {
-			retry = time.After(leadEvery)
-		}
-		if f := a.state.unsaved.last.Load(); f != nil {
+		if ended = a.opened.Lost; a.skips.now.waits() || a.audit.OnProbation() {
+			retry = time.After(leadEvery) // nothing announces that a term has ended, or that the log was cut
+		} else if f := a.state.unsaved.last.Load(); f != nil {
 			retry = time.After(max(f.untilRetry(a.runningSince), time.Second)) // it may be overdue, as while the machine is halted
-		}
-		if a.audit.OnProbation() {
-			retry = time.After(leadEvery) // nothing announces that the log was cut
 		}
 	} else if !a.aside.Load() {
 		retry = time.After(time.Until(a.reloadAt))

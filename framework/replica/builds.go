@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
@@ -160,13 +159,18 @@ func (g *Group) Accept(ctx context.Context) (rebuild []engine.NodeID, err error)
 			rebuild = append(rebuild, m.Node)
 		}
 	}
+	if len(rebuild) > 0 {
+		if err := l.trySnapshot(ctx); err != nil && !errors.Is(err, engine.ErrUnsupported) {
+			return nil, engine.ErrConflict.Because("the other replicas could not be given the leader's state: %s; put the former build back; nothing was changed", engine.AsError(err).Message)
+		}
+	}
 	if err := l.imposeState(ctx, rebuild); err != nil {
 		return nil, err
 	}
 	// Without this snapshot, the next build would replay the commands that were rewritten, and not be compared.
 	switch _, err := g.Snapshot(ctx); {
 	case errors.Is(err, engine.ErrUnsupported): // then all have replayed the whole log, and none can be rebuilt
-		return nil, g.proposer.proposeForEach(ctx, codec.ControlReadmit, slices.DeleteFunc(plan.Reporting, func(id engine.NodeID) bool { return id == g.cfg.Self })...)
+		return nil, g.proposer.proposeForEach(ctx, codec.ControlReadmit, rebuild...)
 	case err != nil:
 		g.cfg.Logger.Warn("no snapshot was taken of the accepted state", "err", err)
 	}

@@ -3,9 +3,11 @@ package replica
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -85,6 +87,82 @@ func TestNewProgramServesNothingBeforeItIsCompared(t *testing.T) {
 			}
 			if _, err := r.g.GiveState(r.ctx(), io.Discard); err == nil {
 				t.Errorf("%s: it gives its state away", want)
+			}
+		}
+	})
+}
+
+func TestRewrittenReplicaMayNotLead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLone(t, nil)
+		r.reopen("double")
+		s, l := r.g.office.look()
+		if why, _ := l.whyNotLead(&s); why != "its machine is "+service.MachineRewritten {
+			t.Errorf("its reason to hand over is %q", why)
+		}
+	})
+}
+
+func TestFormerBuildEndsTheHaltOfANewOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLone(t, nil)
+		r.shared.dieAt[2] = 100
+		if m := r.reopen("b"); m.Halted == nil {
+			t.Fatalf("%+v", m)
+		}
+		r.close()
+		clear(r.shared.dieAt)
+		if m := r.reopen("a"); m.State != "running" || m.Replay != nil || r.sum() != 3 {
+			t.Errorf("%+v", m)
+		}
+	})
+}
+
+func TestAcceptedBuildDoesNotSpeakForTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLone(t, nil)
+		r.close()
+		peers := r.cfg.PeerState
+		r.cfg.PeerState = nil // so that the next build gets a note
+		r.open()
+		r.mustAdd(1, service.Session{})
+		r.close()
+		r.cfg.PeerState = peers
+		r.reopen("b")
+		if _, err := r.g.Accept(r.ctx()); err != nil {
+			t.Fatal(err)
+		}
+		if m := r.reopen("double"); m.State != service.MachineRewritten {
+			t.Errorf("%+v, %v", m, m.Replay)
+		}
+	})
+}
+
+// unsavablePlugin cannot write its state.
+type unsavablePlugin struct{ fsm.Machine }
+
+func (unsavablePlugin) Snapshot(context.Context) (fsm.Snapshot, error) { return nil, fsm.ErrUnsavable }
+
+func TestStateThatCannotBeGivenIsNotAccepted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newTrio(t, func(r *rig) { r.cfg.Machine = pluginOf(r.shared, "a") })
+		all.execute(t, 3)
+		for _, r := range all {
+			r.close()
+			r.shared.double = true
+			r.cfg.Machine = func(ctx context.Context) (fsm.Machine, error) {
+				m, err := pluginOf(r.shared, "double")(ctx)
+				return unsavablePlugin{m}, err
+			}
+			r.open()
+			time.Sleep(10 * time.Second)
+		}
+		if _, err := all[0].g.Accept(all[0].ctx()); !errors.Is(err, engine.ErrConflict) || !strings.Contains(err.Error(), "cannot write its state") {
+			t.Fatal(err)
+		}
+		for _, r := range all {
+			if m := r.reopen("a"); m.State != "running" || m.Replay != nil {
+				t.Errorf("%s with the former build: %+v", r.cfg.Self, m)
 			}
 		}
 	})

@@ -86,7 +86,8 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		} else {
 			a.st.digests.Readmit(id, a.st.number)
 			if id == a.cfg.Self {
-				a.voidAudit(at)
+				a.audit.Readmit(at)
+				a.applyAudit()
 			}
 		}
 		a.applyQuarantine(at)

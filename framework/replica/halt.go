@@ -27,9 +27,16 @@ type halt struct {
 	// Tried is the position of the decision that chose this version; 0 means none.
 	Tried engine.Position `json:"tried,omitempty"`
 	Since time.Time       `json:"since"`
+	// Newcomer is the build that died, if it had not yet replayed what another build had executed.
+	Newcomer *service.Build `json:"newcomer,omitempty"`
 	// The command's caller, or the tick's notices. The log's entry does not tell them.
 	Caller  fsm.Caller   `json:"caller,omitzero"`
 	Notices []fsm.Notice `json:"notices,omitempty"`
+}
+
+// blamesAnother reports whether a new build has caused the halt, and is gone again. Its version may be the same.
+func (h *halt) blamesAnother(b service.Build) bool {
+	return h.Tried == 0 && h.Newcomer != nil && *h.Newcomer != b
 }
 
 var errHalted = errors.New("the machine is halted")
@@ -66,7 +73,7 @@ func (a *applier) needsCare(at engine.Position) bool {
 	if at > a.poison.Until() {
 		return false
 	}
-	if a.poison.Outdated(at, a.opened.Version) {
+	if a.poison.Outdated(at, a.opened.Version) || a.poison.HaltedAt(at) && a.halted.Load().blamesAnother(buildOf(&a.opened)) {
 		a.clearHalt()
 	}
 	return a.poison.NeedsCare(at)
@@ -152,6 +159,9 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 		HaltedCommand: service.HaltedCommand{Position: at, Number: a.st.number + 1, Tick: true, Cause: cause.Error()},
 		Incarnation:   a.cfg.Identity.Incarnation, Machine: a.opened.Version, Since: time.Now(),
 		Tried: a.poison.Decisions()[at].Decided, Notices: notices,
+	}
+	if a.audit.OnProbation() {
+		h.Newcomer = new(buildOf(&a.opened))
 	}
 	var err error
 	if entries := a.batch.entries; len(entries) > 0 {

@@ -149,7 +149,7 @@ func (s *machineState) mayLead(stallAfter time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	skips := s.skipping && (s.busy.IsZero() || time.Since(s.busy) < poison.Patience)
-	return s.quarantined == "" && (skips || s.now == phaseRunning && !s.isSlow(stallAfter))
+	return s.quarantined == "" && !s.replay.Rewrites() && (skips || s.now == phaseRunning && !s.isSlow(stallAfter))
 }
 
 // loading returns nil unless the machine starts or replays, and will answer afterwards. Then it

@@ -93,6 +93,8 @@ func (a *applier) noteCrash(to engine.Position, failure error) error {
 		return fmt.Errorf("%w (not skipped: %s)", failure, obstacle)
 	case last <= executedTo:
 		return fmt.Errorf("%w (not skipped: only the leader that has proposed a command skips it, and only at its first execution)", failure)
+	case i < 0 && len(b.entries) == 1:
+		return fmt.Errorf("%w (not skipped: the machine names a command that it was not given)", failure)
 	case i < 0: // the next machine gets these commands one at a time
 		a.skips.executedTo = executedTo
 		a.poison.Died(a.at, to)
@@ -121,7 +123,7 @@ func (a *applier) beginSkip(k *skip, why error) error {
 	k.began, k.interruptsSnapshot = time.Now(), len(a.snapshotSlot) > 0
 	a.skips.now = k
 	a.state.beginSkip(why)
-	a.log.Warn("the machine is started again, to go on without a command", "because", why)
+	a.log.Warn("the machine is started again, to go on without a command", "cause", why)
 	return errSkipBegins
 }
 
@@ -138,7 +140,8 @@ func (a *applier) pressForDecision(k *skip) poison.Wait {
 		}
 		w.Waited = min(w.Waited, time.Since(k.termOverAt))
 	}
-	w.Decides = k.own && s.Term == k.term && s.Role == engine.RoleLeader
+	// On a state that is distrusted, a good command may throw.
+	w.Decides = k.own && s.Term == k.term && s.Role == engine.RoleLeader && !a.quarantined.Load()
 	if w.Decides && time.Since(k.proposedAt) >= leadEvery {
 		k.proposedAt = time.Now()
 		entry := codec.AppendEntry(nil, a.origin, 0, a.st.time, &service.Command{Data: k.decision.Body()}, false)

@@ -475,3 +475,24 @@ func TestRetryOfASkippedCommandNeverHearsThatItHappened(t *testing.T) {
 		r.expect("a retry whose answer is gone", r.begin("boom")(), unexplained)
 	})
 }
+
+// misledBrittle always blames the same command.
+type misledBrittle struct{ fsm.Machine }
+
+func (misledBrittle) Executing() (fsm.CrashSource, uint64) { return fsm.InCommand, 99 }
+
+func TestMachineThatBlamesAnotherCommandHalts(t *testing.T) {
+	machines := &brittles{startTakes: time.Second}
+	skipping(t, machines, func(r *rig) {
+		r.cfg.Machine = func(ctx context.Context) (fsm.Machine, error) {
+			m, err := machines.factory(ctx)
+			return misledBrittle{m}, err
+		}
+	}, func(t *testing.T, r *skipRig) {
+		r.begin("boom")
+		time.Sleep(2 * time.Minute)
+		if m := r.g.Status().Machine; m.Halted == nil {
+			t.Errorf("after %d machines: %+v", r.made.Load(), m)
+		}
+	})
+}

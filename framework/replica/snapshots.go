@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"io"
 	"sync/atomic"
 	"time"
 
@@ -46,14 +47,17 @@ func (a *applier) snapshotIfDue() {
 		return // another snapshot is being written
 	}
 	// A try that has not failed anew ends the failure, even if the engine has not asked for the bytes. Or it would be due for ever.
+	// One that a crash of a command has interrupted proves nothing.
 	before := a.state.unsaved.last.Load()
-	end := func() {
-		a.forgetUnsaved(func(f *failedSnapshot) bool { return f == before && a.ctx.Err() == nil })
+	end := func(err error) {
+		a.forgetUnsaved(func(f *failedSnapshot) bool {
+			return f == before && a.ctx.Err() == nil && !errors.Is(err, engine.ErrMachineDown)
+		})
 		<-a.snapshotSlot
 	}
 	w, at, err := a.capture(a.ctx, false)
 	if err != nil {
-		end()
+		end(err)
 		a.noSnapshots = errors.Is(err, engine.ErrUnsupported)
 		if a.noSnapshots {
 			a.log.Warn("no snapshots are possible, so the log of this group grows without limit", "err", err)
@@ -62,10 +66,11 @@ func (a *applier) snapshotIfDue() {
 	}
 	a.sinceSnapshot = backlog{}
 	go func() {
-		defer end()
-		if _, err := a.storeSnapshot(a.ctx, w, at); err != nil && a.ctx.Err() == nil {
+		_, err := a.storeSnapshot(a.ctx, w, at)
+		if err != nil && a.ctx.Err() == nil {
 			a.log.Error("snapshot failed", "position", at, "err", err)
 		}
+		end(err)
 	}()
 }
 
@@ -152,12 +157,21 @@ type captureFunc func(context.Context, *statefile.PayloadWriter, engine.Position
 // snapshot is written until the function returns. The function's context ends when ctx ends
 // or the replica is closed.
 func (s *shared) captureNow(ctx context.Context, f captureFunc) error {
-	return s.captureAs(ctx, false, f)
+	return s.captureAs(ctx, &captureJob{}, f)
 }
 
 // handOverNow is captureNow for another version of the machine.
 func (s *shared) handOverNow(ctx context.Context, f captureFunc) error {
-	return s.captureAs(ctx, true, f)
+	return s.captureAs(ctx, &captureJob{handover: true}, f)
+}
+
+// trySnapshot finds out whether the machine can write its state, whether or not that can be trusted.
+func (s *shared) trySnapshot(ctx context.Context) error {
+	return s.captureAs(ctx, &captureJob{discarded: true}, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+		defer w.Machine.Release()
+		_, err := w.Machine.WriteTo(statefile.Within(ctx, io.Discard))
+		return err
+	})
 }
 
 func (s *shared) takeSnapshotSlot(ctx context.Context) error {
@@ -171,14 +185,14 @@ func (s *shared) takeSnapshotSlot(ctx context.Context) error {
 	}
 }
 
-func (s *shared) captureAs(ctx context.Context, handover bool, f captureFunc) error {
+func (s *shared) captureAs(ctx context.Context, j *captureJob, f captureFunc) error {
 	if err := s.takeSnapshotSlot(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	j := &captureJob{s: s, ctx: ctx, handover: handover, got: make(chan captured, 1)}
+	j.s, j.ctx, j.got = s, ctx, make(chan captured, 1)
 	s.ring.do(j.run)
 	var c captured
 	select {
@@ -203,11 +217,12 @@ func (s *shared) captureAs(ctx context.Context, handover bool, f captureFunc) er
 // delivers the state, or the caller claims it and stops waiting. There is at most one
 // request at a time, because the caller holds the token of snapshotSlot.
 type captureJob struct {
-	s        *shared
-	ctx      context.Context
-	handover bool
-	claimed  atomic.Bool
-	got      chan captured // capacity 1
+	s         *shared
+	ctx       context.Context
+	handover  bool
+	discarded bool // the state does not leave the replica, so the gate has no say
+	claimed   atomic.Bool
+	got       chan captured // capacity 1
 }
 
 type captured struct {
@@ -222,7 +237,10 @@ func (j *captureJob) run(a *applier) {
 	if a == nil {
 		c.err = engine.ErrStopped
 	} else if !j.claimed.Load() {
-		if c.err = a.checkGate(forCapture); c.err == nil {
+		if !j.discarded {
+			c.err = a.checkGate(forCapture)
+		}
+		if c.err == nil {
 			c.w, c.at, c.err = a.capture(j.ctx, j.handover)
 		}
 	}

@@ -160,6 +160,14 @@ func (a *Audit) Void(at engine.Position) {
 	}
 }
 
+// Readmit is Void for an entry that accepts the replica's state. One from the time of the former build does not
+// speak for a build on probation.
+func (a *Audit) Readmit(at engine.Position) {
+	if a.probation == nil || at > a.start.End {
+		a.Void(at)
+	}
+}
+
 func (a *Audit) recordBuilds() {
 	a.Found, a.FoundAt = nil, 0
 	for _, m := range a.met {
