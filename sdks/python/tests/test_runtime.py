@@ -2,19 +2,25 @@
 
 import asyncio
 import contextlib
+import errno
 import re
 import socket
 import ssl
+import sys
+import tempfile
 import unittest
 import uuid
+import zoneinfo
 from dataclasses import dataclass
+from pathlib import Path
 from unittest import mock
 
 import grpc
 
 import diarchy
+from diarchy._pb.fsm_pb2 import Crash
 from diarchy.aio import _cluster
-from diarchy.plugin import Machine, NotDeterministic
+from diarchy.plugin import Machine, NotDeterministic, _crash
 from diarchy.plugin.testing import Replica
 
 
@@ -39,6 +45,34 @@ class GuardTest(unittest.TestCase):
     def test_other_sources_of_chance_are_refused(self):
         for source in (uuid.getnode, lambda: ssl.RAND_bytes(1)):
             self.assertRaises(NotDeterministic, in_command, source)
+
+
+class BlameTest(unittest.TestCase):
+    def cause(self, error):
+        return _crash.crash(error, Crash.COMMAND, 1).cause
+
+    def test_a_denial_by_the_program_is_no_fault_of_the_node(self):
+        self.assertEqual(self.cause(PermissionError("not your seat")), Crash.EXCEPTION)
+        wrapping = PermissionError("no prices")
+        wrapping.__cause__ = PermissionError(errno.EACCES, "Permission denied")
+        for error in wrapping, wrapping.__cause__, TimeoutError("timed out"), OSError("libm.so: cannot open shared object file"):
+            self.assertEqual(self.cause(error), Crash.DISK, error)
+
+    def test_an_unknown_zone_is_a_fault_of_the_node_only_if_it_has_none(self):
+        def cause():
+            try:
+                zoneinfo.ZoneInfo("Mars/Olympus")
+            except KeyError as error:
+                return self.cause(error)
+
+        zones = self.enterContext(tempfile.TemporaryDirectory())
+        missing = {name: None for name in (*sys.modules, "tzdata") if name.startswith("tzdata")}
+        self.enterContext(mock.patch.dict(sys.modules, missing))
+        self.addCleanup(zoneinfo.reset_tzpath, zoneinfo.TZPATH)
+        zoneinfo.reset_tzpath([zones])
+        self.assertEqual(cause(), Crash.IMPORT)
+        Path(zones, "UTC").write_bytes(b"TZif" + bytes(35) + b"\1\0\0\0\4" + bytes(6) + b"UTC\0")  # one offset, no transitions
+        self.assertEqual(cause(), Crash.EXCEPTION)
 
 
 class AddressTest(unittest.IsolatedAsyncioTestCase):

@@ -1,5 +1,6 @@
 """Says what kind of exception has ended a batch. A group skips a command only for an ordinary one."""
 
+import sys
 import traceback
 from typing import Any
 
@@ -21,16 +22,33 @@ def _cause(error: BaseException) -> Any:
     seen: set[int] = set()
     while behind:
         each = behind.pop()
-        if each is None or id(each) in seen:
+        if each is None or id(each) in seen or _is_unknown_zone(each):
             continue
         seen.add(id(each))
         code = getattr(each, "sqlite_errorcode", None)
         sqlite = code & 0xFF if isinstance(code, int) else 0
         if isinstance(each, MemoryError) or sqlite == _SQLITE_NOMEM:
             return pb.Crash.MEMORY
-        if isinstance(each, OSError) or sqlite in _SQLITE_DISK:
+        if (isinstance(each, OSError) and not _is_own_denial(each)) or sqlite in _SQLITE_DISK:
             return pb.Crash.DISK
         if isinstance(each, ImportError):
             return pb.Crash.IMPORT
         behind += [each.__cause__, each.__context__, *(each.exceptions if isinstance(each, BaseExceptionGroup) else ())]
     return pb.Crash.EXCEPTION
+
+
+def _is_own_denial(error: OSError) -> bool:
+    """Programs raise PermissionError("not your seat") too. Other kinds of OSError can come from the system without an errno."""
+    return isinstance(error, PermissionError) and error.errno is None
+
+
+def _is_unknown_zone(error: BaseException) -> bool:
+    """Behind a misspelt time zone is a failed import or a missing file. The node is to blame only if it knows no zones at all."""
+    zoneinfo = sys.modules.get("zoneinfo")
+    if zoneinfo is None or not isinstance(error, zoneinfo.ZoneInfoNotFoundError):
+        return False
+    try:
+        zoneinfo.ZoneInfo.no_cache("UTC")
+    except Exception:
+        return False
+    return True
