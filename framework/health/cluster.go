@@ -148,12 +148,18 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 	return found
 }
 
+// ofOneMachine are the problems that quote a group's machine. Their text is not true of another group.
+var ofOneMachine = []string{"skipped", "snapshots-fail"}
+
 // merge makes one problem of all with the same cause, and puts the worst first.
 func merge(all []service.Problem) []service.Problem {
 	type kind struct{ name, node, text string }
 	out, index, covered, risks := []service.Problem{}, map[kind]int{}, map[kind]bool{}, map[int]int{}
 	for _, p := range all {
 		k := kind{name: p.Name, node: p.Node}
+		if slices.Contains(ofOneMachine, p.Name) {
+			k.text = p.Text // its advice names the group
+		}
 		for _, s := range p.Covers {
 			if covered[kind{name: s.Name, node: s.Node}] = true; p.Node == "" && s.Node != "" {
 				k.text = p.Text // it names the nodes, and another group may lack others

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/service"
@@ -13,6 +14,33 @@ func TestReplicaThatSkipsStaysReady(t *testing.T) {
 		c, _ := Replica(&s, new(Report))
 		if why := Unready(&s); (len(why) == 0) != skipping || c.Works() != skipping {
 			t.Errorf("skipping %v: %s, %q", skipping, c, why)
+		}
+	}
+}
+
+func TestClusterQuotesEachGroupsOwnMachine(t *testing.T) {
+	for name, fail := range map[string]func(*service.ReplicaStatus, string){
+		"skipped": func(r *service.ReplicaStatus, why string) { r.LastSkip = &service.SkippedCommand{Exception: why} },
+		"snapshots-fail": func(r *service.ReplicaStatus, why string) {
+			r.Machine.SnapshotFailure = &service.SnapshotFailure{Cause: why}
+		},
+	} {
+		s := twoGroups(3)
+		sv := survey(s, "Lff", "Lff")
+		for _, g := range s.Groups {
+			r := sv["a"].Reports[g.ID]
+			fail(&r.Status, "the fault of "+g.Name)
+			sv["a"].Reports[g.ID] = r
+		}
+		found := Cluster(s, sv).Problems
+		if len(found) != len(s.Groups) {
+			t.Errorf("%s: %+v", name, found)
+		}
+		for _, p := range found {
+			g := strings.Join(p.Groups, ", ")
+			if p.Name != name || !strings.Contains(p.Text, "the fault of "+g) || !strings.Contains(p.Text, "upgrade "+g+" --plugin NAME@VERSION") {
+				t.Errorf("%s: %+v", name, p)
+			}
 		}
 	}
 }
