@@ -267,7 +267,7 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 		fmt.Fprintf(w, "\n%s\n", skippedText(skipped))
 	}
 	for _, p := range s.Problems {
-		fmt.Fprintf(w, "\nproblem: %s\n", p)
+		fmt.Fprintf(w, "\nproblem: %s\n", unbroken(p))
 		if c := s.commandFor(p); c != "" {
 			fmt.Fprintf(w, "  $ %s\n", c)
 		}

@@ -215,10 +215,11 @@ func groupResolveCommand() *cobra.Command {
 					}
 					return done(cmd, map[string]any{"group": args[0], "at": at, "plugin": plugin}, "group %s switches to %s at command %d", args[0], plugin, at)
 				}
+				before, _ := t.Group(args[0]).Status(ctx) // only for the wording
 				if err := t.Group(args[0]).Skip(ctx, at); err != nil {
 					return err
 				}
-				return done(cmd, map[string]any{"group": args[0], "skipped": at}, "group %s skipped command %d, which crashed its state machine", args[0], at)
+				return done(cmd, map[string]any{"group": args[0], "skipped": at}, "group %s skipped %s", args[0], culpritText(before, at))
 			})
 		},
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -58,4 +59,14 @@ func skippedText(numbers []uint64) string {
 		return fmt.Sprintf("the group skipped command %d, which crashed its state machine", numbers[0])
 	}
 	return "the group skipped these commands, which crashed its state machine: " + strings.Trim(fmt.Sprint(numbers), "[]")
+}
+
+// culpritText names what a group is halted at: the command with the number, or the tick before it.
+func culpritText(s *pb.GroupStatusResponse, number uint64) string {
+	for _, r := range s.GetReplicas() {
+		if h := r.GetMachine().GetHalted(); h.GetTick() && h.GetNumber() == number {
+			return fmt.Sprintf("the tick before command %d; if a timer has crashed its state machine, it halts again at the next tick", number)
+		}
+	}
+	return fmt.Sprintf("command %d, which crashed its state machine", number)
 }

@@ -74,7 +74,7 @@ func printMachines(w io.Writer, replicas []replicaRow) error {
 			fmt.Sprint(r.Restarts), fmt.Sprint(r.Number), fmt.Sprint(m.Backlog),
 		})
 		if m.Lost != "" && r.Machine != "down" && r.Machine != "halted" { // for a machine that is down or halted, the loss is already printed as a problem
-			lost += fmt.Sprintf("\nthe state machine on %s was restarted %s ago: %s\n", r.Node, age(time.Since(m.LostAt)), m.Lost)
+			lost += fmt.Sprintf("\nthe state machine on %s was restarted %s ago: %s\n", r.Node, age(time.Since(m.LostAt)), unbroken(m.Lost))
 		}
 	}
 	fmt.Fprintln(w)

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
@@ -36,4 +38,29 @@ func TestStatusShowsEachMachinesProcess(t *testing.T) {
 			t.Errorf("too much is said:\n%s", text)
 		}
 	})
+}
+
+func TestMachinesTextBeginsNoLineOfTheStatus(t *testing.T) {
+	const text = "ValueError: a\nproblem: made up"
+	status := &pb.GroupStatusResponse{Problems: []string{text}, Replicas: []*pb.ReplicaStatus{
+		{Name: "n1", Reachable: true, Machine: &pb.MachineStatus{State: "running", Lost: text, LostAt: 1}},
+	}}
+	var out bytes.Buffer
+	cmd := new(cobra.Command)
+	cmd.SetOut(&out)
+	if err := printStatus(cmd, status, func(id string) string { return id }); err != nil {
+		t.Fatal(err)
+	}
+	if strings.Count(out.String(), "a problem: made up") != 2 {
+		t.Error(&out)
+	}
+}
+
+func TestSkippedTickIsNotCalledACommand(t *testing.T) {
+	for tick, want := range map[bool]string{false: "command 3,", true: "the tick before command 3;"} {
+		s := &pb.GroupStatusResponse{Replicas: []*pb.ReplicaStatus{{}, {Machine: &pb.MachineStatus{Halted: &pb.HaltedCommand{Number: 3, Tick: tick}}}}}
+		if got := culpritText(s, 3); !strings.HasPrefix(got, want) {
+			t.Errorf("tick %v: %s", tick, got)
+		}
+	}
 }
