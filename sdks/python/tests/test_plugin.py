@@ -27,6 +27,11 @@ class Colour(enum.Enum):
     RED = "red"
 
 
+class Right(enum.Flag):
+    READ = 1
+    WRITE = 2
+
+
 @dataclass
 class Tree:
     branches: list["Tree"]
@@ -72,6 +77,7 @@ class SnapshotTest(unittest.TestCase):
             (list[Colour | uuid.UUID | str | float | int], ["red", Colour.RED, "0" * 32, uuid.UUID(int=0), "a", 1, 1.0]),
             (list[list[date] | list[str] | dict[str, int]], [["2026-01-05"], [date(2026, 1, 5)], {"list[str]": 1}]),
             (dict[uuid.UUID, dict[date, dict[Colour, int]]], {uuid.uuid4(): {date.max: {Colour.RED: 1}}}),
+            (dict[Right, list[Right | int]], {Right.READ | Right.WRITE: [Right(0), Right.READ, ~Right.READ, 3]}),
             (dict[signal.Signals, int], {signal.SIGINT: 1}),
             (Any, {"b": [1, None], "a": {}}),
         ]:
@@ -90,6 +96,8 @@ class SnapshotTest(unittest.TestCase):
             (list[list[int] | str], [[]] * 2, "x.1: is in the state twice"),
             (int | str, 1.5, "fits none of the types int, str"),
             (Seat, (1, timedelta()), "declared as Seat"),
+            (Right, 3, "declared as Right"),
+            (bits := enum.IntFlag("Bits", "A B"), bits(4), "flags of Bits"),
             (Order, {}, '"seat" is missing'),
             (dict[date, int], {"2026-01-05": 1}, "declared as date"),
         ]:

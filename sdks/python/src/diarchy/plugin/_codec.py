@@ -197,6 +197,8 @@ def converter(hint: Any, records: dict[type, Converter]) -> Converter:
         return _ranged(converter(args[0], records), [each for each in args[1:] if isinstance(each, range)])
     if kind is Literal:
         return _choice([(each.value if isinstance(each, enum.Enum) else each, each) for each in args])
+    if isinstance(kind, type) and issubclass(kind, enum.Flag):
+        return _flags(kind)
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
         return _choice([(each.value, each) for each in kind])
     if kind in (typing.Union, types.UnionType) and len(args) == 2 and types.NoneType in args:
@@ -309,6 +311,24 @@ def _choice(pairs: list[tuple[Any, Any]]) -> Converter:
     return convert
 
 
+def _flags(kind: type[enum.Flag]) -> Converter:
+    """Any combination of the members. Other bits are refused, since Python keeps an object for each value that it has met."""
+    known = 0
+    for member in kind.__members__.values():
+        known |= member.value
+
+    def convert(value: Any, seen: Seen) -> Any:
+        _expect(value, int if seen is None else kind, "an integer", seen)
+        bits = value if seen is None else value.value
+        if bits >= 0 and not bits & ~known:
+            with contextlib.suppress(ValueError):
+                flags = kind(bits)
+                return flags if seen is None else bits
+        raise Misfit(f"expected a combination of the flags of {kind.__name__}")
+
+    return convert
+
+
 def _sequence(kind: type, elements: list[Converter], fixed: bool) -> Converter:
     def convert(value: Any, seen: Seen) -> Any:
         _expect(value, list if seen is None else kind, "an array", seen)
@@ -330,6 +350,9 @@ def _key(hint: Any) -> Converter:
         return _key(hint.__supertype__)
     if hint in (UUID, date):
         return _text(hint)
+    if isinstance(hint, type) and issubclass(hint, enum.Flag):
+        digits, flags = _key(int), _flags(hint)
+        return lambda name, seen: flags(digits(name, None), None) if seen is None else flags(name, seen)
     if isinstance(hint, type) and issubclass(hint, enum.Enum) and {type(each.value) for each in hint} in ({str}, {int}):
         return _choice([(str(each.value), each) for each in hint])
     if hint not in (str, int):
