@@ -55,9 +55,18 @@ func Pack(ctx context.Context, dir, interpreter string) ([]byte, error) {
 	cmd.Dir, cmd.Stdin, cmd.Stderr = dir, strings.NewReader(entryPoint), &said
 	program, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("bundle the project in %s: %w\n%s", dir, err, strings.TrimSpace(said.String()))
+		return nil, fmt.Errorf("bundle the project in %s: %w\n%s", dir, err, withoutLauncher(said.String()))
 	}
 	return program, nil
+}
+
+// withoutLauncher drops the stack that esbuild's launcher prints after esbuild's own errors. The launcher is a
+// script for Node, and is used where npm may not run esbuild's installer.
+func withoutLauncher(said string) string {
+	if own, _, _ := strings.Cut(said, "\nnode:child_process:"); strings.Contains(own, "[ERROR]") {
+		said = own
+	}
+	return strings.TrimSpace(said)
 }
 
 // Contents returns the sorted paths of the files that [Pack] has put into a program, as its source map has them.

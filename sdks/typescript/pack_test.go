@@ -2,6 +2,7 @@ package typescript_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -31,6 +32,18 @@ func TestPackSaysWhatIsMissing(t *testing.T) {
 		if _, err := typescript.Pack(t.Context(), t.TempDir(), interpreter); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s gave %v, want %q", interpreter, err, want)
 		}
+	}
+}
+
+func TestPackEndsWithTheErrorOfEsbuild(t *testing.T) {
+	dir := t.TempDir()
+	bin := filepath.Join(dir, "node_modules", ".bin")
+	const launcher = "#!/bin/sh\nprintf '[ERROR] Expected identifier\\n\\nnode:child_process:930\\n    throw err;\\n' >&2; exit 1\n"
+	if err := errors.Join(os.MkdirAll(bin, 0o700), os.WriteFile(filepath.Join(bin, "esbuild"), []byte(launcher), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := typescript.Pack(t.Context(), dir, "/bin/node"); !strings.HasSuffix(fmt.Sprint(err), "Expected identifier") {
+		t.Error(err)
 	}
 }
 
