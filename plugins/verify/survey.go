@@ -54,7 +54,7 @@ func (v *verifier) survey(ctx context.Context) error {
 	v.report.Doubts = v.doubts()
 	v.measure(ctx, m)
 	v.unequal, err = writesUnequal(ctx, m)
-	if err != nil && !errors.Is(err, fsm.ErrLost) {
+	if err != nil && !errors.Is(err, fsm.ErrLost) && !errors.Is(err, fsm.ErrUnsavable) { // the checks find the command that causes these
 		return err
 	}
 	v.unsent = v.commandNames(ctx, m)

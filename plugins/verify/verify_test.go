@@ -30,7 +30,7 @@ import (
 const roleKey = "VERIFY_PLUGIN"
 
 // roles has further machines that this test binary can serve as a plugin.
-var roles = map[string]fsm.Machine{"kv": kv.New(), "refuses": refuses{}, "tally": &tally{}, "tally-forgetful": &tally{forgetful: true}}
+var roles = map[string]fsm.Machine{"kv": kv.New(), "refuses": refuses{}, "unsavable": unsavable{}, "tally": &tally{}, "tally-forgetful": &tally{forgetful: true}}
 
 // refuses is a machine that rejects every command.
 type refuses struct{ fsm.Base }
@@ -41,6 +41,13 @@ func (refuses) Apply(_ context.Context, _ fsm.Batch, results []fsm.Result) error
 	}
 	return nil
 }
+
+// unsavable is a machine that cannot write its state.
+type unsavable struct{ fsm.Base }
+
+func (unsavable) Apply(context.Context, fsm.Batch, []fsm.Result) error { return nil }
+
+func (unsavable) Snapshot(context.Context) (fsm.Snapshot, error) { return nil, fsm.ErrUnsavable }
 
 func TestMain(m *testing.M) {
 	served.IfAsked()
@@ -134,6 +141,13 @@ func findFault(t *testing.T, name string, shrink time.Duration) error {
 		return fmt.Errorf("the causes are %+v, expected %s", c.Causes, want.cause)
 	}
 	return nil
+}
+
+func TestUnsavableStateFailsACheck(t *testing.T) {
+	r := run(t, []string{roleKey + "=unsavable"}, verify.Options{Commands: 20, Seed: 1, Shrink: time.Millisecond, Only: []string{"restore-replaces"}})
+	if r.Verdict != verify.Unfit || !strings.Contains(r.Checks[0].Detail, fsm.ErrUnsavable.Error()) {
+		t.Errorf("%s: %+v", r.Verdict, r.Checks)
+	}
 }
 
 // source is the directory of a program with every kind of suspicious line.
