@@ -215,8 +215,10 @@ func TestIdleLoneReplicaLogsNothing(t *testing.T) {
 func TestBuildThatComputesTheSameGoesOn(t *testing.T) {
 	withBuilds(t, 3, firstBuild, func(_ *testing.T, r *buildsRig) {
 		r.restart(sameBuild, 0, 1, 2)
-		r.expectProblems()
+		r.expectProblems("build-changed/note", "build-changed/note", "build-changed/note") // the machine has no digest
 		r.expectState("a b")
+		r.accept(0)
+		r.expectProblems()
 
 		// The build is now the recorded one, so a later update of the system does not stop the replica.
 		r.restart(notesBuild{sha256: sameBuild.sha256, interpreter: "CPython 3.12", shouts: true}, 2)

@@ -238,6 +238,10 @@ func (e *examination) checkHalted() {
 	case at == nil:
 	case slices.ContainsFunc(e.Replicas, at.PassedBy):
 		e.add(service.Warning, "halted-on-some", "", "%s kills the machine on some replicas but not on others: look for a difference between their nodes (memory, versions), not at the command", at.What())
+	case at.ByNewBuild:
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: a new build of its machine dies on %s, which was in the log before it. "+
+			"Put the former build back and restart the node, which loses nothing. A skip may undo what clients were told", at.What()),
+			". If the former build is gone, '%s' goes on with a mended one", e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION"))
 	case at.Tick:
 		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, a time update", at.What()),
 			"; '%s' switches to another version", e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION"))

@@ -120,6 +120,17 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 	}
 }
 
+func TestNoSkipIsAdvisedForWhatANewBuildDiesOn(t *testing.T) {
+	s, rs := state(3), reports("Lff")
+	ofC(func(s *service.ReplicaStatus) {
+		s.Machine = service.MachineStatus{State: "halted", Halted: &service.HaltedCommand{Position: 9, Number: 7, ByNewBuild: true}}
+	})(s, rs)
+	text := strings.Join(Group(s, &s.Groups[0], rs).Problems, "\n")
+	if !strings.Contains(text, "Put the former build back") || strings.Contains(text, "--skip") {
+		t.Error(text)
+	}
+}
+
 func TestGroupInMemoryWithoutALeaderNamesTheWayBack(t *testing.T) {
 	for durability, want := range map[string]bool{"memory": true, "disk": false} {
 		s, rs := state(3), reports("ff-")

@@ -89,7 +89,7 @@ func buildOf(o *fsm.Opened) service.Build {
 
 // concludeAudit is called when the applier has executed all that it knows to be committed.
 func (a *applier) concludeAudit() {
-	if a.audit.OnProbation() && a.machine != nil && a.audit.Conclude(a.at, a.consensus.status().Last) {
+	if a.audit.OnProbation() && a.machine != nil && a.audit.Conclude(a.at, a.consensus.status().Last, a.opened.Capabilities.Digest) {
 		a.applyAudit()
 		a.publish()
 	}

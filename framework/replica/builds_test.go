@@ -107,8 +107,11 @@ func TestFormerBuildEndsTheHaltOfANewOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLone(t, nil)
 		r.shared.dieAt[2] = 100
-		if m := r.reopen("b"); m.Halted == nil {
+		if m := r.reopen("b"); m.Halted == nil || !m.Halted.ByNewBuild {
 			t.Fatalf("%+v", m)
+		}
+		if err := r.g.office.checkHalted(); !errors.Is(err, engine.ErrHalted) || strings.Contains(err.Error(), "--skip") {
+			t.Errorf("clients are told: %v", err)
 		}
 		r.close()
 		clear(r.shared.dieAt)
@@ -182,7 +185,7 @@ func TestDataWithoutARecordOfItsBuild(t *testing.T) {
 				if m := r.reopen("double"); m.State != "running" || !m.Replay.HasDiffered() {
 					t.Errorf("%+v", m)
 				}
-				if m := r.reopen("a"); m.State != "running" || m.Replay != nil {
+				if m := r.reopen("a"); m.State != "running" || m.Replay.HasDiffered() {
 					t.Errorf("with the former build: %+v", m)
 				}
 			})
@@ -299,4 +302,20 @@ func TestNewProgramAfterAReplayedUpgrade(t *testing.T) {
 			t.Errorf("%+v, %v", m, m.Replay)
 		}
 	})
+}
+
+func TestEqualAnswersDoNotClearANewProgram(t *testing.T) {
+	for _, digest := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newLone(t, func(r *rig) { r.shared.digest = digest })
+			if m := r.reopen("a"); m.Replay != nil {
+				t.Errorf("after an ordinary restart: %v", m.Replay)
+			}
+			m := r.reopen("b")
+			noted := m.Replay != nil && strings.Contains(m.Replay.String(), "its state may be another")
+			if m.State != "running" || noted == digest {
+				t.Errorf("with digest %t it is %s: %v", digest, m.State, m.Replay)
+			}
+		})
+	}
 }

@@ -162,6 +162,7 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 	}
 	if a.audit.OnProbation() {
 		h.Newcomer = new(buildOf(&a.opened))
+		h.ByNewBuild = h.Tried == 0 && a.audit.Holds() && at <= a.audit.endAtOpen
 	}
 	var err error
 	if entries := a.batch.entries; len(entries) > 0 {

@@ -31,6 +31,9 @@ func (o *office) checkHalted() error {
 		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), to)
 	}
 	name, otherWay := o.cfg.Identity.Name, ""
+	if h.ByNewBuild {
+		return engine.ErrHalted.Because("group %q executes nothing: a new build of its machine dies on %s of its past; see 'diarchy group status %s'", name, h.What(), name)
+	}
 	if !h.Tick && !o.skipsCrashes() {
 		otherWay = "; after 'diarchy group on-crash " + name + " skip' the group skips later commands that throw by itself"
 	}

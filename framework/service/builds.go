@@ -56,6 +56,8 @@ type Replay struct {
 	// which it had another. Each is 0 if there was none.
 	Agreed  uint64 `json:"agreed,omitempty"`
 	Differs uint64 `json:"differs,omitempty"`
+	// AnswersOnly is true if nothing has differed, but the machine has no digest of its state.
+	AnswersOnly bool `json:"answers_only,omitempty"`
 }
 
 // MachineRewritten is the MachineStatus.State of a replica whose Replay rewrites the past.
@@ -74,6 +76,8 @@ func (r *Replay) String() string {
 	switch {
 	case r.Differs == 0 && r.Agreed == 0:
 		return fmt.Sprintf("its machine has changed (%s), and the replay had no digest to compare its results with", change)
+	case r.AnswersOnly:
+		return fmt.Sprintf("its machine has changed (%s); it gives the same answers up to command %d, but its state may be another now: the machine has no digest to compare", change, r.Agreed)
 	case r.Differs == 0:
 		return fmt.Sprintf("its machine has changed (%s); it gives the same results up to command %d, and the log has no digest of the later ones", change, r.Agreed)
 	case change == "":

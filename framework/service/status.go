@@ -142,6 +142,9 @@ type HaltedCommand struct {
 	File  string `json:"file,omitempty"`
 	// Cause is the error of the newest crash.
 	Cause string `json:"cause"`
+	// ByNewBuild is true if a new program in the same plugin block has crashed on what was in the log before it.
+	// Clients may have the former program's answer, which a skip would take back.
+	ByNewBuild bool `json:"by_new_build,omitempty"`
 }
 
 // What names the command: "command 7", or "the tick before command 7".

@@ -135,14 +135,17 @@ func (a *Audit) Advance(at engine.Position, number uint64) {
 
 // Conclude ends a probation if the replay, which is at a position, has passed all that the former build can have
 // executed. It gets the present end of the log, which a leader may have cut since the start.
-func (a *Audit) Conclude(at, last engine.Position) (ended bool) {
+//
+// Unless the digests cover the machine's state, equal ones do not clear a new program: a timer may have charged another fee.
+func (a *Audit) Conclude(at, last engine.Position, coversState bool) (ended bool) {
 	if a.probation == nil || at < min(a.start.End, last) {
 		return false
 	}
 	if !a.Found.HasDiffered() {
 		a.recordBuilds()
-		if a.agreed < a.former {
-			a.Found, a.FoundAt = &service.Replay{BuildChange: *a.probation, Agreed: a.agreed}, at
+		answersOnly := !coversState && a.agreed > 0 && a.probation.IsNewProgram()
+		if a.agreed < a.former || answersOnly {
+			a.Found, a.FoundAt = &service.Replay{BuildChange: *a.probation, Agreed: a.agreed, AnswersOnly: answersOnly}, at
 		}
 	}
 	a.probation = nil
