@@ -183,6 +183,14 @@ func TestPageContent(t *testing.T) {
 	}
 }
 
+func TestProblemCannotTurnItsAdviceAround(t *testing.T) {
+	src := cluster("orders", "vsr")
+	src.groups[0].Problems = []string{"it threw \u202e\x1b; mend it"}
+	if html := whole(t, Config{Source: src}, "/"); !strings.Contains(html, `it threw \u202e\u001b; mend it`) {
+		t.Error(html)
+	}
+}
+
 // Names are escaped everywhere: in text, in attributes and in live updates.
 func TestHostileNames(t *testing.T) {
 	evil := `"><script>alert(1)</script><img src=x onerror=alert(2)>`

@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
 // query is what a viewer wants to see: the page of a group, or else the front page.
@@ -234,6 +235,7 @@ func (v *view) problems(all []service.Problem) {
 			v.MoreProblems++
 			continue
 		}
+		p.Text = display.Text(p.Text) // it may quote a machine, and a browser obeys a change of direction too
 		out := problemView{Problem: p, Key: cmp.Or(p.Name, p.Text) + " " + p.Node}
 		out.Groups = p.Groups[:min(len(p.Groups), problemGroupsShown)]
 		if out.More = len(p.Groups) - len(out.Groups); p.Node == "" {
