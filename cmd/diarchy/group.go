@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/protocol/specpb"
 	"github.com/spf13/cobra"
 )
@@ -267,7 +268,7 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 		fmt.Fprintf(w, "\n%s\n", skippedText(skipped))
 	}
 	for _, p := range s.Problems {
-		fmt.Fprintf(w, "\nproblem: %s\n", unbroken(p))
+		fmt.Fprintf(w, "\nproblem: %s\n", display.Cell(p))
 		if c := s.commandFor(p); c != "" {
 			fmt.Fprintf(w, "  $ %s\n", c)
 		}

@@ -7,6 +7,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
 // machineRow describes the state machine of one replica.
@@ -74,7 +75,7 @@ func printMachines(w io.Writer, replicas []replicaRow) error {
 			fmt.Sprint(r.Restarts), fmt.Sprint(r.Number), fmt.Sprint(m.Backlog),
 		})
 		if m.Lost != "" && r.Machine != "down" && r.Machine != "halted" { // for a machine that is down or halted, the loss is already printed as a problem
-			lost += fmt.Sprintf("\nthe state machine on %s was restarted %s ago: %s\n", r.Node, age(time.Since(m.LostAt)), unbroken(m.Lost))
+			lost += fmt.Sprintf("\nthe state machine on %s was restarted %s ago: %s\n", r.Node, age(time.Since(m.LostAt)), display.Cell(m.Lost))
 		}
 	}
 	fmt.Fprintln(w)

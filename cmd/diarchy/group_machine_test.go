@@ -51,7 +51,7 @@ func TestMachinesTextBeginsNoLineOfTheStatus(t *testing.T) {
 	if err := printStatus(cmd, status, func(id string) string { return id }); err != nil {
 		t.Fatal(err)
 	}
-	if strings.Count(out.String(), "a problem: made up") != 2 {
+	if strings.Count(out.String(), `a\nproblem: made up`) != 2 {
 		t.Error(&out)
 	}
 }

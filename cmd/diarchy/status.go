@@ -125,9 +125,6 @@ func printProblems(w io.Writer, problems []service.Problem) {
 	}
 }
 
-// unbroken keeps what a state machine has said from beginning a line, where it would pass for this program's words.
-func unbroken(text string) string { return strings.ReplaceAll(text, "\n", " ") }
-
 // oneLine shortens a problem's text, which may quote a state machine at any length.
 func oneLine(text string) string {
 	const most = 300
