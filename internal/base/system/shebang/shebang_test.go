@@ -25,7 +25,7 @@ func TestHeaderStartsTheInterpreter(t *testing.T) {
 			t.Errorf("%s: %v: %s", name, err, out)
 		}
 		if got := Of(program); got.Interpreter != c.Interpreter || !slices.Equal(got.Args, c.Args) {
-			t.Errorf("%s was read as %q", name, got)
+			t.Errorf("%s was read as %+v", name, got)
 		}
 	}
 }
@@ -38,7 +38,7 @@ func TestWhatIsNoInterpreter(t *testing.T) {
 	}
 	for _, head := range []string{"", "#!", "#! \n/bin/sh", "\x7fELF"} {
 		if got := parse(head); got.Interpreter != "" {
-			t.Errorf("%q gave %q", head, got)
+			t.Errorf("%q gave %+v", head, got)
 		}
 	}
 }
