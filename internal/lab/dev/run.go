@@ -312,15 +312,15 @@ func (r *Run) start(ctx context.Context) ([]*pb.GroupStatusResponse, error) {
 
 // introduce prints the nodes, the groups and the commands to try.
 func (r *Run) introduce(statuses []*pb.GroupStatusResponse, lab *Lab) {
-	found := fmt.Sprintf("%d nodes found each other by gossip", r.Nodes)
+	found := fmt.Sprintf("%d nodes found each other by gossip and host", r.Nodes)
 	if r.Nodes == 1 {
-		found = "One node runs"
+		found = "One node runs and hosts"
 	}
 	on := []string{}
 	for i, g := range r.Groups {
 		on = append(on, g.Name+" on "+engineOf(statuses[i]))
 	}
-	fmt.Fprintf(r.Out, "\n%s and host %s;\neach replica's state machine runs in its own process\n\n", found, strings.Join(on, ", "))
+	fmt.Fprintf(r.Out, "\n%s %s;\neach replica's state machine runs in its own process\n\n", found, strings.Join(on, ", "))
 	w := tabwriter.NewWriter(r.Out, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(w, "NODE\tPID\tCLIENT\tPEER\tGOSSIP")
 	for _, n := range r.cluster.Nodes {
