@@ -40,6 +40,7 @@ type Entry struct {
 	Quota   int64
 
 	serial, depth int
+	captured      bool   // a snapshot has had the state after this entry
 	version       string // of the machine that has executed it
 	result        fsm.Result
 	digest        []byte // nil until a machine has stopped here

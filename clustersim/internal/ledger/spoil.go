@@ -41,7 +41,12 @@ func (l *Ledger) Spoil(s Spoiling) (stop func() (tries int)) {
 // spoil returns what becomes of a captured state. The caller holds the ledger's mutex.
 func (m *Machine) spoil(ctx context.Context, captured fsm.Snapshot) (fsm.Snapshot, error) {
 	s := m.l.spoiled
-	if _, handover := fsm.HandoverOf(ctx); s == nil || s.Group != m.group || versions[s.Machine] != m.version || handover && s.HandsOver {
+	if s == nil || s.Group != m.group || versions[s.Machine] != m.version {
+		m.at.captured = true
+		return captured, nil
+	}
+	// A state that one replica has saved was not spoiled yet. The others hand it over when an upgrade replays the log.
+	if _, handover := fsm.HandoverOf(ctx); handover && (s.HandsOver || m.at.captured) {
 		return captured, nil
 	}
 	s.tries[m.node]++
