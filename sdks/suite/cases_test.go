@@ -35,6 +35,10 @@ var lanes = [][]struct {
 	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}},
 	{{"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
 	{{"holder after outages", holderAfterOutages}, {"waiter after an outage", waiterAfterOutage}, {"paused waiter", pausedWaiter}, {"interrupted waiter", interruptedWaiter}},
+	{
+		{"crowd loses answers", crowdLosesAnswers}, {"impatient in a crowd", impatientInCrowd}, {"slow group beside a crowd", slowGroupBesideCrowd},
+		{"odd commands in a crowd", oddCommandsInCrowd}, {"crowd behind a proxy", crowdBehindProxy},
+	},
 }
 
 func run(t *testing.T, command []string, engines ...string) {

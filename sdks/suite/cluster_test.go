@@ -115,8 +115,19 @@ func (c *cluster) value(t *testing.T, key string) string {
 // mute makes the relays lose all answers, from the first request on that contains the text.
 func (c *cluster) mute(text string) {
 	for _, r := range c.relays {
+		r.lost.Store(false)
 		r.muteAt.Store(&text)
 	}
+}
+
+// hasLost reports whether a relay has lost an answer since mute.
+func (c *cluster) hasLost() bool {
+	for _, r := range c.relays {
+		if r.lost.Load() {
+			return true
+		}
+	}
+	return false
 }
 
 // cutOff ends the connections of the clients under test, until mend.
@@ -137,6 +148,7 @@ func (c *cluster) mend() {
 type relay struct {
 	addr   string
 	muteAt atomic.Pointer[string]
+	lost   atomic.Bool
 
 	mu     sync.Mutex
 	target string
@@ -199,6 +211,7 @@ func (r *relay) pass(conn net.Conn) {
 	}()
 	_, _ = io.Copy(writer(func(b []byte) (int, error) {
 		if muted.Load() {
+			r.lost.Store(true)
 			return len(b), nil
 		}
 		return conn.Write(b)

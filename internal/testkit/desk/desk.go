@@ -7,8 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -17,6 +19,7 @@ import (
 //   - "wait" is answered later;
 //   - "answer TEXT" and "refuse TEXT" end the oldest call, and "all" answers each with "done";
 //   - "emit TOPIC TEXT" emits an event;
+//   - "hold FILE" takes until that file is gone;
 //   - "panic TEXT" panics;
 //   - "who" returns the caller's name.
 func Command(text string) []byte {
@@ -71,6 +74,10 @@ func (m *machine) handle(e fsm.Entry, command string) (string, error) {
 	case "emit":
 		topic, text, _ := strings.Cut(text, " ")
 		m.Emit(topic, text)
+	case "hold":
+		for _, err := os.Stat(text); err == nil; _, err = os.Stat(text) {
+			time.Sleep(10 * time.Millisecond)
+		}
 	case "panic":
 		panic(text)
 	case "who":
