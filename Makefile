@@ -21,16 +21,16 @@ lint: ## format, vet, staticcheck, shellcheck
 	cd $(OUTSIDE) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...
 	@if command -v shellcheck >/dev/null; then shellcheck -x .ci/*; else echo "shellcheck is not here: the scripts in .ci are not checked"; fi
 
-PYTHON_PROJECTS = examples/python-queue plugins/scaffold/python
+PYTHON_PROJECTS = examples/python-queue plugins/scaffold/python tools/bench-service/apps/python
 RUFF = --no-cache --config sdks/python/pyproject.toml sdks/python $(PYTHON_PROJECTS)
 MYPY = MYPYPATH=sdks/python/src mypy --config-file sdks/python/pyproject.toml --cache-dir bin/mypy
-lint-python: ## ruff on the Python package, its example and template, and mypy on all but their tests
+lint-python: ## ruff on the Python package, its example, template and benchmark, and mypy on all but their tests
 	ruff format --diff $(RUFF)
 	ruff check $(RUFF)
 	$(MYPY) sdks/python/src sdks/python/launcher.py
 	for p in $(PYTHON_PROJECTS); do $(MYPY) --exclude '/test_' $$p || exit 1; done
 
-TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue plugins/scaffold/typescript)
+TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue plugins/scaffold/typescript) tools/bench-service/apps/typescript
 NPM_BIN = sdks/typescript/node_modules/.bin
 NPM_TOOLS = sdks/typescript/node_modules/.package-lock.json
 $(NPM_TOOLS): sdks/typescript/package-lock.json
@@ -39,7 +39,7 @@ $(NPM_TOOLS): sdks/typescript/package-lock.json
 tools-typescript: $(NPM_TOOLS) ## install the tools of the TypeScript package; needs Node 20.19 or later, and npm
 
 PRETTIER = $(NPM_BIN)/prettier --config sdks/typescript/package.json --log-level warn $(TYPESCRIPT:%='%/**/*.{ts,js}') '!**/gen/**'
-lint-typescript: $(NPM_TOOLS) ## prettier, tsc and eslint on the TypeScript package, its tests, example and template
+lint-typescript: $(NPM_TOOLS) ## prettier, tsc and eslint on the TypeScript package, its tests, example, template and benchmark
 	$(PRETTIER) --check
 	$(NPM_BIN)/tsc -p sdks/typescript
 	$(NPM_BIN)/eslint --config sdks/typescript/eslint.config.js --max-warnings 0 $(TYPESCRIPT)
@@ -178,6 +178,10 @@ bench-watch: ## watches and locks beside etcd's
 
 bench-far: ## the same with TLS and distant nodes, on Linux: 20 minutes; FAR='-parts writes -rtt 20ms' measures a part
 	$(call beside-etcd,./far) $(FAR)
+
+bench-apps: ## clients in Python and TypeScript beside PostgreSQL's, on Linux: 3 minutes; APPS='-rows python,asyncpg' measures a part
+	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
+	cd tools/bench-service && $(GO) run ./apps -diarchy $(CURDIR)/bin/diarchy $(APPS)
 
 fuzz: ## every fuzz target for a minute
 	@for p in $$(grep -lr --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
