@@ -13,7 +13,7 @@ import * as z from "zod";
 
 import { ApplyRequestSchema } from "../src/gen/fsm_pb.js";
 import { duringHandover } from "../src/plugin/handover.js";
-import { Frames } from "../src/plugin/lane.js";
+import { laneFrames } from "../src/plugin/lane.js";
 import { Service } from "../src/plugin/service.js";
 import { Spool } from "../src/plugin/spool.js";
 
@@ -433,10 +433,10 @@ test("the outputs of timers leave as they are made, and queries wait meanwhile",
 test("the lane's messages may be cut anywhere, and are bounded", () => {
   const stream = Buffer.from("\x02\0\0\0ab\0\0\0\0\x01\0\0\0c");
   for (let size = 1; size <= stream.length; size++) {
-    const [frames, got] = [new Frames(), [] as string[]];
+    const [frames, got] = [laneFrames(), [] as string[]];
     for (let at = 0; at < stream.length; at += size)
       got.push(...Array.from(frames.after(stream.subarray(at, at + size)), String));
     assert.deepEqual(got, ["ab", "", "c"]);
   }
-  assert.throws(() => [...new Frames().after(Buffer.of(0, 0, 0, 5))], RangeError);
+  assert.throws(() => laneFrames().after(Buffer.of(0, 0, 0, 5)), RangeError);
 });

@@ -5,6 +5,7 @@ import { createServer, type Server, type Socket } from "node:net";
 
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 
+import { Frames } from "../frames.js";
 import * as pb from "../gen/fsm_pb.js";
 import type { Service } from "./service.js";
 
@@ -26,53 +27,42 @@ export function laneServer(service: Service): Server {
   return createServer((socket) => {
     const answer = answers.shift();
     if (!answer) return void socket.destroy();
-    converse(socket, service, answer).catch((error: unknown) => {
-      if (!socket.errored) throw error; // else the node has closed the machine
+    const frames = laneFrames();
+    socket.on("error", () => {}); // the node has closed the machine
+    socket.on("data", (chunk: Buffer) => {
+      answerAll(socket, service, answer, frames.after(chunk)).catch((error: unknown) => {
+        if (!socket.errored) throw error;
+      });
     });
   });
 }
 
-/** Reads no further while the node does not take the answers. */
-async function converse(socket: Socket, service: Service, answer: Answer): Promise<void> {
-  const frames = new Frames();
-  for await (const chunk of socket as AsyncIterable<Buffer>) {
-    socket.cork();
-    for (const request of frames.after(chunk)) {
-      while (service.halfway) await service.halfway;
-      for (const reply of answer(request)) {
-        const length = Buffer.allocUnsafe(4);
-        length.writeUInt32LE(reply.length);
-        socket.write(length);
-        if (socket.write(reply)) continue;
-        socket.uncork();
-        if (socket.writableNeedDrain) await once(socket, "drain");
-        socket.cork();
-      }
+/** It seldom has to wait. While it does, the socket is not read. */
+async function answerAll(socket: Socket, service: Service, answer: Answer, requests: Buffer[]): Promise<void> {
+  socket.cork();
+  for (const request of requests) {
+    while (service.halfway) {
+      socket.pause();
+      await service.halfway;
     }
-    socket.uncork();
+    for (const reply of answer(request)) {
+      const frame = Buffer.allocUnsafe(4 + reply.length);
+      frame.writeUInt32LE(reply.length);
+      frame.set(reply, 4);
+      if (socket.write(frame)) continue;
+      socket.uncork();
+      if (socket.writableNeedDrain) await once(socket.pause(), "drain");
+      socket.cork();
+    }
   }
+  socket.uncork();
+  socket.resume();
 }
 
-/** Cuts a stream into messages. It joins the chunks of a long one only once. */
-export class Frames {
-  #chunks: Buffer[] = [];
-  #bytes = 0;
-  #needed = 4;
-
-  /** The messages that are whole after one more chunk. */
-  *after(chunk: Buffer): Iterable<Buffer> {
-    this.#chunks.push(chunk);
-    this.#bytes += chunk.length;
-    if (this.#bytes < this.#needed) return;
-    let rest = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks);
-    for (;;) {
-      this.#needed = 4 + (rest.length < 4 ? 0 : rest.readUInt32LE());
-      if (this.#needed - 4 > REQUEST_BYTES_MAX) throw new RangeError(`a message on the lane has ${this.#needed - 4} bytes`);
-      if (rest.length < this.#needed) break;
-      yield rest.subarray(4, this.#needed);
-      rest = rest.subarray(this.#needed);
-    }
-    this.#chunks = rest.length > 0 ? [rest] : [];
-    this.#bytes = rest.length;
-  }
+export function laneFrames(): Frames {
+  return new Frames(4, (head) => {
+    const length = head.readUInt32LE();
+    if (length > REQUEST_BYTES_MAX) throw new RangeError(`a message on the lane has ${length} bytes`);
+    return length;
+  });
 }
