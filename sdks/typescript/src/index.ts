@@ -1,7 +1,8 @@
 // The client of Diarchy. `diarchy/plugin` is for state machines.
 //
-// Read client/client.ts first. From the bottom: link is one connection, cluster knows the nodes, retry repeats a request,
-// session executes commands once, and group, kv and lock are what a program calls.
+// Read client/client.ts first. From the bottom: stream carries commands and queries, batches gathers them, link is one
+// connection, cluster knows the nodes, retry repeats a request, session executes commands once, and group, kv and lock are
+// what a program calls.
 
 /// <reference lib="esnext.disposable" preserve="true" />
 

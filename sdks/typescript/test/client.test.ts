@@ -69,6 +69,7 @@ test("wrong arguments are refused before anything is sent", async () => {
   await assert.rejects(group.propose("", { signal: new AbortController() as never }), /pass its signal/);
   await assert.rejects(group.query("", { consistency: "strong" as never }), /linearizable/);
   await assert.rejects(group.query("", { after: 5n as never }), /token of a result/);
+  await assert.rejects(group.query("", { after: { history: new Uint8Array(16), number: -1n } }), /token of a result/);
   await assert.rejects(kv.lock("k", { ttlMs: 15 }), /milliseconds, 1000 to/);
   await assert.rejects(kv.transact([Op.get("k")] as never, []), /array of If/);
   for (const after of ["1.ab", "", "x", "1.00000000ff", "1.00000000000000", "9".repeat(20)]) {

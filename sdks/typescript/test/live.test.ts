@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 
 import { transformSync } from "esbuild";
 
-import { Client, type DiarchyError, If, Op } from "diarchy";
+import { Client, DiarchyError, If, Op } from "diarchy";
 
 import { Link } from "../src/client/link.js";
 
@@ -98,11 +98,11 @@ suite("on a node", { skip: !address && "needs a node", timeout: 120_000 }, () =>
   test("a call is given up if it is aborted before its receipt", async (t) => {
     await using session = await desk.openSession({ ttlMs: 3_600_000 });
     const stop = new AbortController();
-    const ask = t.mock.method(Link.prototype, "ask", async function (this: Link, ...args: Parameters<Link["ask"]>) {
-      ask.mock.restore();
-      await this.ask(...args);
+    const send = t.mock.method(Link.prototype, "send", async function (this: Link, ...args: Parameters<Link["send"]>) {
+      send.mock.restore();
+      await this.send(...args);
       stop.abort();
-      return this.ask(...args);
+      throw new DiarchyError("the receipt is lost", "outcome_unknown", { happened: "maybe" });
     });
     await assert.rejects(session.propose(WAIT, { signal: stop.signal }), { name: "AbortError", happened: "maybe" });
     await untilWaiting(0);
@@ -138,7 +138,9 @@ suite("on a node", { skip: !address && "needs a node", timeout: 120_000 }, () =>
 
   test("an idle client lets its process end", async () => {
     const program = `import { Client } from "diarchy";
-      for await (const change of new Client("127.0.0.1:7960").kv("kv").watch("none")) { console.log(change.kind); break; }`;
+      const kv = new Client("127.0.0.1:7960").kv("kv");
+      await kv.put("idle", "");
+      for await (const change of kv.watch("none")) { console.log(change.kind); break; }`;
     assert.deepEqual(await run(program), { stdout: "progress\n", stderr: "" });
   });
 

@@ -86,11 +86,11 @@ export class Group {
     if (consistency === undefined) {
       throw new TypeError(`consistency is ${inspect(options.consistency)}: expected "linearizable", "leader" or "stale"`);
     }
-    const request = { group: this.route.group, data: toBytes(query), consistency, after: checkToken(options.after) };
+    const [group, data, after] = [this.route.group, toBytes(query), checkToken(options.after)];
     const attempts = new Attempts(this.route, this.route.cluster.limit(options), { direct: true });
     try {
-      const answer = await attempts.ask((rpc, call) => rpc.query({ ...request, noForward: attempts.noForward }, call));
-      return new Result(answer.value, toToken(answer.token));
+      const answer = await attempts.send((noForward) => ({ group, data, noForward, consistency, after }));
+      return new Result(answer.value, answer.token);
     } catch (error) {
       throw queryRefusal(error) ?? error;
     }
@@ -119,9 +119,10 @@ export class Group {
   }
 }
 
-/** A token that cannot be encoded would look like a lost answer, and be retried. */
+/** Returns a copy. A token that cannot be encoded would spoil the message for other requests too. */
 function checkToken(token: Token | undefined): Token | undefined {
   if (token === undefined) return undefined;
-  if (token?.history instanceof Uint8Array && typeof token.number === "bigint") return token;
+  const isNumber = typeof token?.number === "bigint" && BigInt.asUintN(64, token.number) === token.number;
+  if (isNumber && token.history instanceof Uint8Array) return toToken(token);
   throw new TypeError(`after is ${inspect(token, { depth: 0 })}: expected the token of a result`);
 }

@@ -9,6 +9,8 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 
 import { DiarchyError } from "../errors.js";
 import * as pb from "../gen/diarchy_pb.js";
+import { Batches } from "./batches.js";
+import type { Answer, Command, Query } from "./stream.js";
 import { onAbort } from "./waiting.js";
 
 export const CLUSTER_HEADER = "diarchy-cluster";
@@ -17,6 +19,8 @@ const CALLS_MAX = 1000; // a node takes 1,024 on a connection, and a ping must n
 const STREAM_ID_MAX = 2 ** 30; // at 2 ** 31 Node fails every call, and leaves the connection open
 const WINDOW_BYTES = 1 << 20;
 const TICKS = 4; // of the clock that counts silence, in deadAfterMs
+const GRPC = { "content-type": "application/grpc", te: "trailers" };
+const STREAM_PATH = "/diarchy.v1.Diarchy/Stream";
 // The one call that no rate limit counts, for the probe that asks no other node.
 const PING_PATH = "/grpc.health.v1.Health/Check";
 const PING = Buffer.from("\0\0\0\0\x09\x0a\x07clients", "latin1");
@@ -60,7 +64,13 @@ export class Link {
   readonly #dropping = new AbortController(); // the socket
   readonly #rpc: Client<typeof pb.Diarchy>;
   readonly #headers: Record<string, string>;
-  readonly #calls = new Set<AbortController>();
+  readonly #calls = new Set<AbortController>(); // through Connect
+  readonly #batches = new Batches({
+    open: () => this.#openStream(),
+    failure: (error) => new NodeError(error),
+    explain: (error) => this.#explain(error),
+    lost: (why) => this.#lost(this.#broken ?? why),
+  });
   #full = false;
   #heard = false; // since the last tick
   #broken: string | undefined; // why the connection has ended
@@ -138,6 +148,12 @@ export class Link {
     }
   }
 
+  /** Sends a command or query, together with the others that wait. */
+  send(request: Command | Query, timeoutMs: number, signal?: AbortSignal): Promise<Answer> {
+    this.#throwIfOver();
+    return this.#batches.ask(request, timeoutMs, signal);
+  }
+
   /** Yields the messages of a call that ends only by an error. */
   async *stream<T>(start: Start<AsyncIterable<T>>, signal?: AbortSignal): AsyncGenerator<T, never> {
     using call = this.#begin(signal);
@@ -156,18 +172,22 @@ export class Link {
    * Silence is counted in ticks, so the time for which this process blocks its event loop does not count.
    */
   async attend(deadAfterMs: number): Promise<void> {
-    for (let silent = 0; !this.#failure && (this.#calls.size > 0 || !this.isSpent);) {
+    for (let silent = 0; !this.#failure && (this.#isBusy || !this.isSpent);) {
       this.#heard = false;
       await delay(deadAfterMs / TICKS, undefined, { ref: false });
-      silent = this.#heard || this.#calls.size === 0 ? 0 : silent + 1;
+      silent = this.#heard || !this.#isBusy ? 0 : silent + 1;
       if (silent === TICKS / 2) this.#ping();
       if (silent === TICKS / 2 + TICKS) throw this.#lost(`it has not answered a ping for ${deadAfterMs} ms`);
     }
   }
 
+  get #isBusy(): boolean {
+    return this.#calls.size > 0 || this.#batches.isBusy;
+  }
+
   #ping(): void {
     if (this.#session.closed || this.#session.destroyed) return;
-    const stream = this.#request("POST", PING_PATH, { "content-type": "application/grpc", te: "trailers" });
+    const stream = this.#request("POST", PING_PATH, GRPC);
     stream.on("error", () => {}); // any answer will do, and anything else is silence
     stream.resume().end(PING);
   }
@@ -178,13 +198,26 @@ export class Link {
     return stream.once("response", () => (this.#heard = true));
   }
 
-  #begin(signal: AbortSignal | undefined): AbortController & Disposable {
+  #openStream(): http2.ClientHttp2Stream {
+    this.#takePlace();
+    return this.#request("POST", STREAM_PATH, GRPC).on("data", () => (this.#heard = true));
+  }
+
+  #throwIfOver(): void {
     if (this.#failure) throw new DiarchyError(this.#failure.message, this.#failure.code);
     if (this.isSpent) throw new DiarchyError(`the connection to ${this.address} takes no more requests`, "unavailable");
+  }
+
+  #takePlace(): void {
+    this.#throwIfOver();
+    this.#full ||= this.#calls.size + this.#batches.streams + 1 >= CALLS_MAX;
+  }
+
+  #begin(signal: AbortSignal | undefined): AbortController & Disposable {
+    this.#takePlace();
     const call = new AbortController();
     const undo = onAbort(signal, () => call.abort());
     if (this.#calls.add(call).size === 1) this.#session.ref();
-    this.#full ||= this.#calls.size >= CALLS_MAX;
     return Object.assign(call, {
       [Symbol.dispose]: () => {
         undo();
@@ -197,6 +230,8 @@ export class Link {
   #abortCalls(why: string): void {
     this.#broken ??= why;
     for (const call of this.#calls) call.abort();
+    const unsent = this.#failure ?? new DiarchyError(`no connection to ${this.address}: ${this.#broken}`, "unavailable");
+    this.#batches.end(unsent, this.#lost(this.#broken));
   }
 
   #explain(thrown: unknown): DiarchyError {

@@ -3,6 +3,7 @@
 import { DiarchyError } from "../errors.js";
 import type { Cluster } from "./cluster.js";
 import { type Link, NodeError, type Start } from "./link.js";
+import type { Answer, Command, Query } from "./stream.js";
 import { Limit, sleep } from "./waiting.js";
 
 // The rules of docs/errors.md. A test compares them with the node's table.
@@ -65,12 +66,17 @@ export class Attempts {
     this.#address = route.address;
   }
 
-  get noForward(): boolean {
-    return !this.#forward;
+  /** Returns the answer to a call. `before` may end the request before each attempt. */
+  ask<T>(start: Start<Promise<T>>, before?: () => void): Promise<T> {
+    return this.#repeat((link, timeoutMs) => link.ask(start, timeoutMs, this.#limit.signal), before);
   }
 
-  /** Returns the answer. `before` may end the request before each attempt. */
-  async ask<T>(start: Start<Promise<T>>, before?: () => void): Promise<T> {
+  /** Like ask, for a command or query. `request` makes it for each attempt. */
+  send(request: (noForward: boolean) => Command | Query, before?: () => void): Promise<Answer> {
+    return this.#repeat((link, timeoutMs) => link.send(request(!this.#forward), timeoutMs, this.#limit.signal), before);
+  }
+
+  async #repeat<T>(attempt: (link: Link, timeoutMs: number) => Promise<T>, before?: () => void): Promise<T> {
     // A node may forward to a leader that hangs, and still answer pings. So such attempts have a limit of their own.
     let patienceMs = this.#cluster.deadAfterMs;
     for (;;) {
@@ -83,7 +89,7 @@ export class Attempts {
         before?.();
         attemptMs = this.#traits.direct && !this.#forward ? ATTEMPT_MAX_MS : (this.#traits.waitsMs ?? 0) + patienceMs;
         this.sentAt = performance.now();
-        const answer = await link.ask(start, Math.min(attemptMs, this.#limit.leftMs), this.#limit.signal);
+        const answer = await attempt(link, Math.min(attemptMs, this.#limit.leftMs));
         this.#route.address = this.#address;
         return answer;
       } catch (error) {

@@ -3,9 +3,9 @@
 import { randomBytes } from "node:crypto";
 
 import { DiarchyError, LATER, Refused } from "../errors.js";
-import type * as pb from "../gen/diarchy_pb.js";
 import { Calls } from "./calls.js";
 import { Attempts, type Route } from "./retry.js";
+import type { Answer } from "./stream.js";
 import { type ProposeOptions, Result, toBytes, toToken } from "./values.js";
 import { Limit, milliseconds, Places, sleep } from "./waiting.js";
 
@@ -90,10 +90,10 @@ export class Session implements AsyncDisposable {
     if (!this.#opened) await this.open(limit);
     try {
       const receipt = await this.#send(data, limit);
-      const call = toToken(receipt.token);
+      const call = receipt.token;
       const answer = receipt.error === LATER ? await this.#calls.answer(call, waitMs, limit.signal) : receipt;
       if (answer.error) throw new Refused(answer.error, call.number, answer.value);
-      return new Result(answer.value, toToken(answer.token));
+      return new Result(answer.value, answer === receipt ? call : toToken(answer.token));
     } catch (error) {
       if (error instanceof DiarchyError && error.code === "session_expired") this.end(error.message);
       throw error;
@@ -173,7 +173,7 @@ export class Session implements AsyncDisposable {
     this.#unclosed.delete(this);
   }
 
-  async #send(data: Uint8Array, limit: Limit): Promise<pb.ProposeResponse> {
+  async #send(data: Uint8Array, limit: Limit): Promise<Answer> {
     const seq = await this.#window.enter(limit);
     const attempts = new Attempts(this.route, limit, { writes: true, direct: true });
     try {
@@ -187,10 +187,10 @@ export class Session implements AsyncDisposable {
     }
   }
 
-  #deliver(seq: bigint, data: Uint8Array, attempts: Attempts): Promise<pb.ProposeResponse> {
-    return attempts.ask(
-      (rpc, call) =>
-        rpc.propose({ ...this.#names, seq, data, ackedBelow: this.#window.oldest, noForward: attempts.noForward }, call),
+  #deliver(seq: bigint, data: Uint8Array, attempts: Attempts): Promise<Answer> {
+    const { group, session } = this.#names;
+    return attempts.send(
+      (noForward) => ({ group, data, noForward, session, seq, ackedBelow: this.#window.oldest }),
       () => this.throwIfEnded(),
     );
   }
@@ -200,7 +200,7 @@ export class Session implements AsyncDisposable {
     try {
       const attempts = new Attempts(this.route, new Limit(Infinity, this.signal), { upkeep: true, direct: true });
       const receipt = await this.#deliver(seq, data, attempts);
-      if (receipt.error === LATER) await this.#calls.giveUp(toToken(receipt.token));
+      if (receipt.error === LATER) await this.#calls.giveUp(receipt.token);
     } catch (thrown) {
       const { code, index, message } = thrown as DiarchyError;
       if (code === "result_gone") await this.#calls.giveUp({ history: new Uint8Array(), number: index });
