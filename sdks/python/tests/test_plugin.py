@@ -3,6 +3,7 @@ import enum
 import functools
 import io
 import itertools
+import json
 import logging
 import random
 import secrets
@@ -16,9 +17,10 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from time import time_ns
 from typing import Annotated, Any, Literal, NamedTuple, NotRequired, TypedDict
+from unittest import mock
 
 from diarchy._pb import fsm_pb2 as pb
-from diarchy.plugin import Calls, Machine, NotDeterministic, Refused, Timers, command
+from diarchy.plugin import Calls, Machine, NotDeterministic, Refused, Timers, _codec, _server, command
 from diarchy.plugin._service import Service
 from diarchy.plugin.testing import Replica
 
@@ -335,3 +337,35 @@ class ReplicaTest(unittest.TestCase):
             Replica(holding(int, 0, on_query=lambda m, _: setattr(m, "x", 1))).query()
         replica = Replica(holding(int, 0, invariant=lambda m, last: self.assertIsNone(last)))
         self.assertRaises(AssertionError, replica.send, "")
+
+
+class LaneTest(unittest.TestCase):
+    def answer(self, reads, query):
+        """Returns what is written for these reads of the lane."""
+        connection, written = mock.Mock(), []
+        connection.recv.side_effect = [*reads, b""]
+        connection.sendall = lambda data: written.append(bytes(data))
+        _server._answer_queries(connection, query)
+        return written
+
+    def test_queries_that_arrive_together_are_answered_together(self):
+        a, b, c = (_server._frame(pb.QueryRequest(id=i, data=b"x" * i)) for i in (1, 2, 3))
+        data = a + _server._frame(pb.QueryRequest(id=1, cancel=True)) + b + c
+        with mock.patch.object(_server, "_HOLD", 3600):
+            self.assertEqual(self.answer([data[:-1], data[-1:]], lambda request: request), [a + b, c])
+            self.assertEqual(self.answer([bytes([byte]) for byte in data], lambda request: request), [a, b, c])
+            self.assertEqual(len(self.answer([data], lambda _: pb.QueryReply(value=bytes(100_000)))), 3)
+        with mock.patch.object(_server, "_HOLD", -1):
+            self.assertEqual(list(filter(None, self.answer([data], lambda request: request))), [a, b, c])
+
+    def test_message_over_the_limit_ends_the_lane(self):
+        self.assertEqual(self.answer([b"\xff" * 4, _server._frame(pb.QueryRequest(id=1))], self.fail), [])
+
+
+class ParseTest(unittest.TestCase):
+    def test_takes_exactly_one_value_of_json(self):
+        for text in (' \t\r\n{"a": ["ä", 1]}\n', "[" * 64 + "1" + "]" * 64, "[" * 65 + '""' + "]" * 65, str(2**64 - 1)):
+            self.assertEqual(_codec.parse(text.encode()), json.loads(text))
+        for text in ("", "{} {}", "1,", "\f1", "\ufeff1", '{"\\ud800": 1}', "[1e999]", str(2**64), "[" * 65 + "1" + "]" * 65):
+            with self.subTest(text):
+                self.assertRaises(_codec.Misfit, _codec.parse, text.encode())

@@ -10,6 +10,8 @@ Consistency = Literal["linearizable", "leader", "stale"]
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
+_to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+
 
 @dataclass(frozen=True)
 class TLS:
@@ -60,11 +62,11 @@ class Event:
 
 def to_bytes(value: object) -> bytes:
     """Bytes stay, text becomes UTF-8, and everything else JSON."""
-    if isinstance(value, bytes | bytearray | memoryview):
+    if isinstance(value, (bytes, bytearray, memoryview)):
         return bytes(value)
     if isinstance(value, str):
         return value.encode(errors="surrogateescape")
-    return json.dumps(value, separators=(",", ":"), allow_nan=False).encode()
+    return _to_json(value).encode()
 
 
 def to_text(data: bytes) -> str:
@@ -73,4 +75,4 @@ def to_text(data: bytes) -> str:
 
 
 def to_datetime(nanoseconds: int) -> datetime:
-    return EPOCH + timedelta(microseconds=nanoseconds // 1000)
+    return EPOCH + timedelta(0, 0, nanoseconds // 1000)

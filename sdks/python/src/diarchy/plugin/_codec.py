@@ -8,6 +8,7 @@ import base64
 import contextlib
 import dataclasses
 import enum
+import functools
 import inspect
 import json
 import math
@@ -15,7 +16,7 @@ import re
 import types
 import typing
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from typing import Annotated, Any, Literal, NotRequired, Required
@@ -86,38 +87,57 @@ _TEXTS: dict[type, tuple[Callable[[str], Any], Callable[[Any], str]]] = {
 _TEXT_NAMES: dict[type, str] = {bytes: "base64", timedelta: "a duration such as PT90S or P1DT12H"}
 
 
+_read_first = json.JSONDecoder().raw_decode
+
+
 def parse(data: bytes) -> Any:
     """Reads a client's JSON, without the values on which ordinary code would crash."""
     try:
-        value = json.loads(data.decode())
-        _screen(value, _DEPTH_MAX)
+        text = data.decode().strip(" \t\n\r")
+        value, end = _read_first(text)  # json.loads takes twice as long for a short text
+        if end < len(text):
+            raise ValueError
+        _screen((value,), _DEPTH_MAX)
     except (ValueError, RecursionError):
         raise Misfit(f"expected JSON in UTF-8, with numbers of 64 bits and at most {_DEPTH_MAX} levels") from None
     return value
 
 
-def _screen(value: Any, depth: int) -> None:
-    kind = type(value)
-    if kind is str:
-        value.encode()  # fails on half a surrogate pair
-    elif depth < 0 or (kind is int and value.bit_length() > 64) or (kind is float and not math.isfinite(value)):
-        raise ValueError
-    elif kind is dict or kind is list:
-        for each in (*value, *value.values()) if kind is dict else value:
-            _screen(each, depth - 1)
+def _screen(values: Iterable[Any], depth: int) -> None:
+    for value in values:
+        kind = type(value)
+        if kind is str:
+            if not value.isascii():
+                value.encode()  # fails on half a surrogate pair
+        elif depth < 0 or (kind is int and value.bit_length() > 64) or (kind is float and not math.isfinite(value)):
+            raise ValueError
+        elif kind is dict:
+            _screen((*value, *value.values()), depth - 1)
+        elif kind is list:
+            _screen(value, depth - 1)
 
 
 def _plain(value: Any) -> Any:
-    if dataclasses.is_dataclass(value):
-        fields = dataclasses.fields(value)
-        return {f.name: each for f in fields if (each := getattr(value, f.name)) is not None or f.default is not None}
+    kind: type = type(value)
+    if kind in _TEXTS:
+        return _TEXTS[kind][1](value)
+    if (fields := _fields(value if isinstance(value, type) else kind)) is not None:
+        plain = {}
+        for name, is_kept in fields:
+            if (each := getattr(value, name)) is not None or is_kept:
+                plain[name] = each
+        return plain
     if isinstance(value, enum.Enum):
         return value.value
     if isinstance(value, deque):
         return list(value)
-    if type(value) in _TEXTS:
-        return _TEXTS[type(value)][1](value)
-    raise TypeError(f"a {type(value).__name__} cannot be written as JSON")
+    raise TypeError(f"a {kind.__name__} cannot be written as JSON")
+
+
+@functools.lru_cache(1024)
+def _fields(kind: type) -> list[tuple[str, bool]] | None:
+    """The names in a dataclass, and whether each is written when it is None."""
+    return [(f.name, f.default is not None) for f in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else None
 
 
 _write = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False, default=_plain).encode

@@ -53,7 +53,7 @@ class Runner:
 
     def fire(self, entry: Entry) -> list[Output] | None:
         """Fires the next timer and returns its outputs, or None if no timer is due at the entry's time."""
-        return self._run(Step(entry), self._on_timer).outputs if 0 < self.due() <= entry.time else None
+        return self._run(Step(entry), self._on_timer).outputs if self._timers and 0 < self.due() <= entry.time else None
 
     def finish(self, step: Step) -> Step:
         """Executes what follows the timers: the notices, or the command."""

@@ -23,6 +23,8 @@ from ._service import Service, failure
 
 _COOKIE = "d1a7c4b9-replicated-state-machine"
 _REQUEST_BYTES_MAX = (64 << 20) + (64 << 10)
+_READ_BYTES = 64 << 10
+_HOLD = 0.002  # seconds after which the answers to queries go out, although more queries wait
 
 
 def serve(machine: Callable[[], Machine]) -> NoReturn:
@@ -136,34 +138,60 @@ def _attend(_: bytes, context: Any) -> Iterator[bytes]:
 def _accept(lane: socket.socket, service: Service, inherit: Callable[[], None]) -> None:
     """The node's first connection is for batches, and its second for queries."""
 
-    def queries(requests: Iterator[Any]) -> Iterator[Any]:
-        return (service.Query(request) for request in requests if not request.cancel)
+    def batches(connection: socket.socket) -> None:
+        requests = (pb.ApplyRequest.FromString(data) for arrived in _receive(connection) for data in arrived)
+        for reply in service.Apply(requests):
+            connection.sendall(_frame(reply))
 
-    def converse(*args: Any) -> None:
+    def converse(answer: Callable[[socket.socket], None], connection: socket.socket) -> None:
         inherit()
-        _converse(*args)
+        try:
+            with connection:
+                answer(connection)
+        except ConnectionError:
+            pass  # the node has closed the machine
+        except BaseException:  # such as sys.exit in a command, which would end only this thread
+            traceback.print_exc()
+            os._exit(1)
 
     with lane:
-        for message, answer in ((pb.ApplyRequest, service.Apply), (pb.QueryRequest, queries)):
-            threading.Thread(target=converse, args=(lane.accept()[0], message, answer), daemon=True).start()
+        for answer in (batches, lambda connection: _answer_queries(connection, service.Query)):
+            threading.Thread(target=converse, args=(answer, lane.accept()[0]), daemon=True).start()
 
 
-def _converse(connection: socket.socket, message: Any, answer: Callable[[Iterator[Any]], Iterator[Any]]) -> None:
-    def requests() -> Iterator[Any]:
-        with connection.makefile("rb") as stream:
-            while len(head := stream.read(4)) == 4:
-                size = int.from_bytes(head, "little")
-                if size > _REQUEST_BYTES_MAX or len(data := stream.read(size)) < size:
-                    return
-                yield message.FromString(data)
+def _answer_queries(connection: socket.socket, query: Callable[[Any], Any]) -> None:
+    """Queries that arrive together are answered together, so that the node and its client handle fewer messages."""
+    for arrived in _receive(connection):
+        held, until = bytearray(), time.monotonic() + _HOLD
+        for data in arrived:
+            if not (request := pb.QueryRequest.FromString(data)).cancel:
+                held += _frame(query(request))
+            if len(held) > _READ_BYTES or time.monotonic() > until:
+                connection.sendall(held)
+                held, until = bytearray(), time.monotonic() + _HOLD
+        if held:
+            connection.sendall(held)
 
-    try:
-        with connection:
-            for reply in answer(requests()):
-                data = reply.SerializeToString()
-                connection.sendall(len(data).to_bytes(4, "little") + data)
-    except ConnectionError:
-        pass  # the node has closed the machine
-    except BaseException:  # such as sys.exit in a command, which would end only this thread
-        traceback.print_exc()
-        os._exit(1)
+
+def _receive(connection: socket.socket) -> Iterator[list[bytes]]:
+    """Yields the messages that each read has completed."""
+    buffer = bytearray()
+    while more := connection.recv(_READ_BYTES):
+        buffer += more
+        arrived, start = [], 0
+        while start + 4 <= len(buffer):
+            size = int.from_bytes(buffer[start : start + 4], "little")
+            if size > _REQUEST_BYTES_MAX:
+                return
+            if (end := start + 4 + size) > len(buffer):
+                break
+            arrived.append(bytes(memoryview(buffer)[start + 4 : end]))
+            start = end
+        del buffer[:start]
+        if arrived:
+            yield arrived
+
+
+def _frame(reply: Any) -> bytes:
+    data: bytes = reply.SerializeToString()
+    return len(data).to_bytes(4, "little") + data
