@@ -17,7 +17,7 @@ import grpc
 
 import diarchy
 from diarchy import If, Op, _kv, aio
-from diarchy.aio import _link, _retry
+from diarchy.aio import _link, _retry, _stream
 
 NODE = os.environ.get("DIARCHY_TEST_NODE", "")
 
@@ -129,17 +129,18 @@ class LiveTest(unittest.IsolatedAsyncioTestCase):
             self.assertTrue(take.cancelled() and session.alive)
 
     async def test_call_is_given_up_if_cancelled_before_its_receipt(self):
-        ask = _link.Link.ask
+        remove = _stream.Stream._remove
 
-        async def cancelled(link, method, *args):
-            answer = await ask(link, method, *args)
-            if method == "Propose":
-                raise asyncio.CancelledError
-            return answer
+        def cancelling(stream, answered):
+            take.cancel()
+            return remove(stream, answered)
 
         async with self.queue.session(ttl=3600) as session:
-            with mock.patch.object(_link.Link, "ask", cancelled), self.assertRaises(asyncio.CancelledError):
-                await session.propose({"take": {}})
+            while not any(stream._open for link in self.client._cluster._open for stream in link.streams.values()):
+                await self.queue.query()
+            take = asyncio.create_task(session.propose({"take": {}}))
+            with mock.patch.object(_stream.Stream, "_remove", cancelling), self.assertRaises(asyncio.CancelledError):
+                await asyncio.wait_for(take, 60)
             await self.until_waiting(0)
 
     async def test_lock_fences_and_knows_of_a_blocked_loop(self):

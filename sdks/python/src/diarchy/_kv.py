@@ -58,19 +58,21 @@ def pack(*fields: int | str | bytes) -> bytes:
         if isinstance(field, int):
             if not 0 <= field < 1 << 64:
                 raise ValueError("a number is negative, or does not fit into 64 bits")
-            while field > 0x7F:
-                out.append(field & 0x7F | 0x80)
-                field >>= 7
-            out.append(field)
+            number, data = field, b""
         else:
-            data = to_bytes(field)
-            out += pack(len(data)) + data
+            data = field if type(field) is bytes else to_bytes(field)
+            number = len(data)
+        while number > 0x7F:
+            out.append(number & 0x7F | 0x80)
+            number >>= 7
+        out.append(number)
+        out += data
     return bytes(out)
 
 
 def blob(value: str | bytes) -> bytes:
     """Checks a key or value, since pack would take a number for another field."""
-    if not isinstance(value, str | bytes | bytearray | memoryview):
+    if not isinstance(value, (str, bytes, bytearray, memoryview)):
         raise TypeError(f"keys and values are str or bytes, not {type(value).__name__}")
     return to_bytes(value)
 
@@ -139,7 +141,7 @@ class Reader:
     """Takes fields from the front of an answer. `happened` is for the error if they are not there."""
 
     def __init__(self, data: bytes, happened: Happened = Happened.NO) -> None:
-        self._rest = memoryview(data)
+        self._data, self._at = data, 0
         self._happened = happened
 
     def expect(self, holds: bool) -> None:
@@ -147,18 +149,20 @@ class Reader:
             raise Error("the group does not run the key-value machine: its answer cannot be decoded", "internal", self._happened)
 
     def take(self, size: int) -> bytes:
-        self.expect(size <= len(self._rest))
-        taken, self._rest = self._rest[:size], self._rest[size:]
-        return bytes(taken)
+        self._at += size
+        self.expect(self._at <= len(self._data))
+        return self._data[self._at - size : self._at]
 
     def number(self) -> int:
         value = shift = 0
-        while (byte := self.take(1)[0]) > 0x7F:
+        byte = 0x80
+        for byte in self._data[self._at : self._at + 10]:
             value |= (byte & 0x7F) << shift
             shift += 7
-            self.expect(shift < 64)
-        value |= byte << shift
-        self.expect(value < 1 << 64)
+            if byte < 0x80:
+                break
+        self._at += shift // 7
+        self.expect(byte < 0x80 and value < 1 << 64)
         return value
 
     def signed(self) -> int:

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import grpc
 from google.protobuf import any_pb2, empty_pb2, message, unknown_fields
@@ -11,9 +11,13 @@ from google.protobuf import any_pb2, empty_pb2, message, unknown_fields
 from .._errors import Error, Happened
 from .._pb import diarchy_pb2 as pb
 
+if TYPE_CHECKING:
+    from ._stream import Stream
+
 CLUSTER_HEADER = "diarchy-cluster"
 
 _METHODS = pb.DESCRIPTOR.services_by_name["Diarchy"].methods_by_name
+_KINDS = {"Events": "unary_stream", "Stream": "stream_stream", "WatchKeys": "stream_stream"}
 _REQUESTS_MAX = 1000  # a node takes 1,024 on a connection, and a ping must never wait for a place
 _ADDRESSES_MAX = 8  # of one name, that a link tries in turn
 _PING = b"\x0a\x07clients"  # a HealthCheckRequest for the probe that asks no other node
@@ -51,6 +55,7 @@ class Link:
         self.address = address
         self.settled = asyncio.Event()  # the node has answered the greeting, or there is a failure
         self.failure: Error | None = None
+        self.streams: dict[str, Stream] = {}  # by group
         self._headers = tuple(headers)
         self._calls: set[Any] = set()
         self._heard = 0
@@ -97,9 +102,7 @@ class Link:
         """Starts a call of any kind. Pass whatever you await of it through receive."""
         if self.failure:
             raise Error(self.failure.message, self.failure.code)
-        kind = {"Events": self._channel.unary_stream, "WatchKeys": self._channel.stream_stream}.get(
-            method, self._channel.unary_unary
-        )
+        kind = getattr(self._channel, _KINDS.get(method, "unary_unary"))
         answer = getattr(pb, _METHODS[method].output_type.name)
         start = kind(f"/diarchy.v1.Diarchy/{method}", lambda m: m.SerializeToString(), answer.FromString)
         call = start(request, timeout=timeout, metadata=self._headers)
@@ -139,15 +142,18 @@ class Link:
     async def attend(self, dead_after: float) -> None:
         """Returns when the link is of no more use, or raises if the node is silent. A slow node still answers pings."""
         ping = self._channel.unary_unary("/grpc.health.v1.Health/Check")  # the one call that no rate limit counts
-        while not self.failure and (self._calls or not self.spent):
+        while not self.failure and (self._is_awaited() or not self.spent):
             heard = self._heard
             await asyncio.sleep(dead_after / 2)
-            if self._calls and self._heard == heard:
+            if self._heard == heard and self._is_awaited():
                 try:
                     await self.receive(ping(_PING, timeout=dead_after, metadata=self._headers))
                 except Error:
                     if self._heard == heard:
                         raise
+
+    def _is_awaited(self) -> bool:
+        return bool(self._calls - {stream.call for stream in self.streams.values() if not stream.has_callers})
 
     def fail(self, why: Error) -> None:
         self.failure = self.failure or why

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from .._errors import Error, Happened
 from ._cluster import Cluster
 from ._link import Link, NodeError
+from ._stream import offer_stream
 
 T = TypeVar("T")
 
@@ -58,18 +59,22 @@ class Attempts:
         """Returns the answer, for which the node may wait `waits` seconds. `before` may change or end each attempt."""
         # A node may forward to a leader that hangs, and still answer pings. So such attempts have a limit of their own.
         patience = self._cluster.dead_after
+        route, batched = self._route, method in ("Propose", "Query")
         while True:
             limit = math.inf
             try:
                 link = await self._connect()
                 before()
                 limit = waits + patience
-                if method in ("Propose", "Query"):
+                if batched:
                     request.no_forward = not self._forward
                     limit = limit if self._forward else _ATTEMPT_MAX
                 self.sent = time.monotonic()
+                timeout = min(limit, self._deadline - self.sent)
+                stream = link.streams.get(route.group) if batched else None
+                queued = stream.take(request, timeout) if stream else None
                 try:
-                    answer = await link.ask(method, request, min(limit, self.left))
+                    answer = await (queued or link.ask(method, request, timeout))
                 except asyncio.CancelledError:
                     self.maybe = self._writes
                     raise
@@ -78,7 +83,9 @@ class Attempts:
                     patience = min(patience * 1.5, _ATTEMPT_MAX)
                 await self._after(error)
             else:
-                self._route.address = self._address
+                route.address = self._address
+                if batched and not queued:
+                    offer_stream(self._cluster, link, route.group)
                 return answer
 
     async def follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[T, None]:

@@ -25,8 +25,11 @@ class Window:
         self._left: set[int] = set()
         self._places = asyncio.Semaphore(_WINDOW)
 
-    async def enter(self) -> int:
-        await self._places.acquire()
+    async def enter(self, timeout: float) -> int:
+        if self._places.locked():
+            await _within(timeout, self._places.acquire(), f"{_WINDOW} earlier commands were under way")
+        else:
+            await self._places.acquire()  # at once, and a timer costs more than all else here
         self._next += 1
         return self._next - 1
 
@@ -169,7 +172,7 @@ class Session:
         self._check()
         if not self._opened:
             await self._open(attempts.left)
-        seq = await _within(attempts.left, self._window.enter(), f"{_WINDOW} earlier commands were under way")
+        seq = await self._window.enter(attempts.left)
         request = pb.ProposeRequest(**self._names, seq=seq, data=command)
         recall = False
         try:
@@ -260,9 +263,9 @@ class Session:
             return error
 
 
-async def _within(timeout: float, step: Coroutine[Any, Any, int], during: str) -> int:
+async def _within(timeout: float, step: Coroutine[Any, Any, object], during: str) -> None:
     try:
         async with asyncio.timeout(timeout):
-            return await step
+            await step
     except TimeoutError:
         raise Error(f"the time ran out while {during}", "deadline") from None

@@ -1,0 +1,199 @@
+"""Sends the commands and queries that wait in one message, on the gRPC method Stream."""
+
+import asyncio
+import math
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass
+from typing import Any
+
+from .._errors import Error, Happened
+from .._pb import diarchy_pb2 as pb
+from .._values import Token
+from ._cluster import Cluster
+from ._link import Link, NodeError
+
+_STREAMS_MAX = 32  # on a link. Each keeps a place for a request, and some proxies have only 100
+_CALL_BYTES_MAX = 64 << 10  # others would wait behind a longer one, and one that is too long would end the stream
+_BYTES_MAX = 1 << 20  # of all unanswered calls. Every node takes that in one message
+_CALL_BYTES = 128  # what a call counts besides its request. So they are fewer than those after which a node stops reading
+_DEADLINE_STEP = 0.01  # a message has one timeout, so only calls whose deadlines are this close share one
+_QUIET = 5.0  # a stream ends after this long without an answer, or at most twice that
+_CATCH_UP = 0.05  # for reading the answers that have come while the loop was blocked
+
+
+@dataclass(slots=True)
+class Answer:
+    """The fields of a ProposeResponse or QueryResponse that the client uses."""
+
+    value: bytes
+    token: Token
+    error: str
+
+
+@dataclass(slots=True)
+class _Call:
+    request: Any  # None once it is sent
+    size: int
+    deadline: float  # by the loop's clock
+    answer: asyncio.Future[Answer]
+
+
+class Stream:
+    """The calls of one group on one link. A node reads a stream in order, so a slow group would hold up others on it.
+
+    A call never waits for a stream: what it does not take is a gRPC call of its own. It takes none before the node has
+    answered an empty message, since the error that ends a stream does not say which of its calls have happened.
+
+    `_bytes` is the size of `_calls`. A call stays there until the node has answered it, even if its caller has left.
+    """
+
+    def __init__(self, cluster: Cluster, link: Link, group: str) -> None:
+        self._link, self._group, self._loop = link, group, asyncio.get_running_loop()
+        self.call: Any = None  # of gRPC
+        self._late = Error(f"no answer from {link.address} by the deadline", "deadline")
+        self._calls: dict[int, _Call] = {}  # by id
+        self._unsent: dict[int, list[int]] = {}  # ids, by the step of their deadlines
+        self._wake = asyncio.Event()
+        self._last_id = self._bytes = 0
+        self._open = self._heard = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._due = math.inf  # of the timer
+        self._task = cluster.spawn(self._run())
+        self._loop.call_later(_QUIET, self._watch)
+
+    @property
+    def has_callers(self) -> bool:
+        return not all(call.answer.done() for call in self._calls.values())
+
+    def take(self, request: Any, timeout: float) -> asyncio.Future[Answer] | None:
+        """Queues a ProposeRequest or QueryRequest, or returns None. Cancelling the future concerns only this call."""
+        if not self._open or self.call.done():
+            return None
+        size = request.ByteSize() + _CALL_BYTES
+        if size > _CALL_BYTES_MAX or self._bytes + size > _BYTES_MAX:
+            return None
+        self._last_id += 1
+        self._bytes += size
+        deadline, answer = self._loop.time() + timeout, self._loop.create_future()
+        if deadline < self._due:
+            self._expire_at(deadline)
+        self._calls[self._last_id] = _Call(request, size, deadline, answer)
+        self._unsent.setdefault(int(deadline / _DEADLINE_STEP), []).append(self._last_id)
+        self._wake.set()
+        return answer
+
+    async def _run(self) -> None:
+        """Returns when the stream has ended, and each of its calls has."""
+        why = f"the stream to {self._link.address} was given up"
+        try:
+            with self._link.call("Stream", self._messages()) as self.call:
+                await self._link.receive(self.call.read())
+                self._open = True
+                while True:
+                    self._deliver(await self._link.receive(self.call.read()))
+        except Error as error:
+            why = error.message
+        finally:
+            if self._open:  # one that was refused keeps its place until _watch, since the next may be refused too
+                self._retire()
+            if self._timer:
+                self._timer.cancel()
+            self._wake.set()
+            for id in list(self._calls):
+                self._fail(self._remove(id), Error(why, "unavailable"))
+
+    async def _messages(self) -> AsyncGenerator[Any, None]:
+        """A message goes out as soon as the loop gets to it, with the calls that have come by then."""
+        yield pb.StreamRequest()
+        while not self.call.done():
+            if not self._unsent:
+                self._wake.clear()
+                await self._wake.wait()
+            elif (message := self._encode(self._unsent.pop(next(iter(self._unsent))))).runs:
+                yield message
+
+    def _encode(self, ids: list[int]) -> Any:
+        message, now = pb.StreamRequest(), self._loop.time()
+        deadline = now
+        runs: dict[tuple[bytes, bool], Any] = {}
+        for id in ids:
+            call = self._calls[id]
+            if call.answer.done() or call.deadline <= now:
+                self._fail(self._remove(id), self._late)
+                continue
+            request, call.request, deadline = call.request, None, max(deadline, call.deadline)
+            writes = type(request) is pb.ProposeRequest
+            key = (request.session if writes else b"", request.no_forward)
+            if (run := runs.get(key)) is None:
+                run = runs[key] = message.runs.add(group=self._group, session=key[0], no_forward=key[1])
+            if writes:
+                run.acked_below = request.acked_below  # later calls never have a lower one
+                run.proposals.add(id=id, seq=request.seq, data=request.data)
+            else:
+                after = request.after if request.HasField("after") else None
+                run.reads.add(id=id, consistency=request.consistency, data=request.data, after=after)
+        message.timeout_ms = max(1, int((deadline - now) * 1000))
+        return message
+
+    def _deliver(self, message: Any) -> None:
+        for run in message.runs:
+            self._heard, history = True, run.history
+            for outcome in run.outcomes:
+                answer = self._remove(outcome.id).answer
+                if answer.done():
+                    continue
+                if outcome.HasField("failure"):
+                    answer.set_exception(NodeError(outcome.failure))
+                else:
+                    answer.set_result(Answer(outcome.value, Token(history, outcome.number), outcome.error))
+
+    def _remove(self, id: int) -> _Call:
+        if (call := self._calls.pop(id, None)) is None:
+            raise Error(f"{self._link.address} has answered a call that nobody made")
+        self._bytes -= call.size
+        return call
+
+    def _expire_at(self, due: float, catching_up: bool = False) -> None:
+        """One timer serves all calls, because most of them end long before their deadlines."""
+        if self._timer:
+            self._timer.cancel()
+        self._due, self._timer = due, self._loop.call_at(due, self._expire, catching_up)
+
+    def _expire(self, caught_up: bool) -> None:
+        now = self._loop.time()
+        if now > self._due + _CATCH_UP and not caught_up:
+            self._expire_at(now + _CATCH_UP, catching_up=True)
+            return
+        self._due = math.inf
+        for call in self._calls.values():
+            if call.deadline <= now:
+                self._fail(call, self._late)
+        if later := [call.deadline for call in self._calls.values() if not call.answer.done()]:
+            self._expire_at(max(min(later), now + _DEADLINE_STEP))
+
+    def _fail(self, call: _Call, why: Error) -> None:
+        """Only a call that was not sent has certainly not happened."""
+        if not call.answer.done():
+            fate = (why.code, Happened.NO) if call.request is not None else ("outcome_unknown", Happened.MAYBE)
+            call.answer.set_exception(Error(why.message, *fate))
+
+    def _watch(self) -> None:
+        """A quiet stream is idle, or hangs in a proxy. It takes no more calls, and ends when no caller is left."""
+        if not self._heard:
+            self._retire()
+        self._heard = False
+        if self._open or self.has_callers:
+            self._loop.call_later(_QUIET, self._watch)
+        else:
+            self._task.cancel()
+
+    def _retire(self) -> None:
+        self._open = False
+        if self._link.streams.get(self._group) is self:
+            del self._link.streams[self._group]
+
+
+def offer_stream(cluster: Cluster, link: Link, group: str) -> None:
+    """Opens a stream for the next calls of a group that has answered on this link, unless it has one."""
+    if group not in link.streams and len(link.streams) < _STREAMS_MAX:
+        link.streams[group] = Stream(cluster, link, group)
