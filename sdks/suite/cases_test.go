@@ -49,7 +49,7 @@ func run(t *testing.T, command []string, engines ...string) {
 		for i, cases := range lanes {
 			all.Go(func() {
 				t.Run(fmt.Sprint(engine, i), func(t *testing.T) {
-					c := subject{command, binary, engine}.start(t, 3, "", nil)
+					c := subject{command: command, binary: binary, engine: engine}.start(t, 3, "", nil)
 					for _, each := range cases {
 						c.mend()
 						t.Run(each.name, func(t *testing.T) { each.run(t, c) })

@@ -26,6 +26,7 @@ import (
 type subject struct {
 	command        []string
 	binary, engine string
+	released       bool // the nodes are of a release, and get only the group "kv"
 }
 
 // A cluster has the groups "kv" and "desk". Clients under test reach each node through a relay.
@@ -49,6 +50,9 @@ func (s subject) start(t *testing.T, nodes int, more string, secure *tls.Config)
 	blocks := fmt.Sprintf("plugin \"desk\" {\n path = %q\n sha256 = %q\n args = [\"desk\"]\n}\n", self, sum)
 	for _, g := range [][2]string{{"kv", "builtin:kv"}, {"desk", "plugin:desk"}} {
 		blocks += fmt.Sprintf("group %q {\n engine = %q\n machine = %q\n replicas = %d\n on_crash = \"skip\"\n}\n", g[0], s.engine, g[1], nodes)
+	}
+	if s.released {
+		blocks = fmt.Sprintf("group \"kv\" {\n engine = %q\n machine = \"builtin:kv\"\n replicas = %d\n}\n", s.engine, nodes)
 	}
 	c := &cluster{subject: s, relays: map[*dev.Node]*relay{}}
 	c.Cluster, err = dev.NewCluster(dev.ClusterConfig{Binary: s.binary, Dir: dir, Nodes: nodes, Blocks: blocks, AnyPorts: true, Faults: true, TLS: secure})

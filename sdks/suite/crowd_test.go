@@ -4,6 +4,8 @@ package suite
 
 import (
 	"fmt"
+	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -186,7 +188,7 @@ func startProxy(t *testing.T, node string) string {
 	transport := &http.Transport{Protocols: new(http.Protocols)}
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	pass := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node})
-	pass.Transport, pass.FlushInterval = transport, -1
+	pass.Transport, pass.FlushInterval, pass.ErrorLog = transport, -1, log.New(io.Discard, "", 0)
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if kind := r.Header.Get("Content-Type"); r.ProtoMajor != 2 || kind != "application/grpc" && kind != "application/grpc+proto" {
 			http.NotFound(w, r)

@@ -48,6 +48,23 @@ func TestAllReleasedClients_long_typescript(t *testing.T) {
 	releasedClients(t, releasedTypeScript, false, "vsr", "raft")
 }
 
+func TestReleasedNodes_long_python(t *testing.T)     { releasedNodes(t, pythonCommand(t)) }
+func TestReleasedNodes_long_typescript(t *testing.T) { releasedNodes(t, typescriptCommand(t)) }
+
+// releasedNodes runs today's client against the nodes of each release.
+func releasedNodes(t *testing.T, command []string) {
+	for _, release := range promises.Releases(t) {
+		t.Run(release, func(t *testing.T) {
+			binary := promises.Build(t, release, t.TempDir())
+			for _, engine := range []string{"vsr", "raft"} {
+				c := subject{command: command, binary: binary, engine: engine, released: true}.start(t, 3, "", nil)
+				t.Run(engine+"/crowd loses answers", func(t *testing.T) { crowdLosesAnswers(t, c) })
+				t.Run(engine+"/crowd behind a proxy", func(t *testing.T) { crowdBehindProxy(t, c) })
+			}
+		})
+	}
+}
+
 func releasedPython(t *testing.T, root string) []string {
 	return pythonCommandIn(t, filepath.Join(root, "sdks/python"))
 }
@@ -72,7 +89,7 @@ func releasedClients(t *testing.T, driver func(t *testing.T, root string) []stri
 		command, binary := driver(t, root), filepath.Join(t.TempDir(), "diarchy")
 		check(t, program.Diarchy(binary))
 		for _, engine := range engines {
-			c := subject{command, binary, engine}.start(t, 3, "", nil)
+			c := subject{command: command, binary: binary, engine: engine}.start(t, 3, "", nil)
 			for _, name := range slices.Sorted(maps.Keys(cases)) {
 				c.mend()
 				t.Run(engine+"/"+name, func(t *testing.T) { cases[name](t, c) })

@@ -20,6 +20,7 @@ import (
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
 
 // releasedCommits are the commits from which users upgrade, by feature level.
@@ -48,7 +49,7 @@ func TestUpgraded_releases_procedure(t *testing.T) {
 // "later" unless that is "".
 func upgradeFrom(t *testing.T, from int, later string) {
 	dir := shortDir(t)
-	released := buildReleased(t, releasedCommits[from], dir)
+	released := promises.Build(t, releasedCommits[from], dir)
 	pluginsWorkWith(t, released, "../../../examples/python-counter/counter.py")
 	pluginsWorkWith(t, binary, filepath.Join(dir, "source/examples/python-counter/counter.py"))
 	onEngines(t, func(t *testing.T, engine string) {
@@ -283,20 +284,4 @@ func shortDir(t *testing.T) string {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir
-}
-
-// buildReleased builds the diarchy program of a released commit. With -trimpath the go command finds
-// its packages in the cache, although their directory is new each time.
-func buildReleased(t *testing.T, commit, dir string) string {
-	t.Helper()
-	if err := exec.Command("git", "cat-file", "-e", commit+"^{tree}").Run(); err != nil {
-		t.Skipf("needs git and the history up to commit %s (%v)", commit, err)
-	}
-	source, program := filepath.Join(dir, "source"), filepath.Join(dir, "released")
-	build := exec.Command("sh", "-ec", `mkdir "$2"; git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"; cd "$2"; go build -trimpath -o "$3" ./cmd/diarchy`,
-		"sh", commit, source, program)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
-	}
-	return program
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -22,6 +23,22 @@ func Releases(t testing.TB) []string {
 		t.Fatalf("no release in testdata (%v)", err)
 	}
 	return strings.Fields(string(b))
+}
+
+// Build builds the diarchy program of a released commit. With -trimpath the go command finds
+// its packages in the cache, although their directory is new each time.
+func Build(t *testing.T, commit, dir string) string {
+	t.Helper()
+	if err := exec.Command("git", "cat-file", "-e", commit+"^{tree}").Run(); err != nil {
+		t.Skipf("needs git and the history up to commit %s (%v)", commit, err)
+	}
+	source, program := filepath.Join(dir, "source"), filepath.Join(dir, "released")
+	build := exec.Command("sh", "-ec", `mkdir "$2"; git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"; cd "$2"; go build -trimpath -o "$3" ./cmd/diarchy`,
+		"sh", commit, source, program)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
+	}
+	return program
 }
 
 // firstWithPackages is the first release with packages for Python and TypeScript.
