@@ -23,6 +23,7 @@ _NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
 _LEARNED_MAX = 64
 _CONNECT_TIMEOUT = 5.0
 _RECONNECT_AFTER = 0.25
+_LINGER = 0.01  # grpcio's thread reports the end of cancelled calls to their loop, and logs an error if that has closed
 
 _log = logging.getLogger("diarchy")
 
@@ -145,6 +146,7 @@ class Cluster:
                 del self._links[link.address]
             self._open.discard(link)
             await link.close()
+            await asyncio.sleep(_LINGER)
 
     def _note_id(self, address: str, named: str) -> None:
         if named == _NO_CLUSTER:

@@ -3,16 +3,13 @@
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import grpc
 from google.protobuf import any_pb2, empty_pb2, message, unknown_fields
 
 from .._errors import Error, Happened
 from .._pb import diarchy_pb2 as pb
-
-if TYPE_CHECKING:
-    from ._stream import Stream
 
 CLUSTER_HEADER = "diarchy-cluster"
 
@@ -48,6 +45,17 @@ class NodeError(Error):
         self.leader: str = detail.leader_addr
 
 
+class Carrier(Protocol):
+    """A gRPC call that carries many requests, and stays open between them."""
+
+    call: Any
+
+    @property
+    def has_callers(self) -> bool: ...
+
+    def take(self, request: Any, timeout: float) -> asyncio.Future[Any] | None: ...
+
+
 class Link:
     """A link is never mended: after a failure the cluster makes a new one, and asks again who is at its end."""
 
@@ -55,7 +63,7 @@ class Link:
         self.address = address
         self.settled = asyncio.Event()  # the node has answered the greeting, or there is a failure
         self.failure: Error | None = None
-        self.streams: dict[str, Stream] = {}  # by group
+        self.streams: dict[str, Carrier] = {}  # by group
         self._headers = tuple(headers)
         self._calls: set[Any] = set()
         self._heard = 0
