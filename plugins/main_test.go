@@ -104,6 +104,7 @@ type probe struct {
 	applied int
 	state   []byte
 	dir     string
+	capture time.Duration
 }
 
 func (p *probe) Open(ctx context.Context) (fsm.Opened, error) {
@@ -142,6 +143,8 @@ func (p *probe) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) erro
 		case "pause":
 			d, _ := time.ParseDuration(arg)
 			time.Sleep(d)
+		case "capture":
+			p.capture, _ = time.ParseDuration(arg)
 		case "hoard":
 			n, _ := strconv.Atoi(arg)
 			p.state = bytes.Repeat([]byte{1}, n)
@@ -196,7 +199,10 @@ func (p *probe) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
 	return nil, fmt.Errorf("unknown query %q", q.Data)
 }
 
-func (p *probe) Snapshot(context.Context) (fsm.Snapshot, error) { return captured{p.state}, nil }
+func (p *probe) Snapshot(context.Context) (fsm.Snapshot, error) {
+	time.Sleep(p.capture)
+	return captured{p.state}, nil
+}
 
 func (p *probe) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) (err error) {
 	p.state, err = io.ReadAll(r)

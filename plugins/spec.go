@@ -45,7 +45,7 @@ type Spec struct {
 	Limits Limits
 
 	// BatchDeadline is the time limit for a batch and most other calls; 0 means 30 s.
-	// LoadDeadline is the time limit for Open and for each part of a restore; 0 means
+	// LoadDeadline is the time limit for Open, a capture and each part of a restore; 0 means
 	// 10 min. A process that exceeds its limit is considered hung and is killed.
 	BatchDeadline, LoadDeadline time.Duration
 

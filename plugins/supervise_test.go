@@ -61,6 +61,19 @@ func TestHungMachineIsKilledWithItsStacks(t *testing.T) {
 	})
 }
 
+func TestCaptureHasTheDeadlineOfALoad(t *testing.T) {
+	o := withDeadline(t, time.Second)
+	o.Specs[0].LoadDeadline = 3 * time.Second
+	f, _ := logged(t, o)
+	m := open(t, f)
+	if _, err := apply(m, "capture 1h"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.Snapshot(t.Context()); !errors.Is(err, fsm.ErrHung) || !strings.Contains(err.Error(), "no answer to snapshot within its deadline of 3s") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestStoppedProcessIsKilled(t *testing.T) {
 	f, _ := logged(t, withDeadline(t, time.Second))
 	m := open(t, f)

@@ -32,14 +32,15 @@ const (
 // A call is a request that the machine has to answer.
 type call struct {
 	name  string
-	loads bool // the machine may read much data before it answers
+	loads bool // the machine may read or write much data before it answers
 }
 
 var (
 	opening   = &call{"open", true}
 	restoring = &call{"restore", true}
 	applying  = &call{"a batch", false}
-	capturing = &call{"snapshot", false}
+	capturing = &call{"snapshot", true}
+	preparing = &call{"the first part of a snapshot", true}
 	sending   = &call{"the next part of a snapshot", false}
 	checking  = &call{"the invariant", true}
 	digesting = &call{"digest", false}
@@ -217,7 +218,7 @@ type watched struct {
 }
 
 func (s watched) WriteTo(w io.Writer) (int64, error) {
-	s.x.await(sending)
+	s.x.await(preparing)
 	defer s.x.answered()
 	return s.Snapshot.WriteTo(sink{w, s.x})
 }
