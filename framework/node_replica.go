@@ -190,8 +190,11 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 		}
 	}
 	id, shortages, mayGrow, snapshotFits := r.id, r.room.Shortages, r.mayGrow, r.snapshotFits
+	borrow := func(ctx context.Context, from engine.NodeID, q replica.LoanRequest, w io.Writer) (replica.Loan, error) {
+		return r.others.Borrow(ctx, id, from, q, w)
+	}
 	if info.System { // it is small, and the operator needs it to end a shortage
-		shortages, mayGrow, snapshotFits = nil, nil, nil
+		shortages, mayGrow, snapshotFits, borrow = nil, nil, nil, nil
 	}
 	return replica.GroupConfig{
 		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.Gone, Disk: r.room.DiskStatus, Shortages: shortages, MayGrow: mayGrow, SnapshotFits: snapshotFits,
@@ -223,7 +226,7 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 		FetchPayload: func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
 			return r.others.FetchPayload(ctx, id, from, hash)
 		},
-		Logger: r.log,
+		Borrow: borrow, Logger: r.log,
 	}, nil
 }
 

@@ -139,6 +139,18 @@ func (s *peerService) sendFile(q *peerpb.BackupRequest, stream grpc.ServerStream
 	return stream.Send(&peerpb.Chunk{Report: reply.Report})
 }
 
+// Lend implements peerpb.PeerServer.
+func (s *peerService) Lend(q *peerpb.LendRequest, stream grpc.ServerStreamingServer[peerpb.Chunk]) error {
+	reply, err := replyWith(s, q.Group, func(g *replica.Group) (*peerpb.ReportReply, error) {
+		want := replica.LoanRequest{After: engine.Position(q.After), Now: engine.Position(q.Now), Handover: q.Handover}
+		return reportReply(g.Lend(stream.Context(), want, peer.ChunkWriter(stream.Send)))
+	})
+	if err != nil {
+		return err
+	}
+	return stream.Send(&peerpb.Chunk{Report: reply.Report})
+}
+
 // Restore implements peerpb.PeerServer.
 func (s *peerService) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.ReportReply]) error {
 	first, err := stream.Recv()

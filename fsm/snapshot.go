@@ -15,7 +15,7 @@ import (
 // function, which reads the snapshot to its end and builds a new state.
 
 // SnapshotJSON captures a state as JSON. The state may change as soon as SnapshotJSON returns.
-// Until then commands wait: some seconds for a gigabyte. Use [SnapshotPairs] for a large state.
+// Until then this replica executes nothing: some seconds for a gigabyte. Use [SnapshotPairs] for a large state.
 // A value that JSON lacks, such as NaN, gives [ErrUnsavable].
 func SnapshotJSON(state any) (Snapshot, error) {
 	b, err := json.Marshal(state)

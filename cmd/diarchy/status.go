@@ -175,7 +175,7 @@ func printGroups(w io.Writer, groups []service.GroupSummary) error {
 	for _, g := range listed[:min(len(listed), groupsShown)] {
 		var unfit []string
 		for _, r := range g.Replicas {
-			if r.Condition != service.Fit {
+			if r.Condition != service.Fit && r.Condition != service.Capturing {
 				unfit = append(unfit, r.Name+" "+string(r.Condition))
 			}
 		}

@@ -83,6 +83,8 @@ func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, cat
 		c = service.MachineDown
 	case s.Disk.Sync >= SlowSync:
 		c = service.DiskSlow
+	case s.Machine.Capturing:
+		c = service.Capturing
 	default:
 		c = service.Fit
 	}

@@ -37,36 +37,44 @@ func (c *ArchiveWriter) BrokeOff(err error) error {
 // FetchBackup asks the peer, which leads the group, for the group's archive, and writes the
 // archive to w.
 func (p *Peer) FetchBackup(ctx context.Context, q *peerpb.BackupRequest, w *ArchiveWriter) (rep service.SnapshotReport, err error) {
-	return p.fetch(ctx, p.Bulk.Backup, q, w)
+	err = fetch(ctx, p.Node, p.Bulk.Backup, q, w, &rep)
+	return rep, err
 }
 
 // FetchExport is like FetchBackup, for the group's export.
-func (p *Peer) FetchExport(ctx context.Context, q *peerpb.BackupRequest, w *ArchiveWriter) (service.SnapshotReport, error) {
-	return p.fetch(ctx, p.Bulk.Export, q, w)
+func (p *Peer) FetchExport(ctx context.Context, q *peerpb.BackupRequest, w *ArchiveWriter) (rep service.SnapshotReport, err error) {
+	err = fetch(ctx, p.Node, p.Bulk.Export, q, w, &rep)
+	return rep, err
 }
 
-type fetchCall func(context.Context, *peerpb.BackupRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[peerpb.Chunk], error)
+// FetchLoan asks the peer, which follows this node's replica, for its state. It decodes the description into "loan".
+func (p *Peer) FetchLoan(ctx context.Context, q *peerpb.LendRequest, w io.Writer, loan any) error {
+	return fetch(ctx, p.Node, p.Bulk.Lend, q, &ArchiveWriter{W: w}, loan)
+}
 
-func (p *Peer) fetch(ctx context.Context, call fetchCall, q *peerpb.BackupRequest, w *ArchiveWriter) (rep service.SnapshotReport, err error) {
+type fetchCall[Q any] func(context.Context, Q, ...grpc.CallOption) (grpc.ServerStreamingClient[peerpb.Chunk], error)
+
+// fetch copies a stream's bytes to a writer, and decodes the report at its end.
+func fetch[Q any](ctx context.Context, from engine.NodeID, call fetchCall[Q], q Q, w *ArchiveWriter, report any) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := call(ctx, q)
 	if err != nil {
-		return rep, CallError(p.Node, err, false, false)
+		return CallError(from, err, false, false)
 	}
 	for {
 		c, err := stream.Recv()
 		if err != nil {
-			return rep, w.BrokeOff(CallError(p.Node, err, false, false))
+			return w.BrokeOff(CallError(from, err, false, false))
 		}
 		if len(c.Report) > 0 {
-			if err := json.Unmarshal(c.Report, &rep); err != nil {
-				return rep, fmt.Errorf("backup: the leader's report: %w", err)
+			if err := json.Unmarshal(c.Report, report); err != nil {
+				return fmt.Errorf("the report of node %s: %w", from, err)
 			}
-			return rep, nil
+			return nil
 		}
 		if _, err := w.Write(c.Data); err != nil {
-			return rep, err
+			return err
 		}
 	}
 }

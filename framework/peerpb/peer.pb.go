@@ -2520,6 +2520,75 @@ func (x *BackupRequest) GetState() bool {
 	return false
 }
 
+// As replica.LoanRequest.
+type LendRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
+	Now           uint64                 `protobuf:"varint,3,opt,name=now,proto3" json:"now,omitempty"`
+	Handover      bool                   `protobuf:"varint,4,opt,name=handover,proto3" json:"handover,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LendRequest) Reset() {
+	*x = LendRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LendRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LendRequest) ProtoMessage() {}
+
+func (x *LendRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
+func (*LendRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *LendRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *LendRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *LendRequest) GetNow() uint64 {
+	if x != nil {
+		return x.Now
+	}
+	return 0
+}
+
+func (x *LendRequest) GetHandover() bool {
+	if x != nil {
+		return x.Handover
+	}
+	return false
+}
+
 type Chunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -2536,7 +2605,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2548,7 +2617,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2561,7 +2630,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -2609,7 +2678,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2621,7 +2690,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2634,7 +2703,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -2828,7 +2897,12 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\";\n" +
 	"\rBackupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
-	"\x05state\x18\x02 \x01(\bR\x05state\"\x89\x01\n" +
+	"\x05state\x18\x02 \x01(\bR\x05state\"g\n" +
+	"\vLendRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x10\n" +
+	"\x03now\x18\x03 \x01(\x04R\x03now\x12\x1a\n" +
+	"\bhandover\x18\x04 \x01(\bR\bhandover\"\x89\x01\n" +
 	"\x05Chunk\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
@@ -2838,7 +2912,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xb2\x0f\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xf2\x0f\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -2866,7 +2940,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\aPayload\x12\x1f.diarchy.peer.v1.PayloadRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
 	"\x05Stage\x12\x1d.diarchy.peer.v1.StageRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
 	"\x06Backup\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12B\n" +
-	"\x06Export\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12A\n" +
+	"\x06Export\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
+	"\x04Lend\x12\x1c.diarchy.peer.v1.LendRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12A\n" +
 	"\aRestore\x12\x16.diarchy.peer.v1.Chunk\x1a\x1c.diarchy.peer.v1.ReportReply(\x01\x12L\n" +
 	"\fPrepareLevel\x12$.diarchy.peer.v1.PrepareLevelRequest\x1a\x16.diarchy.peer.v1.Empty\x128\n" +
 	"\x06Depart\x12\x16.diarchy.peer.v1.Empty\x1a\x16.diarchy.peer.v1.Empty\x12=\n" +
@@ -2884,7 +2959,7 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*Greeting)(nil),            // 0: diarchy.peer.v1.Greeting
 	(*Recovery)(nil),            // 1: diarchy.peer.v1.Recovery
@@ -2926,8 +3001,9 @@ var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*PayloadRequest)(nil),      // 37: diarchy.peer.v1.PayloadRequest
 	(*StageRequest)(nil),        // 38: diarchy.peer.v1.StageRequest
 	(*BackupRequest)(nil),       // 39: diarchy.peer.v1.BackupRequest
-	(*Chunk)(nil),               // 40: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 41: diarchy.peer.v1.ReportReply
+	(*LendRequest)(nil),         // 40: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 41: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 42: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	1,  // 0: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
@@ -2965,40 +3041,42 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	38, // 32: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
 	39, // 33: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
 	39, // 34: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	40, // 35: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 36: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	3,  // 37: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	0,  // 38: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	7,  // 39: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	12, // 40: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	11, // 41: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	3,  // 42: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	21, // 43: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	24, // 44: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	15, // 45: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	18, // 46: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	18, // 47: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	3,  // 48: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	26, // 49: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	29, // 50: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	3,  // 51: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	41, // 52: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	41, // 53: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	32, // 54: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	3,  // 55: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	3,  // 56: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	3,  // 57: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	3,  // 58: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	40, // 59: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	3,  // 60: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	40, // 61: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	40, // 62: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	41, // 63: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 64: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	3,  // 65: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	0,  // 66: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	39, // [39:67] is the sub-list for method output_type
-	11, // [11:39] is the sub-list for method input_type
+	40, // 35: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	41, // 36: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 37: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	3,  // 38: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	0,  // 39: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	7,  // 40: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	12, // 41: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	11, // 42: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	3,  // 43: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	21, // 44: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	24, // 45: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	15, // 46: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	18, // 47: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	18, // 48: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	3,  // 49: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	26, // 50: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	29, // 51: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	3,  // 52: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	42, // 53: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	42, // 54: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	32, // 55: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	3,  // 56: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	3,  // 57: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	3,  // 58: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	3,  // 59: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	41, // 60: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	3,  // 61: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	41, // 62: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	41, // 63: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	41, // 64: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	42, // 65: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 66: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	3,  // 67: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	0,  // 68: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	40, // [40:69] is the sub-list for method output_type
+	11, // [11:40] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
 	11, // [11:11] is the sub-list for extension extendee
 	0,  // [0:11] is the sub-list for field type_name
@@ -3015,7 +3093,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -49,6 +49,7 @@ const (
 	Peer_Stage_FullMethodName        = "/diarchy.peer.v1.Peer/Stage"
 	Peer_Backup_FullMethodName       = "/diarchy.peer.v1.Peer/Backup"
 	Peer_Export_FullMethodName       = "/diarchy.peer.v1.Peer/Export"
+	Peer_Lend_FullMethodName         = "/diarchy.peer.v1.Peer/Lend"
 	Peer_Restore_FullMethodName      = "/diarchy.peer.v1.Peer/Restore"
 	Peer_PrepareLevel_FullMethodName = "/diarchy.peer.v1.Peer/PrepareLevel"
 	Peer_Depart_FullMethodName       = "/diarchy.peer.v1.Peer/Depart"
@@ -112,6 +113,9 @@ type PeerClient interface {
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// Export is like Backup, for the leader's oldest state and its log since.
 	Export(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
+	// Lend streams the payload of a follower's snapshot to its leader; the last
+	// chunk carries a replica.Loan. Older releases do not have this method.
+	Lend(ctx context.Context, in *LendRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// Restore takes an archive; the first chunk names the group.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[Chunk, ReportReply], error)
 	// PrepareLevel makes this node ready for data of a feature level. Older
@@ -415,9 +419,28 @@ func (c *peerClient) Export(ctx context.Context, in *BackupRequest, opts ...grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_ExportClient = grpc.ServerStreamingClient[Chunk]
 
+func (c *peerClient) Lend(ctx context.Context, in *LendRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[6], Peer_Lend_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[LendRequest, Chunk]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_LendClient = grpc.ServerStreamingClient[Chunk]
+
 func (c *peerClient) Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[Chunk, ReportReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[6], Peer_Restore_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[7], Peer_Restore_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -515,6 +538,9 @@ type PeerServer interface {
 	Backup(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error
 	// Export is like Backup, for the leader's oldest state and its log since.
 	Export(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error
+	// Lend streams the payload of a follower's snapshot to its leader; the last
+	// chunk carries a replica.Loan. Older releases do not have this method.
+	Lend(*LendRequest, grpc.ServerStreamingServer[Chunk]) error
 	// Restore takes an archive; the first chunk names the group.
 	Restore(grpc.ClientStreamingServer[Chunk, ReportReply]) error
 	// PrepareLevel makes this node ready for data of a feature level. Older
@@ -607,6 +633,9 @@ func (UnimplementedPeerServer) Backup(*BackupRequest, grpc.ServerStreamingServer
 }
 func (UnimplementedPeerServer) Export(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error {
 	return status.Error(codes.Unimplemented, "method Export not implemented")
+}
+func (UnimplementedPeerServer) Lend(*LendRequest, grpc.ServerStreamingServer[Chunk]) error {
+	return status.Error(codes.Unimplemented, "method Lend not implemented")
 }
 func (UnimplementedPeerServer) Restore(grpc.ClientStreamingServer[Chunk, ReportReply]) error {
 	return status.Error(codes.Unimplemented, "method Restore not implemented")
@@ -1023,6 +1052,17 @@ func _Peer_Export_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_ExportServer = grpc.ServerStreamingServer[Chunk]
 
+func _Peer_Lend_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(LendRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(PeerServer).Lend(m, &grpc.GenericServerStream[LendRequest, Chunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_LendServer = grpc.ServerStreamingServer[Chunk]
+
 func _Peer_Restore_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(PeerServer).Restore(&grpc.GenericServerStream[Chunk, ReportReply]{ServerStream: stream})
 }
@@ -1207,6 +1247,11 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Export",
 			Handler:       _Peer_Export_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Lend",
+			Handler:       _Peer_Lend_Handler,
 			ServerStreams: true,
 		},
 		{

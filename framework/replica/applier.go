@@ -14,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
@@ -54,7 +55,9 @@ type applier struct {
 	ignoreMachineData bool            // restore a durable machine from the snapshot, whatever it has stored
 	batch             batch
 	early             earlyOutputs
-	sinceSnapshot     backlog
+	schedule          cadence.Schedule
+	loan              *snapshotLoan   // nil unless a follower was asked for the snapshot that is due
+	heldUntil         engine.Position // the machine has made up for its last capture at this position
 	toldOf            map[string]bool // the capabilities that the log has named as missing
 	skipTick          bool            // the group has decided to skip the tick of the control entry in hand
 	noSnapshots       bool            // the machine does not support snapshots
@@ -92,6 +95,7 @@ type shared struct {
 	origin    uint64
 	openedAt  time.Time  // by the clock GroupConfig.Now
 	consensus *consensus // set once, before run starts
+	borrower  *borrower  // likewise; nil in a Playback
 	ring      *ring
 	pending   *pending
 	home      home
@@ -125,6 +129,10 @@ type shared struct {
 	skipped       atomic.Pointer[[]uint64] // replicatedState.skipped
 	lastSkip      atomic.Pointer[service.SkippedCommand]
 	putOff        putOffReads
+
+	captures       captures
+	newestSnapshot atomic.Pointer[cadence.Snapshot] // never nil, and never modified
+	trail          digests.Trail
 }
 
 // replicatedState is the state that all replicas share, apart from the machine's own.
@@ -163,6 +171,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.progress.awaited = s.ring.endGathering
 	s.putOff.none = make(chan struct{}, 1)
 	s.snapshotBytes.Store(-1)
+	s.newestSnapshot.Store(new(cadence.Snapshot))
 	s.state.set(phaseStarting, nil)
 	s.level.Store(int32(max(1, c.CreatedLevel)))
 	s.progress.history = historyOf(c.Identity, FirstHistory(c.Identity.ID))

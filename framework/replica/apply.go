@@ -98,8 +98,7 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 		default:
 			a.admit(&h, data, e.Position)
 		}
-		a.sinceSnapshot.entries++
-		a.sinceSnapshot.bytes += int64(len(e.Data))
+		a.schedule.Add(len(e.Data))
 	}
 	return a.flush(to)
 }
@@ -323,6 +322,7 @@ func (a *applier) publish() {
 	a.reach(a.at, a.st.number)
 	a.progress.set(a.at, a.st.number, a.st.time, a.history)
 	a.audit.Advance(a.at, a.st.number)
+	a.endHoldUp()
 	if a.at < a.replayTo || a.audit.Holds() || a.state.phase() != phaseReplaying {
 		return
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // Backup writes an archive of the state this replica has applied. On a leader, this state
-// includes everything that was committed before the call.
+// includes everything that was committed before the call, and a follower may have captured it.
 func (g *Group) Backup(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
 	return g.backup(ctx, w, false)
 }
@@ -31,7 +31,7 @@ func (g *Group) backup(ctx context.Context, w io.Writer, withDigests bool) (rep 
 			return rep, err
 		}
 	}
-	return g.archive(ctx, w, withDigests)
+	return g.archive(ctx, w, withDigests, g.a.borrower.presentState)
 }
 
 // BackupHere works like Backup, but contacts no other replica. It refuses if this replica has neither
@@ -41,13 +41,13 @@ func (g *Group) BackupHere(ctx context.Context, w io.Writer) (rep service.Snapsh
 		return rep, engine.ErrConflict.Because("this replica of group %q has no leader and has applied nothing since it started, so its backup would be empty: "+
 			"save the replica with the highest APPLIED in 'diarchy group status'", g.cfg.Identity.Name)
 	}
-	return g.archive(ctx, w, false)
+	return g.archive(ctx, w, false, g.a.captureNow)
 }
 
 // archive writes the state. A backup leaves out the digests, so that it has the same
 // bytes on every engine. An archive for another replica includes them.
-func (g *Group) archive(ctx context.Context, w io.Writer, withDigests bool) (rep service.SnapshotReport, err error) {
-	return g.a.archiveOf(w, staging.Backup, withDigests, func(write captureFunc) error { return g.a.captureNow(ctx, write) })
+func (g *Group) archive(ctx context.Context, w io.Writer, withDigests bool, state stateSource) (rep service.SnapshotReport, err error) {
+	return g.a.archiveOf(w, staging.Backup, withDigests, func(write captureFunc) error { return state(ctx, write) })
 }
 
 // archiveOf writes the state that the function "capture" passes to its argument.

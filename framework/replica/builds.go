@@ -143,10 +143,7 @@ func (g *Group) Accept(ctx context.Context) (rebuild []engine.NodeID, err error)
 	if err != nil {
 		return nil, err
 	}
-	var members []service.ReplicaStatus
-	for _, m := range v.Membership.Members {
-		members = append(members, v.judged(m.ID))
-	}
+	members := v.members()
 	plan, err := health.Accept(g.cfg.Identity.Name, g.cfg.Self, members)
 	if err != nil {
 		return nil, err
@@ -168,7 +165,7 @@ func (g *Group) Accept(ctx context.Context) (rebuild []engine.NodeID, err error)
 		return nil, err
 	}
 	// Without this snapshot, the next build would replay the commands that were rewritten, and not be compared.
-	switch _, err := g.Snapshot(ctx); {
+	switch _, err := g.a.snapshotHere(ctx); {
 	case errors.Is(err, engine.ErrUnsupported): // then all have replayed the whole log, and none can be rebuilt
 		return nil, g.proposer.proposeForEach(ctx, codec.ControlReadmit, rebuild...)
 	case err != nil:

@@ -11,7 +11,11 @@ import (
 
 // compareReplicas proposes a comparison if one is due.
 func (l *leader) compareReplicas(ctx context.Context, s *engine.Status) {
-	if time.Since(l.timers.comparedAt) >= l.limits.CompareEvery() {
+	every := l.limits.CompareEvery()
+	if l.borrower.open.Load() > 0 { // a lender waits for the next point
+		every = min(every, time.Second)
+	}
+	if time.Since(l.timers.comparedAt) >= every {
 		if c := l.nextComparison(s); c != nil {
 			l.timers.comparedAt = time.Now()
 			l.propose(ctx, c.Encode())

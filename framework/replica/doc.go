@@ -34,6 +34,7 @@
 //	calls      commands answered later           calls.go serves those who wait
 //	tail       the newest commands               tail.go serves their subscribers
 //	statefile  snapshots, backups and exports    snapshots.go, backup.go, export.go; playback.go plays an export
+//	cadence    says when a snapshot is due       snapshots.go
 //	staging    payloads and temporary files      staging.go tries and fetches a backup, restore.go commits it
 //	poison     finds a command that crashes      halt.go stops the machine before it, resolve.go decides; skip.go does without an operator
 //	digests    finds replicas that diverge       compare.go collects, quarantine.go acts; builds.go audits a replay
@@ -43,6 +44,7 @@
 // command or tick has ended. retained.go owns all that outlives a machine. reload.go restarts a lost machine,
 // trial.go tries another version of it, upgrade.go switches to that, and aside.go closes it to spare memory.
 // unsaved.go serves on when snapshots fail, and upgrade_replay.go is the last way out of that.
+// A leader leaves long captures to a follower: borrow.go and lend.go are the two sides, and captures.go sends that follower's readers on.
 // ticks.go moves the time on. follow.go says how watches and tails go on, or end.
 // room.go refuses commands while memory or disk is short, and room_maker.go takes the snapshots that then free room.
 // gate.go decides whether the replica may answer.

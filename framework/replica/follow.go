@@ -47,12 +47,14 @@ func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Tok
 func isEndOf(ctx context.Context, err error) bool { return err != nil && errors.Is(err, ctx.Err()) }
 
 // A lookout waits for whoever follows this replica's commands, events or calls. It also ends the wait if
-// the gate closes, or if nothing will come because this replica no longer hears of the group's commands.
+// the gate closes, or if nothing will come because this replica no longer hears of the group's commands, or captures.
 type lookout struct {
 	replica    *shared
 	leaders    *leaderships
 	changes    *notify.Signal
 	checkEnded func(context.Context, service.Token) error // of Group
+	// stays is for a follower that could not go on at another replica, and so waits for the end of a capture.
+	stays bool
 }
 
 // enter returns this replica's state, if it is of the history of the state that a subscriber has
@@ -92,6 +94,9 @@ func (l *lookout) await(ctx context.Context, one, other <-chan struct{}) error {
 		changed := l.changes.Wait()
 		if err := l.replica.checkGate(forFollower); err != nil {
 			return err
+		}
+		if !l.stays && l.replica.captures.holdsUp() && l.replica.canSendAway() {
+			return errCapturing
 		}
 		var due <-chan time.Time
 		if since, why := l.stranded(); why != nil {

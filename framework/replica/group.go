@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
@@ -112,7 +113,10 @@ type GroupConfig struct {
 	AskPeer func(context.Context, engine.NodeID)
 	// FetchPayload gets a staged backup from another node. May be nil.
 	FetchPayload func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error)
-	Logger       *slog.Logger
+	// Borrow calls Group.Lend on another node. It is only used together with PeerState. If it is nil, a
+	// leader captures its own state, and the readers of a follower wait for that follower's captures.
+	Borrow func(ctx context.Context, from engine.NodeID, q LoanRequest, w io.Writer) (Loan, error)
+	Logger *slog.Logger
 	// Metrics registers the group's metrics, labelled with the group; nil for none.
 	Metrics prometheus.Registerer
 }
@@ -124,7 +128,8 @@ type Neighbours = turns.Neighbours
 func NewNeighbours() *Neighbours { return turns.NewNeighbours() }
 
 // SnapshotPolicy says when a replica takes snapshots by itself. A field that is zero gets
-// the default value, which is at the end of the field's comment.
+// the default value, which is at the end of the field's comment. The defaults of Entries and Bytes are only the least
+// interval: unless the log is in memory, they let snapshots cost no more bytes than the log, and a fifth of the machine's time.
 type SnapshotPolicy struct {
 	Entries     int64 // positions applied since the last snapshot: 100,000
 	Bytes       int64 // command bytes applied since the last snapshot: 64 MiB
@@ -169,8 +174,8 @@ type Group struct {
 
 func (c *GroupConfig) WithDefaults() {
 	c.Limits = c.Limits.WithDefaults()
-	c.Snapshots.Entries = cmp.Or(c.Snapshots.Entries, 100_000)
-	c.Snapshots.Bytes = cmp.Or(c.Snapshots.Bytes, 64<<20)
+	c.Snapshots.Entries = cmp.Or(c.Snapshots.Entries, cadence.Entries)
+	c.Snapshots.Bytes = cmp.Or(c.Snapshots.Bytes, cadence.Bytes)
 	c.Snapshots.BytesPerSec = cmp.Or(c.Snapshots.BytesPerSec, engine.SnapshotBytesPerSec)
 	c.Queues.Proposals = cmp.Or(c.Queues.Proposals, 16<<10)
 	c.Queues.ProposalBytes = cmp.Or(c.Queues.ProposalBytes, 64<<20)
@@ -195,6 +200,7 @@ func (c *GroupConfig) WithDefaults() {
 // OpenGroup starts a replica. It returns once the engine runs; the machine may
 // still be starting or replaying (see Status).
 func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
+	schedule := cadence.Schedule{SetEntries: c.Snapshots.Entries, SetBytes: c.Snapshots.Bytes}
 	c.WithDefaults()
 	h := newHome(&c)
 	if err := storage.MkdirAll(h.fs, h.dir, 0o700); err != nil {
@@ -217,9 +223,10 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.proposer = proposer{shared: g.a, office: &g.office, stopping: &g.closing}
 	g.barrier = barrier{shared: g.a, office: &g.office}
 	g.roomMaker = roomMaker{shared: g.a, group: g}
-	g.a.consensus, g.a.timekeeper.proposer = g.consensus, &g.proposer
+	g.a.consensus, g.a.timekeeper.proposer, g.a.borrower = g.consensus, &g.proposer, &borrower{shared: g.a, group: g}
 	g.lookout = lookout{replica: g.a, leaders: &g.leaders, changes: g.changes, checkEnded: g.barrier.checkEnded}
 	a := newApplier(g.a)
+	a.schedule = schedule
 	if g.unregister, err = g.registerMetrics(); err != nil {
 		return nil, errors.Join(fmt.Errorf("group %s: %w", c.Identity.Name, err), g.consensus.close(ctx))
 	}

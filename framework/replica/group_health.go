@@ -82,6 +82,14 @@ func (v *survey) judged(id engine.NodeID) (s service.ReplicaStatus) {
 	return s
 }
 
+// members returns all members, judged.
+func (v *survey) members() (all []service.ReplicaStatus) {
+	for _, m := range v.Membership.Members {
+		all = append(all, v.judged(m.ID))
+	}
+	return all
+}
+
 // AskPeers brings PeerState up to date for the members that this leader hears from.
 func (g *Group) AskPeers(ctx context.Context) {
 	var asking sync.WaitGroup

@@ -52,7 +52,13 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 		s.Suffrage = m.Suffrage.String()
 	}
 	committed := g.a.ring.committed()
-	s.Machine.Backlog, s.Machine.CatchUp = s.Between(at, committed), g.catchUp.observe(at, committed)
+	if s.Machine.Backlog = s.Between(at, committed); l == nil {
+		g.a.excuseCapture(&s.Machine)
+	}
+	if s.Machine.Capturing {
+		committed = at // the time for catching up counts only from the end of the hold-up
+	}
+	s.Machine.CatchUp = g.catchUp.observe(at, committed)
 	if l != nil {
 		s.Lag = 0
 	} else if !es.LeaderContact.IsZero() {

@@ -103,8 +103,9 @@ func (a *applier) executeAlone(at engine.Position, execute func(skip bool) error
 	}
 	if do == poison.Skip {
 		a.st.skippedAt = poison.AddRecent(a.st.skippedAt, uint64(at))
-		// A replay from an older snapshot needs the decision again. A leader's own may be frequent: see finishSkip.
-		a.sinceSnapshot.urgent = a.sinceSnapshot.urgent || !d.Threw
+		if !d.Threw { // a leader's own decisions may be frequent: see finishSkip
+			a.schedule.Urge(at) // a replay from an older snapshot needs the decision again
+		}
 	}
 	if err := execute(do == poison.Skip); err != nil {
 		return err

@@ -39,7 +39,7 @@ type leader struct {
 
 	// Only the office's goroutine uses these.
 	last   engine.Position // the end of the log
-	busyAt time.Time       // when the log last grew, or a member was short
+	busyAt time.Time       // when the log last grew, a member was short, or a state was being borrowed
 }
 
 // timers limit how often a replica acts as leader, and how long it waits. They outlive a term, or each change
@@ -63,7 +63,7 @@ func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	l.proposeIfHealthy(ctx, l.nextQuota())
 	l.timers.handOvers.consider(ctx, l, s)
 	short := l.timers.nudges.nudge(ctx, l, s)
-	if short || aside || s.Last != l.last { // only a group that is not quiet learns soon that a shortage is over
+	if short || aside || l.borrower.open.Load() > 0 || s.Last != l.last { // only a group that is not quiet learns soon that a shortage is over
 		l.last, l.busyAt = s.Last, time.Now()
 	}
 	switch {

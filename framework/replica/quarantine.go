@@ -82,7 +82,7 @@ func (a *applier) logFindings(number uint64) {
 		case s.Disputed:
 			a.log.Error("machines differ and none has a majority: no replica is quarantined", "node", s.Node, "agreed_at", s.Agreed, "differs_at", s.Disputed)
 		case s.Silent:
-			a.log.Warn("a replica reported no digest", "node", s.Node, "number", number)
+			a.log.Info("a replica reported no digest", "node", s.Node, "number", number) // it may only be capturing
 		}
 	}
 }
@@ -92,6 +92,7 @@ func (a *applier) logFindings(number uint64) {
 // may start the quarantine again.
 func (a *applier) applyQuarantine(at engine.Position) {
 	ds := &a.st.digests
+	a.trail.Extend(&ds.DigestReport)
 	a.compared.Store(a.audit.Report(ds))
 	now := ds.Quarantined(a.cfg.Self)
 	if now == a.inQuarantine || !now && at < a.replayTo {

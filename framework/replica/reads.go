@@ -62,7 +62,7 @@ func (b *readBatch) start() {
 	case level == service.FromLeader:
 		b.askUnless(b.g.MustLead())
 	default:
-		b.ask()
+		b.askUnlessCapturing()
 	}
 }
 

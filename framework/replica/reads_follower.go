@@ -45,7 +45,7 @@ func oneQuestionIsEnough(s *engine.Status, self engine.NodeID) bool {
 // ReadsAsFollower reports whether QueryAsFollower is likely to be quicker than forwarding.
 func (g *Group) ReadsAsFollower() bool {
 	f := &g.following
-	if !f.pays.Load() || g.StandsAside() {
+	if !f.pays.Load() || g.StandsAside() || g.a.captures.holdsUp() {
 		return false
 	}
 	if now, ok := g.cfg.now(); !ok || g.a.timekeeper.timeIsOld(now) { // only the leader can commit a newer time
@@ -70,6 +70,11 @@ func (g *Group) QueryAsFollower(ctx context.Context, reads []service.ReadQuery, 
 	f.open.Store(int64(len(reads)))
 	f.readBatch = readBatch{g: g, reads: reads, done: f.answer, mayBlock: true}
 	f.ctx, f.cancel = context.WithTimeout(ctx, g.cfg.MachineStallAfter)
+	if g.a.captures.areLong() {
+		timeOut := f.cancel
+		stop := g.a.captures.afterHoldUp(timeOut)
+		f.cancel = func() { stop(); timeOut() }
+	}
 	if g.closing.Load() || !g.consensus.readsAtFollowers() {
 		f.fail(engine.ErrNotLeader)
 		return

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
@@ -45,7 +47,8 @@ func (a *applier) reload() error {
 	a.lacksState.Store(false)
 	a.clearHaltIfCovered()
 	a.stateReplacedAt(at)
-	a.sinceSnapshot = backlog{}
+	a.schedule.Restart(at)
+	a.trail.Clear()
 	a.replayTo = a.resumeSkip(max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt))
 	a.ring.fallBehind()
 	a.state.set(phaseReplaying, nil)
@@ -120,6 +123,7 @@ func (s *shared) newMachine(ctx context.Context, name string) (fsm.Machine, erro
 
 func (a *applier) closeMachine() {
 	a.machine, a.opened = nil, withoutFuncs(a.opened)
+	a.captures.setHeld(false)
 	a.closeHeld(a.state.detach())
 }
 
@@ -174,6 +178,9 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	a.machineStoredTo = 0
 	if err := a.restoreMachine(p, at); err != nil {
 		return at, err
+	}
+	if a.newestSnapshot.Load().At != at {
+		a.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: p.StoredBytes()})
 	}
 	a.ignoreMachineData = false
 	return at, nil
@@ -247,7 +254,12 @@ func (a *applier) restoreMachine(p *statefile.PayloadReader, at engine.Position)
 	}
 	a.state.restoring.Store(p)
 	defer a.state.restoring.Store(nil)
-	return restoreFrom(a.ctx, a.machine, &info, unlessAside{p, &a.aside}, host)
+	began := time.Now()
+	err := restoreFrom(a.ctx, a.machine, &info, unlessAside{p, &a.aside}, host)
+	if took := time.Since(began); err == nil && isLong(took) && a.captures.last.Load() == nil {
+		a.captures.expect(took)
+	}
+	return err
 }
 
 // restoreFrom restores a machine from the state in r, which info describes.

@@ -94,7 +94,7 @@ func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at en
 		a.tail.Clear()
 		a.log.Info("backup restored", "number", a.st.number, "history", a.history)
 	}
-	a.sinceSnapshot.urgent = true // so that the payload can be removed
+	a.schedule.Urge(at) // so that the payload can be removed
 	return nil
 }
 

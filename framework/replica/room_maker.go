@@ -79,7 +79,7 @@ func (r *roomMaker) shrink(ctx context.Context, free int64) {
 		err = r.checkSnapshotFits(ctx, health.RoomForSnapshot(free))
 	}
 	if err == nil {
-		_, err = r.group.Snapshot(ctx)
+		_, err = r.snapshotHere(ctx)
 	} else if errors.Is(err, errDoesNotFit) {
 		err = r.makeRoomForSnapshot(ctx, free)
 	}
@@ -214,7 +214,7 @@ func (r *roomMaker) dropLogOf(ctx context.Context, peers []stuckPeer) error {
 				return err
 			}
 		}
-		report, err := r.group.Snapshot(ctx)
+		report, err := r.snapshotHere(ctx)
 		if err != nil {
 			return err
 		}

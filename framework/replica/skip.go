@@ -217,7 +217,9 @@ func (a *applier) finishSkip() {
 		cost.Replay = cmp.Or(k.back, time.Now()).Sub(k.loaded)
 	}
 	a.putOff.await(a.ctx, queryGrace)
-	a.sinceSnapshot.urgent = a.sinceSnapshot.urgent || k.interruptsSnapshot || cost.NeedsSnapshot()
+	if k.interruptsSnapshot || cost.NeedsSnapshot() {
+		a.schedule.Urge(a.at)
+	}
 	if a.snapshotIfDue(); !k.interruptsSnapshot {
 		return
 	}

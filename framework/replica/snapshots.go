@@ -10,36 +10,33 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
-
-// backlog is what was applied since the last snapshot.
-type backlog struct {
-	entries, bytes int64
-	urgent         bool // an entry asks for a snapshot soon
-}
-
-func (b *backlog) isDue(p *SnapshotPolicy) bool {
-	return b.urgent || b.entries >= p.Entries || b.bytes >= p.Bytes
-}
 
 // isSnapshotDue reports whether enough was applied since the last snapshot, or the pause after a failure has ended.
 func (a *applier) isSnapshotDue() bool {
 	if f := a.state.unsaved.last.Load(); f != nil {
 		return f.untilRetry(a.runningSince) <= 0
 	}
-	return a.sinceSnapshot.isDue(&a.cfg.Snapshots)
+	newest := a.newestSnapshot.Load()
+	a.schedule.Cover(newest.At, a.at)
+	return a.schedule.IsDue(newest, a.consensus.volatile(), time.Now)
 }
 
 // snapshotIfDue starts a snapshot if one is due. Only the applier's goroutine may call it.
 func (a *applier) snapshotIfDue() {
-	if a.noSnapshots || a.quarantined.Load() || !a.isSnapshotDue() || a.state.phase() != phaseRunning {
+	// The slot comes first, because the snapshot that is being written changes what is due.
+	if a.noSnapshots || a.quarantined.Load() || len(a.snapshotSlot) > 0 || !a.isSnapshotDue() || a.state.phase() != phaseRunning {
 		return
 	}
 	if a.kept.Load().isUnfinished() {
 		return // after a crash, only a replay from the last snapshot could finish it
+	}
+	if a.leavesSnapshotToFollower() {
+		return
 	}
 	select {
 	case a.snapshotSlot <- struct{}{}:
@@ -64,7 +61,7 @@ func (a *applier) snapshotIfDue() {
 		}
 		return
 	}
-	a.sinceSnapshot = backlog{}
+	a.schedule.Restart(at)
 	go func() {
 		_, err := a.storeSnapshot(a.ctx, w, at)
 		if err != nil && a.ctx.Err() == nil {
@@ -108,11 +105,13 @@ func (a *applier) captureMachine(handover bool) (fsm.Snapshot, error) {
 		ctx = fsm.WithHandover(ctx, fsm.Handover{})
 	}
 	a.state.begin(time.Now())
+	end := a.timeCapture()
 	s, err := a.machine.Snapshot(ctx)
 	a.state.end()
+	end(err == nil)
 	switch {
 	case err == nil:
-		return judgedSnapshot{s, a.shared, a.at, handover}, nil
+		return &judgedSnapshot{s, a.shared, a.at, handover, a.captures.took()}, nil
 	case errors.Is(err, fsm.ErrUnsupported):
 		return nil, engine.ErrUnsupported.Because("the machine %q has no snapshots", a.opened.Name)
 	case errors.Is(err, fsm.ErrUnsavable):
@@ -139,9 +138,15 @@ func (s *shared) storeSnapshot(ctx context.Context, w *statefile.PayloadWriter, 
 	s.metrics.snapshots.Inc()
 	s.staged.Prune(at, s.consensus.status().First)
 	rep := s.snapshotReport(&w.Info, at)
-	rep.Bytes = s.snapshotBytes.Load()
+	if rep.Bytes = s.snapshotBytes.Load(); rep.Bytes > 0 { // 0 if the engine had this snapshot already
+		cost := w.Machine.(timedSnapshot).machineTime()
+		s.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: rep.Bytes, Cost: cost, RestUntil: time.Now().Add(cadence.Rest(cost))})
+	}
 	return rep, nil
 }
+
+// A timedSnapshot has been written, and knows how long a machine has worked for that.
+type timedSnapshot interface{ machineTime() time.Duration }
 
 func (s *shared) snapshotReport(info *statefile.Info, at engine.Position) service.SnapshotReport {
 	return service.SnapshotReport{
@@ -189,6 +194,11 @@ func (s *shared) captureAs(ctx context.Context, j *captureJob, f captureFunc) er
 	if err := s.takeSnapshotSlot(ctx); err != nil {
 		return err
 	}
+	return s.captureInSlot(ctx, j, f)
+}
+
+// captureInSlot gets the token of snapshotSlot from its caller, and returns it.
+func (s *shared) captureInSlot(ctx context.Context, j *captureJob, f captureFunc) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
@@ -254,10 +264,19 @@ func (j *captureJob) run(a *applier) {
 	<-j.s.snapshotSlot
 }
 
-// Snapshot takes a snapshot now and returns when it is durable.
-func (g *Group) Snapshot(ctx context.Context) (rep service.SnapshotReport, err error) {
-	err = g.a.captureNow(ctx, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
-		rep, err = g.a.storeSnapshot(ctx, w, at)
+// Snapshot takes a snapshot now and returns when it is durable. A leader may store a follower's instead.
+func (g *Group) Snapshot(ctx context.Context) (service.SnapshotReport, error) {
+	return g.a.snapshotOf(ctx, g.a.borrower.presentState)
+}
+
+// snapshotHere takes a snapshot of this replica's own machine, however long that takes.
+func (s *shared) snapshotHere(ctx context.Context) (service.SnapshotReport, error) {
+	return s.snapshotOf(ctx, s.captureNow)
+}
+
+func (s *shared) snapshotOf(ctx context.Context, state stateSource) (rep service.SnapshotReport, err error) {
+	err = state(ctx, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+		rep, err = s.storeSnapshot(ctx, w, at)
 		return err
 	})
 	return rep, err

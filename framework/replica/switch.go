@@ -106,7 +106,10 @@ func (g *Group) CheckSnapshots(ctx context.Context) error {
 	if f := g.a.state.unsaved.last.Load(); f != nil {
 		return f.refusal(g.cfg.Identity.Name)
 	}
-	return g.a.captureNow(ctx, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+	if g.a.captures.areLong() && g.Status().Snapshot != 0 {
+		return nil // no need to hold it up
+	}
+	return g.a.borrower.presentState(ctx, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 		w.Machine.Release()
 		return nil
 	})

@@ -14,7 +14,9 @@ const tailBurst = 256
 // TailFrom passes the applied commands to a function, beginning with the given one (see
 // service.Follower).
 func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(service.TailEntry) error) error {
-	now, err := g.lookout.enter(ctx, from)
+	lookout := g.lookout
+	lookout.stays = true
+	now, err := lookout.enter(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -52,7 +54,7 @@ func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(serv
 		}
 		clear(buf[:n])
 		next += uint64(n)
-		if now, err = g.lookout.awaitState(ctx, hasNext); err != nil {
+		if now, err = lookout.awaitState(ctx, hasNext); err != nil {
 			if errors.Is(err, engine.ErrNotLeader) && (from.Number == 0 || from.History != history) { // another replica would begin elsewhere
 				return onlyHere(err)
 			}

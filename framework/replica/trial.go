@@ -43,11 +43,11 @@ func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialRepo
 	r := &trialRun{Trial: t, g: g, to: to, rehearses: t.DryRun && !t.Replay}
 	if t.Replay {
 		err = r.runOn(ctx, r.replayed)
-	} else if err = r.runOn(ctx, g.a.handOverNow); r.rehearses && r.old.Machine == nil && errors.Is(err, engine.ErrInvalid) {
+	} else if err = r.runOn(ctx, g.a.borrower.presentHandover); r.rehearses && r.old.Machine == nil && errors.Is(err, engine.ErrInvalid) {
 		// The running version cannot load what it has handed over. The new one may be made to mend just that.
 		note := "no command was executed again: " + service.ValidText(engine.AsError(err).Message)
 		r = &trialRun{Trial: t, g: g, to: to, rep: service.TrialReport{Differences: []string{note}}}
-		err = r.runOn(ctx, g.a.handOverNow)
+		err = r.runOn(ctx, g.a.borrower.presentHandover)
 	}
 	if errors.Is(err, engine.ErrInvalid) && len(to.DropFields) < len(t.DropFields) {
 		err = engine.ErrInvalid.Because("%s (a machine learns of --drop-field only from feature level %d on: see 'diarchy upgrade status')", engine.AsError(err).Message, level.UpgradeTerms)

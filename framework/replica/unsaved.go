@@ -134,17 +134,21 @@ func (s *shared) loadUnsaved() {
 // snapshotsFail reports whether the newest try has failed. Then only the applier and an operator try again.
 func (s *shared) snapshotsFail() bool { return s.state.unsaved.last.Load() != nil }
 
-// A judgedSnapshot tells its replica whether the machine could write it.
+// A judgedSnapshot tells its replica whether the machine could write it, and how long that took.
 type judgedSnapshot struct {
 	fsm.Snapshot
 	replica  *shared
 	at       engine.Position
-	handover bool // then it proves nothing if the machine succeeds
+	handover bool          // then it proves nothing if the machine succeeds
+	took     time.Duration // the capture, and the machine's part of WriteTo
 }
 
-func (s judgedSnapshot) WriteTo(w io.Writer) (int64, error) {
-	out := &watchedWriter{Writer: w}
+func (s *judgedSnapshot) machineTime() time.Duration { return s.took }
+
+func (s *judgedSnapshot) WriteTo(w io.Writer) (int64, error) {
+	out, began := &watchedWriter{Writer: w}, time.Now()
 	n, err := s.Snapshot.WriteTo(out)
+	s.took += time.Since(began) - time.Duration(out.took.Load())
 	switch {
 	case out.failed.Load():
 	case err != nil:
@@ -155,14 +159,17 @@ func (s judgedSnapshot) WriteTo(w io.Writer) (int64, error) {
 	return n, err
 }
 
-// A watchedWriter notes whether a write has failed, for which the machine is not to blame.
+// A watchedWriter notes whether a write has failed, and how long the writes took. The machine is to blame for neither.
 type watchedWriter struct {
 	io.Writer
 	failed atomic.Bool
+	took   atomic.Int64
 }
 
 func (w *watchedWriter) Write(b []byte) (int, error) {
+	began := time.Now()
 	n, err := w.Writer.Write(b)
+	w.took.Add(int64(time.Since(began)))
 	if err != nil {
 		w.failed.Store(true)
 	}

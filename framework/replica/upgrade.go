@@ -340,7 +340,7 @@ func (a *applier) activate(s *successor) {
 	a.noteCapabilities()
 	a.endUnanswerable(s.active.Since)
 	a.stateReplacedAt(s.active.Since)
-	a.sinceSnapshot.urgent = true // so that the old machine is not needed any more
+	a.schedule.Urge(s.active.Since) // so that the old machine is not needed any more
 	a.log.Info("another machine has taken over", "machine", s.active.Name, "version", s.opened.Version, "number", a.st.number)
 	a.closing.Go(func() {
 		kept.save(a.shared, previous, s.state)

@@ -51,12 +51,16 @@ const (
 	MachineDown Condition = "machine down"
 	MachineSlow Condition = "machine slow"
 	DiskSlow    Condition = "disk slow"
+	// Capturing: nothing is wrong, but it should not lead now, see MachineStatus.Capturing.
+	Capturing Condition = "capturing"
 	// Fit: nothing is wrong. The replica may lead.
 	Fit Condition = "fit"
 )
 
 // Works reports whether the group can rely on the replica for its quorum.
-func (c Condition) Works() bool { return c == Fit || c == DiskSlow || c == MachineSlow }
+func (c Condition) Works() bool {
+	return c == Fit || c == Capturing || c == DiskSlow || c == MachineSlow
+}
 
 // DiskStatus is what a node has measured with small writes to its data directory.
 type DiskStatus struct {

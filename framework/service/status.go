@@ -187,6 +187,8 @@ type MachineStatus struct {
 	Aside bool `json:"aside,omitempty"`
 	// Skipping is set while the machine is started again in order to skip a command. Requests wait meanwhile.
 	Skipping bool `json:"skipping,omitempty"`
+	// Capturing is set on a follower during a long capture of the state, and until the machine has made up for it.
+	Capturing bool `json:"capturing,omitempty"`
 	// Halted is set while the machine is halted before a command that crashes it.
 	Halted *HaltedCommand `json:"halted,omitempty"`
 	// SnapshotFailure is set while the machine cannot write its state.

@@ -114,7 +114,7 @@ func (out *groupView) replicas(v *view, g *groupState) {
 		if r.Silent {
 			r.Condition = string(service.Unreachable)
 		}
-		r.Bad = r.Condition != "" && r.Condition != string(service.Fit)
+		r.Bad = r.Condition != "" && r.Condition != string(service.Fit) && r.Condition != string(service.Capturing)
 		if !known {
 			r.Words, r.Applied = "this replica has not reported yet", "unknown"
 			out.Replicas = append(out.Replicas, r)

@@ -180,6 +180,15 @@ func (o *Nodes) TakeState(ctx context.Context, g *replica.Group, group engine.UU
 	})
 }
 
+// Borrow implements GroupConfig.Borrow.
+func (o *Nodes) Borrow(ctx context.Context, group engine.UUID, from engine.NodeID, q replica.LoanRequest, w io.Writer) (loan replica.Loan, err error) {
+	p, err := o.Peers.Get(from)
+	if err == nil {
+		err = p.FetchLoan(ctx, &peerpb.LendRequest{Group: group[:], After: uint64(q.After), Now: uint64(q.Now), Handover: q.Handover}, w, &loan)
+	}
+	return loan, err
+}
+
 // GroupID decodes the id of a group in a message.
 func GroupID(b []byte) (u engine.UUID, err error) {
 	if len(b) != len(u) {

@@ -20,6 +20,7 @@ const (
 	KeptState             // from before an upgrade
 	Restore               // a client's backup, on the leader
 	Accepted              // a state that the group has accepted, or that this replica is rebuilt from
+	Borrowed              // a follower's state, which spares its leader a capture
 )
 
 // isDownload reports whether the file is only there to be sent. Its reader decides how long that takes.

@@ -64,6 +64,7 @@ type chunkReader struct {
 	buf   []byte
 	rest  []byte
 	sum   uint32
+	bytes int64 // of the chunks so far
 	ended bool
 }
 
@@ -108,7 +109,7 @@ func (c *chunkReader) next() error {
 		return codec.Damaged("a chunk of the snapshot has another checksum")
 	}
 	c.sum = crc32.Update(c.sum, crcTable, head[4:])
-	c.rest = c.buf[:n]
+	c.rest, c.bytes = c.buf[:n], c.bytes+int64(n)
 	return nil
 }
 

@@ -1,0 +1,293 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+)
+
+// Clients wait while their leader's machine captures its state. So a leader that needs a state, for a snapshot, a
+// backup or a trial, first lets a follower capture (lend.go). If that was quick, the leader captures too. Otherwise it
+// borrows the follower's state, provided that their digests agree. If no follower helps, it captures after all.
+
+// A leader whose captures are known to be long waits so long for a follower that can help.
+const (
+	patienceOfSnapshot = time.Minute
+	patienceOfCaller   = 5 * time.Second
+)
+
+// errCaptureHere means that the leader must capture the state itself.
+var errCaptureHere = errors.New("no state was borrowed")
+
+// A borrower gets states for a replica while that leads. It is safe for concurrent use.
+type borrower struct {
+	*shared
+	group *Group
+	open  atomic.Int32 // the followers that are being asked
+}
+
+// applies reports whether this replica leads followers, and clients could notice a capture. A nil borrower never does.
+func (b *borrower) applies() bool {
+	if b == nil || b.cfg.Borrow == nil || b.halted.Load() != nil || b.snapshotsFail() {
+		return false
+	}
+	s := b.consensus.status()
+	return s.Role == engine.RoleLeader && len(s.Membership.Members) > 1
+}
+
+// presentState is a stateSource like captureNow, but on a leader the state may be a follower's. It
+// includes all that this replica has applied.
+func (b *borrower) presentState(ctx context.Context, f captureFunc) error {
+	return b.borrowOr(ctx, b.captureNow, false, f)
+}
+
+// presentHandover is the same for handOverNow.
+func (b *borrower) presentHandover(ctx context.Context, f captureFunc) error {
+	return b.borrowOr(ctx, b.handOverNow, true, f)
+}
+
+func (b *borrower) borrowOr(ctx context.Context, own stateSource, handover bool, f captureFunc) error {
+	now := b.progress.position()
+	err := b.borrow(ctx, LoanRequest{After: now, Now: now, Handover: handover}, withinHalf(ctx, patienceOfCaller), f)
+	if err == errCaptureHere {
+		return own(ctx, f)
+	}
+	return err
+}
+
+// borrow passes a follower's state to a function, as captureNow does, or else returns errCaptureHere.
+func (b *borrower) borrow(ctx context.Context, q LoanRequest, patience time.Duration, f captureFunc) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(b.ctx, cancel)()
+	pass := b.passFor(forCapture)
+	var unaidedSince time.Time
+	for b.applies() && pass.check() == nil {
+		state, err := b.askFollowers(ctx, q)
+		switch {
+		case state != nil:
+			defer state.close()
+			return b.use(ctx, pass, state, f)
+		case b.ctx.Err() != nil:
+			return engine.ErrStopped
+		case ctx.Err() != nil:
+			return engine.ErrDeadline.Because("no follower has captured the state in time: %v", context.Cause(ctx))
+		case !b.captures.areLong():
+			return errCaptureHere
+		case unaidedSince.IsZero():
+			unaidedSince = time.Now()
+		case time.Since(unaidedSince) >= patience:
+			b.log.Warn("commands wait while the leader captures its state, because no follower has done so in its place", "err", err)
+			return errCaptureHere
+		}
+		notify.Sleep(ctx, patience/10)
+	}
+	return errCaptureHere
+}
+
+var errNoLender = errors.New("no follower is fit for it")
+
+// askFollowers returns neither a state nor an error if captures are short.
+func (b *borrower) askFollowers(ctx context.Context, q LoanRequest) (state *borrowedState, err error) {
+	need := health.Need{After: q.After, Now: q.Now, InHaste: b.captures.areShort()}
+	lenders := b.lenders(need)
+	if len(lenders) == 0 || b.captures.areLong() { // then it is worth knowing who has a snapshot already
+		b.group.AskPeers(ctx)
+		lenders = b.lenders(need)
+	}
+	err = errNoLender
+	for _, id := range lenders {
+		if state, err = b.ask(ctx, id, need, q); err == nil || ctx.Err() != nil {
+			break
+		}
+		b.log.Debug("no state from a follower", "follower", id, "err", err)
+		if errors.Is(err, engine.ErrMachineDown) && !b.captures.areLong() {
+			break // if captures crash the machine, the next follower must keep its own
+		}
+	}
+	return state, err
+}
+
+func (b *borrower) lenders(need health.Need) []engine.NodeID {
+	v := b.group.survey()
+	replicas := slices.DeleteFunc(v.members(), func(r service.ReplicaStatus) bool { return b.cfg.isShort(r.Node) })
+	return health.Lenders(replicas, &v.Report, need)
+}
+
+// ask gets one follower's state into a temporary file, and checks it.
+func (b *borrower) ask(ctx context.Context, id engine.NodeID, need health.Need, q LoanRequest) (_ *borrowedState, err error) {
+	b.open.Add(1)
+	defer b.open.Add(-1)
+	b.group.office.wake() // the follower needs a point to compare
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go b.watch(ctx, id, need, cancel)
+
+	s := &borrowedState{staged: b.staged}
+	s.Loan, err = b.cfg.Borrow(ctx, id, q, s)
+	if err == nil {
+		b.captures.expect(s.Capture)
+		if !isLong(s.Capture) {
+			s.close()
+			return nil, nil
+		}
+		err = b.check(ctx, q, s)
+	}
+	if err != nil {
+		s.close()
+		if ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
+		return nil, fmt.Errorf("follower %s: %w", id, err)
+	}
+	return s, nil
+}
+
+// watch ends a request if the follower is no longer likely to answer.
+func (b *borrower) watch(ctx context.Context, id engine.NodeID, need health.Need, end context.CancelCauseFunc) {
+	need.InHaste = false // its capture makes it late
+	for notify.Sleep(ctx, leadEvery) {
+		v := b.group.survey()
+		if r := v.judged(id); !v.Leads() {
+			end(engine.ErrNotLeader)
+		} else if !health.MayLend(&r, &v.Report, need) {
+			end(errors.New(health.Describe(&r)))
+		}
+	}
+}
+
+// check opens a state, and returns an error unless it is what this replica's own machine would have written.
+func (b *borrower) check(ctx context.Context, q LoanRequest, s *borrowedState) error {
+	if err := s.open(); err != nil {
+		return err
+	}
+	if err := b.progress.waitAt(ctx, max(s.Position, b.consensus.status().Commit)); err != nil { // so it has passed the point too
+		return err
+	}
+	_, _, _, history := b.progress.get()
+	switch opened, active := b.state.openedAs(); {
+	case s.Position < q.After || s.History != history:
+		return errors.New("its state is too old")
+	case s.payload.Info.Active.Name != active || s.payload.Info.MachineName != opened.Name || s.payload.Info.MachineVersion != opened.Version:
+		return errors.New("its machine has another version")
+	case !q.Handover && s.payload.Info.Number > 0 && (s.Point.Number < s.payload.Info.Number || !b.trail.Has(s.Epoch, s.Point)):
+		return errors.New("its digests do not agree with the leader's")
+	}
+	return nil
+}
+
+// use takes the place of a capture.
+func (b *borrower) use(ctx context.Context, pass pass, s *borrowedState, f captureFunc) error {
+	if err := b.takeSnapshotSlot(ctx); err != nil {
+		return err
+	}
+	defer func() { <-b.snapshotSlot }()
+	if err := pass.check(); err != nil {
+		return err
+	}
+	info := s.payload.Info
+	host := codec.HostRecord{At: s.Position, Number: info.Number, Group: b.cfg.Identity.ID, Skipped: info.Skipped, SkippedAt: info.SkippedAt}
+	return f(ctx, &statefile.PayloadWriter{Ctx: ctx, Info: info, Machine: s, Host: host.Encode(), BytesPerSec: b.cfg.Snapshots.BytesPerSec}, s.Position)
+}
+
+// A borrowedState is written by a follower, and then read once, as a machine's snapshot is.
+type borrowedState struct {
+	Loan
+	staged  *staging.Store
+	file    *staging.File // nil before the first byte
+	payload *statefile.PayloadReader
+}
+
+func (s *borrowedState) Write(b []byte) (_ int, err error) {
+	if s.file == nil {
+		if s.file, err = s.staged.Temp(staging.Borrowed); err != nil {
+			return 0, err
+		}
+	}
+	return s.file.Write(b)
+}
+
+func (s *borrowedState) open() (err error) {
+	if s.file == nil {
+		return errors.New("it has sent no state")
+	}
+	if err = s.file.Rewind(); err == nil {
+		s.payload, err = statefile.OpenPayload(s.file)
+	}
+	return err
+}
+
+// WriteTo implements fsm.Snapshot.
+func (s *borrowedState) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, s.payload) }
+
+// Release implements fsm.Snapshot. The borrower closes the state.
+func (s *borrowedState) Release() {}
+
+func (s *borrowedState) machineTime() time.Duration { return s.Cost }
+
+func (s *borrowedState) close() {
+	if s.payload != nil {
+		s.payload.Close()
+	}
+	if s.file != nil {
+		s.file.Remove()
+	}
+}
+
+// A snapshotLoan is a leader's attempt to borrow the snapshot that is due.
+type snapshotLoan struct {
+	from   engine.Position // of the schedule, when the attempt began
+	limit  int64           // of the log
+	cancel context.CancelFunc
+	ended  atomic.Bool
+}
+
+// leavesSnapshotToFollower is called while a snapshot is due. It reports whether a follower is asked for it.
+// Only the applier's goroutine may call it.
+func (a *applier) leavesSnapshotToFollower() bool {
+	switch l := a.loan; {
+	case l == nil:
+	case !l.ended.Load() && !a.schedule.Exceeds(l.limit):
+		return true
+	default:
+		l.cancel()
+		if a.loan = nil; l.from == a.schedule.From() { // it has brought no snapshot
+			return false
+		}
+	}
+	// A skip makes clients wait anyway, and needs its snapshot before the next command throws.
+	if !a.borrower.applies() || a.skips.now != nil && !a.captures.areLong() {
+		return false
+	}
+	ctx, cancel := context.WithCancel(a.ctx)
+	l, q := &snapshotLoan{from: a.schedule.From(), limit: a.schedule.Limit(), cancel: cancel}, LoanRequest{After: a.schedule.Oldest(a.at), Now: a.at}
+	a.loan = l
+	a.closing.Go(func() {
+		defer a.ring.notify()
+		defer l.ended.Store(true)
+		defer cancel()
+		err := a.borrower.borrow(ctx, q, patienceOfSnapshot, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+			_, err := a.storeSnapshot(ctx, w, at)
+			if err == nil {
+				a.log.Info("a follower's snapshot is stored, because captures are long", "position", at, "capture", a.captures.took())
+			}
+			return err
+		})
+		if err != nil && err != errCaptureHere && ctx.Err() == nil {
+			a.log.Warn("a follower's snapshot was not stored", "err", err)
+		}
+	})
+	return true
+}

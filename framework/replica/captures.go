@@ -1,0 +1,158 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// captures is what a replica knows of its machine's captures: how long they take, and whether one holds it up now.
+// A follower that is held up sends its readers to other replicas. It is safe for concurrent use.
+type captures struct {
+	last atomic.Pointer[lastCapture] // nil while nothing is known
+	// held is true from when a capture is known to be long until the machine has made up for it.
+	held   atomic.Bool
+	inCall atomic.Bool
+
+	mu      sync.Mutex
+	clear   context.Context // ends when "held" is set; nil until somebody asks for it
+	unclear context.CancelFunc
+}
+
+type lastCapture struct {
+	at   engine.Position // 0 if the duration is only expected
+	took time.Duration
+}
+
+func (c *captures) took() time.Duration {
+	if l := c.last.Load(); l != nil {
+		return l.took
+	}
+	return 0
+}
+
+func (c *captures) areLong() bool  { return isLong(c.took()) }
+func (c *captures) areShort() bool { return c.last.Load() != nil && !c.areLong() }
+func (c *captures) holdsUp() bool  { return c.held.Load() }
+
+// expect takes the duration of a follower's capture, or of a load, for that of the next capture.
+func (c *captures) expect(d time.Duration) { c.last.Store(&lastCapture{took: d}) }
+
+func (c *captures) setHeld(held bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.held.Store(held); held && c.clear != nil {
+		c.unclear()
+		c.clear = nil
+	}
+}
+
+// afterHoldUp calls a function when the replica is held up, at once if it is. See context.AfterFunc.
+func (c *captures) afterHoldUp(f func()) (stop func() bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.held.Load() {
+		f()
+		return func() bool { return false }
+	}
+	if c.clear == nil {
+		c.clear, c.unclear = context.WithCancel(context.Background())
+	}
+	return context.AfterFunc(c.clear, f)
+}
+
+// timeCapture is called before the machine captures, and its result afterwards.
+// Only the applier's goroutine may call them.
+func (a *applier) timeCapture() (end func(succeeded bool)) {
+	c, began, told := &a.captures, time.Now(), make(chan struct{})
+	holdUp := func() {
+		defer close(told)
+		if !c.areLong() {
+			c.expect(health.LongCapture)
+		}
+		c.setHeld(true)
+		a.changed()
+	}
+	c.inCall.Store(true)
+	stop := func() bool { return false }
+	if c.areLong() {
+		holdUp()
+	} else {
+		stop = time.AfterFunc(health.LongCapture, holdUp).Stop
+	}
+	return func(succeeded bool) {
+		if !stop() {
+			<-told
+		}
+		c.inCall.Store(false)
+		if succeeded {
+			c.last.Store(&lastCapture{a.at, time.Since(began)})
+		}
+		a.heldUntil = a.ring.committed()
+		a.endHoldUp()
+	}
+}
+
+// endHoldUp is called whenever the machine has come further.
+func (a *applier) endHoldUp() {
+	if a.captures.holdsUp() && a.at >= a.heldUntil {
+		a.captures.setHeld(false)
+	}
+}
+
+// excuseCapture amends the status of a follower that is held up: nothing is wrong with it.
+func (s *shared) excuseCapture(m *service.MachineStatus) {
+	inCall := s.captures.inCall.Load() && s.state.busyFor() < health.CaptureMax
+	if s.captures.holdsUp() && (m.State == phaseRunning.String() || m.State == machineSlow && inCall) {
+		m.State, m.Err, m.Capturing = phaseRunning.String(), "", true
+	}
+}
+
+// errCapturing has a code with which nodes and clients turn to another replica.
+var errCapturing = engine.ErrNotLeader.Because("this replica's machine captures its state")
+
+// canSendAway reports whether a node could take this replica's readers to a leader.
+func (s *shared) canSendAway() bool {
+	if s.cfg.Borrow == nil {
+		return false
+	}
+	leader := s.consensus.status().Leader
+	return leader != "" && leader != s.cfg.Self
+}
+
+// untilCapture returns a context that also ends when a capture holds the replica up, with the cause errCapturing.
+func (s *shared) untilCapture(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := s.captures.afterHoldUp(func() { cancel(errCapturing) })
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// askUnlessCapturing is ask for stale reads. It refuses those that a follower's long capture would hold up.
+func (b *readBatch) askUnlessCapturing() {
+	a := b.g.a
+	if !a.captures.areLong() || !a.canSendAway() || slices.ContainsFunc(b.reads, func(q service.ReadQuery) bool { return q.NoForward }) {
+		b.ask()
+		return
+	}
+	if a.captures.holdsUp() {
+		b.fail(errCapturing)
+		return
+	}
+	ctx, cancel := a.untilCapture(b.ctx)
+	var answered atomic.Int64
+	(&readBatch{g: b.g, ctx: ctx, reads: b.reads, mayBlock: b.mayBlock, done: func(i int, answer service.Answer, err error) {
+		if err != nil && context.Cause(ctx) == errCapturing {
+			err = errCapturing
+		}
+		if answered.Add(1) == int64(len(b.reads)) {
+			cancel()
+		}
+		b.done(i, answer, err)
+	}}).ask()
+}

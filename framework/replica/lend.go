@@ -1,0 +1,188 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+)
+
+// This file is the follower's side of a loan: it captures the state in its leader's place. borrow.go has the leader's side.
+
+// A LoanRequest is a leader's request for a follower's state.
+type LoanRequest struct {
+	// After is the oldest position that will do. Now is the leader's own, which is not older.
+	After, Now engine.Position
+	// Handover asks for the state for another version of the machine.
+	Handover bool
+}
+
+// isRecent reports whether a capture at a position tells how long the leader's would take now.
+func (q LoanRequest) isRecent(at engine.Position) bool { return at >= q.Now-(q.Now-q.After)/4 }
+
+// A Loan describes the state that a follower has sent.
+type Loan struct {
+	// Capture is how long the follower's last capture took. If that is short, the follower has sent nothing, and
+	// the other fields are zero.
+	Capture time.Duration `json:"capture"`
+	// Cost is all the time that the machine has spent on the state.
+	Cost     time.Duration   `json:"cost,omitempty"`
+	Position engine.Position `json:"position,omitempty"`
+	History  engine.UUID     `json:"history,omitzero"`
+	// Point is a digest of the follower that includes the state's last command, and Epoch is that digest's.
+	// The state of a handover has none, because it is only tried.
+	Epoch engine.Position     `json:"epoch,omitempty"`
+	Point service.DigestPoint `json:"point,omitzero"`
+}
+
+// Lend answers a leader's request. It writes the payload of a snapshot, unless the leader can as well capture itself.
+func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(g.a.ctx, cancel)()
+	defer g.a.ring.notify() // a snapshot of its own may have waited for the slot
+	l, pass := lender{g.a, q}, g.a.passFor(forCapture)
+	if err := pass.check(); err != nil {
+		return loan, err
+	}
+	w = statefile.Paced(ctx, w, g.cfg.Snapshots.BytesPerSec)
+	if q.Handover {
+		loan, err = l.handOver(ctx, w)
+	} else if loan, err = l.prepare(ctx); err == nil && isLong(loan.Capture) {
+		err = l.sendSnapshot(ctx, w, &loan)
+	}
+	if err != nil {
+		return Loan{}, err
+	}
+	return loan, pass.check()
+}
+
+// A lender answers one request.
+type lender struct {
+	*shared
+	LoanRequest
+}
+
+// reach waits until the machine has come as far as the leader's, and has begun the snapshot that may be due there.
+func (l lender) reach(ctx context.Context) error {
+	if err := l.progress.waitAt(ctx, l.Now); err != nil {
+		return engine.ErrDeadline.Because("this replica has not applied that far: %v", err)
+	}
+	between := make(chan struct{})
+	l.ring.do(func(*applier) { close(between) })
+	select {
+	case <-between:
+		return nil
+	case <-ctx.Done():
+		return engine.ErrDeadline.Because("the machine was busy: %v", ctx.Err())
+	}
+}
+
+// known returns the duration of the last capture, and whether the request needs no other.
+func (l lender) known() (_ Loan, enough bool) {
+	last := l.captures.last.Load()
+	switch {
+	case last == nil:
+		return Loan{}, false
+	case isLong(last.took):
+		return Loan{Capture: last.took}, l.consensus.status().Snapshot >= max(l.After, 1)
+	}
+	return Loan{Capture: last.took}, l.isRecent(last.at)
+}
+
+// prepare finds out how long a capture takes. If that is long, the replica then has a snapshot that is new enough.
+func (l lender) prepare(ctx context.Context) (Loan, error) {
+	if loan, enough := l.known(); enough {
+		return loan, nil
+	}
+	if err := l.reach(ctx); err != nil {
+		return Loan{}, err
+	}
+	if loan, enough := l.known(); enough {
+		return loan, nil
+	}
+	if err := l.takeSnapshotSlot(ctx); err != nil {
+		return Loan{}, err
+	}
+	loan, enough := l.known()
+	if enough {
+		<-l.snapshotSlot
+		return loan, nil
+	}
+	err := l.captureInSlot(ctx, &captureJob{}, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+		if loan.Capture = l.captures.took(); !isLong(loan.Capture) {
+			w.Machine.Release()
+			return nil
+		}
+		_, err := l.storeSnapshot(ctx, w, at)
+		return err
+	})
+	return loan, err
+}
+
+// sendSnapshot sends the newest snapshot, and completes its description.
+func (l lender) sendSnapshot(ctx context.Context, w io.Writer, loan *Loan) error {
+	at, r, err := l.consensus.openSnapshot()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	var head bytes.Buffer
+	p, err := statefile.OpenPayload(io.TeeReader(r, &head))
+	if err != nil {
+		return err
+	}
+	p.Close()
+	if _, err := io.Copy(w, io.MultiReader(&head, r)); err != nil {
+		return err
+	}
+	loan.Position, loan.History, loan.Cost = at, historyOf(l.cfg.Identity, p.Info.History), l.newestSnapshot.Load().Cost
+	if p.Info.Number == 0 {
+		return nil // there is no digest before the first command
+	}
+	loan.Epoch, loan.Point, err = l.awaitPoint(ctx, p.Info.Number)
+	return err
+}
+
+// pointWithin is how long a lender waits for a digest, apart from its captures. Its leader marks a point every second.
+const pointWithin = 10 * time.Second
+
+// awaitPoint returns the replica's newest digest, once that includes a command.
+func (l lender) awaitPoint(ctx context.Context, number uint64) (epoch engine.Position, _ service.DigestPoint, _ error) {
+	const every = leadEvery / 5
+	for waited := time.Duration(0); waited < pointWithin; {
+		if r := l.compared.Load(); r != nil && len(r.Points) > 0 && r.Points[len(r.Points)-1].Number >= number {
+			return r.Epoch, r.Points[len(r.Points)-1], nil
+		}
+		if !notify.Sleep(ctx, every) {
+			break
+		}
+		if !l.captures.holdsUp() {
+			waited += every
+		}
+	}
+	return 0, service.DigestPoint{}, engine.ErrDeadline.Because("this replica has no digest for command %d yet", number)
+}
+
+func (l lender) handOver(ctx context.Context, out io.Writer) (loan Loan, err error) {
+	if err := l.reach(ctx); err != nil {
+		return loan, err
+	}
+	err = l.handOverNow(ctx, func(_ context.Context, w *statefile.PayloadWriter, at engine.Position) (err error) {
+		defer w.Machine.Release()
+		if loan.Capture = l.captures.took(); isLong(loan.Capture) {
+			loan.Position, loan.History = at, historyOf(l.cfg.Identity, w.Info.History)
+			_, err = w.WriteTo(out)
+		}
+		return err
+	})
+	return loan, err
+}
+
+func isLong(capture time.Duration) bool { return capture >= health.LongCapture }
