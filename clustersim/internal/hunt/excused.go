@@ -24,6 +24,7 @@ var excuses = map[string]string{
 	"a group serves while its snapshots fail":                         slow,
 	"a snapshot that fails is tried seldom":                           slow,
 	"an upgrade ends failing snapshots":                               slow,
+	"no client waits for a long capture":                              slow,
 	"a healthy group can switch":                                      slow,
 	"a replica catches up over a link that is faster than the writes": slow,
 	"a follower stops at the reserve of its disk":                     slow,

@@ -87,6 +87,8 @@ type Ledger struct {
 	garbling   [2]string                // a node and a group, see Garble
 	builds     map[[2]string]*installed // by node and group
 	spoiled    *Spoiling                // nil while all snapshots work
+
+	lengthenings []*lengthening
 }
 
 // New returns an empty ledger, which reports a failed check to the function.

@@ -142,6 +142,7 @@ func (l *Ledger) flush() {
 
 // Snapshot implements fsm.Machine.
 func (m *Machine) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
+	m.spendCapture(ctx)
 	sides, err := m.sides.save(ctx)
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 }
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
-	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), planted)
+	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -46,7 +46,7 @@ func Counters() []string {
 	names = append(names, world.Counters()...)
 	names = append(names, faults.Counters()...)
 	names = append(names, operator.Counters()...)
-	names = append(names, operator.DivergenceTried, operator.FormerBuildTried, operator.AcceptTried)
+	names = append(names, operator.DivergenceTried, operator.FormerBuildTried, operator.AcceptTried, operator.CapturesTried)
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, clients.Counters()...)
 	return names
@@ -100,6 +100,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Mend,
 		op.Diverge,
 		op.Spoil,
+		op.Capture,
 		op.Throw,
 		op.Rehearse,
 		op.ChangeBuilds,

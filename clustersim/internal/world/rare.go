@@ -24,6 +24,8 @@ var rareLines = map[string]string{
 	"a torn note is dropped":                    "is torn or damaged",
 	"a file is restored from its copy":          "restored from its copy",
 	"a snapshot cannot be written":              "snapshot failed",
+	"a leader stores a follower's snapshot":     "a follower's snapshot is stored",
+	"a leader finds no follower to capture":     "no follower has done so",
 	"a stopped replica is opened again":         "it will be tried again",
 	"a move is given up":                        "a move is given up",
 	"a leader with a slow disk gives way":       `handing leadership over.*disk is slow`,
