@@ -183,6 +183,10 @@ bench-apps: ## clients in Python and TypeScript beside PostgreSQL's, on Linux: 3
 	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
 	cd tools/bench-service && $(GO) run ./apps -diarchy $(CURDIR)/bin/diarchy $(APPS)
 
+bench-size: ## what a large state costs in each language, on Linux: 15 minutes; SIZE='-languages go -items 100000' measures a part
+	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
+	cd tools/bench-service && $(GO) run ./size -diarchy $(CURDIR)/bin/diarchy $(SIZE)
+
 fuzz: ## every fuzz target for a minute
 	@for p in $$(grep -lr --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
 	  for f in $$(grep -h '^func Fuzz' $$p/*_test.go | sed 's/func \(Fuzz[A-Za-z0-9]*\).*/\1/'); do \
