@@ -38,6 +38,7 @@ type heavyNode struct {
 	captures atomic.Int64
 	wrong    atomic.Bool // it keeps other notes than it was given, and its answers show that
 	fails    atomic.Bool
+	dies     atomic.Bool
 }
 
 func (m *heavyNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
@@ -61,7 +62,9 @@ func (m *heavyNotes) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	if m.fails.Load() {
 		return nil, fsm.ErrUnsavable
 	}
-	m.captures.Add(1)
+	if m.captures.Add(1); m.dies.Load() {
+		return nil, fsm.ErrLost
+	}
 	m.turn <- struct{}{}
 	defer func() { <-m.turn }()
 	notify.Sleep(ctx, time.Duration(m.takes.Load()))
@@ -290,6 +293,47 @@ func TestLeaderTurnsToTheNextFollower(t *testing.T) {
 		if running := len(r.cluster.Running()); running != 2 {
 			t.Errorf("%d nodes run", running)
 		}
+		r.expectLeaderCaptures(0)
+	})
+}
+
+func TestFollowerThatHangsInACaptureHoldsUpNoBackup(t *testing.T) {
+	for hangs := range 2 {
+		withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
+			for _, n := range r.of {
+				n.takes.Store(0)
+			}
+			r.of[r.followers[hangs].name].takes.Store(int64(time.Hour))
+			_, err := r.leader.Backup(r.ctx(longCapture), "notes", io.Discard)
+			r.must(err)
+		})
+	}
+}
+
+func TestOneRequestKillsOneMachineAtMost(t *testing.T) {
+	withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
+		_, err := r.leader.TakeSnapshot(r.ctx(time.Minute), "notes") // now it knows that captures are long
+		r.must(err)
+		time.Sleep(longCapture)
+		r.write()
+		for _, n := range r.of {
+			n.dies.Store(true)
+			n.captures.Store(0)
+		}
+		_, err = r.leader.TakeSnapshot(r.ctx(time.Minute), "notes")
+		if died := r.of["n1"].captures.Load() + r.of["n2"].captures.Load() + r.of["n3"].captures.Load(); died != 1 || AsError(err).Code != CodeMachineDown {
+			t.Errorf("%d machines have died: %v", died, err)
+		}
+	})
+}
+
+func TestLeaderBorrowsAgainAfterAChangeOfMembers(t *testing.T) {
+	withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
+		r.writeUntil("most of the interval", func() bool { return len(r.written) > 50 })
+		_, err := r.followers[0].TakeSnapshot(r.ctx(time.Minute), "notes")
+		r.must(err)
+		r.must(r.leader.ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: Demote, Node: r.followers[1].name, Force: true}))
+		r.writeUntil("the leader has a snapshot", r.leaderHasSnapshot)
 		r.expectLeaderCaptures(0)
 	})
 }

@@ -95,7 +95,11 @@ func waitOnReplica[A any](ctx context.Context, n *Node, t target, client string,
 			return a, err
 		}
 	}
+	captures := replica.SentAway(err) // then it is only slower than the others
 	if !n.remoteWaits.enter(client, places) {
+		if captures {
+			return local(replica.Staying(ctx), t.local)
+		}
 		return a, engine.ErrBusy.Because("this node passes on too many waits of this client: end some, or use a node with a replica of group %q", t.info.Name)
 	}
 	defer n.remoteWaits.leave(client)
@@ -120,6 +124,9 @@ func waitOnReplica[A any](ctx context.Context, n *Node, t target, client string,
 		if !errors.Is(err, engine.ErrCompacted) && !mayRetryElsewhere(failure) {
 			err = failure
 		}
+	}
+	if captures {
+		return local(replica.Staying(ctx), t.local)
 	}
 	return a, err
 }

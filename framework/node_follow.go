@@ -7,6 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -60,7 +61,15 @@ func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token)
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
 	if t.local != nil {
-		if now, err := t.local.WaitAfter(ctx, after); !errors.Is(err, engine.ErrNotLeader) {
+		now, err := t.local.WaitAfter(ctx, after)
+		if replica.SentAway(err) {
+			if n.remoteWaits.enter("", remoteWaitsMax) {
+				defer n.remoteWaits.leave("")
+			} else {
+				now, err = t.local.WaitAfter(replica.Staying(ctx), after)
+			}
+		}
+		if !errors.Is(err, engine.ErrNotLeader) {
 			return now, n.followError(ctx, t, after.History, err)
 		}
 	}

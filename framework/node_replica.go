@@ -226,7 +226,8 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 		FetchPayload: func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
 			return r.others.FetchPayload(ctx, id, from, hash)
 		},
-		Borrow: borrow, Logger: r.log,
+		SnapshotBytes: func() int64 { return r.dir.SizeOf(id).LargestSnapshot },
+		Borrow:        borrow, Logger: r.log,
 	}, nil
 }
 

@@ -100,7 +100,7 @@ func (s *Server) unreadyByStatus() []string {
 		case r.Leader == "":
 			out = append(out, fmt.Sprintf("group %s: no leader is known", name))
 		}
-		if r.Machine.State != "running" && !r.Machine.Skipping {
+		if r.Machine.State != "running" && !r.Machine.Skipping && !r.Machine.Capturing {
 			m := fmt.Sprintf("group %s: the machine is %s", name, r.Machine.State)
 			if r.Machine.Err != "" {
 				m += ": " + r.Machine.Err

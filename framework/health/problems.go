@@ -157,7 +157,7 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 	switch m := &r.Machine; {
 	case m.Aside:
 		e.add(service.Warning, "stands-aside", r.Name, "replica %s stands aside: it stores and votes, and executes commands again when its node has the memory for the group's state", r.Name)
-	case m.State == "slow":
+	case m.State == "slow" && !m.Capturing:
 		e.add(service.Warning, nameOf(service.MachineSlow), r.Name, "the machine of replica %s is slow: %s", r.Name, m.Err)
 	case m.State == "down", m.State == "halted", r.Condition == service.MachineDown && m.State != "quarantined" && m.State != service.MachineRewritten:
 		p := e.add(service.Warning, nameOf(service.MachineDown), r.Name, "the machine of replica %s is %s", r.Name, strings.TrimSuffix(m.State+": "+m.Err, ": "))

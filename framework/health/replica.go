@@ -77,14 +77,14 @@ func Replica(s *service.ReplicaStatus, leader *Report) (c service.Condition, cat
 		c = service.Impaired
 	case behind, follows && s.Era.Number < leader.Status.Era.Number: // it stores the new era's entries, but cannot execute them
 		c = service.Behind
+	case s.Machine.Capturing:
+		c = service.Capturing
 	case s.Machine.State == "slow", s.Machine.Skipping:
 		c = service.MachineSlow
 	case s.Machine.State != "running":
 		c = service.MachineDown
 	case s.Disk.Sync >= SlowSync:
 		c = service.DiskSlow
-	case s.Machine.Capturing:
-		c = service.Capturing
 	default:
 		c = service.Fit
 	}
@@ -132,7 +132,7 @@ func Unready(s *service.ReplicaStatus) (why []string) {
 	if s.Err == "" && s.Leader == "" {
 		why = append(why, "no leader is known")
 	}
-	if s.Machine.State != "running" && !s.Machine.Skipping { // all replicas skip at once, and requests wait
+	if s.Machine.State != "running" && !s.Machine.Skipping && !s.Machine.Capturing { // all replicas skip at once, and requests wait
 		why = append(why, strings.TrimSuffix("the machine is "+s.Machine.State+": "+s.Machine.Err, ": "))
 	}
 	return why

@@ -22,7 +22,13 @@ import (
 // backup or a trial, first lets a follower capture (lend.go). If that was quick, the leader captures too. Otherwise it
 // borrows the follower's state, provided that their digests agree. If no follower helps, it captures after all.
 
-// A leader whose captures are known to be long waits so long for a follower that can help.
+// terms say how a leader goes on if no follower delivers, and its captures are known to be long.
+type terms struct {
+	patience time.Duration // then it captures
+	// givesUp: it does not capture if a lender's machine has died. Its own might too, and the group needs one that runs.
+	givesUp bool
+}
+
 const (
 	patienceOfSnapshot = time.Minute
 	patienceOfCaller   = 5 * time.Second
@@ -38,9 +44,9 @@ type borrower struct {
 	open  atomic.Int32 // the followers that are being asked
 }
 
-// applies reports whether this replica leads followers, and clients could notice a capture. A nil borrower never does.
+// applies reports whether this replica leads followers, and clients could notice a capture.
 func (b *borrower) applies() bool {
-	if b == nil || b.cfg.Borrow == nil || b.halted.Load() != nil || b.snapshotsFail() {
+	if b.cfg.Borrow == nil || b.halted.Load() != nil || b.snapshotsFail() {
 		return false
 	}
 	s := b.consensus.status()
@@ -60,7 +66,7 @@ func (b *borrower) presentHandover(ctx context.Context, f captureFunc) error {
 
 func (b *borrower) borrowOr(ctx context.Context, own stateSource, handover bool, f captureFunc) error {
 	now := b.progress.position()
-	err := b.borrow(ctx, LoanRequest{After: now, Now: now, Handover: handover}, withinHalf(ctx, patienceOfCaller), f)
+	err := b.borrow(ctx, LoanRequest{After: now, Now: now, Handover: handover}, terms{withinHalf(ctx, patienceOfCaller), true}, f)
 	if err == errCaptureHere {
 		return own(ctx, f)
 	}
@@ -68,7 +74,7 @@ func (b *borrower) borrowOr(ctx context.Context, own stateSource, handover bool,
 }
 
 // borrow passes a follower's state to a function, as captureNow does, or else returns errCaptureHere.
-func (b *borrower) borrow(ctx context.Context, q LoanRequest, patience time.Duration, f captureFunc) error {
+func (b *borrower) borrow(ctx context.Context, q LoanRequest, t terms, f captureFunc) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(b.ctx, cancel)()
@@ -86,38 +92,63 @@ func (b *borrower) borrow(ctx context.Context, q LoanRequest, patience time.Dura
 			return engine.ErrDeadline.Because("no follower has captured the state in time: %v", context.Cause(ctx))
 		case !b.captures.areLong():
 			return errCaptureHere
+		case t.givesUp && errors.Is(err, engine.ErrMachineDown):
+			return engine.ErrMachineDown.Because("the state was not captured: %s", err)
 		case unaidedSince.IsZero():
 			unaidedSince = time.Now()
-		case time.Since(unaidedSince) >= patience:
+		case time.Since(unaidedSince) >= t.patience:
 			b.log.Warn("commands wait while the leader captures its state, because no follower has done so in its place", "err", err)
 			return errCaptureHere
 		}
-		notify.Sleep(ctx, patience/10)
+		notify.Sleep(ctx, t.patience/10)
 	}
 	return errCaptureHere
 }
 
 var errNoLender = errors.New("no follower is fit for it")
 
-// askFollowers returns neither a state nor an error if captures are short.
-func (b *borrower) askFollowers(ctx context.Context, q LoanRequest) (state *borrowedState, err error) {
+// askFollowers returns the first answer, which has neither a state nor an error if captures are short. It asks the
+// next follower when one has failed, or takes so long that it may hang.
+func (b *borrower) askFollowers(ctx context.Context, q LoanRequest) (*borrowedState, error) {
 	need := health.Need{After: q.After, Now: q.Now, InHaste: b.captures.areShort()}
 	lenders := b.lenders(need)
 	if len(lenders) == 0 || b.captures.areLong() { // then it is worth knowing who has a snapshot already
 		b.group.AskPeers(ctx)
 		lenders = b.lenders(need)
 	}
-	err = errNoLender
-	for _, id := range lenders {
-		if state, err = b.ask(ctx, id, need, q); err == nil || ctx.Err() != nil {
-			break
+	type answer struct {
+		state *borrowedState
+		err   error
+	}
+	answers, last, open := make(chan answer, len(lenders)), answer{err: errNoLender}, 0
+	ctx, cancel := context.WithCancel(ctx)
+	defer func() {
+		for cancel(); open > 0; open-- {
+			if late := <-answers; late.state != nil {
+				late.state.close()
+			}
 		}
-		b.log.Debug("no state from a follower", "follower", id, "err", err)
-		if errors.Is(err, engine.ErrMachineDown) && !b.captures.areLong() {
-			break // if captures crash the machine, the next follower must keep its own
+	}()
+	for last.err != nil && len(lenders)+open > 0 {
+		var overdue <-chan time.Time
+		if len(lenders) > 0 {
+			id := lenders[0]
+			go func() {
+				state, err := b.ask(ctx, id, need, q)
+				answers <- answer{state, err}
+			}()
+			// It may have to end one capture, begin another, and store that.
+			lenders, open, overdue = lenders[1:], open+1, time.After(patienceOfLeader+4*b.captures.took())
+		}
+		select {
+		case <-overdue:
+		case last = <-answers:
+			if open--; errors.Is(last.err, engine.ErrMachineDown) {
+				return nil, last.err // if captures kill the machine, the next follower must keep its own
+			}
 		}
 	}
-	return state, err
+	return last.state, last.err
 }
 
 func (b *borrower) lenders(need health.Need) []engine.NodeID {
@@ -150,6 +181,7 @@ func (b *borrower) ask(ctx context.Context, id engine.NodeID, need health.Need, 
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
+		b.log.Debug("no state from a follower", "follower", id, "err", err)
 		return nil, fmt.Errorf("follower %s: %w", id, err)
 	}
 	return s, nil
@@ -278,16 +310,28 @@ func (a *applier) leavesSnapshotToFollower() bool {
 		defer a.ring.notify()
 		defer l.ended.Store(true)
 		defer cancel()
-		err := a.borrower.borrow(ctx, q, patienceOfSnapshot, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
-			_, err := a.storeSnapshot(ctx, w, at)
-			if err == nil {
-				a.log.Info("a follower's snapshot is stored, because captures are long", "position", at, "capture", a.captures.took())
-			}
-			return err
-		})
-		if err != nil && err != errCaptureHere && ctx.Err() == nil {
-			a.log.Warn("a follower's snapshot was not stored", "err", err)
-		}
+		a.borrower.borrowSnapshot(ctx, q)
 	})
 	return true
+}
+
+// borrowSnapshot stores a follower's snapshot, if it can.
+func (b *borrower) borrowSnapshot(ctx context.Context, q LoanRequest) {
+	store := func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+		_, err := b.storeSnapshot(ctx, w, at)
+		return err
+	}
+	for range 2 {
+		switch err := b.borrow(ctx, q, terms{patience: patienceOfSnapshot}, store); {
+		case err == nil:
+			b.log.Info("a follower's snapshot is stored, because captures are long", "capture", b.captures.took())
+			return
+		case err == errCaptureHere || ctx.Err() != nil:
+			return
+		default:
+			b.log.Info("a follower's snapshot was not stored", "err", err)
+		}
+		now := b.progress.position() // an engine may refuse a snapshot from before a change of members
+		q = LoanRequest{After: now, Now: now}
+	}
 }

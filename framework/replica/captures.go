@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // captures is what a replica knows of its machine's captures: how long they take, and whether one holds it up now.
@@ -106,16 +107,31 @@ func (a *applier) endHoldUp() {
 	}
 }
 
-// excuseCapture amends the status of a follower that is held up: nothing is wrong with it.
+// excuseCapture amends the status of a follower that is held up: nothing is wrong with it. But a leader of an earlier
+// release knows only the state, and must not take the follower for fit.
 func (s *shared) excuseCapture(m *service.MachineStatus) {
 	inCall := s.captures.inCall.Load() && s.state.busyFor() < health.CaptureMax
-	if s.captures.holdsUp() && (m.State == phaseRunning.String() || m.State == machineSlow && inCall) {
-		m.State, m.Err, m.Capturing = phaseRunning.String(), "", true
+	m.Capturing = s.captures.holdsUp() && (m.State == phaseRunning.String() || m.State == machineSlow && inCall)
+	if m.Capturing && s.allRead(level.Capturing) {
+		m.State, m.Err = phaseRunning.String(), ""
 	}
 }
 
 // errCapturing has a code with which nodes and clients turn to another replica.
 var errCapturing = engine.ErrNotLeader.Because("this replica's machine captures its state")
+
+// SentAway reports whether an error says that a capture holds this node's replica up. See also [Staying].
+func SentAway(err error) bool { return err == errCapturing }
+
+type stayingKey struct{}
+
+// Staying returns a context with which a wait for commands, events or calls lasts through a capture.
+func Staying(ctx context.Context) context.Context { return context.WithValue(ctx, stayingKey{}, true) }
+
+// sendsAway reports whether to end such a wait.
+func (s *shared) sendsAway(ctx context.Context) bool {
+	return s.captures.holdsUp() && ctx.Value(stayingKey{}) == nil && s.canSendAway()
+}
 
 // canSendAway reports whether a node could take this replica's readers to a leader.
 func (s *shared) canSendAway() bool {

@@ -53,8 +53,6 @@ type lookout struct {
 	leaders    *leaderships
 	changes    *notify.Signal
 	checkEnded func(context.Context, service.Token) error // of Group
-	// stays is for a follower that could not go on at another replica, and so waits for the end of a capture.
-	stays bool
 }
 
 // enter returns this replica's state, if it is of the history of the state that a subscriber has
@@ -95,7 +93,7 @@ func (l *lookout) await(ctx context.Context, one, other <-chan struct{}) error {
 		if err := l.replica.checkGate(forFollower); err != nil {
 			return err
 		}
-		if !l.stays && l.replica.captures.holdsUp() && l.replica.canSendAway() {
+		if l.replica.sendsAway(ctx) {
 			return errCapturing
 		}
 		var due <-chan time.Time

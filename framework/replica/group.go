@@ -99,6 +99,9 @@ type GroupConfig struct {
 	// Shortages returns what this node and others are short of. It is called for every batch of
 	// commands, and the result is not modified. May be nil.
 	Shortages func() []service.Shortage
+	// SnapshotBytes returns about how large the replica's newest snapshot is on the disk. It is called when a machine
+	// starts, so that a restart does not bring the next snapshot early. May be nil.
+	SnapshotBytes func() int64
 	// MayGrow and SnapshotFits are passed to the engine.
 	MayGrow      func(size, more int64) bool
 	SnapshotFits func(receiver engine.NodeID, bytes int64) bool
@@ -187,6 +190,9 @@ func (c *GroupConfig) WithDefaults() {
 	}
 	if c.ClusterTime == nil {
 		c.ClusterTime = func(now time.Time) (time.Time, bool) { return now, true }
+	}
+	if c.SnapshotBytes == nil {
+		c.SnapshotBytes = func() int64 { return 0 }
 	}
 	if c.SkipsCrashes == nil {
 		c.SkipsCrashes = func() bool { return false }

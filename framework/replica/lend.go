@@ -49,7 +49,7 @@ func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan
 	defer g.a.ring.notify() // a snapshot of its own may have waited for the slot
 	l, pass := lender{g.a, q}, g.a.passFor(forCapture)
 	if err := pass.check(); err != nil {
-		return loan, err
+		return loan, engine.ErrBusy.Because("%s", engine.AsError(err).Message) // ErrMachineDown would blame the capture
 	}
 	w = statefile.Paced(ctx, w, g.cfg.Snapshots.BytesPerSec)
 	if q.Handover {
@@ -96,6 +96,9 @@ func (l lender) known() (_ Loan, enough bool) {
 	return Loan{Capture: last.took}, l.isRecent(last.at)
 }
 
+// writesShortCapture reports whether a state is being written that was quickly captured. The leader need not wait for its end.
+func (l lender) writesShortCapture() bool { return len(l.snapshotSlot) > 0 && l.captures.areShort() }
+
 // prepare finds out how long a capture takes. If that is long, the replica then has a snapshot that is new enough.
 func (l lender) prepare(ctx context.Context) (Loan, error) {
 	if loan, enough := l.known(); enough {
@@ -104,7 +107,7 @@ func (l lender) prepare(ctx context.Context) (Loan, error) {
 	if err := l.reach(ctx); err != nil {
 		return Loan{}, err
 	}
-	if loan, enough := l.known(); enough {
+	if loan, enough := l.known(); enough || l.writesShortCapture() {
 		return loan, nil
 	}
 	if err := l.takeSnapshotSlot(ctx); err != nil {
@@ -173,6 +176,9 @@ func (l lender) awaitPoint(ctx context.Context, number uint64) (epoch engine.Pos
 func (l lender) handOver(ctx context.Context, out io.Writer) (loan Loan, err error) {
 	if err := l.reach(ctx); err != nil {
 		return loan, err
+	}
+	if l.writesShortCapture() {
+		return Loan{}, nil
 	}
 	err = l.handOverNow(ctx, func(_ context.Context, w *statefile.PayloadWriter, at engine.Position) (err error) {
 		defer w.Machine.Release()

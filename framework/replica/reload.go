@@ -48,6 +48,9 @@ func (a *applier) reload() error {
 	a.clearHaltIfCovered()
 	a.stateReplacedAt(at)
 	a.schedule.Restart(at)
+	if a.newestSnapshot.Load().At != at {
+		a.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: a.cfg.SnapshotBytes()})
+	}
 	a.trail.Clear()
 	a.replayTo = a.resumeSkip(max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt))
 	a.ring.fallBehind()
@@ -178,9 +181,6 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	a.machineStoredTo = 0
 	if err := a.restoreMachine(p, at); err != nil {
 		return at, err
-	}
-	if a.newestSnapshot.Load().At != at {
-		a.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: p.StoredBytes()})
 	}
 	a.ignoreMachineData = false
 	return at, nil

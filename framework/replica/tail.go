@@ -14,9 +14,8 @@ const tailBurst = 256
 // TailFrom passes the applied commands to a function, beginning with the given one (see
 // service.Follower).
 func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(service.TailEntry) error) error {
-	lookout := g.lookout
-	lookout.stays = true
-	now, err := lookout.enter(ctx, from)
+	ctx = Staying(ctx) // not every tail can go on at another replica
+	now, err := g.lookout.enter(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -54,7 +53,7 @@ func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(serv
 		}
 		clear(buf[:n])
 		next += uint64(n)
-		if now, err = lookout.awaitState(ctx, hasNext); err != nil {
+		if now, err = g.lookout.awaitState(ctx, hasNext); err != nil {
 			if errors.Is(err, engine.ErrNotLeader) && (from.Number == 0 || from.History != history) { // another replica would begin elsewhere
 				return onlyHere(err)
 			}

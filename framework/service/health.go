@@ -47,12 +47,12 @@ const (
 	Impaired Condition = "impaired"
 	// Behind: it takes too long to store what the group has committed.
 	Behind Condition = "behind"
+	// Capturing: nothing is wrong, but it should not lead now, see MachineStatus.Capturing.
+	Capturing Condition = "capturing"
 	// MachineDown: its machine does not serve, see MachineStatus.State.
 	MachineDown Condition = "machine down"
 	MachineSlow Condition = "machine slow"
 	DiskSlow    Condition = "disk slow"
-	// Capturing: nothing is wrong, but it should not lead now, see MachineStatus.Capturing.
-	Capturing Condition = "capturing"
 	// Fit: nothing is wrong. The replica may lead.
 	Fit Condition = "fit"
 )

@@ -88,6 +88,8 @@ const (
 	// UpgradeTerms: the entry that changes a group's machine may name fields to drop, and may let the new
 	// machine replay the log in place of taking over the state.
 	UpgradeTerms = 5
+	// Capturing: a follower in a long capture reports its machine as running, because all leaders know the condition "capturing".
+	Capturing = 5
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -64,7 +64,6 @@ type chunkReader struct {
 	buf   []byte
 	rest  []byte
 	sum   uint32
-	bytes int64 // of the chunks so far
 	ended bool
 }
 
@@ -109,7 +108,7 @@ func (c *chunkReader) next() error {
 		return codec.Damaged("a chunk of the snapshot has another checksum")
 	}
 	c.sum = crc32.Update(c.sum, crcTable, head[4:])
-	c.rest, c.bytes = c.buf[:n], c.bytes+int64(n)
+	c.rest = c.buf[:n]
 	return nil
 }
 

@@ -162,9 +162,6 @@ func (p *PayloadReader) Read(b []byte) (int, error) {
 	return n, damaged(err)
 }
 
-// StoredBytes returns how many compressed bytes were read so far.
-func (p *PayloadReader) StoredBytes() int64 { return p.chunks.bytes }
-
 // Close frees the reader; it does not close the source.
 func (p *PayloadReader) Close() { p.dec.Close() }
 
