@@ -9,5 +9,6 @@
 // Read config.go first, then server.go (the port and its limits), routes.go (routes and
 // the permissions they need), rpc.go (the gRPC service) and batch.go (the data path).
 // access.go decides who may send which request, and testdata/access.txt shows the outcome. budget.go keeps
-// requests and answers within memory (docs/limits.md). watch_source.go says how watches go on, or end.
+// requests and answers within memory (docs/limits.md). watch_source.go says how watches go on, or end,
+// and watch_feed.go how those of the same keys share their reads.
 package server

@@ -54,6 +54,7 @@ type Server struct {
 	loops     sync.WaitGroup // background goroutines, which end with ctx
 
 	watchAnswers sharedAnswers
+	feeds        feeds
 }
 
 // New makes a server. Call Serve to start it.

@@ -38,7 +38,8 @@ type keyRig struct {
 	kv  client.KV
 	// queries counts the machine's queries, and longest is the size of its longest answer.
 	queries, longest atomic.Int64
-	long             sync.Map // its keys are weak pointers to the answers of more than 64 KiB
+	long             sync.Map                      // its keys are weak pointers to the answers of more than 64 KiB
+	hold             atomic.Pointer[chan struct{}] // the next answer waits until this is closed
 	// addrs are the client ports, first that of the node with the replica.
 	addrs []string
 }
@@ -67,6 +68,9 @@ func (m riggedMachine) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
 		q.Data = append(slices.Clip(q.Data), 0) // so that it says what it once said to a limit
 	}
 	b, err := m.Machine.Query(ctx, q)
+	if hold := m.rig.hold.Swap(nil); hold != nil {
+		<-*hold
+	}
 	m.rig.queries.Add(1)
 	if len(b) > 64<<10 {
 		m.rig.long.Store(weak.Make(&b[0]), nil)

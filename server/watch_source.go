@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -23,6 +24,8 @@ type watchSource struct {
 	// confirmed is a position up to which the watch has all changes, or gets them before its next wait.
 	confirmed service.EventPosition
 	shared    *[]byte // the answer in hand, if it is long: see sharedAnswers
+	// streamed is where a feed puts the watch's answers. If it is nil, the watch rides on no feed.
+	streamed *streamedWatch
 }
 
 // How many bytes of changes a watch reads at once, and so holds while its client does not read. On a node
@@ -38,8 +41,12 @@ func (w *watchSource) run(ctx context.Context, watch *kv.Watch, each func(kvwatc
 	defer cancel()
 	defer context.AfterFunc(w.s.stopping, cancel)()
 	watch.Limit(watchPageBytes)
-	if _, err := w.s.svc.LocalStatus(w.group); err != nil {
+	if apart(w.requireReplica) != nil {
 		watch.Limit(forwardedWatchPageBytes)
+		w.streamed = nil
+	}
+	if w.streamed != nil {
+		defer w.s.feeds.enter(keysOf(w.group, watch))()
 	}
 	for {
 		err := kvwatch.Run(ctx, watch, w, each)
@@ -59,6 +66,20 @@ func (w *watchSource) run(ctx context.Context, watch *kv.Watch, each func(kvwatc
 	}
 }
 
+func (w *watchSource) requireReplica() error {
+	_, err := w.s.svc.LocalStatus(w.group)
+	return err
+}
+
+// apart makes a call on a stack of its own. A goroutine keeps the stack that its deepest call has needed,
+// and that is most of the memory of an idle watch.
+func apart(call func() error) (err error) {
+	var done sync.WaitGroup
+	done.Go(func() { err = call() })
+	done.Wait()
+	return err
+}
+
 // Ask implements kvwatch.Source.
 func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [16]byte, error) {
 	if ctx.Err() != nil {
@@ -67,13 +88,13 @@ func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [1
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	query := service.ReadQuery{Data: q, Consistency: service.Stale, After: w.last}
-	if fresh {
-		query.Consistency = service.Linearizable
-	}
-	a, err := w.s.query(ctx, w.group, query)
-	if err != nil && !fresh && engine.AsError(err).Code != pb.CodeOtherHistory { // another replica may be able to answer
-		query.Consistency = service.Linearizable
+	var a service.Answer
+	var err error
+	if !fresh {
 		a, err = w.s.query(ctx, w.group, query)
+	}
+	if fresh || err != nil && engine.AsError(err).Code != pb.CodeOtherHistory { // another replica may be able to answer
+		a, err = w.askLeader(ctx, query)
 	}
 	if err == nil {
 		w.last = a.Token
@@ -85,19 +106,29 @@ func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [1
 	return a.Value, a.Token.History, asWatchError(err)
 }
 
+func (w *watchSource) askLeader(ctx context.Context, query service.ReadQuery) (a service.Answer, err error) {
+	query.Consistency = service.Linearizable
+	err = apart(func() (err error) {
+		a, err = w.s.query(ctx, w.group, query)
+		return err
+	})
+	return a, err
+}
+
 // Wait implements kvwatch.Source.
 func (w *watchSource) Wait(ctx context.Context, watch *kv.Watch) (confirm bool, err error) {
 	tabOf(ctx).forgetAnswer()
 	w.shared = nil
-	after := w.after(watch)
-	if w.confirmed.Compare(after) > 0 {
-		after = w.confirmed
+	if w.streamed != nil {
+		w.s.feeds.ride(ctx, w, watch)
+		w.streamed.awaitOffered()
+		w.streamed.awaitCredit()
 	}
-	tick, err := w.skip(ctx, watch, after)
+	event, err := w.skip(ctx, watch, w.waitsAfter(watch))
 	switch {
 	case errors.Is(err, engine.ErrUnsupported):
 		err = kvwatch.Poll(ctx, watch, w.nextCommand)
-	case tick || errors.Is(err, engine.ErrCompacted):
+	case event.Tick != 0 || errors.Is(err, engine.ErrCompacted):
 		// The watch's position does not tell which ticks it includes. So the next wait begins at the present.
 		var present service.EventPage
 		if present, err = w.s.firstEvent(ctx, w.group, kv.Use{}, service.EventPosition{}); err == nil && present.Position.History == w.last.History {
@@ -113,23 +144,38 @@ func (w *watchSource) after(watch *kv.Watch) service.EventPosition {
 	return service.AfterCommand(service.Token{History: w.last.History, Number: watch.Position().Number})
 }
 
+// waitsAfter returns the position after which an event is news to the watch.
+func (w *watchSource) waitsAfter(watch *kv.Watch) service.EventPosition {
+	if after := w.after(watch); w.confirmed.Compare(after) <= 0 {
+		return after
+	}
+	return w.confirmed
+}
+
 // skip waits for an event of the watched keys, and lets the watch skip the commands before it, or all
-// commands so far if none comes. It reports whether the event is from a tick.
-func (w *watchSource) skip(ctx context.Context, watch *kv.Watch, after service.EventPosition) (tick bool, err error) {
+// commands so far if none comes. It returns the position of the event, or zero.
+func (w *watchSource) skip(ctx context.Context, watch *kv.Watch, after service.EventPosition) (event service.EventPosition, err error) {
 	page, err := w.s.firstEvent(ctx, w.group, kv.Use{Key: watch.Prefix(), Prefix: true}, after)
 	if err != nil {
-		return false, err
+		return event, err
 	}
 	at := page.Position
 	if len(page.Events) > 0 {
-		at = page.Events[0].Position
+		event = page.Events[0].Position
+		at = event
 	}
 	w.last.Number = max(w.last.Number, at.Number) // so that the next Ask gets no older state, even if another replica answers it
 	if at.Tick == 0 && (len(page.Events) > 0 || at.Count != service.AllOutputs) {
 		at.Number = max(at.Number, 1) - 1 // the position is within a command
 	}
 	watch.Skip(at.Number)
-	return len(page.Events) > 0 && at.Tick != 0, nil
+	return event, nil
+}
+
+// skipTo lets the watch skip the commands up to a number. They have not changed its keys.
+func (w *watchSource) skipTo(watch *kv.Watch, number uint64) {
+	w.last.Number = max(w.last.Number, number)
+	watch.Skip(number)
 }
 
 func (w *watchSource) nextCommand(ctx context.Context) error {

@@ -25,16 +25,31 @@ type watchStream struct {
 	s       *Server
 	call    *callInfo
 	ready   chan watchAnswer // without a buffer
+	offered chan struct{}    // capacity 1; there may be offers
+	ended   <-chan struct{}
 	running sync.WaitGroup
 
 	mu      sync.Mutex
 	watches map[uint64]*streamedWatch
+	offers  []offer // in order
+}
+
+// An offer is an answer that a feed has read for a watch.
+type offer struct {
+	to              *streamedWatch
+	answer, history []byte
 }
 
 type streamedWatch struct {
+	stream   *watchStream
+	id       uint64
 	end      context.CancelFunc
+	ended    <-chan struct{}
 	credit   atomic.Int64
 	credited chan struct{} // capacity 1
+	// stream.mu guards these: the size of its offers, and a channel to close when there are none.
+	offeredBytes int
+	taken        chan struct{}
 }
 
 // A watchAnswer keeps its room in the budget until it is sent.
@@ -55,8 +70,11 @@ func (p *rpc) WatchKeys(ctx context.Context, bidi *connect.BidiStream[pb.WatchKe
 	if err := tabOf(ctx).park(); err != nil {
 		return toConnect(err)
 	}
-	w := &watchStream{s: p.s, call: callInfoFrom(ctx), ready: make(chan watchAnswer), watches: map[uint64]*streamedWatch{}}
 	ctx, end := context.WithCancelCause(ctx)
+	w := &watchStream{
+		s: p.s, call: callInfoFrom(ctx), ready: make(chan watchAnswer), offered: make(chan struct{}, 1), ended: ctx.Done(),
+		watches: map[uint64]*streamedWatch{},
+	}
 	defer context.AfterFunc(p.s.stopping, func() { end(errStopping) })()
 	defer context.AfterFunc(ctx, func() { w.call.out.interrupt() })()
 	w.running.Go(func() { end(w.send(ctx, bidi.Send)) })
@@ -115,7 +133,8 @@ func (w *watchStream) begin(ctx context.Context, m *pb.WatchKeysRequest) error {
 		return err
 	}
 	ctx, end := context.WithCancel(t.in(ctx))
-	id, state := m.Id, &streamedWatch{end: end, credited: make(chan struct{}, 1)}
+	id, state := m.Id, &streamedWatch{stream: w, id: m.Id, end: end, ended: ctx.Done(), credited: make(chan struct{}, 1)}
+	source.streamed = state
 	state.credit.Store(int64(m.Credit))
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -123,9 +142,9 @@ func (w *watchStream) begin(ctx context.Context, m *pb.WatchKeysRequest) error {
 	w.running.Go(func() {
 		defer t.close()
 		defer end()
-		err := w.check(ctx, source, watch)
+		err := apart(func() error { return w.check(ctx, source, watch) })
 		if err == nil {
-			err = source.run(ctx, watch, func(step kvwatch.Step) error { return w.pass(ctx, id, state, step) })
+			err = source.run(ctx, watch, func(step kvwatch.Step) error { return w.pass(ctx, state, step) })
 		}
 		w.refuse(ctx, id, w.call.errorFor(source.group, watchError(err)))
 		w.mu.Lock()
@@ -149,21 +168,57 @@ func (w *watchStream) check(ctx context.Context, source *watchSource, watch *kv.
 }
 
 // pass hands an answer to the sender, and waits until the client can take another.
-func (w *watchStream) pass(ctx context.Context, id uint64, state *streamedWatch, step kvwatch.Step) error {
+func (w *watchStream) pass(ctx context.Context, state *streamedWatch, step kvwatch.Step) error {
 	t := tabOf(ctx)
 	state.credit.Add(-int64(len(step.Answer)))
 	select {
-	case w.ready <- watchAnswer{&pb.WatchAnswer{Id: id, Answer: step.Answer, History: step.History[:], Progress: step.Progress}, t.answer}:
+	case w.ready <- watchAnswer{&pb.WatchAnswer{Id: state.id, Answer: step.Answer, History: step.History[:], Progress: step.Progress}, t.answer}:
 		t.answer = nil
 	case <-ctx.Done():
 	}
-	for state.credit.Load() <= 0 && ctx.Err() == nil {
+	state.awaitCredit()
+	return ctx.Err()
+}
+
+func (sw *streamedWatch) awaitCredit() {
+	for sw.credit.Load() <= 0 {
 		select {
-		case <-state.credited:
-		case <-ctx.Done():
+		case <-sw.credited:
+		case <-sw.ended:
+			return
 		}
 	}
-	return ctx.Err()
+}
+
+// offer queues an answer for the sender, unless the client is slow. The caller must then poke watchStream.offered.
+func (sw *streamedWatch) offer(answer, history []byte) bool {
+	w := sw.stream
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if sw.credit.Load() <= 0 || sw.offeredBytes >= watchPageBytes {
+		return false
+	}
+	sw.credit.Add(-int64(len(answer)))
+	sw.offeredBytes += len(answer) + callBytes
+	w.offers = append(w.offers, offer{sw, answer, history})
+	return true
+}
+
+// awaitOffered waits until the sender has taken the watch's offers, so that no later answer passes them. A watch that
+// has ended waits too, and so still counts in the budget.
+func (sw *streamedWatch) awaitOffered() {
+	sw.stream.mu.Lock()
+	if sw.offeredBytes == 0 {
+		sw.stream.mu.Unlock()
+		return
+	}
+	taken := make(chan struct{})
+	sw.taken = taken
+	sw.stream.mu.Unlock()
+	select {
+	case <-taken:
+	case <-sw.stream.ended:
+	}
 }
 
 // refuse tells the client why a watch has ended, unless the error is nil, or nobody waits for it.
@@ -180,29 +235,58 @@ func (w *watchStream) refuse(ctx context.Context, id uint64, err error) {
 
 func (w *watchStream) send(ctx context.Context, send func(*pb.WatchKeysResponse) error) error {
 	for {
-		var a watchAnswer
+		var m pb.WatchKeysResponse
+		var rooms []*budget.Lease
 		select {
-		case a = <-w.ready:
+		case a := <-w.ready:
+			m.Answers, rooms = w.takeReady(a)
+		case <-w.offered:
+			m.Answers = w.takeOffers()
 		case <-ctx.Done():
 			return nil
 		}
-		runtime.Gosched() // the other watches that the same change has woken run first
-		var m pb.WatchKeysResponse
-		var rooms []*budget.Lease
-		for size := 0; a.WatchAnswer != nil; {
-			m.Answers, rooms = append(m.Answers, a.WatchAnswer), append(rooms, a.room)
-			if size += len(a.Answer) + callBytes; size >= watchMessageBytes {
-				break
-			}
-			select {
-			case a = <-w.ready:
-			default:
-				a = watchAnswer{}
-			}
+		if len(m.Answers) == 0 {
+			continue
 		}
 		err := send(&m)
 		if release(rooms); err != nil {
 			return err
 		}
 	}
+}
+
+// takeReady returns the answers for a message that begins with the given one.
+func (w *watchStream) takeReady(a watchAnswer) (answers []*pb.WatchAnswer, rooms []*budget.Lease) {
+	runtime.Gosched() // the other watches that the same change has woken run first
+	for size := 0; ; {
+		answers, rooms = append(answers, a.WatchAnswer), append(rooms, a.room)
+		if size += len(a.Answer) + callBytes; size >= watchMessageBytes {
+			return answers, rooms
+		}
+		select {
+		case a = <-w.ready:
+		default:
+			return answers, rooms
+		}
+	}
+}
+
+// takeOffers returns the oldest offers, as many as make a message.
+func (w *watchStream) takeOffers() (answers []*pb.WatchAnswer) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for size := 0; len(w.offers) > 0 && size < watchMessageBytes; {
+		o := w.offers[0]
+		w.offers[0], w.offers = offer{}, w.offers[1:]
+		answers = append(answers, &pb.WatchAnswer{Id: o.to.id, Answer: o.answer, History: o.history})
+		size += len(o.answer) + callBytes
+		if o.to.offeredBytes -= len(o.answer) + callBytes; o.to.offeredBytes == 0 && o.to.taken != nil {
+			close(o.to.taken)
+			o.to.taken = nil
+		}
+	}
+	if len(w.offers) > 0 {
+		notify.Poke(w.offered)
+	}
+	return answers
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -42,4 +43,29 @@ func TestEachWatchNeedsItsRights(t *testing.T) {
 		}
 		rules.set()
 	}
+}
+
+// TestOffersAreBounded by the credit, and by a page while the sender takes none. The watch goes on only after them.
+func TestOffersAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &watchStream{}
+		for credit, want := range map[int64]int{2500: 3, 1 << 20: 8} {
+			sw, offers := &streamedWatch{stream: w}, 0
+			for sw.credit.Store(credit); offers < 100 && sw.offer(make([]byte, 1000), nil); {
+				offers++
+			}
+			wentOn := make(chan struct{})
+			go func() { sw.awaitOffered(); close(wentOn) }()
+			synctest.Wait()
+			select {
+			case <-wentOn:
+				t.Error("the watch can pass its offers")
+			default:
+			}
+			if taken := len(w.takeOffers()); offers != want || taken != want {
+				t.Errorf("with a credit of %d: %d offers, and %d taken", credit, offers, taken)
+			}
+			<-wentOn
+		}
+	})
 }

@@ -50,6 +50,9 @@ func CopyWatch(query []byte, at Position) (*Watch, error) {
 // Prefix returns the beginning of the watched keys.
 func (w *Watch) Prefix() string { return w.prefix }
 
+// KeysOnly reports whether the watch omits the values.
+func (w *Watch) KeysOnly() bool { return w.keysOnly }
+
 // Limit asks for answers of at most the given size, or of one change if that is longer. 0 stands for
 // the group's limit. Machines of earlier releases refuse a query with a limit.
 func (w *Watch) Limit(bytes int) { w.limit = max(bytes, 0) }
