@@ -104,12 +104,17 @@ func (r *Replica) heartbeat() Message {
 	return Message{Kind: Commit, View: r.view, Op: r.log.head, Commit: r.commit, Seq: r.prim.heartbeatSeq}
 }
 
-// tellIfLarge tells the backups of a commit with the given number of commands, if it is large. They then
-// execute these commands at the same time as the primary. Otherwise they would do so when the next batch
-// arrives, and that would delay the batch. For a small commit, the messages would cost more than they save.
+// tellOfCommit tells the backups of a commit with the given number of commands, if it is large or ends a quiet
+// time. They then execute these commands at the same time as the primary. Otherwise a large commit would delay the
+// next batch, and a lone one would wait for the next heartbeat. For other commits, the messages would cost more than they save.
 // A Commit without Seq is not a heartbeat, and needs no answer.
-func (r *Replica) tellIfLarge(commands Position) {
-	if r.cfg.LargeCommit <= 0 || commands < Position(r.cfg.LargeCommit) {
+func (r *Replica) tellOfCommit(commands Position) {
+	if commands == 0 {
+		return
+	}
+	large := r.cfg.LargeCommit > 0 && commands >= Position(r.cfg.LargeCommit)
+	lone := r.cfg.QuietTicks > 0 && r.now-r.prim.committedAt >= uint64(r.cfg.QuietTicks)
+	if r.prim.committedAt = r.now; !large && !lone {
 		return
 	}
 	for i := range r.peers {

@@ -15,6 +15,7 @@ type primary struct {
 	offerAt       uint64 // no rest is offered before this tick
 	lostQuorum    bool   // no contact with a quorum: sends no heartbeat and refuses proposals and reads (D19)
 	stalledSince  uint64 // the last tick at which the log was complete or a missing entry arrived
+	committedAt   uint64 // the last tick at which commands were committed
 	announcement  *Notification
 	transfer      transfer
 	proof         proof
@@ -420,7 +421,7 @@ func (r *Replica) countAcks() {
 	}
 	r.applyCommitted()
 	if r.view == view && r.started() { // a committed Reconfigure may have ended the view
-		r.tellIfLarge(r.nextPosition - first)
+		r.tellOfCommit(r.nextPosition - first)
 	}
 }
 
