@@ -49,6 +49,7 @@ type Node struct {
 	coordinator  *coordinator  // node_coordinator.go
 	mover        *mover        // node_mover.go
 	planner      *planner      // node_planner.go
+	depot        *depot        // node_programs.go
 
 	readiness *readiness // node_health.go
 
@@ -112,6 +113,8 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.coordinator = &coordinator{env, n.survey, n.catalogue}
 	n.mover = &mover{env, n.replicas, n.survey, n.router, n.catalogue}
 	n.planner = &planner{env, n.replicas, n.survey, n.catalogue, n.registration, n.mover}
+	n.depot = newDepot(env, n.replicas, n.survey, n.catalogue)
+	c.Machines = n.depot.machines(c.Machines)
 	n.readiness = &readiness{nodeEnv: env, replicas: n.replicas, survey: n.survey, registration: n.registration, started: time.Now()}
 	replicas.replicaHost = &replicaHost{env, replica.NewNeighbours(), &helm.Config{
 		ID: c.ID, Tick: c.Tick, CallTimeout: c.CallTimeout, Driver: c.driver,
@@ -142,7 +145,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	if err == nil {
 		server, err = peer.Serve(c.Streams, &peerService{
 			nodeEnv: n.nodeEnv, serving: serving, replicas: n.replicas, survey: n.survey, followers: followers, router: n.router,
-			registration: n.registration, coordinator: n.coordinator, restoreCatalogue: n.restoreCatalogue,
+			registration: n.registration, coordinator: n.coordinator, depot: n.depot, restoreCatalogue: n.restoreCatalogue,
 		}, n.log)
 	}
 	if err != nil {
@@ -156,7 +159,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	var loops sync.WaitGroup
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
-		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders,
+		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.depot.keepFiles, n.depot.discardOld,
 		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.giveUpRoom, (&aside{nodeEnv: n.nodeEnv, replicas: n.replicas, survey: n.survey}).run,
 	} {
 		loops.Go(func() { loop(running) })

@@ -115,11 +115,15 @@ func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.
 	return info, nil
 }
 
-// checkLevelOf refuses a new group with settings that nodes of earlier releases do not know.
+// checkLevelOf refuses a new group with settings that nodes of earlier releases do not know, or with a program
+// that the cluster lacks.
 func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 	v, check := n.views.Get(), n.cfg.Engines[spec.Engine].CheckConfig
 	if v.ByName[spec.Name] != nil {
 		return nil
+	}
+	if err := v.CheckDeployed(spec.Name, spec.Machine); err != nil {
+		return err
 	}
 	if err := v.NeedsLevel("a quota", level.Quotas); err != nil && spec.Quota != 0 {
 		return err
@@ -228,7 +232,7 @@ func (n *Node) compareConfigured(ctx context.Context, g *service.GroupInfo, give
 	if err != nil {
 		return err
 	}
-	if g.Machine != want.Machine && catalogue.SameButVersion(g.Machine, want.Machine) {
+	if g.Machine != want.Machine && (catalogue.SameButVersion(g.Machine, want.Machine) || service.IsDeployed(g.Machine)) {
 		n.log.Warn("a group runs another version of its machine than the configuration says: 'diarchy group upgrade' changes it",
 			"group", g.Name, "runs", g.Machine, "configured", want.Machine)
 		want.Machine = g.Machine

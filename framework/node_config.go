@@ -40,6 +40,8 @@ type NodeConfig struct {
 	// Machines returns the factory for a machine, given the group's name and the machine's
 	// name (as in GroupSpec.Machine).
 	Machines func(group, machine string) (fsm.Factory, error)
+	// Deploy adds the machines that are deployed to the cluster (service.Deployer).
+	Deploy DeployConfig
 
 	// Members returns the nodes that gossip knows. This node may be one of them.
 	// MembersChanged returns a channel that is closed when gossip reports a new node or a new
@@ -135,7 +137,7 @@ func (c *NodeConfig) withDefaults() error {
 	if c.SystemReplicas <= 0 {
 		c.SystemReplicas = 5
 	}
-	for p, d := range map[*time.Duration]time.Duration{&c.Tick: time.Second, &c.CallTimeout: 2 * time.Second, &c.LeaderWait: 3 * time.Second} {
+	for p, d := range map[*time.Duration]time.Duration{&c.Tick: time.Second, &c.CallTimeout: 2 * time.Second, &c.LeaderWait: 3 * time.Second, &c.Deploy.Grace: 30 * time.Minute} {
 		if *p <= 0 {
 			*p = d
 		}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -21,6 +22,7 @@ import (
 // Package health judges them.
 type survey struct {
 	nodeEnv
+	deploy   atomic.Pointer[service.DeployStatus] // set by the depot; never modified
 	replicas *replicaSet
 	files    fileCount
 }
@@ -34,7 +36,7 @@ func (sv *survey) self() service.NodeInfo {
 	}
 	info.Short, info.Engines = sv.room.Lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
 	info.ClockAhead = sv.rollCall.ClockAhead()
-	info.StandsAside = !sv.dir.Volatile
+	info.StandsAside, info.Deploy = !sv.dir.Volatile, sv.deploy.Load()
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
 	for name := range replicas.byName {

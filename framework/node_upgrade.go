@@ -86,6 +86,14 @@ func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *
 // tryMachine tries a machine on the leader, then on every member that can be reached (see
 // tryOnMembers).
 func (co *coordinator) tryMachine(ctx context.Context, id engine.UUID, g *replica.Group, t replica.Trial) (rep service.UpgradeReport, err error) {
+	if listed := co.views.Get().ByID[id]; listed != nil {
+		if err := co.catalogue.checkDeployed(ctx, listed.Name, t.Machine); err != nil {
+			return rep, err
+		}
+		if m := g.Status().Machine; service.IsDeployed(m.Machine) { // or the catalogue might never learn that it has run, and discard it
+			co.catalogue.tellUpgrade(ctx, &listed.GroupInfo, m)
+		}
+	}
 	q := &peerpb.MachineRequest{Group: id[:], Machine: t.Machine, At: t.At, DropFields: t.DropFields, Replay: t.Replay, ReplayAfter: uint64(t.ReplayAfter)}
 	t.CompareFields = true
 	opened, trial, err := t.Run(ctx, g)

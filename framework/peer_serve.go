@@ -32,6 +32,7 @@ type peerService struct {
 	router           *router
 	registration     *registration
 	coordinator      *coordinator
+	depot            *depot
 	restoreCatalogue func(context.Context, io.Reader) (service.SnapshotReport, error)
 }
 

@@ -10,6 +10,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -47,6 +48,7 @@ const (
 // reaped and its output is read.
 type child struct {
 	staged    staged
+	path      string // what is executed: the copy, or its interpreter
 	name      string // argv[0]
 	args, env []string
 	socketDir string
@@ -77,8 +79,11 @@ type child struct {
 
 func newChild(s Spec, p staged, socketDir string, out *output) *child {
 	c := &child{
-		staged: p, name: s.Path, args: s.Args, env: append(goMemLimit(s), s.Env...), socketDir: socketDir,
+		staged: p, path: p.path, name: s.Path, args: s.Args, env: append(goMemLimit(s), s.Env...), socketDir: socketDir,
 		output: out, limits: s.Limits, instead: s.Launch, onNode: runsOnNode(s.Path, p.path), done: make(chan struct{}),
+	}
+	if len(s.Interpreter) > 0 {
+		c.path, c.name, c.args = s.Interpreter[0], s.Interpreter[0], slices.Concat(s.Interpreter[1:], []string{p.path}, s.Args)
 	}
 	if c.onNode {
 		c.env = withNodeHeap(c.env, nodeHeapBytes(s.Limits.MemoryBytes, memlimit.OfSystem()))
@@ -119,7 +124,7 @@ func (c *child) Start(context.Context) error {
 	if err := <-started; err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.failed = notRunnable(err, c.staged.path)
+		c.failed = notRunnable(err, c.path)
 		return errors.Join(c.failed, stdinW.Close(), stdout.Close(), stderr.Close())
 	}
 	c.mu.Lock()
@@ -151,7 +156,7 @@ func (c *child) run(stdin, stdout, stderr *os.File, started chan<- error, reaped
 func (c *child) exec(stdin, stdout, stderr *os.File) (*exec.Cmd, error) {
 	for try := 0; ; try++ {
 		cmd := &exec.Cmd{
-			Path: c.staged.path, Args: append([]string{c.name}, c.args...), Env: c.env,
+			Path: c.path, Args: append([]string{c.name}, c.args...), Env: c.env,
 			Stdin: stdin, Stdout: stdout, Stderr: stderr,
 		}
 		isolate(cmd)

@@ -269,6 +269,9 @@ func (p *process) stop(closed bool) {
 			}
 		}
 		_ = os.RemoveAll(p.dir)
+		if program := p.child.staged; program.own {
+			_ = os.RemoveAll(filepath.Dir(program.path))
+		}
 		p.host.unregister(p)
 	})
 }

@@ -39,6 +39,10 @@ type Spec struct {
 	// environment, except for the variables of the plugin protocol.
 	Args, Env []string
 
+	// Interpreter, if set, is the command that runs the program, whatever its first line says. The program's
+	// path and Args are added to it.
+	Interpreter []string
+
 	// User is the account that the plugin runs as; "" means the node's own account. For any
 	// other account, the node must run as root.
 	User   string
@@ -180,14 +184,18 @@ func newIndex(specs []Spec) (index, error) {
 			errs = append(errs, &Error{Plugin: s.ID(), Err: err})
 		}
 		s.Path = path
-		s.BatchDeadline = cmp.Or(s.BatchDeadline, batchDeadline)
-		s.LoadDeadline = max(cmp.Or(s.LoadDeadline, loadDeadline), s.BatchDeadline)
+		s.setDeadlines()
 		if x.byID[s.ID()] != nil {
 			errs = append(errs, &Error{Plugin: s.ID(), Err: errors.New("configured twice")})
 		}
 		x.byID[s.ID()] = s
 	}
 	return x, errors.Join(errs...)
+}
+
+func (s *Spec) setDeadlines() {
+	s.BatchDeadline = cmp.Or(s.BatchDeadline, batchDeadline)
+	s.LoadDeadline = max(cmp.Or(s.LoadDeadline, loadDeadline), s.BatchDeadline)
 }
 
 func (x index) find(name string) (Spec, error) {

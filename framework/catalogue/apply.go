@@ -38,6 +38,8 @@ const (
 	OpQuota       Op = "quota"       // ID, Quota; QuotaAt, if the group has this quota already
 	OpOnCrash     Op = "on-crash"    // ID, OnCrash
 	OpSwitch      Op = "switch"      // ID, Incarnation, Eras, Stage: see switch.go
+	OpDeploy      Op = "deploy"      // Program, Nodes: those that have it
+	OpDiscard     Op = "discard"     // Program: it is no longer needed, unless it has changed since
 )
 
 // Command is one command, as JSON.
@@ -65,6 +67,7 @@ type Command struct {
 	QuotaAt     uint64             `json:"quota_at,omitempty"`
 	OnCrash     service.OnCrash    `json:"on_crash,omitempty"`
 	Eras        *service.Eras      `json:"eras,omitempty"`
+	Program     *Program           `json:"program,omitempty"`
 }
 
 // Encode returns the command's bytes for the log.
@@ -126,6 +129,10 @@ func (s *State) apply(data []byte) (any, error) {
 	case OpSwitch:
 		if s.FeatureLevel() >= level.Eras {
 			return nil, s.onGroup(c, s.applySwitch)
+		}
+	case OpDeploy, OpDiscard:
+		if s.FeatureLevel() >= level.Deploys {
+			return nil, s.changePrograms(c)
 		}
 	case OpLimit:
 		if s.FeatureLevel() >= level.GrantSettings {
@@ -259,13 +266,20 @@ func (s *State) create(c Command) (any, error) {
 	if len(s.Groups) >= GroupsMax {
 		return nil, engine.ErrTooLarge.Because("the cluster has %d groups already, the most it takes", GroupsMax)
 	}
-	placed, err := s.place(spec, c.Nodes)
+	candidates, err := s.holders(spec, c.Nodes)
+	if err != nil {
+		return nil, err
+	}
+	placed, err := s.place(spec, candidates)
 	if err != nil {
 		return nil, err
 	}
 	g := Group{GroupInfo: service.GroupInfo{GroupSpec: spec, ID: c.ID, Placed: placed, Level: s.Level}, Founders: slices.Clone(placed)}
 	if s.FeatureLevel() >= level.CreatedNumbers {
 		g.Created = s.Number
+	}
+	if s.deploys(spec.Machine) {
+		s.list(spec.Name, spec.Machine).On = nil
 	}
 	s.addGroup(g)
 	return g.GroupInfo, nil
@@ -313,6 +327,7 @@ func (s *State) destroy(c Command) error {
 		s.Destroyed = slices.Delete(s.Destroyed, 0, 1)
 	}
 	placed := g.Placed
+	s.Programs = slices.DeleteFunc(s.Programs, func(p Program) bool { return p.Group == g.Name })
 	s.Destroyed = append(s.Destroyed, tombstone{ID: g.ID, Name: g.Name, Nodes: placed, Created: g.Created})
 	s.Groups = slices.DeleteFunc(s.Groups, func(g Group) bool { return g.ID == c.ID })
 	for _, id := range placed {
@@ -342,6 +357,7 @@ func (s *State) upgrade(g *Group, c Command) error {
 	if c.At <= g.UpgradedAt {
 		return nil
 	}
+	s.noteUpgrade(g, c)
 	g.FirstMachine = g.OriginalMachine()
 	g.Machine, g.UpgradedAt = c.Machine, c.At
 	return nil

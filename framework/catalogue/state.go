@@ -48,6 +48,8 @@ type State struct {
 	Access []service.Grant `json:"access,omitempty"`
 	// Restored tells how far the grants of a backup have been restored; nil if none have.
 	Restored *RestoredGrant `json:"restored,omitempty"`
+	// Programs are the deployed builds, the oldest first: see programs.go.
+	Programs []Program `json:"programs,omitempty"`
 }
 
 // Node is a node that has joined the cluster.
@@ -107,7 +109,7 @@ func (s *State) FeatureLevel() int { return max(1, s.Level) }
 func (s *State) clone() *State {
 	c := *s
 	c.Nodes, c.Departed = slices.Clone(s.Nodes), slices.Clone(s.Departed)
-	c.Groups = slices.Clone(s.Groups)
+	c.Groups, c.Programs = slices.Clone(s.Groups), slices.Clone(s.Programs)
 	for i := range c.Groups {
 		g := &c.Groups[i]
 		g.Nodes, g.Placed, g.Founders = slices.Clone(g.Nodes), slices.Clone(g.Placed), slices.Clone(g.Founders)

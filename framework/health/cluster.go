@@ -142,6 +142,9 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 			Name: "clock-wrong", Severity: service.Warning, Node: n.Name, Text: "node " + n.Name + " " + describeClock(ahead), Command: "timedatectl",
 		})
 	}
+	if a.Reached {
+		found = append(found, deployProblems(n.Name, a.Info.Deploy)...)
+	}
 	if n.Draining {
 		add("draining", "is being drained and gets no new replicas: if that was interrupted, repeat 'diarchy node drain %s', or end it with --cancel", n.Name)
 	}
@@ -149,7 +152,7 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 }
 
 // ofOneMachine are the problems that quote a group's machine. Their text is not true of another group.
-var ofOneMachine = []string{"skipped", "snapshots-fail"}
+var ofOneMachine = []string{"skipped", "snapshots-fail", keyRemoved}
 
 // merge makes one problem of all with the same cause, and puts the worst first.
 func merge(all []service.Problem) []service.Problem {
@@ -174,7 +177,9 @@ func merge(all []service.Problem) []service.Problem {
 		if slices.Contains(p.Covers, atRisk) && seen && (risks[i] > 0 || !slices.Contains(out[i].Covers, atRisk)) {
 			risks[i]++
 		}
-		out[i].Groups = append(out[i].Groups, p.Groups...)
+		if !seen || p.Name != keyRemoved || !slices.Contains(out[i].Groups, p.Groups[0]) { // each node of the group reports that
+			out[i].Groups = append(out[i].Groups, p.Groups...)
+		}
 		for _, s := range p.Covers {
 			if !slices.Contains(out[i].Covers, s) {
 				out[i].Covers = append(out[i].Covers, s)

@@ -27,6 +27,68 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type ProgramRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of a group, which may not exist yet.
+	Group   string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
+	// In TakeProgram: also find out whether it starts.
+	Try           bool `protobuf:"varint,3,opt,name=try,proto3" json:"try,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgramRequest) Reset() {
+	*x = ProgramRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgramRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgramRequest) ProtoMessage() {}
+
+func (x *ProgramRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgramRequest.ProtoReflect.Descriptor instead.
+func (*ProgramRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *ProgramRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ProgramRequest) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *ProgramRequest) GetTry() bool {
+	if x != nil {
+		return x.Try
+	}
+	return false
+}
+
 type Greeting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sender's own clock, in nanoseconds since 1970.
@@ -38,7 +100,7 @@ type Greeting struct {
 
 func (x *Greeting) Reset() {
 	*x = Greeting{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[0]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -50,7 +112,7 @@ func (x *Greeting) String() string {
 func (*Greeting) ProtoMessage() {}
 
 func (x *Greeting) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[0]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -63,7 +125,7 @@ func (x *Greeting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Greeting.ProtoReflect.Descriptor instead.
 func (*Greeting) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{0}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Greeting) GetClockNs() int64 {
@@ -91,7 +153,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -103,7 +165,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -116,7 +178,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{1}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Recovery) GetGroup() []byte {
@@ -142,7 +204,7 @@ type PrepareLevelRequest struct {
 
 func (x *PrepareLevelRequest) Reset() {
 	*x = PrepareLevelRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -154,7 +216,7 @@ func (x *PrepareLevelRequest) String() string {
 func (*PrepareLevelRequest) ProtoMessage() {}
 
 func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -167,7 +229,7 @@ func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareLevelRequest.ProtoReflect.Descriptor instead.
 func (*PrepareLevelRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PrepareLevelRequest) GetLevel() uint32 {
@@ -185,7 +247,7 @@ type Empty struct {
 
 func (x *Empty) Reset() {
 	*x = Empty{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -197,7 +259,7 @@ func (x *Empty) String() string {
 func (*Empty) ProtoMessage() {}
 
 func (x *Empty) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -210,7 +272,7 @@ func (x *Empty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Empty.ProtoReflect.Descriptor instead.
 func (*Empty) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
 }
 
 // Error is framework.Error; it travels as a detail of the gRPC status, and in
@@ -229,7 +291,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -241,7 +303,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -254,7 +316,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Error) GetCode() string {
@@ -308,7 +370,7 @@ type Ops struct {
 
 func (x *Ops) Reset() {
 	*x = Ops{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -320,7 +382,7 @@ func (x *Ops) String() string {
 func (*Ops) ProtoMessage() {}
 
 func (x *Ops) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -333,7 +395,7 @@ func (x *Ops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ops.ProtoReflect.Descriptor instead.
 func (*Ops) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Ops) GetOps() []*Op {
@@ -363,7 +425,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +437,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +450,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Op) GetRef() uint64 {
@@ -463,7 +525,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -475,7 +537,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -488,7 +550,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -515,7 +577,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -527,7 +589,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -540,7 +602,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Outcome) GetRef() uint64 {
@@ -619,7 +681,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +693,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +706,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *QueryRequest) GetGroup() []byte {
@@ -712,7 +774,7 @@ type QueryBatch struct {
 
 func (x *QueryBatch) Reset() {
 	*x = QueryBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -724,7 +786,7 @@ func (x *QueryBatch) String() string {
 func (*QueryBatch) ProtoMessage() {}
 
 func (x *QueryBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -737,7 +799,7 @@ func (x *QueryBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryBatch.ProtoReflect.Descriptor instead.
 func (*QueryBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *QueryBatch) GetQueries() []*QueryRequest {
@@ -756,7 +818,7 @@ type QueryReplies struct {
 
 func (x *QueryReplies) Reset() {
 	*x = QueryReplies{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +830,7 @@ func (x *QueryReplies) String() string {
 func (*QueryReplies) ProtoMessage() {}
 
 func (x *QueryReplies) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +843,7 @@ func (x *QueryReplies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReplies.ProtoReflect.Descriptor instead.
 func (*QueryReplies) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *QueryReplies) GetReplies() []*QueryReply {
@@ -807,7 +869,7 @@ type QueryReply struct {
 
 func (x *QueryReply) Reset() {
 	*x = QueryReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +881,7 @@ func (x *QueryReply) String() string {
 func (*QueryReply) ProtoMessage() {}
 
 func (x *QueryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +894,7 @@ func (x *QueryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReply.ProtoReflect.Descriptor instead.
 func (*QueryReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *QueryReply) GetValue() []byte {
@@ -900,7 +962,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +974,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +987,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SessionRequest) GetGroup() []byte {
@@ -991,7 +1053,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1065,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1078,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *EventsRequest) GetGroup() []byte {
@@ -1064,7 +1126,7 @@ type EventsReply struct {
 
 func (x *EventsReply) Reset() {
 	*x = EventsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1138,7 @@ func (x *EventsReply) String() string {
 func (*EventsReply) ProtoMessage() {}
 
 func (x *EventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1151,7 @@ func (x *EventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsReply.ProtoReflect.Descriptor instead.
 func (*EventsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EventsReply) GetEvents() []*Event {
@@ -1119,7 +1181,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1193,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1206,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Event) GetTopic() []byte {
@@ -1197,7 +1259,7 @@ type CallsRequest struct {
 
 func (x *CallsRequest) Reset() {
 	*x = CallsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1209,7 +1271,7 @@ func (x *CallsRequest) String() string {
 func (*CallsRequest) ProtoMessage() {}
 
 func (x *CallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1222,7 +1284,7 @@ func (x *CallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsRequest.ProtoReflect.Descriptor instead.
 func (*CallsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CallsRequest) GetGroup() []byte {
@@ -1276,7 +1338,7 @@ type CallsReply struct {
 
 func (x *CallsReply) Reset() {
 	*x = CallsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1288,7 +1350,7 @@ func (x *CallsReply) String() string {
 func (*CallsReply) ProtoMessage() {}
 
 func (x *CallsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1301,7 +1363,7 @@ func (x *CallsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsReply.ProtoReflect.Descriptor instead.
 func (*CallsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CallsReply) GetEnds() []*CallEnd {
@@ -1326,7 +1388,7 @@ type CallEnd struct {
 
 func (x *CallEnd) Reset() {
 	*x = CallEnd{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1400,7 @@ func (x *CallEnd) String() string {
 func (*CallEnd) ProtoMessage() {}
 
 func (x *CallEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1413,7 @@ func (x *CallEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEnd.ProtoReflect.Descriptor instead.
 func (*CallEnd) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CallEnd) GetNumber() uint64 {
@@ -1406,7 +1468,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1480,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1493,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TailRequest) GetGroup() []byte {
@@ -1457,7 +1519,7 @@ type TailBatch struct {
 
 func (x *TailBatch) Reset() {
 	*x = TailBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1531,7 @@ func (x *TailBatch) String() string {
 func (*TailBatch) ProtoMessage() {}
 
 func (x *TailBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1544,7 @@ func (x *TailBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailBatch.ProtoReflect.Descriptor instead.
 func (*TailBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TailBatch) GetEntries() []*TailEntry {
@@ -1503,7 +1565,7 @@ type TailEntry struct {
 
 func (x *TailEntry) Reset() {
 	*x = TailEntry{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1577,7 @@ func (x *TailEntry) String() string {
 func (*TailEntry) ProtoMessage() {}
 
 func (x *TailEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1590,7 @@ func (x *TailEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEntry.ProtoReflect.Descriptor instead.
 func (*TailEntry) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TailEntry) GetNumber() uint64 {
@@ -1562,7 +1624,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1636,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1649,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WaitRequest) GetGroup() []byte {
@@ -1613,7 +1675,7 @@ type WaitReply struct {
 
 func (x *WaitReply) Reset() {
 	*x = WaitReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1687,7 @@ func (x *WaitReply) String() string {
 func (*WaitReply) ProtoMessage() {}
 
 func (x *WaitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1700,7 @@ func (x *WaitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitReply.ProtoReflect.Descriptor instead.
 func (*WaitReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WaitReply) GetNumber() uint64 {
@@ -1658,7 +1720,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1670,7 +1732,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1683,7 +1745,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StatusRequest) GetGroups() [][]byte {
@@ -1704,7 +1766,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1716,7 +1778,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1729,7 +1791,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StatusReply) GetNode() []byte {
@@ -1758,7 +1820,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +1832,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +1845,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Replica) GetGroup() []byte {
@@ -1811,7 +1873,7 @@ type CatalogueRequest struct {
 
 func (x *CatalogueRequest) Reset() {
 	*x = CatalogueRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1885,7 @@ func (x *CatalogueRequest) String() string {
 func (*CatalogueRequest) ProtoMessage() {}
 
 func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1898,7 @@ func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueRequest.ProtoReflect.Descriptor instead.
 func (*CatalogueRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CatalogueRequest) GetIncarnation() uint32 {
@@ -1872,7 +1934,7 @@ type CatalogueReply struct {
 
 func (x *CatalogueReply) Reset() {
 	*x = CatalogueReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +1946,7 @@ func (x *CatalogueReply) String() string {
 func (*CatalogueReply) ProtoMessage() {}
 
 func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +1959,7 @@ func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReply.ProtoReflect.Descriptor instead.
 func (*CatalogueReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CatalogueReply) GetIncarnation() uint32 {
@@ -1935,7 +1997,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1947,7 +2009,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1960,7 +2022,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *MemberRequest) GetGroup() []byte {
@@ -2018,7 +2080,7 @@ type MachineRequest struct {
 
 func (x *MachineRequest) Reset() {
 	*x = MachineRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2092,7 @@ func (x *MachineRequest) String() string {
 func (*MachineRequest) ProtoMessage() {}
 
 func (x *MachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2105,7 @@ func (x *MachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRequest.ProtoReflect.Descriptor instead.
 func (*MachineRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MachineRequest) GetGroup() []byte {
@@ -2105,7 +2167,7 @@ type MachineReply struct {
 
 func (x *MachineReply) Reset() {
 	*x = MachineReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2179,7 @@ func (x *MachineReply) String() string {
 func (*MachineReply) ProtoMessage() {}
 
 func (x *MachineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2192,7 @@ func (x *MachineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineReply.ProtoReflect.Descriptor instead.
 func (*MachineReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MachineReply) GetName() string {
@@ -2157,7 +2219,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2231,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2244,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RebuildRequest) GetGroup() []byte {
@@ -2208,7 +2270,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2282,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2295,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AcceptRequest) GetGroup() []byte {
@@ -2252,7 +2314,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2326,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2339,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -2300,7 +2362,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2312,7 +2374,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2325,7 +2387,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -2373,7 +2435,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2385,7 +2447,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2398,7 +2460,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -2425,7 +2487,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2437,7 +2499,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2450,7 +2512,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -2478,7 +2540,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2490,7 +2552,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,7 +2565,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -2533,7 +2595,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2545,7 +2607,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2558,7 +2620,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -2605,7 +2667,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2679,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2692,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -2678,7 +2740,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2690,7 +2752,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2703,7 +2765,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -2717,7 +2779,11 @@ var File_framework_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1bframework/peerpb/peer.proto\x12\x0fdiarchy.peer.v1\"`\n" +
+	"\x1bframework/peerpb/peer.proto\x12\x0fdiarchy.peer.v1\"R\n" +
+	"\x0eProgramRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
+	"\amachine\x18\x02 \x01(\tR\amachine\x12\x10\n" +
+	"\x03try\x18\x03 \x01(\bR\x03try\"`\n" +
 	"\bGreeting\x12\x19\n" +
 	"\bclock_ns\x18\x01 \x01(\x03R\aclockNs\x129\n" +
 	"\n" +
@@ -2912,7 +2978,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xf2\x0f\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\x80\x11\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -2945,7 +3011,9 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\aRestore\x12\x16.diarchy.peer.v1.Chunk\x1a\x1c.diarchy.peer.v1.ReportReply(\x01\x12L\n" +
 	"\fPrepareLevel\x12$.diarchy.peer.v1.PrepareLevelRequest\x1a\x16.diarchy.peer.v1.Empty\x128\n" +
 	"\x06Depart\x12\x16.diarchy.peer.v1.Empty\x1a\x16.diarchy.peer.v1.Empty\x12=\n" +
-	"\x05Greet\x12\x19.diarchy.peer.v1.Greeting\x1a\x19.diarchy.peer.v1.GreetingB-Z+github.com/diarchy/diarchy/framework/peerpbb\x06proto3"
+	"\x05Greet\x12\x19.diarchy.peer.v1.Greeting\x1a\x19.diarchy.peer.v1.Greeting\x12D\n" +
+	"\aProgram\x12\x1f.diarchy.peer.v1.ProgramRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12F\n" +
+	"\vTakeProgram\x12\x1f.diarchy.peer.v1.ProgramRequest\x1a\x16.diarchy.peer.v1.EmptyB-Z+github.com/diarchy/diarchy/framework/peerpbb\x06proto3"
 
 var (
 	file_framework_peerpb_peer_proto_rawDescOnce sync.Once
@@ -2959,124 +3027,129 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_framework_peerpb_peer_proto_goTypes = []any{
-	(*Greeting)(nil),            // 0: diarchy.peer.v1.Greeting
-	(*Recovery)(nil),            // 1: diarchy.peer.v1.Recovery
-	(*PrepareLevelRequest)(nil), // 2: diarchy.peer.v1.PrepareLevelRequest
-	(*Empty)(nil),               // 3: diarchy.peer.v1.Empty
-	(*Error)(nil),               // 4: diarchy.peer.v1.Error
-	(*Ops)(nil),                 // 5: diarchy.peer.v1.Ops
-	(*Op)(nil),                  // 6: diarchy.peer.v1.Op
-	(*Outcomes)(nil),            // 7: diarchy.peer.v1.Outcomes
-	(*Outcome)(nil),             // 8: diarchy.peer.v1.Outcome
-	(*QueryRequest)(nil),        // 9: diarchy.peer.v1.QueryRequest
-	(*QueryBatch)(nil),          // 10: diarchy.peer.v1.QueryBatch
-	(*QueryReplies)(nil),        // 11: diarchy.peer.v1.QueryReplies
-	(*QueryReply)(nil),          // 12: diarchy.peer.v1.QueryReply
-	(*SessionRequest)(nil),      // 13: diarchy.peer.v1.SessionRequest
-	(*EventsRequest)(nil),       // 14: diarchy.peer.v1.EventsRequest
-	(*EventsReply)(nil),         // 15: diarchy.peer.v1.EventsReply
-	(*Event)(nil),               // 16: diarchy.peer.v1.Event
-	(*CallsRequest)(nil),        // 17: diarchy.peer.v1.CallsRequest
-	(*CallsReply)(nil),          // 18: diarchy.peer.v1.CallsReply
-	(*CallEnd)(nil),             // 19: diarchy.peer.v1.CallEnd
-	(*TailRequest)(nil),         // 20: diarchy.peer.v1.TailRequest
-	(*TailBatch)(nil),           // 21: diarchy.peer.v1.TailBatch
-	(*TailEntry)(nil),           // 22: diarchy.peer.v1.TailEntry
-	(*WaitRequest)(nil),         // 23: diarchy.peer.v1.WaitRequest
-	(*WaitReply)(nil),           // 24: diarchy.peer.v1.WaitReply
-	(*StatusRequest)(nil),       // 25: diarchy.peer.v1.StatusRequest
-	(*StatusReply)(nil),         // 26: diarchy.peer.v1.StatusReply
-	(*Replica)(nil),             // 27: diarchy.peer.v1.Replica
-	(*CatalogueRequest)(nil),    // 28: diarchy.peer.v1.CatalogueRequest
-	(*CatalogueReply)(nil),      // 29: diarchy.peer.v1.CatalogueReply
-	(*MemberRequest)(nil),       // 30: diarchy.peer.v1.MemberRequest
-	(*MachineRequest)(nil),      // 31: diarchy.peer.v1.MachineRequest
-	(*MachineReply)(nil),        // 32: diarchy.peer.v1.MachineReply
-	(*RebuildRequest)(nil),      // 33: diarchy.peer.v1.RebuildRequest
-	(*AcceptRequest)(nil),       // 34: diarchy.peer.v1.AcceptRequest
-	(*TakeStateRequest)(nil),    // 35: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 36: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 37: diarchy.peer.v1.PayloadRequest
-	(*StageRequest)(nil),        // 38: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 39: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 40: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 41: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 42: diarchy.peer.v1.ReportReply
+	(*ProgramRequest)(nil),      // 0: diarchy.peer.v1.ProgramRequest
+	(*Greeting)(nil),            // 1: diarchy.peer.v1.Greeting
+	(*Recovery)(nil),            // 2: diarchy.peer.v1.Recovery
+	(*PrepareLevelRequest)(nil), // 3: diarchy.peer.v1.PrepareLevelRequest
+	(*Empty)(nil),               // 4: diarchy.peer.v1.Empty
+	(*Error)(nil),               // 5: diarchy.peer.v1.Error
+	(*Ops)(nil),                 // 6: diarchy.peer.v1.Ops
+	(*Op)(nil),                  // 7: diarchy.peer.v1.Op
+	(*Outcomes)(nil),            // 8: diarchy.peer.v1.Outcomes
+	(*Outcome)(nil),             // 9: diarchy.peer.v1.Outcome
+	(*QueryRequest)(nil),        // 10: diarchy.peer.v1.QueryRequest
+	(*QueryBatch)(nil),          // 11: diarchy.peer.v1.QueryBatch
+	(*QueryReplies)(nil),        // 12: diarchy.peer.v1.QueryReplies
+	(*QueryReply)(nil),          // 13: diarchy.peer.v1.QueryReply
+	(*SessionRequest)(nil),      // 14: diarchy.peer.v1.SessionRequest
+	(*EventsRequest)(nil),       // 15: diarchy.peer.v1.EventsRequest
+	(*EventsReply)(nil),         // 16: diarchy.peer.v1.EventsReply
+	(*Event)(nil),               // 17: diarchy.peer.v1.Event
+	(*CallsRequest)(nil),        // 18: diarchy.peer.v1.CallsRequest
+	(*CallsReply)(nil),          // 19: diarchy.peer.v1.CallsReply
+	(*CallEnd)(nil),             // 20: diarchy.peer.v1.CallEnd
+	(*TailRequest)(nil),         // 21: diarchy.peer.v1.TailRequest
+	(*TailBatch)(nil),           // 22: diarchy.peer.v1.TailBatch
+	(*TailEntry)(nil),           // 23: diarchy.peer.v1.TailEntry
+	(*WaitRequest)(nil),         // 24: diarchy.peer.v1.WaitRequest
+	(*WaitReply)(nil),           // 25: diarchy.peer.v1.WaitReply
+	(*StatusRequest)(nil),       // 26: diarchy.peer.v1.StatusRequest
+	(*StatusReply)(nil),         // 27: diarchy.peer.v1.StatusReply
+	(*Replica)(nil),             // 28: diarchy.peer.v1.Replica
+	(*CatalogueRequest)(nil),    // 29: diarchy.peer.v1.CatalogueRequest
+	(*CatalogueReply)(nil),      // 30: diarchy.peer.v1.CatalogueReply
+	(*MemberRequest)(nil),       // 31: diarchy.peer.v1.MemberRequest
+	(*MachineRequest)(nil),      // 32: diarchy.peer.v1.MachineRequest
+	(*MachineReply)(nil),        // 33: diarchy.peer.v1.MachineReply
+	(*RebuildRequest)(nil),      // 34: diarchy.peer.v1.RebuildRequest
+	(*AcceptRequest)(nil),       // 35: diarchy.peer.v1.AcceptRequest
+	(*TakeStateRequest)(nil),    // 36: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 37: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 38: diarchy.peer.v1.PayloadRequest
+	(*StageRequest)(nil),        // 39: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 40: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 41: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 42: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 43: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
-	1,  // 0: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
-	6,  // 1: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
-	8,  // 2: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
-	4,  // 3: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
-	9,  // 4: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
-	12, // 5: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
-	4,  // 6: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
-	16, // 7: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
-	19, // 8: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
-	22, // 9: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
-	27, // 10: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
-	5,  // 11: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
-	9,  // 12: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
-	10, // 13: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
-	13, // 14: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
-	20, // 15: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
-	23, // 16: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
-	14, // 17: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
-	17, // 18: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
-	17, // 19: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
-	13, // 20: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
-	25, // 21: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
-	28, // 22: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
-	30, // 23: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
-	31, // 24: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
-	31, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	31, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	33, // 27: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	34, // 28: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	35, // 29: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	36, // 30: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	37, // 31: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	38, // 32: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	39, // 33: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	39, // 34: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	40, // 35: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	41, // 36: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 37: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	3,  // 38: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	0,  // 39: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	7,  // 40: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	12, // 41: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	11, // 42: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	3,  // 43: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	21, // 44: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	24, // 45: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	15, // 46: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	18, // 47: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	18, // 48: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	3,  // 49: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	26, // 50: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	29, // 51: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	3,  // 52: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	42, // 53: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	42, // 54: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	32, // 55: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	3,  // 56: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	3,  // 57: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	3,  // 58: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	3,  // 59: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	41, // 60: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	3,  // 61: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	41, // 62: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	41, // 63: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	41, // 64: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	42, // 65: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 66: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	3,  // 67: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	0,  // 68: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	40, // [40:69] is the sub-list for method output_type
-	11, // [11:40] is the sub-list for method input_type
+	2,  // 0: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
+	7,  // 1: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
+	9,  // 2: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
+	5,  // 3: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
+	10, // 4: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
+	13, // 5: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
+	5,  // 6: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
+	17, // 7: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
+	20, // 8: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
+	23, // 9: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
+	28, // 10: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
+	6,  // 11: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
+	10, // 12: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
+	11, // 13: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
+	14, // 14: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
+	21, // 15: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
+	24, // 16: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
+	15, // 17: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
+	18, // 18: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
+	18, // 19: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
+	14, // 20: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
+	26, // 21: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
+	29, // 22: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
+	31, // 23: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
+	32, // 24: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
+	32, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	32, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
+	34, // 27: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	35, // 28: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
+	36, // 29: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	37, // 30: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	38, // 31: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	39, // 32: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	40, // 33: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	40, // 34: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	41, // 35: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	42, // 36: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	3,  // 37: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	4,  // 38: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	1,  // 39: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	0,  // 40: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 41: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	8,  // 42: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	13, // 43: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	12, // 44: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	4,  // 45: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	22, // 46: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	25, // 47: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	16, // 48: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	19, // 49: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	19, // 50: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	4,  // 51: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	27, // 52: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	30, // 53: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	4,  // 54: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	43, // 55: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	43, // 56: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	33, // 57: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	4,  // 58: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	4,  // 59: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	4,  // 60: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	4,  // 61: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	42, // 62: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	4,  // 63: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	42, // 64: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	42, // 65: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	42, // 66: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	43, // 67: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	4,  // 68: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	4,  // 69: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	1,  // 70: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	42, // 71: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	4,  // 72: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	42, // [42:73] is the sub-list for method output_type
+	11, // [11:42] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
 	11, // [11:11] is the sub-list for extension extendee
 	0,  // [0:11] is the sub-list for field type_name
@@ -3093,7 +3166,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   43,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -54,6 +54,8 @@ const (
 	Peer_PrepareLevel_FullMethodName = "/diarchy.peer.v1.Peer/PrepareLevel"
 	Peer_Depart_FullMethodName       = "/diarchy.peer.v1.Peer/Depart"
 	Peer_Greet_FullMethodName        = "/diarchy.peer.v1.Peer/Greet"
+	Peer_Program_FullMethodName      = "/diarchy.peer.v1.Peer/Program"
+	Peer_TakeProgram_FullMethodName  = "/diarchy.peer.v1.Peer/TakeProgram"
 )
 
 // PeerClient is the client API for Peer service.
@@ -127,6 +129,10 @@ type PeerClient interface {
 	// Greet lets two nodes compare their clocks, and the recoveries that they
 	// know of. Older releases do not have this method.
 	Greet(ctx context.Context, in *Greeting, opts ...grpc.CallOption) (*Greeting, error)
+	// Program streams this node's bundle of a deployed program.
+	Program(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
+	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
+	TakeProgram(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (*Empty, error)
 }
 
 type peerClient struct {
@@ -481,6 +487,35 @@ func (c *peerClient) Greet(ctx context.Context, in *Greeting, opts ...grpc.CallO
 	return out, nil
 }
 
+func (c *peerClient) Program(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[8], Peer_Program_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ProgramRequest, Chunk]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_ProgramClient = grpc.ServerStreamingClient[Chunk]
+
+func (c *peerClient) TakeProgram(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Peer_TakeProgram_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -552,6 +587,10 @@ type PeerServer interface {
 	// Greet lets two nodes compare their clocks, and the recoveries that they
 	// know of. Older releases do not have this method.
 	Greet(context.Context, *Greeting) (*Greeting, error)
+	// Program streams this node's bundle of a deployed program.
+	Program(*ProgramRequest, grpc.ServerStreamingServer[Chunk]) error
+	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
+	TakeProgram(context.Context, *ProgramRequest) (*Empty, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -648,6 +687,12 @@ func (UnimplementedPeerServer) Depart(context.Context, *Empty) (*Empty, error) {
 }
 func (UnimplementedPeerServer) Greet(context.Context, *Greeting) (*Greeting, error) {
 	return nil, status.Error(codes.Unimplemented, "method Greet not implemented")
+}
+func (UnimplementedPeerServer) Program(*ProgramRequest, grpc.ServerStreamingServer[Chunk]) error {
+	return status.Error(codes.Unimplemented, "method Program not implemented")
+}
+func (UnimplementedPeerServer) TakeProgram(context.Context, *ProgramRequest) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method TakeProgram not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -1124,6 +1169,35 @@ func _Peer_Greet_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Program_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ProgramRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(PeerServer).Program(m, &grpc.GenericServerStream[ProgramRequest, Chunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_ProgramServer = grpc.ServerStreamingServer[Chunk]
+
+func _Peer_TakeProgram_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProgramRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).TakeProgram(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_TakeProgram_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).TakeProgram(ctx, req.(*ProgramRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1215,6 +1289,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Greet",
 			Handler:    _Peer_Greet_Handler,
 		},
+		{
+			MethodName: "TakeProgram",
+			Handler:    _Peer_TakeProgram_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -1258,6 +1336,11 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Restore",
 			Handler:       _Peer_Restore_Handler,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "Program",
+			Handler:       _Peer_Program_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "framework/peerpb/peer.proto",

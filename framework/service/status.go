@@ -222,6 +222,8 @@ type NodeInfo struct {
 	Cluster    engine.UUID `json:"cluster"`
 	// Engines are the names of the node's engines; nil if it has not reported them.
 	Engines []string `json:"engines,omitempty"`
+	// Deploy is nil for a node that takes no deployed programs.
+	Deploy *DeployStatus `json:"deploy,omitempty"`
 	// Zone is the node's zone according to the catalogue. Only Service.Nodes sets it.
 	Zone string `json:"zone,omitempty"`
 	// Level is the highest feature level that the node's release works at. The value 0 stands

@@ -90,6 +90,8 @@ const (
 	UpgradeTerms = 5
 	// Capturing: a follower in a long capture reports its machine as running, because all leaders know the condition "capturing".
 	Capturing = 5
+	// Deploys: the catalogue lists deployed programs, and nodes send them to each other.
+	Deploys = 5
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/programs"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
@@ -54,6 +56,11 @@ func InMemory(log *slog.Logger) *Dir {
 }
 
 func (d *Dir) join(names ...string) string { return filepath.Join(d.path, filepath.Join(names...)) }
+
+// Programs returns the store of deployed programs. The arguments are those of programs.NewStore.
+func (d *Dir) Programs(signers func() (programs.Signers, error), disk func() service.Room) *programs.Store {
+	return programs.NewStore(d.fs, d.join("programs"), signers, disk)
+}
 
 // GroupPath is the directory that has everything of a group's replica.
 func (d *Dir) GroupPath(id engine.UUID) string { return d.join(groupsDir, id.String()) }

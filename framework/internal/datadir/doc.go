@@ -9,6 +9,7 @@
 //	node.json               Node
 //	catalogue.json          the newest catalogue seen: the node finds its groups and
 //	                        peers in it while the system group is down
+//	programs/               deployed programs: programs.Store
 //	groups/UUID/group.json  Record
 //	groups/UUID/replica/    GroupConfig.Dir of the replica
 //	groups/UUID/contradicted.json

@@ -1,11 +1,13 @@
 package view
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // View is the catalogue as this node knows it. It may be out of date, and it is
@@ -78,6 +80,14 @@ func (v *View) NeedsLevel(what string, least int) error {
 		return engine.ErrUnsupported.Because("the cluster is at feature level %d, and %s needs level %d: see 'diarchy upgrade status'", now, what, least)
 	}
 	return nil
+}
+
+// CheckDeployed returns an error if a machine is a deployed program that is not listed for the group.
+func (v *View) CheckDeployed(group, machine string) error {
+	if !service.IsDeployed(machine) || v.State.Program(group, machine) != nil {
+		return nil
+	}
+	return cmp.Or(v.NeedsLevel("a deployed program", level.Deploys), catalogue.NotDeployed(group, machine))
 }
 
 // KeepResultBytes fills in result_bytes from the existing group if the spec leaves it out.

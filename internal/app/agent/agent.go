@@ -163,7 +163,7 @@ func (a *Agent) logStart(warnings config.Problems) {
 
 // hideFromPlugins protects this process before the first plugin starts.
 func (a *Agent) hideFromPlugins(c *config.Config) {
-	if len(c.Plugins) == 0 {
+	if len(c.Plugins) == 0 && c.Deploy.SignersFile == "" {
 		return
 	}
 	if err := keepPrivate(); err != nil {

@@ -41,7 +41,7 @@ func (p Program) checks() []func(*config.Config) (string, error) {
 			return "client.advertise", discovery.CheckClientAddr(c.Client.Advertise)
 		},
 		func(*config.Config) (string, error) { return "traces", tracing.Check() },
-		checkAnnounced, checkGossipKeys, checkCertificates, checkTokens, p.checkTiming, checkBackup,
+		checkAnnounced, checkGossipKeys, checkCertificates, checkTokens, p.checkTiming, checkBackup, checkSigners, checkDeployedProcess,
 	}
 }
 

@@ -94,7 +94,7 @@ func (a *Agent) openMember(ctx context.Context) error {
 	}
 	conf := member.Config{
 		Node: framework.NodeConfig{
-			Name: c.Name, DataDir: c.DataDir, Engines: a.program.Engines, Machines: a.machine,
+			Name: c.Name, DataDir: c.DataDir, Engines: a.program.Engines, Machines: a.machine, Deploy: a.deployConfig(),
 			ManualUpgrade: c.ManualUpgrade, Leave: a.askToLeave, Zone: c.Zone, ReplaceAfter: c.ReplaceAfter, BalanceLeaders: c.BalanceLeaders,
 			PeerAddr: c.Peer.Advertise, ClientAddr: c.Client.Advertise, GossipAddr: c.Gossip.Advertise,
 			Heartbeat: c.Timing.Heartbeat, Election: c.Timing.Election,

@@ -63,6 +63,7 @@ func (c *Config) Check(known Known) Problems {
 	k.addresses()
 	k.security()
 	k.choices()
+	k.deploy()
 	for i := range c.Plugins {
 		k.plugin(&c.Plugins[i])
 	}

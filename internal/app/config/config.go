@@ -39,6 +39,7 @@ type Config struct {
 	Timing         Timing
 	Snapshots      Snapshots
 	Backup         Backup
+	Deploy         Deploy
 	Plugins        []Plugin
 	Groups         []Group
 	// Secrets has what looks like a secret in the sources. Problems are without it already.

@@ -173,6 +173,20 @@ backup {
     credentials_file = "keys"
   }
 }
+deploy {
+  signers_file   = "signers"
+  user           = "machines"
+  env            = { REGION = "eu" }
+  python         = "/bin/sh"
+  node           = "/bin/sh"
+  batch_deadline = "20s"
+  load_deadline  = "2m"
+  limits {
+    memory     = 4096
+    open_files = 64
+    answer     = 2048
+  }
+}
 `
 
 // files creates the files that the configuration names, and returns their directory.
@@ -228,6 +242,10 @@ func TestEveryKeyIsRead(t *testing.T) {
 			Schedule: "@daily", To: "s3://backups/blue", Keep: 14, KeepFor: 720 * time.Hour, Recipients: []string{"age1x"},
 			S3: S3{Endpoint: "https://s3.example.org", Region: "eu-1", PathStyle: true, CredentialsFile: "keys"},
 		},
+		Deploy: Deploy{SignersFile: "signers", Python: "/bin/sh", Node: "/bin/sh", Process: Plugin{
+			User: "machines", Env: map[string]string{"REGION": "eu"}, BatchDeadline: 20 * time.Second, LoadDeadline: 2 * time.Minute,
+			Limits: PluginLimits{Memory: 4096, OpenFiles: 64, Answer: 2048},
+		}},
 	}
 	if !reflect.DeepEqual(c, want) {
 		t.Fatalf("read\n%+v\nexpected\n%+v", c, want)

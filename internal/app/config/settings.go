@@ -65,6 +65,16 @@ var nodeSettings = []setting[Config]{
 	{"backup.s3.region", "region of the S3 bucket", func(c *Config) any { return &c.Backup.S3.Region }},
 	{"backup.s3.path_style", "put the bucket into the path of URLs, not into the host name", func(c *Config) any { return &c.Backup.S3.PathStyle }},
 	{"backup.s3.credentials_file", "file with the keys for S3, like ~/.aws/credentials (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY)", func(c *Config) any { return &c.Backup.S3.CredentialsFile }},
+	{"deploy.signers_file", "file with the SSH keys that may sign programs for 'diarchy deploy' (default: the node takes none)", func(c *Config) any { return &c.Deploy.SignersFile }},
+	{"deploy.user", "account that deployed programs run as (default: the node's own)", func(c *Config) any { return &c.Deploy.Process.User }},
+	{"deploy.env", "environment of deployed programs: KEY=VALUE,…", func(c *Config) any { return &c.Deploy.Process.Env }},
+	{"deploy.python", "interpreter of deployed programs in Python (default /usr/bin/python3)", func(c *Config) any { return &c.Deploy.Python }},
+	{"deploy.node", "interpreter of deployed programs in TypeScript (default /usr/bin/node)", func(c *Config) any { return &c.Deploy.Node }},
+	{"deploy.batch_deadline", "time limit of a deployed program for a batch (default 30s)", func(c *Config) any { return &c.Deploy.Process.BatchDeadline }},
+	{"deploy.load_deadline", "time limit of a deployed program for loading its state (default 10m)", func(c *Config) any { return &c.Deploy.Process.LoadDeadline }},
+	{"deploy.limits.memory", "memory of each deployed program's process (default: no limit)", func(c *Config) any { return size{&c.Deploy.Process.Limits.Memory} }},
+	{"deploy.limits.open_files", "open files of each deployed program's process", func(c *Config) any { return &c.Deploy.Process.Limits.OpenFiles }},
+	{"deploy.limits.answer", "maximum size of one message from a deployed program", func(c *Config) any { return sizeInt{&c.Deploy.Process.Limits.Answer} }},
 }
 
 var pluginSettings = []setting[Plugin]{

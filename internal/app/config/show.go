@@ -15,7 +15,11 @@ import (
 // contain passwords.
 func (c *Config) WithoutSecrets() string {
 	b := &strings.Builder{}
-	show(b, "", nodeSettings, c)
+	node := *c
+	if n := len(c.Deploy.Process.Env); n > 0 {
+		node.Deploy.Process.Env = map[string]string{"number of variables": fmt.Sprint(n)}
+	}
+	show(b, "", nodeSettings, &node)
 	for i := range c.Plugins {
 		p := c.Plugins[i]
 		p.Args, p.Env = hidden(p.Args), map[string]string{"number of variables": fmt.Sprint(len(p.Env))}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"math/big"
 	"strconv"
@@ -99,6 +100,15 @@ func setText(into any, s string) error {
 		*to = strings.FieldsFunc(s, func(r rune) bool { return r == ',' })
 		for i, element := range *to {
 			(*to)[i] = strings.TrimSpace(element)
+		}
+	case *map[string]string:
+		*to = map[string]string{}
+		for _, pair := range strings.FieldsFunc(s, func(r rune) bool { return r == ',' }) {
+			key, value, ok := strings.Cut(pair, "=")
+			if !ok {
+				return errors.New("expected KEY=VALUE, and commas between several")
+			}
+			(*to)[strings.TrimSpace(key)] = value
 		}
 	default:
 		return fmt.Errorf("cannot be set from text")

@@ -1,0 +1,283 @@
+package framework_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/programs"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/testkit/signed"
+	"github.com/diarchy/diarchy/raftengine"
+	"github.com/diarchy/diarchy/vsrengine"
+)
+
+const (
+	ann, bob     = signed.Key("ann"), signed.Key("bob")
+	programGrace = 20 * time.Second
+)
+
+// deployRig has nodes whose programs are texts. All run the machine "notes", but those that say "broken".
+type deployRig struct {
+	*rig
+	nodes []*rigNode
+	keys  sync.Map // by node, if its key is not Ann's
+	ran   sync.Map // "NODE: PROGRAM"
+}
+
+func onDeployRigs(t *testing.T, count int, test func(*testing.T, *deployRig)) {
+	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := &deployRig{rig: newRig(t, driver)}
+				r.tune = func(c *NodeConfig) { c.Deploy, c.Tick = r.config(c.Name), 250*time.Millisecond }
+				r.nodes = r.form(count)
+				r.atLevel(level.Max, r.nodes...)
+				test(t, r)
+			})
+		})
+	}
+}
+
+func (r *deployRig) config(node string) DeployConfig {
+	return DeployConfig{
+		Grace: programGrace,
+		Signers: func() (programs.Signers, error) {
+			key, _ := r.keys.LoadOrStore(node, ann)
+			return key.(signed.Key).Allowed("notes"), nil
+		},
+		Start: func(_ context.Context, _ string, b programs.Bundle) (fsm.Machine, error) {
+			var text strings.Builder
+			if err := b.Extract(&text, programs.ThisSystem); err != nil {
+				return nil, err
+			}
+			if r.ran.Store(node+": "+text.String(), true); text.String() == "broken" {
+				return nil, errors.New("it is broken")
+			}
+			return &notes{}, nil
+		},
+	}
+}
+
+func (r *deployRig) put(key signed.Key, group, program string) (service.ProgramReport, error) {
+	bundle, _ := key.Bundle("notes", "1", program)
+	return r.nodes[0].PutProgram(r.ctx(time.Minute), group, "somebody", bytes.NewReader(bundle))
+}
+
+// deploy creates or upgrades the group "notes".
+func (r *deployRig) deploy(program string) (machine string) {
+	r.t.Helper()
+	list, err := r.nodes[0].Programs(r.ctx(time.Minute), "notes")
+	r.must(err)
+	rep, err := r.put(ann, "notes", program)
+	r.must(err)
+	if list.Machine == "" {
+		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: rep.Machine, Replicas: 3})
+	} else {
+		_, err = r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", rep.Machine)
+	}
+	r.must(err)
+	r.propose(r.nodes[0], "notes", program)
+	return rep.Machine
+}
+
+func (r *deployRig) runs(machine string, nodes ...*rigNode) {
+	r.t.Helper()
+	for _, n := range nodes {
+		r.eventually(n.name+" runs "+machine, func() bool {
+			s, _ := n.LocalStatus("notes")
+			return s.Machine.State == "running" && s.Machine.Machine == machine
+		})
+	}
+}
+
+func (r *deployRig) restart(i int) *rigNode {
+	r.stop(r.nodes[i].name)
+	r.nodes[i] = r.start(r.nodes[i].name)
+	return r.nodes[i]
+}
+
+func programFiles(n *rigNode) []string {
+	files, _ := filepath.Glob(filepath.Join(n.dir, "programs", "*"))
+	return files
+}
+
+func TestEachNodeChecksTheKey(t *testing.T) {
+	onDeployRigs(t, 4, func(t *testing.T, r *deployRig) {
+		r.keys.Store("n2", bob)
+		first := r.deploy("first")
+		if placed := r.status(r.nodes[0], "notes").Placed; slices.Contains(placed, r.nodes[1].id) {
+			t.Fatal("the group is on a node that refuses its program")
+		}
+		r.keys.Store("n3", bob)
+		if _, err := r.put(ann, "notes", "second"); !errors.Is(err, engine.ErrDenied) || !strings.Contains(err.Error(), "node n3") {
+			t.Errorf("a key that one member has removed: %v", err)
+		}
+		// The other members have that file, but the catalogue does not list it.
+		_, second := ann.Bundle("notes", "1", "second")
+		if _, err := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", second); !errors.Is(err, ErrInvalid) {
+			t.Errorf("an upgrade to a program that was refused: %v", err)
+		}
+		if _, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "other", Machine: first}); !errors.Is(err, ErrInvalid) {
+			t.Errorf("another group with this one's program: %v", err)
+		}
+		if err := r.nodes[0].GetProgram(r.ctx(time.Minute), "other", first, new(bytes.Buffer)); !errors.Is(err, ErrInvalid) {
+			t.Errorf("this group's program under another's name: %v", err)
+		}
+		if _, err := r.put(ann, "other", "broken"); !errors.Is(err, ErrInvalid) && !errors.Is(err, engine.ErrDenied) {
+			t.Errorf("a first program that does not start: %v", err)
+		}
+		// The catalogue and a peer both offer the program to a new member.
+		_ = r.nodes[0].Replace(r.ctx(10*time.Second), "notes", "n4", "n2", false)
+		r.eventually("n2 says why it has no machine", func() bool {
+			s, _ := r.nodes[1].LocalStatus("notes")
+			return strings.Contains(s.Machine.Err, "does not allow the key")
+		})
+		if _, ran := r.ran.Load("n2: first"); ran || len(programFiles(r.nodes[1])) > 0 {
+			t.Error("a node has taken a program that it does not allow")
+		}
+		var passedOn bytes.Buffer
+		r.must(r.nodes[1].GetProgram(r.ctx(time.Minute), "notes", first, &passedOn))
+		if want, _ := ann.Bundle("notes", "1", "first"); !bytes.Equal(passedOn.Bytes(), want) {
+			t.Errorf("a node without the program sends %q", &passedOn)
+		}
+	})
+}
+
+func TestRemovedKeyStopsNothing(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		machine := r.deploy("first")
+		for _, n := range r.nodes {
+			r.keys.Store(n.name, bob)
+		}
+		r.runs(machine, r.restart(1))
+		named := func() bool {
+			return slices.ContainsFunc(r.health(r.nodes[0]).Problems, func(p service.Problem) bool {
+				return p.Name == "key-removed" && slices.Equal(p.Groups, []string{"notes"}) && strings.Contains(p.Text, strings.TrimPrefix(machine, "deployed:"))
+			})
+		}
+		r.eventually("the status names the program", named)
+		r.stop("n3")
+		rep, err := r.put(bob, "notes", "first")
+		if err != nil || !slices.Equal(rep.Absent, []string{"n3"}) {
+			t.Fatalf("signed again: %+v, %v", rep, err)
+		}
+		r.nodes[2] = r.start("n3")
+		r.runs(machine, r.nodes...)
+		time.Sleep(5 * time.Second) // so that n3 has judged its key
+		r.eventually("all have the new signature", func() bool { return !named() })
+	})
+}
+
+func TestProgramsAreFetched(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		r.deploy("first")
+		r.stop("n3")
+		r.deploy("second")
+		last := r.deploy("third")
+		r.nodes[2] = r.start("n3")
+		r.runs(last, r.nodes...)
+		r.eventually("n3 has all programs", func() bool { return len(programFiles(r.nodes[2])) == 3 })
+		r.stop("n2")
+		for _, file := range programFiles(r.nodes[1]) {
+			b, _ := os.ReadFile(file)
+			r.must(os.WriteFile(file, append(b[:len(b)-1], '!'), 0o600))
+		}
+		r.nodes[1] = r.start("n2")
+		r.runs(last, r.nodes...)
+		for ran := range r.ran.Range {
+			if strings.HasSuffix(ran.(string), "!") {
+				t.Errorf("a changed program has run: %s", ran)
+			}
+		}
+		r.stop("n2")
+		r.stop("n3")
+		if _, err := r.put(ann, "notes", "fourth"); !errors.Is(err, ErrNoQuorum) || engine.HappenedOf(err) != engine.No {
+			t.Errorf("a program on a minority: %v", err)
+		}
+	})
+}
+
+func TestOldProgramsGo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &deployRig{rig: newRig(t, raftengine.Driver())}
+		r.tune = func(c *NodeConfig) { c.Deploy, c.Tick = r.config(c.Name), 250*time.Millisecond }
+		r.nodes = r.form(3)
+		r.atLevel(level.Max, r.nodes...)
+		rep, err := r.put(ann, "notes", "first")
+		r.must(err)
+		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: rep.Machine, Options: map[string]string{"trailing_logs": "100"}})
+		r.must(err)
+		r.propose(r.nodes[0], "notes", "first")
+		var last string
+		for i := range catalogue.ProgramsKept + 2 {
+			last = r.deploy(fmt.Sprint("build ", i))
+		}
+		_, neverRan := r.put(ann, "notes", "tried")
+		_, noGroup := r.put(ann, "other", "tried")
+		r.must(errors.Join(neverRan, noGroup))
+		settlesAt := func(want int, why string) {
+			t.Helper()
+			time.Sleep(3 * programGrace)
+			list, err := r.nodes[0].Programs(r.ctx(time.Minute), "notes")
+			if files := programFiles(r.nodes[0]); err != nil || len(list.Programs) != want || len(files) != want {
+				t.Fatalf("%s: %d programs and %d files, expected %d: %v", why, len(list.Programs), len(files), want, err)
+			}
+		}
+		settlesAt(catalogue.ProgramsKept+3, "the log has all that have run")
+		r.stop("n3")
+		cutLogs := func() {
+			for range 200 {
+				r.propose(r.nodes[0], "notes", "a note")
+			}
+			for _, n := range r.cluster.Running() {
+				r.eventually("the leadership moves", func() bool { return n.Node.Transfer(r.ctx(time.Minute), "notes", n.Info.Name) == nil })
+				_, err := n.Node.TakeSnapshot(r.ctx(time.Minute), "notes")
+				r.must(err)
+			}
+		}
+		cutLogs()
+		settlesAt(catalogue.ProgramsKept+3, "a replica does not answer")
+		r.nodes[2] = r.start("n3")
+		cutLogs()
+		settlesAt(catalogue.ProgramsKept+1, "no log reaches back")
+		fresh := r.start("n4") // the group's first program is gone
+		r.must(fresh.Join(r.ctx(time.Minute), r.nodes[0].Cluster()))
+		r.registered(fresh)
+		r.must(r.nodes[0].Replace(r.ctx(time.Minute), "notes", "n3", "n4", false))
+		r.runs(last, fresh)
+		r.must(r.nodes[0].DestroyGroup(r.ctx(time.Minute), "notes", "notes"))
+		settlesAt(0, "the group is destroyed")
+	})
+}
+
+func TestDeployingNeedsItsLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &deployRig{rig: newOldRig(t, newSharedWorld().driver())}
+		r.tune = func(c *NodeConfig) { c.Deploy, c.ManualUpgrade = r.config(c.Name), true }
+		r.nodes = r.form(3)
+		r.create(r.nodes[0], "notes", 3)
+		rep, put := r.put(ann, "notes", "first")
+		_, created := r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "other", Machine: rep.Machine})
+		_, upgraded := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", rep.Machine)
+		for _, err := range []error{put, created, upgraded} {
+			if !errors.Is(err, ErrUnsupported) || len(programFiles(r.nodes[0])) > 0 {
+				t.Errorf("%v, and the files %v", err, programFiles(r.nodes[0]))
+			}
+		}
+	})
+}
