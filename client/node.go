@@ -25,6 +25,7 @@ type node struct {
 	addr      string
 	rpc       pb.DiarchyClient
 	transport *http.Transport
+	base      string // of its URLs
 	watches   watchCalls
 
 	configured bool        // addr is in Config.Addresses
@@ -48,9 +49,9 @@ const idleFor = time.Minute
 func newNode(c *Client, addr string) *node {
 	n := &node{c: c, addr: addr, configured: slices.Contains(c.cfg.Addresses, addr)}
 	p := new(http.Protocols)
-	base := "http://" + addr
+	n.base = "http://" + addr
 	if c.cfg.TLS != nil {
-		base = "https://" + addr
+		n.base = "https://" + addr
 		p.SetHTTP2(true)
 	} else {
 		p.SetUnencryptedHTTP2(true)
@@ -65,7 +66,7 @@ func newNode(c *Client, addr string) *node {
 	if c.cfg.TLS != nil {
 		n.transport.TLSClientConfig = c.cfg.TLS.Clone()
 	}
-	n.rpc = pb.NewDiarchyClient(n, base, connect.WithGRPC())
+	n.rpc = pb.NewDiarchyClient(n, n.base, connect.WithGRPC())
 	return n
 }
 

@@ -27,11 +27,13 @@ import (
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/testkit/desk"
 	"github.com/diarchy/diarchy/internal/testkit/noderig"
+	"github.com/diarchy/diarchy/internal/testkit/signed"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/server"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -246,6 +248,10 @@ func TestAnswersFitTheOpenAPI(t *testing.T) {
 				for _, name := range []string{"n1", "n2", "n3"} {
 					addr = cmp.Or(addr, c.Serve(framework.NodeConfig{
 						Name: name, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
+						Deploy: framework.DeployConfig{
+							Signers: func() (programs.Signers, error) { return signed.Key("ann").Allowed("kv"), nil },
+							Start:   func(context.Context, string, programs.Bundle) (fsm.Machine, error) { return kv.New(), nil },
+						},
 						Machines: func(group, _ string) (fsm.Factory, error) {
 							if group == "desk" {
 								return desk.New, nil
@@ -363,6 +369,14 @@ func useGroups(a *describedAPI, otherEngine string) {
 	const g = "group=kv"
 	to := `body={"engine": "` + otherEngine + `"}`
 	a.call(200, "getChecksum", g)
+	bundle, machine := signed.Key("ann").Bundle("kv", "2", "a program")
+	stranger, _ := signed.Key("bob").Bundle("kv", "2", "a program")
+	a.call(403, "sendProgram", g, "body="+string(stranger))
+	a.call(400, "sendProgram", g, "body="+string(bundle[:len(bundle)-1]))
+	a.call(200, "sendProgram", g, "body="+string(bundle))
+	if list := a.call(200, "listPrograms", g).text; !strings.Contains(list, `"by":"client.token_file"`) || a.call(200, "fetchProgram", g, "machine="+machine).text != string(bundle) {
+		a.t.Errorf("the program is not as it was sent: %s", list)
+	}
 	a.call(200, "switchEngine", g, `body={"engine": "vsr", "durability": "memory", "options": {"pipeline": "4"}}`, "dry_run=true")
 	a.call(202, "switchEngine", g, to)
 	useStatus(a)

@@ -26,7 +26,7 @@ var tags = []object{
 	{"name": "machines", "description": "Commands, queries and events of any state machine."},
 	{"name": "keys", "description": "The key-value machine."},
 	{"name": "sessions", "description": "Safe retries, timeouts, and answers that come later."},
-	{"name": "groups", "description": "The status, backups and engines of groups."},
+	{"name": "groups", "description": "The status, backups, programs and engines of groups."},
 	{"name": "cluster", "description": "The health of the cluster and of this node."},
 	{"name": "internal", "description": "For the live page, profilers and the Go client. Other clients need none of these."},
 }
@@ -168,6 +168,19 @@ var operations = map[string]operation{
 		tag: "groups", id: "restoreBackup", summary: "Restore a backup, completely or not at all",
 		body: asBytes, answers: gives("The group has the backup's state, and a new history.", asJSON(service.SnapshotReport{})),
 	},
+	"GET " + programsPath: {
+		tag: "groups", id: "listPrograms", summary: "List a group's deployed programs", more: "The group need not exist yet.",
+		answers: gives("The programs, and the systems to build for.", asJSON(service.Programs{})),
+	},
+	"POST " + programsPath: {
+		tag: "groups", id: "sendProgram", summary: "Send a signed program to a group's nodes",
+		more: "The body is a bundle, as docs/deploying.md describes it. No group changes: create or upgrade it with the answer's `machine`.",
+		body: asBytes, errors: []string{pb.CodeNoRoom}, answers: gives("The program is on the nodes, and in the catalogue.", asJSON(service.ProgramReport{})),
+	},
+	"GET " + programsPath + "/{machine}": {
+		tag: "groups", id: "fetchProgram", summary: "Fetch a deployed program", errors: []string{pb.CodeConflict},
+		answers: gives("Its bundle.", asBytes),
+	},
 	"PUT /v1/groups/{group}/switch": {
 		tag: "groups", id: "switchEngine", summary: "Switch a group's engine, durability or options", more: "What the body leaves out stays.",
 		params: map[string]parameter{"wait": {aDuration, "Wait this long for the end of the switch."}},
@@ -245,6 +258,7 @@ var parameters = map[string]parameter{
 	"{key}":     {aText, "The key. A slash in it may be encoded or not."},
 	"{session}": {aSession, "The session's id: 128 random bits that you choose."},
 	"{call}":    {aCount, "The number of the command that waits: `index` in the error `waiting`."},
+	"{machine}": {aText, "The name of a deployed program, which begins with `deployed:`."},
 	"{name}":    {aText, "The profile's name, such as `heap`."},
 
 	"timeout":     {aDuration, "How long the request may take: 10s unless given, at most 10m."},

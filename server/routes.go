@@ -73,6 +73,9 @@ func (s *Server) routeTable() []route {
 		{"GET", eventsPath, need{reader, topicData}, "topic prefix after", s.getGroupEvents},
 		{"GET", "/v1/groups/{group}/snapshot", need{reader, groupData}, "consistency", s.getSnapshot},
 		{"PUT", "/v1/groups/{group}/snapshot", need{admin, groupData}, "any_version", s.putSnapshot},
+		{"GET", programsPath, need{reader, groupData}, "", s.onPrograms(listPrograms)},
+		{"POST", programsPath, need{admin, groupData}, "", s.onPrograms(postProgram)},
+		{"GET", programsPath + "/{machine}", need{reader, groupData}, "", s.onPrograms(getProgram)},
 		{"PUT", "/v1/groups/{group}/switch", need{admin, groupData}, "dry_run wait timeout", s.putSwitch},
 		{"DELETE", "/v1/groups/{group}/switch", need{admin, groupData}, "timeout", s.deleteSwitch},
 		{"PUT", sessionRoute, need{writer, groupStatus}, "ordered ttl timeout", s.putSession},
@@ -122,8 +125,8 @@ type request struct {
 	audited proto.Message
 }
 
-// vars are the values of {group}, {session}, {call} and {key} in a route's path.
-type vars struct{ group, session, call, key string }
+// vars are the values of {group}, {session}, {call}, {machine} and {key} in a route's path.
+type vars struct{ group, session, call, machine, key string }
 
 func (v *vars) set(name, value string) {
 	switch name {
@@ -133,6 +136,8 @@ func (v *vars) set(name, value string) {
 		v.session = value
 	case "call":
 		v.call = value
+	case "machine":
+		v.machine = value
 	case "key":
 		v.key = value
 	}
