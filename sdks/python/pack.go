@@ -41,6 +41,11 @@ func Name(dir string) string {
 // machine.py, the modules and packages that it imports, and their data files, but no tests. It adds [Package]
 // unless the project has its own copy. Equal files give equal bytes.
 func Pack(dir, interpreter string) ([]byte, error) {
+	return pack(dir, interpreter, func(map[string][]byte) error { return nil })
+}
+
+// pack lets a function add to the project's files.
+func pack(dir, interpreter string, addMore func(files map[string][]byte) error) ([]byte, error) {
 	header, err := shebang.Command{Interpreter: interpreter}.Header()
 	if err != nil {
 		return nil, fmt.Errorf("%w, such as /usr/bin/python3", err)
@@ -52,6 +57,9 @@ func Pack(dir, interpreter string) ([]byte, error) {
 	files["__main__.py"] = launcher
 	if err := addImported(files, os.DirFS(dir)); err != nil {
 		return nil, fmt.Errorf("read the project in %s: %w", dir, err)
+	}
+	if err := addMore(files); err != nil {
+		return nil, err
 	}
 	for _, name := range slices.Collect(maps.Keys(files)) {
 		for at := path.Dir(name); at != "."; at = path.Dir(at) {
