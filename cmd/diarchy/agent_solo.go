@@ -42,8 +42,11 @@ func devNodeHome(cmd *cobra.Command) (*dev.Home, error) {
 
 var devNodePorts = map[string]int{"gossip-bind": 7946, "peer-bind": 7950, "client-bind": 7960}
 
-// addDevGroup adds a key-value group if no group is configured.
+// addDevGroup adds a key-value group if no group is configured, and lets this user deploy if nobody may.
 func addDevGroup(c *config.Config, problems config.Problems) config.Problems {
+	if problems.Err() == nil && c.Deploy.SignersFile == "" {
+		c.Deploy = devDeploy()
+	}
 	if problems.Err() == nil && len(c.Groups) == 0 {
 		c.Groups = append(c.Groups, config.Group{Name: "kv", Engine: "raft", Machine: "builtin:kv", Replicas: 1, Durability: "disk"})
 	}

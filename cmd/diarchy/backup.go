@@ -266,6 +266,8 @@ func backupInspectCommand(stdio) *cobra.Command {
 			problem := r.Error
 			if r.Destroyed {
 				problem = "destroyed while the backup was taken"
+			} else if problem == "" && r.NoProgram != "" {
+				problem = "without its program: " + r.NoProgram
 			}
 			rows = append(rows, []string{r.Name, g.Engine, g.Machine, fmt.Sprint(r.Number), bytesText(r.Bytes), orDash(problem)})
 		}
@@ -287,6 +289,7 @@ func backupVerifyCommand(stdio) *cobra.Command {
 		Example: "  diarchy backup verify cluster.backup\n  diarchy backup verify -c /etc/diarchy/node.hcl --identity key.txt", Args: between(nil, []string{"FILE"}),
 	}
 	var o backup.RestoreOptions
+	signAgainFlag(cmd)
 	anyVersionFlag(cmd, &o.AnyVersion)
 	keysOf := identityFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -309,6 +312,7 @@ func backupRestoreCommand(stdio) *cobra.Command {
 	}
 	cmd.Flags().StringArrayVar(&o.Only, "group", nil, "restore only this group; may be repeated")
 	cmd.Flags().StringArrayVar(&o.Replace, "confirm", nil, "replace the data of this group; may be repeated")
+	signAgainFlag(cmd)
 	anyVersionFlag(cmd, &o.AnyVersion)
 	keysOf := identityFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -321,11 +325,20 @@ func anyVersionFlag(cmd *cobra.Command, to *bool) {
 	cmd.Flags().BoolVar(to, "any-version", false, "load the data even if a newer version of the group's machine wrote it")
 }
 
+func signAgainFlag(cmd *cobra.Command) {
+	cmd.Flags().String("key", "", "sign the backup's deployed programs again with this SSH key, if the nodes no longer allow theirs")
+}
+
 type restoreFunc func(context.Context, backup.Cluster, io.ReadSeeker, backup.RestoreOptions) ([]backup.Outcome, error)
 
 // restoreWith restores or verifies a backup, and prints what became of each group.
 func restoreWith(cmd *cobra.Command, args []string, keysOf func() ([]backup.Identity, error), o backup.RestoreOptions, f restoreFunc) error {
 	var err error
+	if key, _ := cmd.Flags().GetString("key"); key != "" {
+		if o.Sign, err = signerOf(cmd, key); err != nil {
+			return err
+		}
+	}
 	o.TempDir = workDir()
 	if o.Keys, err = keysOf(); err != nil {
 		return err

@@ -54,7 +54,7 @@ func (c clusterClient) GroupStatus(ctx context.Context, group string) (service.G
 		out.Replicas = append(out.Replicas, service.ReplicaStatus{
 			Node: engine.NodeID(r.GetNode()), Reachable: r.GetReachable(), Number: r.GetNumber(),
 			Applied: engine.Position(r.GetApplied()), Last: engine.Position(r.GetLast()),
-			Machine: service.MachineStatus{State: r.GetMachine().GetState(), Err: r.GetMachine().GetError()},
+			Machine: service.MachineStatus{Machine: r.GetMachine().GetRuns(), State: r.GetMachine().GetState(), Err: r.GetMachine().GetError()},
 		})
 	}
 	return out, nil
@@ -86,6 +86,15 @@ func (c clusterClient) Upgrade(ctx context.Context, group, machine string) (serv
 	defer cancel()
 	_, err := c.Group(group).Upgrade(ctx, machine)
 	return service.UpgradeReport{Machine: machine}, nodeError(err)
+}
+
+func (c clusterClient) PutProgram(ctx context.Context, group, _ string, bundle io.Reader) (service.ProgramReport, error) {
+	rep, err := c.Group(group).PutProgram(ctx, bundle)
+	return service.ProgramReport(rep), nodeError(err)
+}
+
+func (c clusterClient) GetProgram(ctx context.Context, group, machine string, w io.Writer) error {
+	return nodeError(c.Group(group).GetProgram(ctx, machine, w))
 }
 
 func (c clusterClient) SetQuota(ctx context.Context, group string, bytes int64) error {

@@ -61,6 +61,9 @@ func devCommand(io stdio) *cobra.Command {
 			if r.Break != "" {
 				check = true
 			}
+			if !check {
+				r.Deploy = devDeployBlock()
+			}
 			if plugin != "" && check {
 				return usagef("--check drives the bundled key-value machine: leave --plugin out")
 			}

@@ -13,33 +13,48 @@ import (
 )
 
 func groupCreateCommand() *cobra.Command {
-	spec := &pb.GroupSpec{Limits: &pb.Limits{}}
-	var quota string
 	cmd := &cobra.Command{
 		Use: "create GROUP", Short: "Create a group",
 		Long:    "Create a group. Every node that gets a replica must have the state machine. Every node\nhas builtin:kv; plugin:NAME needs a plugin block of that name in the node's configuration.",
 		Example: "  diarchy group create cache --machine builtin:kv\n  diarchy group create cache --engine vsr --durability memory\n  diarchy group create orders --machine plugin:orders --replicas 5 --option log_store=boltdb", Args: exactly("GROUP"),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			spec.Name = args[0]
-			if spec.Quota, err = parseQuota(quota); err != nil {
+	}
+	specOf := groupSpecFlags(cmd)
+	machine := cmd.Flags().String("machine", "builtin:kv", "the state machine: builtin:NAME or plugin:NAME")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		spec, err := specOf(args[0])
+		if err != nil {
+			return err
+		}
+		spec.Machine = *machine
+		return call(cmd, func(ctx context.Context, t *target) error {
+			r, err := createGroup(ctx, cmd, t, spec)
+			if err != nil {
 				return err
 			}
-			return call(cmd, func(ctx context.Context, t *target) error {
-				g, err := t.CreateGroup(ctx, spec)
-				if err != nil {
-					return err
-				}
-				r := groupRowOf(g, t.nodeNames(ctx))
-				if r.Durability == "memory" {
-					fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+config.MemoryRisk(int(r.Replicas)))
-				}
-				return done(cmd, r, "created group %s (%s on %s) with replicas on %v", r.Name, r.Machine, r.Engine, r.Nodes)
-			})
-		},
+			return done(cmd, r, "created group %s (%s on %s) with replicas on %v", r.Name, r.Machine, r.Engine, r.Nodes)
+		})
 	}
+	return cmd
+}
+
+func createGroup(ctx context.Context, cmd *cobra.Command, t *target, spec *pb.GroupSpec) (groupRow, error) {
+	g, err := t.CreateGroup(ctx, spec)
+	if err != nil {
+		return groupRow{}, err
+	}
+	r := groupRowOf(g, t.nodeNames(ctx))
+	if r.Durability == "memory" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+config.MemoryRisk(int(r.Replicas)))
+	}
+	return r, nil
+}
+
+// groupSpecFlags adds the flags for a new group's settings, but for its machine. The returned function reads them.
+func groupSpecFlags(cmd *cobra.Command) func(name string) (*pb.GroupSpec, error) {
+	spec := &pb.GroupSpec{Limits: &pb.Limits{}}
+	var quota string
 	f := cmd.Flags()
 	f.StringVar(&spec.Engine, "engine", "raft", "the consensus engine: "+strings.Join(engineNames(), ", "))
-	f.StringVar(&spec.Machine, "machine", "builtin:kv", "the state machine: builtin:NAME or plugin:NAME")
 	f.Int64Var(&spec.Replicas, "replicas", 3, "number of replicas")
 	f.StringSliceVar(&spec.Nodes, "node", nil, "put a replica on this node; may be repeated (default: the cluster chooses)")
 	f.StringVar(&spec.Durability, "durability", "disk", "disk, or memory if the engine supports it: then data is lost when a majority of the replicas stop at once")
@@ -51,7 +66,11 @@ func groupCreateCommand() *cobra.Command {
 	complete(cmd, "on-crash", "halt", "skip")
 	complete(cmd, "engine", engineNames()...)
 	complete(cmd, "durability", "disk", "memory")
-	return cmd
+	return func(name string) (_ *pb.GroupSpec, err error) {
+		spec.Name = name
+		spec.Quota, err = parseQuota(quota)
+		return spec, err
+	}
 }
 
 func groupDestroyCommand() *cobra.Command {

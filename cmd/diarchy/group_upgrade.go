@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -41,34 +42,44 @@ func groupUpgradeCommand() *cobra.Command {
 				return usagef("--accept-from needs --replay")
 			}
 			return call(cmd, func(ctx context.Context, t *target) error {
-				show := showUpgrade
-				if o.DryRun {
-					show = showUpgradeTrial
-				}
-				up, err := t.Group(args[0]).UpgradeWith(ctx, "plugin:"+plugin, o)
-				if err != nil {
-					return err
-				}
-				names, untried := t.nodeNames(ctx), []string{}
-				for _, id := range up.GetUntried() {
-					untried = append(untried, names(id))
-				}
-				if len(untried) > 0 {
-					fmt.Fprintf(cmd.ErrOrStderr(), "not tested, because the node or its state machine was down: %s; see 'diarchy group status %s'\n", strings.Join(untried, ", "), args[0])
-				}
-				return show(cmd, up, o.Replay, map[string]any{
-					"group": args[0], "plugin": plugin, "name": up.GetName(), "version": up.GetVersion(), "number": up.GetNumber(), "untried": untried,
-					"fields_compared": up.GetTrial().GetFieldsCompared(), "invariant_checked": up.GetTrial().GetInvariantChecked(),
-				})
+				return upgradeGroup(ctx, cmd, t, args[0], "plugin:"+plugin, o, map[string]any{"group": args[0], "plugin": plugin})
 			})
 		},
 	}
 	cmd.Flags().StringVar(&plugin, "plugin", "", "name and version of the plugin block to switch to: NAME@VERSION")
+	upgradeFlags(cmd, &o)
+	return cmd
+}
+
+func upgradeFlags(cmd *cobra.Command, o *client.UpgradeOptions) {
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only try the new version on a copy of the state and the recent commands")
 	cmd.Flags().BoolVar(&o.Replay, "replay", false, "last resort: let the new version execute the log since the last snapshot, in place of getting the state")
 	cmd.Flags().Uint64Var(&o.AcceptFrom, "accept-from", 0, "with --replay: the number of the first command whose answer may differ")
 	dropFieldFlag(cmd, &o.DropFields)
-	return cmd
+}
+
+// upgradeGroup upgrades a group, or tries to, and prints how that went. It adds to the value for JSON, whose
+// "group" and "plugin" are the names to print.
+func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, group, machine string, o client.UpgradeOptions, value map[string]any) error {
+	up, err := t.Group(group).UpgradeWith(ctx, machine, o)
+	if err != nil {
+		return err
+	}
+	names, untried := t.nodeNames(ctx), []string{}
+	for _, id := range up.GetUntried() {
+		untried = append(untried, names(id))
+	}
+	if len(untried) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "not tested, because the node or its state machine was down: %s; see 'diarchy group status %s'\n", strings.Join(untried, ", "), group)
+	}
+	maps.Copy(value, map[string]any{
+		"name": up.GetName(), "version": up.GetVersion(), "number": up.GetNumber(), "untried": untried,
+		"fields_compared": up.GetTrial().GetFieldsCompared(), "invariant_checked": up.GetTrial().GetInvariantChecked(),
+	})
+	if o.DryRun {
+		return showUpgradeTrial(cmd, up, o.Replay, value)
+	}
+	return showUpgrade(cmd, up, o.Replay, value)
 }
 
 func showUpgrade(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool, value map[string]any) error {

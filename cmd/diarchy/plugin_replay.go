@@ -24,7 +24,8 @@ import (
 const pluginReplayLong = `Run the file of 'diarchy group export' on this computer. It needs no cluster.
 
 PROGRAM is a plugin, the directory of its project, or builtin:kv. It gets the commands, ticks
-and notices that the group's machines got, with the same numbers, times and callers.
+and notices that the group's machines got, with the same numbers, times and callers. With
+deployed:GROUP and --signers, it is each program that the group ran, fetched from its cluster.
 
 The replay stops at the first step that breaks the machine's invariant, crashes the machine,
 or has another result with --against. The exit code is then 1. Otherwise it runs to the end

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/replay"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -19,7 +20,7 @@ import (
 func (p *replayPrograms) debugged(ctx context.Context, f debugFlags, path string, machines []string, others map[string]string) (replay.Program, error) {
 	own := slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return others[m] != "" })
 	switch {
-	case strings.HasPrefix(path, "builtin:"):
+	case strings.HasPrefix(path, "builtin:"), service.IsDeployed(path):
 		return nil, usagef("--debug and --attach are for a plugin, not for %s", path)
 	case len(own) == 0:
 		return nil, usagef("--machine leaves nothing for %s to run, and so nothing to debug", path)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/replay"
 	"github.com/diarchy/diarchy/plugins"
@@ -28,9 +29,13 @@ type replayPrograms struct {
 
 // choice returns the program at a path for all of the group's machines, except for those that have another.
 func (p *replayPrograms) choice(ctx context.Context, path string, others map[string]string) (replay.Program, error) {
-	usual, err := p.factory(ctx, path)
-	if err != nil {
-		return nil, err
+	var usual fsm.Factory
+	var err error
+	followsGroup := service.IsDeployed(path) && !strings.Contains(path, "/")
+	if !followsGroup {
+		if usual, err = p.factory(ctx, path); err != nil {
+			return nil, err
+		}
 	}
 	factories := map[string]fsm.Factory{}
 	for machine, path := range others {
@@ -38,11 +43,17 @@ func (p *replayPrograms) choice(ctx context.Context, path string, others map[str
 			return nil, fmt.Errorf("--machine %s: %w", machine, err)
 		}
 	}
-	return func(machine string) (fsm.Factory, error) {
-		if f := factories[machine]; f != nil {
-			return f, nil
+	return func(machine string) (_ fsm.Factory, err error) {
+		switch {
+		case factories[machine] != nil:
+		case !followsGroup:
+			return usual, nil
+		case service.IsDeployed(machine):
+			factories[machine], err = p.factory(ctx, path+"/"+buildName(machine))
+		default:
+			err = fmt.Errorf("%s was not deployed: give its program with --machine", machine)
 		}
-		return usual, nil
+		return factories[machine], err
 	}, nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/files/textfile"
 	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -78,7 +79,7 @@ func pluginVerifyCommand() *cobra.Command {
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&f.corpus, "corpus", "", "file of commands, one a line; each is used once, then random ones again until there are --n")
-	fs.StringVar(&f.from, "from", "", "also check upgrades from this older version: a program, or the directory of a project in Go, Python or TypeScript")
+	fs.StringVar(&f.from, "from", "", "also check upgrades from this older version: a program, the directory of a project in Go, Python or TypeScript, or deployed:GROUP")
 	fs.StringVar(&f.script, "script", "", "only replay this script, which an earlier run has saved")
 	dropFieldFlag(cmd, &f.drop)
 	fs.IntVar(&f.n, "n", 100_000, "number of commands")
@@ -150,16 +151,27 @@ func beforeDash(names ...string) cobra.PositionalArgs {
 }
 
 // pluginFlags say how 'verify' and 'replay' run a plugin.
-type pluginFlags struct{ env, files []string }
+type pluginFlags struct {
+	env, files []string
+	signers    string
+	cmd        *cobra.Command // has the flags that lead to a cluster
+}
 
 func (f *pluginFlags) add(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	fs.StringArrayVar(&f.env, "env", nil, "set KEY=VALUE in the plugin's otherwise empty environment; may be repeated")
 	fs.StringSliceVar(&f.files, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
+	fs.StringVar(&f.signers, "signers", "", "file with the SSH keys that you trust, for a program deployed:GROUP or deployed:GROUP/BUILD from the cluster")
+	f.cmd = targetFlags(cmd)
 }
 
 // spec describes the plugin at path. If it must be built, its program goes into dir.
 func (f *pluginFlags) spec(ctx context.Context, path string, args []string, dir string, goFlags ...string) (plugins.Spec, error) {
+	if service.IsDeployed(path) {
+		s, err := f.deployedSpec(ctx, path, dir)
+		s.Args, s.Env = args, f.env
+		return s, err
+	}
 	program, err := programAt(ctx, path, dir, goFlags...)
 	if err == nil {
 		err = placeFiles(path, program, f.files)
@@ -357,6 +369,9 @@ func (p *verifyPrinter) reproduceCommand(c *verify.Outcome) string {
 	}
 	if p.flags.from != "" {
 		words = append(words, "--from", shellQuoted(p.flags.from))
+	}
+	if p.flags.signers != "" {
+		words = append(words, "--signers", shellQuoted(p.flags.signers))
 	}
 	for _, field := range p.flags.drop {
 		words = append(words, "--drop-field", shellQuoted(field))

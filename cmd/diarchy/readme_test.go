@@ -59,6 +59,7 @@ func TestDeployedConfigurations(t *testing.T) {
 	dir := tempHere(t)
 	makeCertificates(t, dir, certs.LeafOptions{Identity: certs.Identity{Role: certs.RoleNode, Name: "diarchy-0"}})
 	write(t, filepath.Join(dir, "gossip.key"), discovery.Keygen())
+	write(t, filepath.Join(dir, "signers"), "")
 	write(t, filepath.Join(dir, "token"), "x")
 	for _, file := range files {
 		text := strings.NewReplacer("/var/lib/diarchy", dir+"/data", "/run/secrets", dir, "/run/diarchy", dir).Replace(readAll(t, file))

@@ -132,7 +132,7 @@ func newRoot(io stdio) *cobra.Command {
 	root.AddCommand(
 		devCommand(io), agentCommand(io), validateCommand(io),
 		statusCommand(io), readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io), forceLeaveCommand(io),
-		nodeCommand(io), accessCommand(io), backupCommand(io), upgradeCommand(io), groupCommand(io), proposeCommand(io), queryCommand(io), kvCommand(io), lockCommand(io), pluginCommand(io),
+		nodeCommand(io), accessCommand(io), backupCommand(io), upgradeCommand(io), groupCommand(io), deployCommand(), proposeCommand(io), queryCommand(io), kvCommand(io), lockCommand(io), pluginCommand(io),
 		journalCommand(io), simCommand(io), compareCommand(io), tlsCommand(io), keygenCommand(io), keyringCommand(io), debugCommand(io), versionCommand(io), pluginServeCommand(io), lockGuardCommand(),
 	)
 	parent(root)

@@ -27,6 +27,8 @@ import (
 // compressed, because the groups' archives in it are compressed already. Its files:
 //
 //	backup.json           Contents
+//	programs/NAME/BUILD   the bundle of a group's deployed program, before the group's archive;
+//	                      of several, the last has written the archive
 //	groups/NAME.backup    the archive of one group, as 'diarchy group snapshot save'
 //	                      writes it; "system" comes first
 //	result.json           Result
@@ -34,12 +36,15 @@ import (
 //
 // A backup without SHA256SUMS is incomplete.
 const (
-	format       = 1
-	contentsFile = "backup.json"
-	resultFile   = "result.json"
-	sumsFile     = "SHA256SUMS"
-	groupPrefix  = "groups/"
-	groupSuffix  = ".backup"
+	format = 1
+	// formatPrograms is that of a backup with programs. Earlier releases can read all others.
+	formatPrograms = 2
+	programPrefix  = "programs/"
+	contentsFile   = "backup.json"
+	resultFile     = "result.json"
+	sumsFile       = "SHA256SUMS"
+	groupPrefix    = "groups/"
+	groupSuffix    = ".backup"
 )
 
 // Cluster is what a backup needs of a cluster. A framework.Node implements it.
@@ -50,6 +55,8 @@ type Cluster interface {
 	DestroyGroup(ctx context.Context, group, confirm string) error
 	Backup(ctx context.Context, group string, w io.Writer) (service.SnapshotReport, error)
 	Upgrade(ctx context.Context, group, machine string) (service.UpgradeReport, error)
+	PutProgram(ctx context.Context, group, by string, bundle io.Reader) (service.ProgramReport, error)
+	GetProgram(ctx context.Context, group, machine string, w io.Writer) error
 	service.Restorer
 	service.Quotas
 }
@@ -77,6 +84,8 @@ type GroupResult struct {
 	Number uint64 `json:"number"`
 	// Error is the reason why the group is not in the backup.
 	Error string `json:"error,omitempty"`
+	// NoProgram is the reason why the backup lacks the group's deployed program.
+	NoProgram string `json:"no_program,omitempty"`
 	// Destroyed: the group was destroyed while the backup was taken.
 	Destroyed bool `json:"destroyed,omitempty"`
 }
@@ -93,6 +102,8 @@ func (s *Summary) Missing() error {
 	for _, g := range s.Saved {
 		if g.Error != "" {
 			errs = append(errs, fmt.Errorf("group %s: %s", g.Name, g.Error))
+		} else if g.NoProgram != "" {
+			errs = append(errs, fmt.Errorf("the program of group %s: %s", g.Name, g.NoProgram))
 		}
 	}
 	return errors.Join(errs...)
@@ -135,6 +146,9 @@ func Save(ctx context.Context, c Cluster, w io.Writer, o SaveOptions) (*Summary,
 	}
 	info := s.Contents.Groups[first]
 	s.Contents.Groups = slices.Insert(slices.Delete(s.Contents.Groups, first, first+1), 0, info)
+	if slices.ContainsFunc(s.Contents.Groups, func(g service.GroupInfo) bool { return service.IsDeployed(g.Machine) }) {
+		s.Format = formatPrograms
+	}
 	out, err := encrypt(w, o.Recipients)
 	if err != nil {
 		return nil, err
@@ -175,13 +189,17 @@ type saver struct {
 	sums  *bytes.Buffer
 }
 
-func (s *saver) write(ctx context.Context, system GroupResult) error {
+func (s *saver) write(ctx context.Context, system GroupResult) (err error) {
 	if err := s.putJSON(contentsFile, s.Contents); err != nil {
 		return err
 	}
 	for _, g := range s.Contents.Groups {
 		r := system
-		if !g.System {
+		if service.IsDeployed(g.Machine) {
+			if r, err = s.fetchDeployed(ctx, g); err != nil {
+				return err
+			}
+		} else if !g.System {
 			r = s.fetch(ctx, g.Name)
 		}
 		if ctx.Err() != nil {
@@ -221,6 +239,10 @@ func (i impatient) Write(b []byte) (int, error) {
 
 // fetch stores a group's archive in the temporary file.
 func (s *saver) fetch(ctx context.Context, group string) GroupResult {
+	return s.spoolFrom(ctx, group, func(ctx context.Context, w io.Writer) (service.SnapshotReport, error) { return s.Backup(ctx, group, w) })
+}
+
+func (s *saver) spoolFrom(ctx context.Context, group string, write func(context.Context, io.Writer) (service.SnapshotReport, error)) GroupResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	end := time.AfterFunc(silenceMax, cancel)
@@ -232,7 +254,7 @@ func (s *saver) fetch(ctx context.Context, group string) GroupResult {
 	}
 	if err == nil {
 		var rep service.SnapshotReport
-		rep, err = s.Backup(ctx, group, impatient{&roomWriter{Writer: s.spool, dir: filepath.Dir(s.spool.Name())}, end})
+		rep, err = write(ctx, impatient{&roomWriter{Writer: s.spool, dir: filepath.Dir(s.spool.Name())}, end})
 		r.Number = rep.Number
 	}
 	if err == nil {

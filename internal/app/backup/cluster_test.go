@@ -27,6 +27,8 @@ type cluster struct {
 	// created lists the groups that a restore of the group "system" creates.
 	created []string
 	made    int
+	// programs has the bundles, by machine.
+	programs map[string][]byte
 }
 
 type group struct {
@@ -40,7 +42,7 @@ type group struct {
 }
 
 func newCluster(names ...string) *cluster {
-	c := &cluster{groups: map[string]*group{}}
+	c := &cluster{groups: map[string]*group{}, programs: map[string][]byte{}}
 	c.add("system", "the catalogue").System = true
 	for _, n := range names {
 		c.add(n, "state of "+n)
@@ -83,7 +85,7 @@ func (c *cluster) GroupStatus(_ context.Context, name string) (service.GroupStat
 	if g == nil {
 		return service.GroupStatus{}, engine.ErrNoSuchGroup
 	}
-	r := service.ReplicaStatus{Node: "n1", Reachable: true, Number: g.number, Applied: 9, Last: 9, Machine: service.MachineStatus{State: "running"}}
+	r := service.ReplicaStatus{Node: "n1", Reachable: true, Number: g.number, Applied: 9, Last: 9, Machine: service.MachineStatus{State: "running", Machine: g.Machine}}
 	if g.starting > 0 {
 		g.starting--
 		r.Number, r.Applied = 0, 0
@@ -94,7 +96,7 @@ func (c *cluster) GroupStatus(_ context.Context, name string) (service.GroupStat
 func (c *cluster) CreateGroup(_ context.Context, s service.GroupSpec) (service.GroupInfo, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.Machine != "builtin:kv" {
+	if s.Machine != "builtin:kv" && c.programs[s.Machine] == nil {
 		return service.GroupInfo{}, engine.ErrInvalid.Because("machine %q is not here", s.Machine)
 	}
 	g := c.add(s.Name, "")
@@ -173,7 +175,7 @@ const oldMachine = "plugin:old"
 func (c *cluster) Upgrade(_ context.Context, name, machine string) (service.UpgradeReport, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if machine != "builtin:kv" {
+	if machine != "builtin:kv" && c.programs[machine] == nil {
 		return service.UpgradeReport{}, engine.ErrInvalid.Because("machine %q is not here", machine)
 	}
 	c.groups[name].Machine = machine

@@ -36,12 +36,17 @@ const headBytes = 4 << 10
 // f. The function f need not read the whole archive. If f returns an error, Read fails at once.
 // If f is nil, Read only checks the backup.
 func Read(r io.Reader, keys []age.Identity, f func(g service.GroupInfo, archive io.Reader) error) (*Summary, error) {
+	return readWith(r, keys, f, nil)
+}
+
+// readWith is Read, and also keeps the programs, unless their place is nil.
+func readWith(r io.Reader, keys []age.Identity, f func(service.GroupInfo, io.Reader) error, programs *savedPrograms) (*Summary, error) {
 	src := &source{r: r}
 	plain, err := decrypt(src, keys)
 	if err != nil {
 		return nil, src.explain(err)
 	}
-	b := &reader{source: src, plain: bufio.NewReaderSize(plain, headBytes), sums: &strings.Builder{}}
+	b := &reader{source: src, programs: programs, plain: bufio.NewReaderSize(plain, headBytes), sums: &strings.Builder{}}
 	b.tar = tar.NewReader(b.plain)
 	if err := b.read(f); err != nil {
 		return nil, err
@@ -97,9 +102,10 @@ func (s *source) explain(err error) error {
 type reader struct {
 	*source
 	Summary
-	plain *bufio.Reader
-	tar   *tar.Reader
-	sums  *strings.Builder
+	plain    *bufio.Reader
+	tar      *tar.Reader
+	sums     *strings.Builder
+	programs *savedPrograms // may be nil
 }
 
 func (b *reader) read(f func(service.GroupInfo, io.Reader) error) error {
@@ -118,8 +124,8 @@ func (b *reader) read(f func(service.GroupInfo, io.Reader) error) error {
 	if err := b.readJSON(h, &b.Contents); err != nil {
 		return err
 	}
-	if b.Format != format {
-		return fmt.Errorf("the backup has format %d, and this release reads format %d: use the release %s that wrote it, or a later one", b.Format, format, b.Release)
+	if b.Format != format && b.Format != formatPrograms {
+		return fmt.Errorf("the backup has format %d, and this release reads formats up to %d: use the release %s that wrote it, or a later one", b.Format, formatPrograms, b.Release)
 	}
 	groups := map[string]service.GroupInfo{}
 	for _, g := range b.Contents.Groups {
@@ -133,13 +139,27 @@ func (b *reader) read(f func(service.GroupInfo, io.Reader) error) error {
 			return b.readEnd(h)
 		}
 		g, ok := groups[h.Name]
+		use := f
+		if rest, isProgram := strings.CutPrefix(h.Name, programPrefix); isProgram {
+			group, build, _ := strings.Cut(rest, "/")
+			g, ok = groups[groupPrefix+group+groupSuffix]
+			g.Machine, use = service.DeployedPrefix+build, b.keepProgram
+			groups[groupPrefix+group+groupSuffix] = g
+		}
 		if !ok {
 			return fmt.Errorf("%w: it has a file %q that does not belong there", ErrDamaged, h.Name)
 		}
-		if err := b.readGroup(h, g, f); err != nil {
+		if err := b.readGroup(h, g, use); err != nil {
 			return err
 		}
 	}
+}
+
+func (b *reader) keepProgram(g service.GroupInfo, bundle io.Reader) error {
+	if b.programs == nil {
+		return nil
+	}
+	return b.programs.add(g.Name, g.Machine, bundle)
 }
 
 func (b *reader) readGroup(h *tar.Header, g service.GroupInfo, f func(service.GroupInfo, io.Reader) error) error {

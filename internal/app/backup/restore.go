@@ -13,6 +13,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -29,6 +30,8 @@ type RestoreOptions struct {
 	// AnyVersion loads each group's data into the machine that the group runs, whichever version
 	// wrote the data.
 	AnyVersion bool
+	// Sign, if set, gives the backup's deployed programs new signatures.
+	Sign func(programs.Build) (programs.Head, error)
 	// LeaderWait limits how long to wait for the leader of a new group; default 1 minute.
 	LeaderWait time.Duration
 	// Done, if set, is called after each group.
@@ -68,6 +71,9 @@ type restorer struct {
 	RestoreOptions
 	out   []Outcome
 	began time.Time
+	// These are the backup's.
+	groups   []service.GroupInfo
+	programs savedPrograms
 }
 
 // run checks the whole file, and then calls f for each chosen group in it, with the group's
@@ -76,13 +82,19 @@ func (r *restorer) run(ctx context.Context, file io.ReadSeeker, f func(context.C
 	if r.LeaderWait <= 0 {
 		r.LeaderWait = time.Minute
 	}
-	read := func(f func(service.GroupInfo, io.Reader) error) (*Summary, error) {
+	read := func(f func(service.GroupInfo, io.Reader) error, programs *savedPrograms) (*Summary, error) {
 		if _, err := file.Seek(0, io.SeekStart); err != nil {
 			return nil, fmt.Errorf("read the backup: %w", err)
 		}
-		return Read(file, r.Keys, f)
+		return readWith(file, r.Keys, f, programs)
 	}
-	summary, err := read(nil)
+	bundles, closeBundles, err := openSpool(r.TempDir)
+	if err != nil {
+		return nil, fmt.Errorf("read the backup: %w", err)
+	}
+	defer closeBundles()
+	r.programs = savedPrograms{spool: bundles, byGroup: map[string]savedProgram{}}
+	summary, err := read(nil, &r.programs)
 	if err == nil {
 		err = r.checkNames(summary)
 	}
@@ -94,7 +106,7 @@ func (r *restorer) run(ctx context.Context, file io.ReadSeeker, f func(context.C
 		return nil, fmt.Errorf("read the backup: %w", err)
 	}
 	defer closeSpool()
-	r.began = time.Now()
+	r.began, r.groups = time.Now(), summary.Contents.Groups
 	_, err = read(func(g service.GroupInfo, archive io.Reader) error {
 		if !r.chosen(g.Name) || ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -108,7 +120,7 @@ func (r *restorer) run(ctx context.Context, file io.ReadSeeker, f func(context.C
 		}
 		r.add(summary, out)
 		return nil
-	})
+	}, nil)
 	for _, g := range summary.Saved {
 		if g.Error != "" && r.chosen(g.Name) && err == nil {
 			r.add(summary, Outcome{Name: g.Name, Result: Failed, Why: "it is not in this backup: " + g.Error})
@@ -156,7 +168,7 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	if g.System {
 		return r.restoreSystem(ctx, archive)
 	}
-	have, err := r.ensure(ctx, g.GroupSpec)
+	have, err := r.ensure(ctx, g.Name, g.GroupSpec)
 	if err != nil {
 		return failed(g.Name, err)
 	}
@@ -176,11 +188,16 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 		}
 	}
 	out := Outcome{Name: g.Name, Result: Restored}
-	_, err = r.load(ctx, g.Name, archive, !replace)
 	// The configuration of a new cluster may have created the group with the machine that it had
 	// before its upgrades. A group with data keeps its machine, because the restore may still fail.
-	if errors.Is(err, engine.ErrUnsupported) && number == 0 && have.Machine != g.Machine {
-		if why := r.upgrade(ctx, g.Name, g.Machine); why != nil {
+	mayChange := number == 0 && have.Machine != g.Machine
+	if mayChange && service.IsDeployed(g.Machine) && !r.AnyVersion { // a mend need not have another version
+		err = engine.ErrUnsupported.Because("the group runs %s", have.Machine)
+	} else {
+		_, err = r.load(ctx, g.Name, archive, !replace)
+	}
+	if errors.Is(err, engine.ErrUnsupported) && mayChange {
+		if why := r.upgrade(ctx, g.GroupSpec); why != nil {
 			return failed(g.Name, fmt.Errorf("%w. The backup's machine is %s, and the group cannot change to it: %w", err, g.Machine, why))
 		}
 		out.Why = fmt.Sprintf("it runs %s now, which wrote its data", g.Machine)
@@ -195,9 +212,12 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	return out
 }
 
-func (r *restorer) upgrade(ctx context.Context, group, machine string) error {
+func (r *restorer) upgrade(ctx context.Context, to service.GroupSpec) error {
 	return r.retry(ctx, func() error {
-		_, err := r.Upgrade(ctx, group, machine)
+		if err := r.deploy(ctx, to.Name, to); err != nil {
+			return err
+		}
+		_, err := r.Upgrade(ctx, to.Name, to.Machine)
 		return err
 	})
 }
@@ -206,8 +226,9 @@ func failed(group string, err error) Outcome {
 	return Outcome{Name: group, Result: Failed, Why: err.Error()}
 }
 
-// ensure creates a group unless it exists, and returns the group's settings.
-func (r *restorer) ensure(ctx context.Context, spec service.GroupSpec) (have service.GroupSpec, err error) {
+// ensure creates a group unless it exists, and returns the group's settings. A deployed program is that of the
+// backup's group "from".
+func (r *restorer) ensure(ctx context.Context, from string, spec service.GroupSpec) (have service.GroupSpec, err error) {
 	have = spec
 	err = r.retry(ctx, func() error {
 		groups, err := r.Groups(ctx)
@@ -217,6 +238,9 @@ func (r *restorer) ensure(ctx context.Context, spec service.GroupSpec) (have ser
 		if i := slices.IndexFunc(groups, func(g service.GroupInfo) bool { return g.Name == spec.Name }); i >= 0 {
 			have = groups[i].GroupSpec
 			return nil
+		}
+		if err := r.deploy(ctx, from, spec); err != nil {
+			return err
 		}
 		spec.Nodes = nil // these nodes may not exist in this cluster
 		if _, err = r.CreateGroup(ctx, spec); err != nil && strings.HasPrefix(spec.Machine, "plugin:") {
@@ -258,6 +282,7 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (number uint64
 // cluster. It changes nothing else. If restoreSystem fails, the method "restore" still creates each
 // missing group.
 func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome {
+	r.deployMissing(ctx)
 	rep, err := r.load(ctx, service.SystemGroup, archive, false)
 	if err != nil {
 		return failed(service.SystemGroup, fmt.Errorf("the access rules are not restored yet: %w", err))

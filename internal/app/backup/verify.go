@@ -63,7 +63,7 @@ func (r *restorer) try(ctx context.Context, g service.GroupInfo, archive *os.Fil
 			err = errors.Join(err, fmt.Errorf("the temporary group %s is left: %w; remove it with 'diarchy group destroy'", scratch.Name, left))
 		}
 	}()
-	if _, err := r.ensure(ctx, scratch); err != nil {
+	if _, err := r.ensure(ctx, g.Name, scratch); err != nil {
 		return "", err
 	}
 	if _, err := r.lastCommand(ctx, scratch.Name); err != nil {

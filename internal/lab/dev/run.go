@@ -43,6 +43,8 @@ type Run struct {
 	// groups are brought, or "" if they stay as they are.
 	Builds  *Builds
 	Present string
+	// Deploy is the nodes' block "deploy"; "" for none.
+	Deploy string
 	// Engines are the names of the program's engines, between which groups can switch.
 	Engines []string
 	// Examples returns commands and queries that the user's machine accepts. It is nil for
@@ -244,7 +246,7 @@ func (r *Run) blocks(i int) (text string) {
 		text += fmt.Sprintf("\ngroup %s {\n  engine   = %s\n  machine  = %s\n  replicas = %d\n%s}\n",
 			Quote(g.Name), Quote(g.Engine), Quote("plugin:"+cmp.Or(r.Present, r.Machine)), r.Nodes, timingLine(g.Engine))
 	}
-	return text
+	return text + r.Deploy
 }
 
 // ownTiming has, by engine, the group options that replace the node's timing settings. Engines
