@@ -2,7 +2,7 @@
 x-node: &node
   image: diarchy:${DIARCHY_VERSION:?the version of the image, as 'docker images diarchy' prints it}
   command: [agent, -c, /etc/diarchy/node.hcl]
-  secrets: [gossip.key, token]
+  secrets: [gossip.key, token, signers]
   environment: {DIARCHY_TOKEN_FILE: /run/secrets/token} # for 'docker compose exec n1 diarchy …'
   networks: {default: {aliases: [nodes]}}
   read_only: true
@@ -31,3 +31,4 @@ volumes: {n1: {}, n2: {}, n3: {}}
 secrets:
   gossip.key: {file: ./secrets/gossip.key}
   token: {file: ./secrets/token}
+  signers: {file: ./secrets/signers}

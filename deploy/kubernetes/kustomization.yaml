@@ -10,11 +10,12 @@ configMapGenerator:
   - name: diarchy # its name changes with its content, so that a changed file restarts the nodes
     files: [node.hcl]
 secretGenerator:
-  - name: diarchy # nodes load changed keys, tokens and certificates by themselves
+  - name: diarchy # nodes load changed keys, tokens, signers and certificates by themselves
     options: {disableNameSuffixHash: true}
     files:
       - secrets/gossip.key
       - secrets/token
+      - secrets/signers
       - secrets/ca.pem
       - secrets/diarchy-0.pem
       - secrets/diarchy-0-key.pem
