@@ -227,6 +227,30 @@ test("only a refusal proves that the requests of an ended stream have not happen
   }
 });
 
+test("a proxy that refuses one message may have passed earlier ones on", async (t) => {
+  const { send, accept } = await start(t);
+  for (const status of [Code.ResourceExhausted, Code.InvalidArgument]) {
+    const first = send("first");
+    const stream = await accept();
+    await stream.receive();
+    const second = send("second");
+    await stream.receive();
+    stream.end(status);
+    assert.deepEqual([await first, await second], ["outcome_unknown maybe", "outcome_unknown maybe"]);
+  }
+  const alone = send("alone");
+  (await accept()).end(Code.ResourceExhausted);
+  assert.equal(await alone, "too_large no");
+});
+
+test("requests leave although a test has replaced the timers", async (t) => {
+  const { send, accept } = await start(t);
+  t.mock.timers.enable({ apis: ["setImmediate"] });
+  const answer = send("a", { timeoutMs: 10_000 });
+  void accept().then((stream) => stream.answerNext());
+  assert.equal(await answer, "a");
+});
+
 test("a node that answers neither requests nor pings is left", async (t) => {
   const { link, send } = await start(t);
   void send("a");

@@ -1,5 +1,7 @@
 // Sends the commands and queries of one turn of the event loop together.
 
+import { setImmediate } from "node:timers"; // a test's fake timers replace the global one, and then nothing would be sent
+
 import { DiarchyError } from "../errors.js";
 import { type Answer, type Command, type Line, type Pending, type Query, Stream } from "./stream.js";
 import { onAbort } from "./waiting.js";

@@ -29,6 +29,8 @@ const REFUSALS = new Set([
   "unauthenticated",
   "unsupported",
 ]);
+// A proxy may say these of one message, after it has passed others on.
+const OF_A_MESSAGE = new Set(["invalid", "too_large"]);
 
 export interface Command {
   readonly group: string;
@@ -210,8 +212,9 @@ export class Stream {
     if (!this.isBusy) return this.retire();
     if (!this.#status) return this.end(this.#line.lost("the call has ended"));
     const error = this.#line.explain(this.#status);
-    // A status without a node's error may be a proxy's. Once that has let requests through, it proves nothing.
-    const refused = REFUSALS.has(error.code) && (!this.#answered || this.#status.details.length > 0);
+    // A status without a node's error may be a proxy's. Once that may have let requests through, it proves nothing.
+    const mayHavePassed = this.#answered || (this.#lastId > 1 && OF_A_MESSAGE.has(error.code));
+    const refused = REFUSALS.has(error.code) && (!mayHavePassed || this.#status.details.length > 0);
     this.end(refused || error.happened === "maybe" ? error : this.#line.lost(error.message));
   }
 }
