@@ -211,3 +211,10 @@ class StreamTest(unittest.IsolatedAsyncioTestCase):
         await self.client.close()
         self.assertEqual([await self.fate(call) for call in calls], [("closed", "maybe"), ("closed", "no")])
         await until(lambda: not self.node.streams)
+
+    async def test_close_leaves_no_timer(self):
+        stream = await self.open()
+        await self.group.propose("a")
+        await self.client.close()
+        timers = [timer for timer in stream._loop._scheduled if getattr(timer._callback, "__self__", None) is stream]
+        self.assertEqual(timers, [])

@@ -59,7 +59,6 @@ class Stream:
         self._timer: asyncio.TimerHandle | None = None
         self._due = math.inf  # of the timer
         self._task = cluster.spawn(self._run())
-        self._loop.call_later(_QUIET, self._watch)
 
     @property
     def has_callers(self) -> bool:
@@ -85,6 +84,7 @@ class Stream:
     async def _run(self) -> None:
         """Returns when the stream has ended, and each of its calls has."""
         why = f"the stream to {self._link.address} was given up"
+        self._watching = self._loop.call_later(_QUIET, self._watch)
         try:
             with self._link.call("Stream", self._messages()) as self.call:
                 await self._link.receive(self.call.read())
@@ -94,8 +94,9 @@ class Stream:
         except Error as error:
             why = error.message
         finally:
-            if self._open:  # one that was refused keeps its place until _watch, since the next may be refused too
+            if self._open or self._link.failure:  # a refused one keeps its place until _watch: the next may be refused too
                 self._retire()
+                self._watching.cancel()
             if self._timer:
                 self._timer.cancel()
             self._wake.set()
@@ -183,7 +184,7 @@ class Stream:
             self._retire()
         self._heard = False
         if self._open or self.has_callers:
-            self._loop.call_later(_QUIET, self._watch)
+            self._watching = self._loop.call_later(_QUIET, self._watch)
         else:
             self._task.cancel()
 
