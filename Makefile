@@ -27,7 +27,7 @@ MYPY = MYPYPATH=sdks/python/src mypy --config-file sdks/python/pyproject.toml --
 lint-python: ## ruff on the Python package, its example, template and benchmark, and mypy on all but their tests
 	ruff format --diff $(RUFF)
 	ruff check $(RUFF)
-	$(MYPY) sdks/python/src sdks/python/launcher.py
+	$(MYPY) sdks/python/src sdks/python/launcher.py sdks/python/libraries.py
 	for p in $(PYTHON_PROJECTS); do $(MYPY) --exclude '/test_' $$p || exit 1; done
 
 TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue plugins/scaffold/typescript) tools/bench-service/apps/typescript
