@@ -29,6 +29,7 @@ func TestWrongAdviceIsFound(t *testing.T) {
 		{"a refused command changes nothing", atSecond(3.2, "stranger upgrades the machine"), atSecond(3, "make a mistake")},
 		{ledger.Agree, plan.Step{Kind: "invariants are not checked", At: plan.BeforeStart}, atSecond(3, "stranger upgrades to the broken machine")},
 		{"a quota applies once it is set", plan.Step{Kind: "machines get another quota", At: plan.BeforeStart}, atSecond(3, "set a quota")},
+		{"only what was signed runs", plan.Step{Kind: "nodes allow a stranger's key", At: plan.BeforeStart}, atSecond(3, "forge a program")},
 		{"a group keeps its voters", atSecond(2, "stranger removes a voter"), atSecond(3, "take a snapshot")},
 	} {
 		t.Run(c.check, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
@@ -26,6 +27,15 @@ const BrokenMachine = "builtin:kv3"
 
 var versions = map[string]string{OldMachine: "1", NewMachine: "2", BrokenMachine: "3"}
 
+// VersionOf returns the version of one of these machines, or that in the name of a deployed one.
+func VersionOf(machine string) string {
+	if _, rest, deployed := strings.Cut(machine, "@"); deployed {
+		version, _, _ := strings.Cut(rest, "+")
+		return version
+	}
+	return versions[machine]
+}
+
 // Machine is the key-value machine, which tells the ledger all that it is given. Its snapshots
 // begin with the serial number of their entry, and the states of its sides.
 type Machine struct {
@@ -45,7 +55,7 @@ type Machine struct {
 
 // Factory makes the machines of a process. What they are given counts only while it is alive.
 func (l *Ledger) Factory(node string, alive func() bool, group, name string) (fsm.Factory, error) {
-	if versions[name] == "" {
+	if VersionOf(name) == "" {
 		return nil, fmt.Errorf("no machine is called %q", name)
 	}
 	return func(context.Context) (fsm.Machine, error) {
@@ -53,7 +63,7 @@ func (l *Ledger) Factory(node string, alive func() bool, group, name string) (fs
 		defer l.mu.Unlock()
 		root, main, installed := l.entries[0], kv.New(), l.installedOn(node, group)
 		installed.rewrote = false
-		return &Machine{Machine: main, sides: newSides(main), l: l, node: node, group: group, version: versions[name], alive: alive, installed: installed, at: root, traced: root}, nil
+		return &Machine{Machine: main, sides: newSides(main), l: l, node: node, group: group, version: VersionOf(name), alive: alive, installed: installed, at: root, traced: root}, nil
 	}, nil
 }
 

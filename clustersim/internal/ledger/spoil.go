@@ -41,7 +41,7 @@ func (l *Ledger) Spoil(s Spoiling) (stop func() (tries int)) {
 // spoil returns what becomes of a captured state. The caller holds the ledger's mutex.
 func (m *Machine) spoil(ctx context.Context, captured fsm.Snapshot) (fsm.Snapshot, error) {
 	s := m.l.spoiled
-	if s == nil || s.Group != m.group || versions[s.Machine] != m.version {
+	if s == nil || s.Group != m.group || VersionOf(s.Machine) != m.version {
 		m.at.captured = true
 		return captured, nil
 	}

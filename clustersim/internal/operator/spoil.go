@@ -139,7 +139,7 @@ func (s *spoiling) checkTold() {
 // upgrade returns the name of its counter.
 func (s *spoiling) upgrade() string {
 	to, counter := ledger.NewMachine, spoiledReplayed
-	if s.Machine == to {
+	if ledger.VersionOf(s.Machine) == ledger.VersionOf(to) {
 		to = ledger.OldMachine
 	}
 	if s.HandsOver {

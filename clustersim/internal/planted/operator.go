@@ -44,6 +44,9 @@ func Operator() []world.Kind {
 				b.Entries[i].Quota = 1 << 40
 			}
 		}, nil),
+		{Kind: plan.Kind{Name: "nodes allow a stranger's key"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+			w.Signers = operator.Stranger.Allowed("*")
+		}},
 		faultyMachine{lax: true}.kind("invariants are not checked"),
 		{Kind: plan.Kind{Name: "stranger upgrades to the broken machine"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
 			_, err := g.Upgrade(ctx, ledger.BrokenMachine)

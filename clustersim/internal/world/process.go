@@ -101,7 +101,7 @@ func (p *Process) adjust(m *member.Config) {
 	w := p.Computer.w
 	m.Dial, m.Gossip.Listen, m.Gossip.Level = p.net.Dial, p.net.gossip, w.Plan.Setup.Level
 	m.Node.FS, m.Node.Now, m.Node.Queues = p.fs, p.Computer.Clock.Now, w.Plan.Setup.Queues
-	m.Node.Memory = p.Computer.memory
+	m.Node.Memory, m.Node.Deploy = p.Computer.memory, p.deployConfig()
 	m.Node.Machines = func(group, machine string) (fsm.Factory, error) { return w.machine(p, group, machine) }
 }
 

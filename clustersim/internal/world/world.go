@@ -19,6 +19,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
@@ -42,6 +43,8 @@ type World struct {
 	SpoilBrittle func(*Brittle)
 	// Machines makes the machines of all other groups. A planted fault may wrap it before a node starts.
 	Machines func(p *Process, group, machine string) (fsm.Factory, error)
+	// Signers are those of all nodes. A planted fault may change them before a node starts.
+	Signers programs.Signers
 	// InSwitch is nil, or is set before a node starts. The operator calls it beside a switch of engines.
 	InSwitch SwitchFault
 
@@ -67,7 +70,7 @@ func New(p plan.Plan, t *trace.Writer, drivers map[string]engine.Driver, engines
 		counters: map[string]int{}, failed: make(chan struct{}),
 	}
 	w.Drivers, w.Ledger = w.watchSeals(drivers), ledger.New(t, w.Fail)
-	w.Machines = w.machines
+	w.Machines, w.Signers = w.machines, Deployer.Allowed(ProgramName)
 	for _, g := range p.Setup.Groups {
 		w.Ledger.Expect(ledger.Create, g.Name)
 	}

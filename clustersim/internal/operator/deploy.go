@@ -1,0 +1,71 @@
+package operator
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/internal/testkit/signed"
+)
+
+const (
+	deployed       = "a program is deployed"
+	forgeryRefused = "a forged program is refused"
+)
+
+// Stranger is a key that no node allows.
+const Stranger = signed.Key("stranger")
+
+func deploy(group string, bundle []byte, machine string) command {
+	return commandf(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Group(group).PutProgram(ctx, bytes.NewReader(bundle))
+		if err == nil {
+			_, err = cl.Group(group).Upgrade(ctx, machine)
+		}
+		return err
+	}, "deploy %s --group %s", machine, group)
+}
+
+// deployPrograms upgrades a group to new builds, at times to more than its history keeps. Some deploys are
+// interrupted. Replicas that miss them must fetch the programs, or the cluster does not come back.
+func (o *Operator) deployPrograms(ctx context.Context, r *rand.Rand) {
+	s := o.anyGroup(ctx, r)
+	if !o.isOwn(s) {
+		return
+	}
+	for range plan.OneOf(r, 1, 1, 2, 8) {
+		text := fmt.Sprint(world.Genuine, r.Uint64(), strings.Repeat(" ", plan.Spread(r, 1, 100_000)))
+		bundle, machine := world.Deployer.Bundle(world.ProgramName, plan.OneOf(r, "1", "2"), text)
+		one, interrupt := context.WithTimeout(ctx, plan.OneOf(r, time.Hour, time.Hour, plan.Spread(r, time.Millisecond, 200*time.Millisecond)))
+		err := o.finish(one, r, deploy(nameOf(s), bundle, machine))
+		interrupt()
+		if o.count(deployed, err); err != nil {
+			return
+		}
+	}
+}
+
+// forgeProgram has the administrator's token, but no key for the program's name.
+func (o *Operator) forgeProgram(ctx context.Context, r *rand.Rand) {
+	s := o.anyGroup(ctx, r)
+	if !o.isOwn(s) {
+		return
+	}
+	byStranger, first := Stranger.Bundle(world.ProgramName, "1", "by a stranger")
+	otherName, second := world.Deployer.Bundle("other", "1", "for another name")
+	genuine, third := world.Deployer.Bundle(world.ProgramName, "1", world.Genuine)
+	changed := bytes.Replace(genuine, []byte(world.Genuine), []byte("changed"), 1)
+	for _, c := range []command{
+		deploy(nameOf(s), byStranger, first), deploy(nameOf(s), otherName, second), deploy(nameOf(s), changed, third), deploy(nameOf(s), genuine[:len(genuine)-1], third),
+	} {
+		if refused(o.run(ctx, r, c)) {
+			o.w.Count(forgeryRefused)
+		}
+	}
+}
