@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -348,6 +349,27 @@ func TestShortCapturesCostNothingMore(t *testing.T) {
 			if got := n.captures.Load(); got != 1 {
 				t.Errorf("%s has captured %d times", name, got)
 			}
+		}
+	})
+}
+
+// Equal notes compress to nearly nothing, but each snapshot would still have to encode them all.
+func TestDefaultSnapshotsComeLessOftenAsTheStateGrows_long(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, vsrengine.Driver())
+		n := r.form(1)[0]
+		r.create(n, "notes", 1)
+		var at []Position
+		for range 5 * 64 * 2 {
+			_, err := n.Propose(r.ctx(time.Minute), "notes", Command{Data: make([]byte, 512<<10)})
+			r.must(err)
+			time.Sleep(100 * time.Millisecond)
+			if s, _ := n.LocalStatus("notes"); s.Snapshot != 0 && !slices.Contains(at, s.Snapshot) {
+				at = append(at, s.Snapshot)
+			}
+		}
+		if len(at) != 3 { // at 64, 128 and 256 MiB
+			t.Errorf("320 MiB have brought snapshots at %v", at)
 		}
 	})
 }

@@ -267,7 +267,7 @@ func (s *borrowedState) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, 
 // Release implements fsm.Snapshot. The borrower closes the state.
 func (s *borrowedState) Release() {}
 
-func (s *borrowedState) machineTime() time.Duration { return s.Cost }
+func (s *borrowedState) measure() (int64, time.Duration) { return s.payload.BytesRead.Load(), s.Cost }
 
 func (s *borrowedState) close() {
 	if s.payload != nil {

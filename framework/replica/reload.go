@@ -48,9 +48,6 @@ func (a *applier) reload() error {
 	a.clearHaltIfCovered()
 	a.stateReplacedAt(at)
 	a.schedule.Restart(at)
-	if a.newestSnapshot.Load().At != at {
-		a.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: a.cfg.SnapshotBytes()})
-	}
 	a.trail.Clear()
 	a.replayTo = a.resumeSkip(max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt))
 	a.ring.fallBehind()
@@ -163,6 +160,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 		return 0, fmt.Errorf("snapshot at %d: %w", at, err)
 	}
 	defer p.Close()
+	defer a.noteLoaded(p, at)
 	if err := a.adoptState(&p.Info, at); err != nil {
 		return 0, err
 	}
@@ -184,6 +182,13 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	}
 	a.ignoreMachineData = false
 	return at, nil
+}
+
+// noteLoaded tells the schedule how large the snapshot is. A durable machine may not have read it.
+func (a *applier) noteLoaded(p *statefile.PayloadReader, at engine.Position) {
+	if a.newestSnapshot.Load().At != at {
+		a.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: max(p.BytesRead.Load(), a.cfg.SnapshotBytes())})
+	}
 }
 
 // machinePosition is the position up to which a durable machine has stored everything.

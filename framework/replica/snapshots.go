@@ -111,7 +111,7 @@ func (a *applier) captureMachine(handover bool) (fsm.Snapshot, error) {
 	end(err == nil)
 	switch {
 	case err == nil:
-		return &judgedSnapshot{s, a.shared, a.at, handover, a.captures.took()}, nil
+		return &judgedSnapshot{Snapshot: s, replica: a.shared, at: a.at, handover: handover, took: a.captures.took()}, nil
 	case errors.Is(err, fsm.ErrUnsupported):
 		return nil, engine.ErrUnsupported.Because("the machine %q has no snapshots", a.opened.Name)
 	case errors.Is(err, fsm.ErrUnsavable):
@@ -139,14 +139,16 @@ func (s *shared) storeSnapshot(ctx context.Context, w *statefile.PayloadWriter, 
 	s.staged.Prune(at, s.consensus.status().First)
 	rep := s.snapshotReport(&w.Info, at)
 	if rep.Bytes = s.snapshotBytes.Load(); rep.Bytes > 0 { // 0 if the engine had this snapshot already
-		cost := w.Machine.(timedSnapshot).machineTime()
-		s.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: rep.Bytes, Cost: cost, RestUntil: time.Now().Add(cadence.Rest(cost))})
+		bytes, cost := w.Machine.(measuredSnapshot).measure()
+		s.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: max(bytes, rep.Bytes), Cost: cost, RestUntil: time.Now().Add(cadence.Rest(cost))})
 	}
 	return rep, nil
 }
 
-// A timedSnapshot has been written, and knows how long a machine has worked for that.
-type timedSnapshot interface{ machineTime() time.Duration }
+// A measuredSnapshot has been written. It knows its size before compression, and how long a machine has worked for it.
+type measuredSnapshot interface {
+	measure() (bytes int64, took time.Duration)
+}
 
 func (s *shared) snapshotReport(info *statefile.Info, at engine.Position) service.SnapshotReport {
 	return service.SnapshotReport{

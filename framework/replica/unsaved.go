@@ -141,14 +141,15 @@ type judgedSnapshot struct {
 	at       engine.Position
 	handover bool          // then it proves nothing if the machine succeeds
 	took     time.Duration // the capture, and the machine's part of WriteTo
+	bytes    int64
 }
 
-func (s *judgedSnapshot) machineTime() time.Duration { return s.took }
+func (s *judgedSnapshot) measure() (int64, time.Duration) { return s.bytes, s.took }
 
 func (s *judgedSnapshot) WriteTo(w io.Writer) (int64, error) {
 	out, began := &watchedWriter{Writer: w}, time.Now()
 	n, err := s.Snapshot.WriteTo(out)
-	s.took += time.Since(began) - time.Duration(out.took.Load())
+	s.took, s.bytes = s.took+time.Since(began)-time.Duration(out.took.Load()), out.bytes.Load()
 	switch {
 	case out.failed.Load():
 	case err != nil:
@@ -159,16 +160,17 @@ func (s *judgedSnapshot) WriteTo(w io.Writer) (int64, error) {
 	return n, err
 }
 
-// A watchedWriter notes whether a write has failed, and how long the writes took. The machine is to blame for neither.
+// A watchedWriter counts the bytes. It notes whether a write has failed, and how long the writes took: the machine is to blame for neither.
 type watchedWriter struct {
 	io.Writer
-	failed atomic.Bool
-	took   atomic.Int64
+	failed      atomic.Bool
+	took, bytes atomic.Int64
 }
 
 func (w *watchedWriter) Write(b []byte) (int, error) {
 	began := time.Now()
 	n, err := w.Writer.Write(b)
+	w.bytes.Add(int64(n))
 	w.took.Add(int64(time.Since(began)))
 	if err != nil {
 		w.failed.Store(true)

@@ -24,7 +24,7 @@ const (
 // A Snapshot is what the schedule needs to know of a replica's newest one.
 type Snapshot struct {
 	At    engine.Position
-	Bytes int64
+	Bytes int64 // before compression
 	// Cost is how long the machine has worked for it. The machine rests until RestUntil.
 	Cost      time.Duration
 	RestUntil time.Time
