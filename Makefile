@@ -183,7 +183,7 @@ bench-apps: ## clients in Python and TypeScript beside PostgreSQL's, on Linux: 3
 	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
 	cd tools/bench-service && $(GO) run ./apps -diarchy $(CURDIR)/bin/diarchy $(APPS)
 
-bench-size: ## what a large state costs in each language, on Linux: 15 minutes; SIZE='-languages go -items 100000' measures a part
+bench-size: ## what a large state costs in each language, on Linux: 20 minutes; SIZE='-languages go -items 100000' measures a part
 	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
 	cd tools/bench-service && $(GO) run ./size -diarchy $(CURDIR)/bin/diarchy $(SIZE)
 
