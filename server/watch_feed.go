@@ -7,6 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/protocol/kvwatch"
 )
 
 // feeds lets the watches of the same keys share their waits and reads. A watch that has caught up rides on the
@@ -88,14 +89,17 @@ func (fs *feeds) ride(ctx context.Context, source *watchSource, watch *kv.Watch)
 }
 
 func (fs *feeds) join(source *watchSource, watch *kv.Watch) (*feed, *rider) {
-	keys, after := keysOf(source.group, watch), source.waitsAfter(watch)
+	keys, after, number := keysOf(source.group, watch), source.waitsAfter(watch), watch.Position().Number
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	f := fs.running[keys]
 	switch {
-	case f == nil && fs.watches[keys] > 1:
-		f = &feed{feeds: fs, keys: keys, since: after, source: *source, watch: *watch, riders: map[*rider]struct{}{}}
-		f.source.streamed = nil
+	case f == nil && fs.watches[keys] > 1 && number > 0 && number <= source.last.Number:
+		// The rest of the position is the client's word, and could hide changes from the other riders.
+		f = &feed{feeds: fs, keys: keys, since: source.after(watch), riders: map[*rider]struct{}{}}
+		f.source = watchSource{s: source.s, group: source.group, timeout: source.timeout / 2, last: source.last} // the riders try again
+		f.watch = *kv.ContinueWatch(keys.prefix, keys.keysOnly, kv.Position{Number: number})
+		f.watch.Limit(watchPageBytes)
 		// It has a tab of its own, so that no client can hold the others up by using its share of the budget.
 		var ctx context.Context
 		ctx, f.end = context.WithCancel(source.s.newTab(nil, "").in(source.s.stopping))
@@ -149,7 +153,9 @@ func (f *feed) isShared() bool {
 
 // step waits once, and hands out the answer if there is one. It reports whether the feed can go on.
 func (f *feed) step(ctx context.Context) bool {
-	source, watch, event, err := f.await(ctx)
+	limited, cancel := context.WithTimeout(ctx, kvwatch.ProgressEvery) // a wait that was passed to another replica begins here again
+	source, watch, event, err := f.await(limited)
+	cancel()
 	if err == nil && event == (service.EventPosition{}) {
 		return true
 	}

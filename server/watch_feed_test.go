@@ -145,3 +145,22 @@ func TestRidersReportProgress(t *testing.T) {
 		}
 	})
 }
+
+// TestFoundersPositionHidesNothing: a client may send any position, such as one that has seen 100 changes that are yet to come.
+func TestFoundersPositionHidesNothing(t *testing.T) {
+	withKeyRig(t, false, func(t *testing.T, r *keyRig) {
+		now := r.put("other", nil, 0)
+		honest := watchFromNow(t, r.kv, false)
+		inBackground(t, r.kv.WatchPrefix(t.Context(), "k", client.WatchOptions{From: fmt.Sprintf("%d.000000000064", now.Number)}), isProgress)
+		time.Sleep(20 * time.Second) // both have begun a new wait
+		r.put("k1", nil, 0)
+		r.put("k2", nil, 0)
+		time.Sleep(time.Second)
+		for i := range 100 {
+			r.put(fmt.Sprint("k", i+3), nil, 0)
+		}
+		if c := honest(); c.Item.Key != "k1" {
+			t.Errorf("the first change is of %q", c.Item.Key)
+		}
+	})
+}

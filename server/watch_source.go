@@ -72,11 +72,17 @@ func (w *watchSource) requireReplica() error {
 }
 
 // apart makes a call on a stack of its own. A goroutine keeps the stack that its deepest call has needed,
-// and that is most of the memory of an idle watch.
+// and that is most of the memory of an idle watch. A panic reaches the caller, which may recover.
 func apart(call func() error) (err error) {
 	var done sync.WaitGroup
-	done.Go(func() { err = call() })
-	done.Wait()
+	var panicked any
+	done.Go(func() {
+		defer func() { panicked = recover() }()
+		err = call()
+	})
+	if done.Wait(); panicked != nil {
+		panic(panicked)
+	}
 	return err
 }
 
