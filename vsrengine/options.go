@@ -169,7 +169,7 @@ func (s *settings) core() vsr.Config {
 	if !s.memory {
 		c.LargeCommit = 0 // a backup has time to execute the commands while its disk writes the next batch
 	}
-	c.QuietTicks = 2 * c.HeartbeatTicks // so these messages are fewer than the heartbeats
+	c.LoneTicks = 2 * c.HeartbeatTicks // so these messages are fewer than the heartbeats
 	c.SyncTicksMax = max(1, int(s.stallAfter/tick))
 	c.StallTicksMax = max(c.StallTicksMax, 4*c.ViewChangeTicks)
 	return c

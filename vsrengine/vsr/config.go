@@ -45,9 +45,9 @@ type Config struct {
 	// LargeCommit is a number of commands. A primary that commits so many at once tells the backups
 	// immediately. They learn of other commits from the next Prepare or heartbeat. 0: no commit is large.
 	LargeCommit int
-	// QuietTicks: a primary also tells the backups immediately of its first commit after so many ticks without one.
+	// LoneTicks: a primary also tells the backups immediately of its first commit after so many ticks without one.
 	// Probably no Prepare follows it, and a client may wait for it on a backup. 0: it does not.
-	QuietTicks int
+	LoneTicks int
 
 	// Defect reintroduces a known mistake, to prove that tests find it. Always zero
 	// outside of tests.

@@ -113,7 +113,7 @@ func (r *Replica) tellOfCommit(commands Position) {
 		return
 	}
 	large := r.cfg.LargeCommit > 0 && commands >= Position(r.cfg.LargeCommit)
-	lone := r.cfg.QuietTicks > 0 && r.now-r.prim.committedAt >= uint64(r.cfg.QuietTicks)
+	lone := r.cfg.LoneTicks > 0 && r.now-r.prim.committedAt >= uint64(r.cfg.LoneTicks)
 	if r.prim.committedAt = r.now; !large && !lone {
 		return
 	}

@@ -167,7 +167,7 @@ func (s *script) makeCluster(d *datadriven.TestData) error {
 		"suspect": &cfg.SuspectTicksMin, "suspect_max": &cfg.SuspectTicksMax, "resend": &cfg.ResendTicks,
 		"view_change": &cfg.ViewChangeTicks, "sync": &cfg.SyncTicksMax, "stall": &cfg.StallTicksMax,
 		"repair": &cfg.RepairBytesMax, "chunk": &cfg.ChunkBytes, "reads": &cfg.ReadsMax, "lag": &cfg.LagOpsMax, "pin": &cfg.PinBytes, "apply": &cfg.ApplyMax,
-		"large_commit": &cfg.LargeCommit, "quiet_ticks": &cfg.QuietTicks, "loss": &cfg.LossTicks,
+		"large_commit": &cfg.LargeCommit, "lone_ticks": &cfg.LoneTicks, "loss": &cfg.LossTicks,
 	}
 	for _, a := range d.CmdArgs {
 		switch {

@@ -37,7 +37,7 @@ type Counters struct {
 	// that replicas have rested. RestsEnded counts the rests that ended because another node was
 	// silent or the time was over.
 	RestTicks, RestsEnded uint64
-	// LargeCommits counts the messages that tell a backup of a large commit.
+	// LargeCommits counts the messages that tell a backup of a large commit, or of a lone one.
 	LargeCommits uint64
 
 	// The protocol.

@@ -61,8 +61,13 @@ var lanes = []lane{
 	{name: "large-commits", odds: 0.3, shape: largeCommits, needs: []string{"LargeCommits", "Crashes", "Lost", "ViewsEntered", "Epochs", "RestTicks"}},
 }
 
-// largeCommits makes primaries treat commits of a few commands as large. In other lanes no commit is large.
-func largeCommits(o *Options, d *rng) { o.LargeCommit = d.within(1, 3) }
+// largeCommits makes primaries treat commits of a few commands as large, tell of lone ones, or both. In other lanes they do neither.
+func largeCommits(o *Options, d *rng) {
+	o.LargeCommit = d.within(1, 3) % 3
+	if o.LargeCommit != 1 {
+		o.LoneTicks = 3
+	}
+}
 
 // Lanes returns the names of all presets.
 func Lanes() []Lane {

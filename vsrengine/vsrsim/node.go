@@ -53,7 +53,7 @@ func (w *world) config(n *node) vsr.Config {
 		Jitter: w.dNode.word(), HeartbeatTicks: o.Heartbeat, SuspectTicksMin: o.SuspectMin, SuspectTicksMax: o.SuspectMax,
 		ResendTicks: o.Resend, ViewChangeTicks: o.ViewChange, SyncTicksMax: o.SyncTicks, StallTicksMax: o.StallTicks,
 		RepairBytesMax: o.RepairBytes, ChunkBytes: o.ChunkBytes, ReadsMax: o.ReadsMax, RestTicks: o.Rest, LagOpsMax: o.LagOps, PinBytes: o.PinOps * 128, ApplyMax: o.ApplyMax,
-		LossTicks: o.Patience, LargeCommit: o.LargeCommit, QuietTicks: o.LargeCommit, Defect: o.Defect,
+		LossTicks: o.Patience, LargeCommit: o.LargeCommit, LoneTicks: o.LoneTicks, Defect: o.Defect,
 	}
 }
 

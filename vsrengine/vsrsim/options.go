@@ -18,14 +18,14 @@ type Options struct {
 	Events           int // length of the first phase, the one with faults
 
 	// The core's configuration.
-	Pipeline, BatchMax                        int // BatchMax is in commands
-	Heartbeat, SuspectMin, SuspectMax         int // ticks
-	Resend, ViewChange, SyncTicks, StallTicks int
-	Patience                                  int // vsr.Config.LossTicks
-	ChunkBytes, RepairBytes, LagOps, PinOps   int
-	ReadsMax, ApplyMax, LargeCommit           int
-	Rest, Beat                                int  // ticks; an idle group sends no heartbeats for up to Rest (0: it always sends them), but a beat every Beat; see vsr/rest.go
-	Hello                                     bool // after a restart, peers tell a replica which of its promises they remember (D18)
+	Pipeline, BatchMax                         int // BatchMax is in commands
+	Heartbeat, SuspectMin, SuspectMax          int // ticks
+	Resend, ViewChange, SyncTicks, StallTicks  int
+	Patience                                   int // vsr.Config.LossTicks
+	ChunkBytes, RepairBytes, LagOps, PinOps    int
+	ReadsMax, ApplyMax, LargeCommit, LoneTicks int
+	Rest, Beat                                 int  // ticks; an idle group sends no heartbeats for up to Rest (0: it always sends them), but a beat every Beat; see vsr/rest.go
+	Hello                                      bool // after a restart, peers tell a replica which of its promises they remember (D18)
 
 	// Clients.
 	Clients, Window int
