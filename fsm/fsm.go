@@ -101,7 +101,7 @@ type Opened struct {
 
 	// Commands and Queries, if set, generate examples of what clients send. The tests of
 	// fsmtest and 'diarchy plugin verify' run these examples. Without examples the tests can
-	// only try random bytes. No node calls Commands or Queries.
+	// only try random bytes. A node calls them for the form on its page, on an empty machine of their own.
 	Commands, Queries Examples `json:"-"`
 
 	// Next, if set, is like Commands, but reads the state, and makes commands that suit it: a report on a

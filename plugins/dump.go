@@ -1,6 +1,7 @@
 package plugins
 
 import (
+	"regexp"
 	"strings"
 	"time"
 )
@@ -57,4 +58,20 @@ func cutLast(s, sep string) (before, after string, found bool) {
 		return s[:i], s[i+len(sep):], true
 	}
 	return s, "", false
+}
+
+var (
+	// libraryFrame matches a frame of the package for Python, with its lines of code, or one of the package for
+	// TypeScript or of Node.
+	libraryFrame = regexp.MustCompile(`(?m)^  File "[^"]*/diarchy/plugin/.*\n(    .*\n)*|^    at (.*[ (/])?(node:|diarchy/(dist|src)/).*\n`)
+	// stagedPrefix matches the directory of a program's checked copy, and in Python also the name of its archive.
+	stagedPrefix = regexp.MustCompile(`(")/[^"\n]*/[0-9a-f]{64}/[^/"\n]+/|(?:file://)?/[^"(\n]*/[0-9a-f]{64}/`)
+)
+
+// authorsPart shortens a crash report for the plugin's author. It keeps the library's frames if there are no others.
+func authorsPart(dump string) string {
+	if short := libraryFrame.ReplaceAllString(dump+"\n", ""); strings.Contains(short, `  File "`) || strings.Contains(short, "    at ") {
+		dump = short
+	}
+	return stagedPrefix.ReplaceAllString(dump, "$1")
 }

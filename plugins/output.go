@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -30,6 +31,8 @@ const (
 // explain the end of the process.
 type output struct {
 	log *slog.Logger
+	// listener also gets the output, if it is set.
+	listener atomic.Pointer[func(text string, crash bool)]
 
 	mu   sync.Mutex
 	tail []string
@@ -65,6 +68,24 @@ func (o *output) take(stream string, line []byte) {
 		return
 	}
 	o.log.LogAttrs(context.Background(), level, text, append(attrs, slog.String("stream", stream))...)
+	if i := slices.IndexFunc(attrs, func(a slog.Attr) bool { return a.Key == "stack" }); i >= 0 {
+		stack := attrs[i].Value.String()
+		if !strings.HasPrefix(stack, text) {
+			stack = text + "\n" + stack
+		}
+		o.tell(authorsPart(stack), true)
+	} else if o.listener.Load() != nil {
+		for _, a := range attrs {
+			text += " " + a.String()
+		}
+		o.tell(text, false)
+	}
+}
+
+func (o *output) tell(text string, crash bool) {
+	if listener := o.listener.Load(); listener != nil {
+		(*listener)(strings.TrimRight(text, "\n"), crash)
+	}
 }
 
 // keep stores a line of standard error, to explain the end of the process. It returns
@@ -111,6 +132,7 @@ func (o *output) logDump() string {
 	}
 	what, _, _ := strings.Cut(dump, "\n")
 	o.log.Error(what, "stream", "stderr", "stack", dump)
+	o.tell(authorsPart(dump), true)
 	return summary(dump)
 }
 
@@ -211,4 +233,10 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 			return n, nil
 		}
 	}
+}
+
+// OnOutput passes each further line of the plugin's output to a function too, and each crash report as a whole.
+// The function must not block.
+func (m *instance) OnOutput(listener func(text string, crash bool)) {
+	m.process.child.output.listener.Store(&listener)
 }

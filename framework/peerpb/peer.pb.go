@@ -1614,6 +1614,59 @@ func (x *TailEntry) GetData() []byte {
 	return nil
 }
 
+type InspectRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// In JSON.
+	Query         []byte `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectRequest) Reset() {
+	*x = InspectRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectRequest) ProtoMessage() {}
+
+func (x *InspectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
+func (*InspectRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *InspectRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *InspectRequest) GetQuery() []byte {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
 type WaitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1624,7 +1677,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1689,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1702,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WaitRequest) GetGroup() []byte {
@@ -1675,7 +1728,7 @@ type WaitReply struct {
 
 func (x *WaitReply) Reset() {
 	*x = WaitReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1740,7 @@ func (x *WaitReply) String() string {
 func (*WaitReply) ProtoMessage() {}
 
 func (x *WaitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1753,7 @@ func (x *WaitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitReply.ProtoReflect.Descriptor instead.
 func (*WaitReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WaitReply) GetNumber() uint64 {
@@ -1720,7 +1773,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1732,7 +1785,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1745,7 +1798,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StatusRequest) GetGroups() [][]byte {
@@ -1766,7 +1819,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +1831,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +1844,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StatusReply) GetNode() []byte {
@@ -1820,7 +1873,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +1885,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +1898,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Replica) GetGroup() []byte {
@@ -1873,7 +1926,7 @@ type CatalogueRequest struct {
 
 func (x *CatalogueRequest) Reset() {
 	*x = CatalogueRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +1938,7 @@ func (x *CatalogueRequest) String() string {
 func (*CatalogueRequest) ProtoMessage() {}
 
 func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +1951,7 @@ func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueRequest.ProtoReflect.Descriptor instead.
 func (*CatalogueRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CatalogueRequest) GetIncarnation() uint32 {
@@ -1934,7 +1987,7 @@ type CatalogueReply struct {
 
 func (x *CatalogueReply) Reset() {
 	*x = CatalogueReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +1999,7 @@ func (x *CatalogueReply) String() string {
 func (*CatalogueReply) ProtoMessage() {}
 
 func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2012,7 @@ func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReply.ProtoReflect.Descriptor instead.
 func (*CatalogueReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CatalogueReply) GetIncarnation() uint32 {
@@ -1997,7 +2050,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2062,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2075,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MemberRequest) GetGroup() []byte {
@@ -2080,7 +2133,7 @@ type MachineRequest struct {
 
 func (x *MachineRequest) Reset() {
 	*x = MachineRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2092,7 +2145,7 @@ func (x *MachineRequest) String() string {
 func (*MachineRequest) ProtoMessage() {}
 
 func (x *MachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2105,7 +2158,7 @@ func (x *MachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRequest.ProtoReflect.Descriptor instead.
 func (*MachineRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MachineRequest) GetGroup() []byte {
@@ -2167,7 +2220,7 @@ type MachineReply struct {
 
 func (x *MachineReply) Reset() {
 	*x = MachineReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2232,7 @@ func (x *MachineReply) String() string {
 func (*MachineReply) ProtoMessage() {}
 
 func (x *MachineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2245,7 @@ func (x *MachineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineReply.ProtoReflect.Descriptor instead.
 func (*MachineReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MachineReply) GetName() string {
@@ -2219,7 +2272,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2231,7 +2284,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2244,7 +2297,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RebuildRequest) GetGroup() []byte {
@@ -2270,7 +2323,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2335,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2348,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AcceptRequest) GetGroup() []byte {
@@ -2314,7 +2367,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2326,7 +2379,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2339,7 +2392,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -2362,7 +2415,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2374,7 +2427,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2387,7 +2440,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -2435,7 +2488,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2447,7 +2500,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2460,7 +2513,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -2487,7 +2540,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2552,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2565,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -2540,7 +2593,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2552,7 +2605,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2565,7 +2618,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -2595,7 +2648,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2607,7 +2660,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2620,7 +2673,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -2667,7 +2720,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2732,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2745,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -2740,7 +2793,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2752,7 +2805,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2765,7 +2818,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -2900,7 +2953,10 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\tTailEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
 	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"9\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"<\n" +
+	"\x0eInspectRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
+	"\x05query\x18\x02 \x01(\fR\x05query\"9\n" +
 	"\vWaitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\"#\n" +
@@ -2978,7 +3034,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\x80\x11\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xca\x11\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -2998,7 +3054,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"TryUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12L\n" +
 	"\n" +
-	"TryMachine\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12B\n" +
+	"TryMachine\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12H\n" +
+	"\aInspect\x12\x1f.diarchy.peer.v1.InspectRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12B\n" +
 	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12E\n" +
 	"\vAcceptState\x12\x1e.diarchy.peer.v1.AcceptRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
 	"\tTakeState\x12!.diarchy.peer.v1.TakeStateRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
@@ -3027,7 +3084,7 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*ProgramRequest)(nil),      // 0: diarchy.peer.v1.ProgramRequest
 	(*Greeting)(nil),            // 1: diarchy.peer.v1.Greeting
@@ -3053,26 +3110,27 @@ var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*TailRequest)(nil),         // 21: diarchy.peer.v1.TailRequest
 	(*TailBatch)(nil),           // 22: diarchy.peer.v1.TailBatch
 	(*TailEntry)(nil),           // 23: diarchy.peer.v1.TailEntry
-	(*WaitRequest)(nil),         // 24: diarchy.peer.v1.WaitRequest
-	(*WaitReply)(nil),           // 25: diarchy.peer.v1.WaitReply
-	(*StatusRequest)(nil),       // 26: diarchy.peer.v1.StatusRequest
-	(*StatusReply)(nil),         // 27: diarchy.peer.v1.StatusReply
-	(*Replica)(nil),             // 28: diarchy.peer.v1.Replica
-	(*CatalogueRequest)(nil),    // 29: diarchy.peer.v1.CatalogueRequest
-	(*CatalogueReply)(nil),      // 30: diarchy.peer.v1.CatalogueReply
-	(*MemberRequest)(nil),       // 31: diarchy.peer.v1.MemberRequest
-	(*MachineRequest)(nil),      // 32: diarchy.peer.v1.MachineRequest
-	(*MachineReply)(nil),        // 33: diarchy.peer.v1.MachineReply
-	(*RebuildRequest)(nil),      // 34: diarchy.peer.v1.RebuildRequest
-	(*AcceptRequest)(nil),       // 35: diarchy.peer.v1.AcceptRequest
-	(*TakeStateRequest)(nil),    // 36: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 37: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 38: diarchy.peer.v1.PayloadRequest
-	(*StageRequest)(nil),        // 39: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 40: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 41: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 42: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 43: diarchy.peer.v1.ReportReply
+	(*InspectRequest)(nil),      // 24: diarchy.peer.v1.InspectRequest
+	(*WaitRequest)(nil),         // 25: diarchy.peer.v1.WaitRequest
+	(*WaitReply)(nil),           // 26: diarchy.peer.v1.WaitReply
+	(*StatusRequest)(nil),       // 27: diarchy.peer.v1.StatusRequest
+	(*StatusReply)(nil),         // 28: diarchy.peer.v1.StatusReply
+	(*Replica)(nil),             // 29: diarchy.peer.v1.Replica
+	(*CatalogueRequest)(nil),    // 30: diarchy.peer.v1.CatalogueRequest
+	(*CatalogueReply)(nil),      // 31: diarchy.peer.v1.CatalogueReply
+	(*MemberRequest)(nil),       // 32: diarchy.peer.v1.MemberRequest
+	(*MachineRequest)(nil),      // 33: diarchy.peer.v1.MachineRequest
+	(*MachineReply)(nil),        // 34: diarchy.peer.v1.MachineReply
+	(*RebuildRequest)(nil),      // 35: diarchy.peer.v1.RebuildRequest
+	(*AcceptRequest)(nil),       // 36: diarchy.peer.v1.AcceptRequest
+	(*TakeStateRequest)(nil),    // 37: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 38: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 39: diarchy.peer.v1.PayloadRequest
+	(*StageRequest)(nil),        // 40: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 41: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 42: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 43: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 44: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	2,  // 0: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
@@ -3085,71 +3143,73 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	17, // 7: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
 	20, // 8: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
 	23, // 9: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
-	28, // 10: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
+	29, // 10: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
 	6,  // 11: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
 	10, // 12: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
 	11, // 13: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
 	14, // 14: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
 	21, // 15: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
-	24, // 16: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
+	25, // 16: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
 	15, // 17: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
 	18, // 18: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
 	18, // 19: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
 	14, // 20: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
-	26, // 21: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
-	29, // 22: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
-	31, // 23: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
-	32, // 24: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
-	32, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	32, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	34, // 27: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	35, // 28: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	36, // 29: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	37, // 30: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	38, // 31: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	39, // 32: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	40, // 33: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	40, // 34: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	41, // 35: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	42, // 36: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	3,  // 37: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	4,  // 38: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	1,  // 39: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	0,  // 40: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 41: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	8,  // 42: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	13, // 43: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	12, // 44: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	4,  // 45: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	22, // 46: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	25, // 47: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	16, // 48: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	19, // 49: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	19, // 50: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	4,  // 51: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	27, // 52: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	30, // 53: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	4,  // 54: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	43, // 55: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	43, // 56: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	33, // 57: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	4,  // 58: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	4,  // 59: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	4,  // 60: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	4,  // 61: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	42, // 62: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	4,  // 63: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	42, // 64: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	42, // 65: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	42, // 66: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	43, // 67: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	4,  // 68: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	4,  // 69: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	1,  // 70: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	42, // 71: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	4,  // 72: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	42, // [42:73] is the sub-list for method output_type
-	11, // [11:42] is the sub-list for method input_type
+	27, // 21: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
+	30, // 22: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
+	32, // 23: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
+	33, // 24: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
+	33, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	33, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
+	24, // 27: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
+	35, // 28: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	36, // 29: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
+	37, // 30: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	38, // 31: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	39, // 32: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	40, // 33: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	41, // 34: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	41, // 35: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	42, // 36: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	43, // 37: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	3,  // 38: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	4,  // 39: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	1,  // 40: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	0,  // 41: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 42: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	8,  // 43: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	13, // 44: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	12, // 45: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	4,  // 46: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	22, // 47: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	26, // 48: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	16, // 49: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	19, // 50: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	19, // 51: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	4,  // 52: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	28, // 53: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	31, // 54: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	4,  // 55: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	44, // 56: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	44, // 57: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	34, // 58: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	44, // 59: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	4,  // 60: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	4,  // 61: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	4,  // 62: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	4,  // 63: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	43, // 64: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	4,  // 65: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	43, // 66: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	43, // 67: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	43, // 68: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	44, // 69: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	4,  // 70: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	4,  // 71: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	1,  // 72: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	43, // 73: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	4,  // 74: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	43, // [43:75] is the sub-list for method output_type
+	11, // [11:43] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
 	11, // [11:11] is the sub-list for extension extendee
 	0,  // [0:11] is the sub-list for field type_name
@@ -3166,7 +3226,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -41,6 +41,7 @@ const (
 	Peer_Upgrade_FullMethodName      = "/diarchy.peer.v1.Peer/Upgrade"
 	Peer_TryUpgrade_FullMethodName   = "/diarchy.peer.v1.Peer/TryUpgrade"
 	Peer_TryMachine_FullMethodName   = "/diarchy.peer.v1.Peer/TryMachine"
+	Peer_Inspect_FullMethodName      = "/diarchy.peer.v1.Peer/Inspect"
 	Peer_Rebuild_FullMethodName      = "/diarchy.peer.v1.Peer/Rebuild"
 	Peer_AcceptState_FullMethodName  = "/diarchy.peer.v1.Peer/AcceptState"
 	Peer_TakeState_FullMethodName    = "/diarchy.peer.v1.Peer/TakeState"
@@ -97,6 +98,8 @@ type PeerClient interface {
 	TryUpgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// TryMachine finds out whether this node's replica can change to a machine.
 	TryMachine(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*MachineReply, error)
+	// Inspect shows the state or the activity of a group's machine, on the leader.
+	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
 	Rebuild(ctx context.Context, in *RebuildRequest, opts ...grpc.CallOption) (*Empty, error)
 	// AcceptState accepts the group's present state, on the leader.
@@ -312,6 +315,16 @@ func (c *peerClient) TryMachine(ctx context.Context, in *MachineRequest, opts ..
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MachineReply)
 	err := c.cc.Invoke(ctx, Peer_TryMachine_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (*ReportReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportReply)
+	err := c.cc.Invoke(ctx, Peer_Inspect_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -555,6 +568,8 @@ type PeerServer interface {
 	TryUpgrade(context.Context, *MachineRequest) (*ReportReply, error)
 	// TryMachine finds out whether this node's replica can change to a machine.
 	TryMachine(context.Context, *MachineRequest) (*MachineReply, error)
+	// Inspect shows the state or the activity of a group's machine, on the leader.
+	Inspect(context.Context, *InspectRequest) (*ReportReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
 	Rebuild(context.Context, *RebuildRequest) (*Empty, error)
 	// AcceptState accepts the group's present state, on the leader.
@@ -648,6 +663,9 @@ func (UnimplementedPeerServer) TryUpgrade(context.Context, *MachineRequest) (*Re
 }
 func (UnimplementedPeerServer) TryMachine(context.Context, *MachineRequest) (*MachineReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method TryMachine not implemented")
+}
+func (UnimplementedPeerServer) Inspect(context.Context, *InspectRequest) (*ReportReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Inspect not implemented")
 }
 func (UnimplementedPeerServer) Rebuild(context.Context, *RebuildRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Rebuild not implemented")
@@ -974,6 +992,24 @@ func _Peer_TryMachine_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Inspect_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InspectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Inspect(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Inspect_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Inspect(ctx, req.(*InspectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_Rebuild_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RebuildRequest)
 	if err := dec(in); err != nil {
@@ -1256,6 +1292,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TryMachine",
 			Handler:    _Peer_TryMachine_Handler,
+		},
+		{
+			MethodName: "Inspect",
+			Handler:    _Peer_Inspect_Handler,
 		},
 		{
 			MethodName: "Rebuild",

@@ -18,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
+	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -133,6 +134,12 @@ type shared struct {
 	captures       captures
 	newestSnapshot atomic.Pointer[cadence.Snapshot] // never nil, and never modified
 	trail          digests.Trail
+
+	// These are for those who look at the machine (service.Inspector).
+	showcase showcase
+	recorder recorder.Recorder
+	roster   roster
+	examples examples
 }
 
 // replicatedState is the state that all replicas share, apart from the machine's own.

@@ -197,7 +197,9 @@ func (a *applier) callApply(to engine.Position) error {
 	a.executedAt = start
 	a.state.begin(start)
 	b.began = start
+	a.recorder.Begin(to)
 	err := a.applyInPortions(fb)
+	a.recorder.End()
 	if err != nil {
 		err = a.noteCrash(to, err) // before the answers that wait for the end of the call go on
 	}

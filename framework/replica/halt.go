@@ -173,6 +173,7 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 	if err = errors.Join(err, storage.WriteJSON(a.home.fs, a.home.path(haltFile), h)); err != nil {
 		a.log.Error("the command that the machine dies on could not be saved", "err", err)
 	}
+	a.recorder.Blame()
 	a.setHalt(h)
 	a.log.Error("the machine dies on one command repeatedly and is halted before it", "at", h.What(), "bytes", h.Bytes, "saved", h.File,
 		"next", "see 'diarchy group status "+a.cfg.Identity.Name+"'")
@@ -194,8 +195,8 @@ func (a *applier) saveCommand(e *fsm.Entry) (file string, err error) {
 
 const haltFile = "halted.json"
 
-func (a *applier) commandFile(number uint64) string {
-	return a.home.path(fmt.Sprintf("command-%d", number))
+func (s *shared) commandFile(number uint64) string {
+	return s.home.path(fmt.Sprintf("command-%d", number))
 }
 
 // loadHalt loads the halt that was saved before a restart. It ignores the file after a

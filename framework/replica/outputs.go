@@ -21,6 +21,9 @@ func (a *applier) reviewResults(n int) {
 			a.reviewResult(i)
 		}
 	}
+	if a.recorder.IsOn() {
+		a.recordResults(n)
+	}
 }
 
 func (a *applier) reviewResult(i int) {
@@ -47,7 +50,7 @@ func (a *applier) beginCall(i int) {
 		// A replay does not repeat the ends of calls, so it must not bring back one that the table has dropped.
 		if b.entries[i].Index > a.outputsNumber {
 			own := sort.Search(len(b.steps), func(k int) bool { return b.steps[k].result > i }) - 1
-			a.calls.Begin(b.entries[i].Index, b.steps[own].session)
+			a.calls.Begin(b.entries[i].Index, b.entries[i].Time, b.steps[own].session)
 		}
 		r.Value = nil
 	}
@@ -108,6 +111,7 @@ func limitOutput(o fsm.Output, resultBytes int) fsm.Output {
 
 // noteCapabilities is called for each new machine.
 func (a *applier) noteCapabilities() {
+	a.listenToMachine()
 	a.toldOf = map[string]bool{}
 	a.emits.Store(a.opened.Capabilities.Events)
 	a.timekeeper.serve(a.opened.Capabilities)

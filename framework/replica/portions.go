@@ -30,6 +30,8 @@ func (a *applier) applyInPortions(b fsm.Batch) error {
 func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, err error) {
 	var result [1]fsm.Result
 	a.state.begin(time.Now())
+	a.recorder.Begin(at.Tick)
+	defer a.recorder.End()
 	if m, ok := a.machine.(portion.Streamer); ok {
 		err = a.stream(m, b, result[:], func(_ int, out []fsm.Output) { a.holdOutputs(out, at, b.Time) })
 	} else {

@@ -35,7 +35,8 @@ type call struct {
 	number  uint64
 	session service.SessionID
 	owner   service.Owner
-	end     End // zero while the call is open
+	since   int64 // the command's time; 0 for a call from a snapshot
+	end     End   // zero while the call is open
 }
 
 // End is how a call has ended, and the group's number and time at that moment.
@@ -61,11 +62,11 @@ func New() *Table {
 }
 
 // Begin adds an open call, unless a machine that died later in the same batch has begun it.
-func (t *Table) Begin(number uint64, s *sessions.Session) {
+func (t *Table) Begin(number uint64, since int64, s *sessions.Session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byNumber[number] == nil {
-		t.add(&call{number: number, session: s.ID, owner: s.Owner()})
+		t.add(&call{number: number, session: s.ID, owner: s.Owner(), since: since})
 	}
 }
 
@@ -87,6 +88,33 @@ func (t *Table) IsOpen(number uint64) bool {
 	defer t.mu.Unlock()
 	c := t.byNumber[number]
 	return c != nil && c.end.How == 0
+}
+
+// EndOf returns the end of a call, which is zero while that is open, and whether the table has the call.
+func (t *Table) EndOf(number uint64) (End, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.byNumber[number]; c != nil {
+		return c.end, true
+	}
+	return End{}, false
+}
+
+// OpenCall is a call that waits. Since is the time of its command, or 0 if that is not known.
+type OpenCall struct {
+	Number  uint64
+	Session service.SessionID
+	Since   int64
+}
+
+// Open returns the calls that wait, the oldest first.
+func (t *Table) Open() (all []OpenCall) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, c := range t.openCalls() {
+		all = append(all, OpenCall{c.number, c.session, c.since})
+	}
+	return all
 }
 
 // Answer ends a call with the machine's answer, if it is open.

@@ -18,7 +18,7 @@ func withCalls(t testing.TB) *Table {
 		if _, err := known.Open(id, service.SessionOptions{Owner: ann}); err != nil {
 			t.Fatal(err)
 		}
-		table.Begin(uint64(i+1), known.Find(id))
+		table.Begin(uint64(i+1), 0, known.Find(id))
 	}
 	return table
 }

@@ -229,6 +229,21 @@ func (r *Ring) collect(q *service.EventQuery) (events []service.Event, all bool)
 	return events, true
 }
 
+// Newest returns excerpts of up to n of the last events, in their order.
+func (r *Ring) Newest(n int) (all []service.SeenEvent) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, b := range slices.Backward(r.blocks) {
+		for i := len(b.events) - 1; i >= 0 && len(all) < n; i-- {
+			e := &b.events[i]
+			topic, rest := b.text[e.start:][:e.topicBytes], b.text[e.start+uint32(e.topicBytes):]
+			all = append(all, service.SeenEvent{Number: e.number, Tick: e.tick != 0, Time: time.Unix(0, e.time), Topic: topic, Data: service.ExcerptOf(rest[:e.dataBytes])})
+		}
+	}
+	slices.Reverse(all)
+	return all
+}
+
 // leave ends a wait. It returns the position before which nothing matches, and whether it is worth
 // reading from there. The position "present" must have been taken before the call.
 func (r *Ring) leave(w *waiter, present service.EventPosition) (after service.EventPosition, matched bool) {

@@ -1,0 +1,174 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+)
+
+// Inspector is for services that show what a group's machine holds and does. *Node implements it. It
+// works for a halted group too. A replica collects nothing until somebody asks, and stops soon afterwards.
+type Inspector interface {
+	// State returns a part of the machine's state. All callers share the leader's capture, so it may be old. The error is
+	// ErrUnsupported if the machine's snapshots cannot be read, and ErrInvalid if the state has no such path.
+	State(ctx context.Context, group string, q StateQuery) (State, error)
+	// Activity returns what the machine of this node's replica has done lately, or without one the leader's. So
+	// a caller misses nothing when a crash moves the leadership.
+	Activity(ctx context.Context, group string, q ActivityQuery) (Activity, error)
+}
+
+// A StateQuery selects a part of a state.
+type StateQuery struct {
+	// Path is a JSON pointer, whose first slash may be missing; "" for the whole state.
+	Path string `json:"path"`
+	// From is how many members of that value are left out, or how many characters of a string.
+	From int64 `json:"from"`
+	// Limit is how many members are returned at most; 0 for StateLimit.
+	Limit int `json:"limit"`
+}
+
+// The default and the maximum of StateQuery.Limit.
+const StateLimit, StateLimitMax = 100, 1000
+
+// State is a part of a machine's state.
+type State struct {
+	// Number is that of the last command before the capture, and Age the time since. Current says that the
+	// machine has executed nothing since then.
+	Number  uint64        `json:"number"`
+	Age     time.Duration `json:"age"`
+	Current bool          `json:"current"`
+	// Value has dates in place of the nanoseconds of timers.
+	Value json.RawMessage `json:"value"`
+	Cuts  []StateCut      `json:"cuts,omitempty"`
+	// Waiting is not from the capture, but from about now.
+	Waiting WaitingCalls `json:"waiting"`
+}
+
+// A StateCut is an object, array or string that is not whole: it has Size members or characters, of which Shown
+// are there, after the first From.
+type StateCut struct {
+	Path  string `json:"path"`
+	From  int64  `json:"from"`
+	Shown int64  `json:"shown"`
+	Size  int64  `json:"size"`
+}
+
+// WaitingCalls are the commands that wait for their answers.
+type WaitingCalls struct {
+	Count  int           `json:"count"`
+	Oldest []SeenCommand `json:"oldest,omitempty"`
+}
+
+// An ActivityQuery selects parts of an Activity.
+type ActivityQuery struct {
+	// Output asks for the plugin's output after the time After, and for the stack of a halt.
+	Output bool      `json:"output"`
+	After  time.Time `json:"after"`
+	// Brief leaves out all but Node, Machine, Number, Halt and Output.
+	Brief bool `json:"brief"`
+}
+
+// Activity is what a group's machine has done lately. Its lists have the newest last.
+type Activity struct {
+	// Node is the name of the replica's node.
+	Node    string        `json:"node"`
+	Machine MachineStatus `json:"machine"`
+	// Number is that of the last command that was executed.
+	Number   uint64        `json:"number"`
+	Halt     *SeenHalt     `json:"halt,omitempty"`
+	Commands []SeenCommand `json:"commands,omitempty"`
+	Events   []SeenEvent   `json:"events,omitempty"`
+	Waiting  WaitingCalls  `json:"waiting"`
+	// Callers has the newest of CallerCount.
+	Callers     []SeenCaller `json:"callers,omitempty"`
+	CallerCount int          `json:"caller_count"`
+	Output      []OutputLine `json:"output,omitempty"`
+	// OutputLost says that lines between ActivityQuery.After and the first one are no longer kept.
+	OutputLost bool `json:"output_lost,omitempty"`
+	// The examples are missing until a new instance of the machine has made them.
+	ExampleCommands [][]byte `json:"example_commands,omitempty"`
+	ExampleQueries  [][]byte `json:"example_queries,omitempty"`
+}
+
+// An Excerpt is the beginning of Size bytes.
+type Excerpt struct {
+	Data []byte `json:"data"`
+	Size int    `json:"size"`
+}
+
+// ExcerptBytes is how much an Excerpt has at most, except in a SeenHalt.
+const ExcerptBytes = 512
+
+// ExcerptOf shares the bytes with its argument.
+func ExcerptOf(b []byte) Excerpt { return Excerpt{b[:min(len(b), ExcerptBytes)], len(b)} }
+
+// SeenCommand is a command that was executed. What is no longer known of it is zero.
+type SeenCommand struct {
+	Number  uint64    `json:"number"`
+	Time    time.Time `json:"time,omitzero"`
+	Command Excerpt   `json:"command,omitzero"`
+	// Caller and CallerName are those of fsm.Caller.
+	Caller     uint64 `json:"caller,omitempty"`
+	CallerName string `json:"caller_name,omitempty"`
+	// Outcome is one of the constants below, or "" if nobody looked when the command was executed.
+	Outcome string `json:"outcome,omitempty"`
+	// Answer is the machine's answer, or the text of its refusal.
+	Answer Excerpt `json:"answer,omitzero"`
+}
+
+// The values of SeenCommand.Outcome.
+const (
+	OutcomeAnswered   = "answered"
+	OutcomeRefused    = "refused"
+	OutcomeWaiting    = "waiting"
+	OutcomeUnanswered = "unanswered" // the call was given up, or its session has ended
+)
+
+// SeenEvent is an event of the command with the number, or else of a timer or notice after it.
+type SeenEvent struct {
+	Number uint64    `json:"number"`
+	Tick   bool      `json:"tick,omitempty"`
+	Time   time.Time `json:"time"`
+	Topic  []byte    `json:"topic"`
+	Data   Excerpt   `json:"data"`
+}
+
+// SeenCaller is a session that has sent a command. Its ID is the number of the first.
+type SeenCaller struct {
+	ID      uint64        `json:"id"`
+	Name    string        `json:"name,omitempty"`
+	Timeout time.Duration `json:"timeout,omitempty"`
+	Waiting int           `json:"waiting,omitempty"`
+}
+
+// SeenHalt adds to MachineStatus.Halted.
+type SeenHalt struct {
+	// Exception is its cause in the machine's own words, if there are any.
+	Exception string  `json:"exception"`
+	Command   Excerpt `json:"command"`
+	// Stack is missing if the node has been restarted since the crash.
+	Stack string `json:"stack,omitempty"`
+}
+
+// An OutputLine is a line that a plugin has printed, or the whole report of a crash. No two have the same time.
+type OutputLine struct {
+	Time  time.Time `json:"time"`
+	Text  string    `json:"text"`
+	Crash bool      `json:"crash,omitempty"`
+}
+
+// KindOf names an example by its first word, or by the first value if that word is the name of a field such as "op".
+func KindOf(example []byte) string {
+	words := bytes.FieldsFunc(example, func(r rune) bool { return !unicode.IsLetter(r) && r != '_' && r != '-' })
+	if len(words) > 1 && slices.Contains([]string{"op", "type", "kind"}, strings.ToLower(string(words[0]))) {
+		words = words[1:]
+	}
+	if len(words) == 0 {
+		return ""
+	}
+	return string(words[0])
+}
