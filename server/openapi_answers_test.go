@@ -354,6 +354,8 @@ func useMachine(a *describedAPI) {
 	a.call(200, "awaitCall", g, session, call)
 	a.call(200, "giveUpCall", g, session, call)
 	call = wait(2)
+	a.call(200, "getState", g, "limit=1")
+	a.call(200, "getActivity", g)
 	a.call(204, "giveUpCall", g, session, call)
 	a.call(410, "awaitCall", g, session, call)
 	a.call(204, "closeSession", g, session)
@@ -369,6 +371,8 @@ func useGroups(a *describedAPI, otherEngine string) {
 	const g = "group=kv"
 	to := `body={"engine": "` + otherEngine + `"}`
 	a.call(200, "getChecksum", g)
+	a.call(501, "getState", g)
+	a.call(200, "getActivity", g, "output=true")
 	bundle, machine := signed.Key("ann").Bundle("kv", "2", "a program")
 	stranger, _ := signed.Key("bob").Bundle("kv", "2", "a program")
 	a.call(403, "sendProgram", g, "body="+string(stranger))

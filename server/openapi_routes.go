@@ -158,6 +158,25 @@ var operations = map[string]operation{
 		tag: "groups", id: "getChecksum", summary: "Hash the state of this node's replica",
 		answers: gives("The hash, and the number of the last executed command.", asJSON(service.Checksum{})),
 	},
+	"GET " + statePath: {
+		tag: "machines", id: "getState", summary: "Look at a part of the machine's state",
+		more: "For machines with JSON snapshots. All callers share one capture, which may be old, so a program should send a query instead.",
+		params: map[string]parameter{
+			"from":  {aCount, "How many members of the value to leave out, or characters of a string."},
+			"limit": {aCount, "The most members to return: 100 unless given, at most 1,000."},
+		},
+		answers: gives("The value, and where it is cut.", asJSON(service.State{})),
+	},
+	"GET " + activityPath: {
+		tag: "internal", id: "getActivity", summary: "See what the machine has done lately",
+		more: "This node's replica answers, or without one the leader. It records answers and output only for a minute after each request.",
+		params: map[string]parameter{
+			"brief":  {aFlag, "Leaves out commands, events, callers and examples."},
+			"output": {aFlag, "Adds the plugin's output, which needs the right to administer the group."},
+			"after":  {aCount, "With `output`: only the lines after this time, in Unix nanoseconds."},
+		},
+		answers: gives("The newest commands, events, callers and waiting calls.", asJSON(service.Activity{})),
+	},
 	"GET /v1/groups/{group}/snapshot": {
 		tag: "groups", id: "saveBackup", summary: "Take a backup",
 		more:    "The backup is complete only if the trailers `Diarchy-Index` and `Diarchy-History` follow.",
@@ -272,6 +291,7 @@ var parameters = map[string]parameter{
 	"prefix":      {aText, "Selects the keys that begin with this."},
 	"after":       {aText, "Continues the list after this key."},
 	"limit":       {aCount, "The most items to return: 1,000 unless given, at most 10,000."},
+	"path":        {aText, "A part of the state, as a JSON pointer such as `/items/apples`."},
 	"keys_only":   {aFlag, "Leaves the values out."},
 	"watch":       {aFlag, "Goes on with every later change."},
 	"from":        {aText, "With `watch`: the last `position` that you have got, or `now` for future changes only."},

@@ -52,8 +52,8 @@ type route struct {
 // routeTable lists all plain HTTP endpoints; docs/http-api.md and openapi_routes.go describe them.
 func (s *Server) routeTable() []route {
 	table := []route{
-		{"GET", "/", need{reader, clusterData}, "group filter page", s.getPage},
-		{"GET", "/events", need{reader, clusterData}, "group filter page", s.getEvents},
+		{"GET", "/", need{reader, clusterData}, "group filter page path from", s.getPage},
+		{"GET", "/events", need{reader, clusterData}, "group filter page path from", s.getEvents},
 		{"GET", keysPath, need{reader, keyData}, "prefix after key download", s.getKeysPage},
 		{"GET", "/page.css", public, "v", asset(page.ServeStyle)},
 		{"GET", "/page.js", public, "v", asset(page.ServeScript)},
@@ -69,6 +69,8 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/groups", need{reader, clusterData}, "", s.getGroups},
 		{"GET", "/v1/groups/{group}", need{reader, groupStatus}, "local", s.getGroup},
 		{"GET", "/v1/groups/{group}/checksum", need{reader, groupData}, "", s.getChecksum},
+		{"GET", statePath, need{reader, groupData}, "path from limit timeout", s.getState},
+		{"GET", activityPath, need{reader, groupData}, "brief output after timeout", s.getActivity},
 		{"GET", tailPath, need{reader, groupData}, "from", s.getTail},
 		{"GET", eventsPath, need{reader, topicData}, "topic prefix after", s.getGroupEvents},
 		{"GET", "/v1/groups/{group}/snapshot", need{reader, groupData}, "consistency", s.getSnapshot},

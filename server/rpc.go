@@ -41,6 +41,7 @@ var procedures = map[string]need{
 	pb.DiarchyResolveProcedure:          {admin, groupData},
 	pb.DiarchyTakeSnapshotProcedure:     {admin, groupData},
 	pb.DiarchyChecksumProcedure:         {reader, groupData},
+	pb.DiarchyReadStateProcedure:        {reader, groupData},
 	pb.DiarchySaveSnapshotProcedure:     {reader, groupData},
 	pb.DiarchyExportProcedure:           {reader, groupData},
 	pb.DiarchyRestoreSnapshotProcedure:  {admin, groupData},

@@ -88,6 +88,8 @@ const (
 	DiarchyTakeSnapshotProcedure = "/diarchy.v1.Diarchy/TakeSnapshot"
 	// DiarchyChecksumProcedure is the fully-qualified name of the Diarchy's Checksum RPC.
 	DiarchyChecksumProcedure = "/diarchy.v1.Diarchy/Checksum"
+	// DiarchyReadStateProcedure is the fully-qualified name of the Diarchy's ReadState RPC.
+	DiarchyReadStateProcedure = "/diarchy.v1.Diarchy/ReadState"
 	// DiarchySaveSnapshotProcedure is the fully-qualified name of the Diarchy's SaveSnapshot RPC.
 	DiarchySaveSnapshotProcedure = "/diarchy.v1.Diarchy/SaveSnapshot"
 	// DiarchyExportProcedure is the fully-qualified name of the Diarchy's Export RPC.
@@ -193,6 +195,9 @@ type DiarchyClient interface {
 	TakeSnapshot(context.Context, *TakeSnapshotRequest) (*SnapshotReport, error)
 	// Checksum returns a hash of the state of the answering node's replica.
 	Checksum(context.Context, *ChecksumRequest) (*ChecksumResponse, error)
+	// ReadState returns a part of the state of a machine with JSON snapshots, for people. All callers
+	// share one capture, which may be old.
+	ReadState(context.Context, *ReadStateRequest) (*ReadStateResponse, error)
 	// SaveSnapshot streams a backup. The last message carries the report.
 	SaveSnapshot(context.Context, *SaveSnapshotRequest) (*connect.ServerStreamForClient[SaveSnapshotResponse], error)
 	// Export streams the oldest state that the group still has, and its log since, for
@@ -408,6 +413,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("Checksum")),
 			connect.WithClientOptions(opts...),
 		),
+		readState: connect.NewClient[ReadStateRequest, ReadStateResponse](
+			httpClient,
+			baseURL+DiarchyReadStateProcedure,
+			connect.WithSchema(diarchyMethods.ByName("ReadState")),
+			connect.WithClientOptions(opts...),
+		),
 		saveSnapshot: connect.NewClient[SaveSnapshotRequest, SaveSnapshotResponse](
 			httpClient,
 			baseURL+DiarchySaveSnapshotProcedure,
@@ -571,6 +582,7 @@ type diarchyClient struct {
 	resolve          *connect.Client[ResolveRequest, ResolveResponse]
 	takeSnapshot     *connect.Client[TakeSnapshotRequest, SnapshotReport]
 	checksum         *connect.Client[ChecksumRequest, ChecksumResponse]
+	readState        *connect.Client[ReadStateRequest, ReadStateResponse]
 	saveSnapshot     *connect.Client[SaveSnapshotRequest, SaveSnapshotResponse]
 	export           *connect.Client[ExportRequest, SaveSnapshotResponse]
 	restoreSnapshot  *connect.Client[RestoreSnapshotRequest, SnapshotReport]
@@ -807,6 +819,15 @@ func (c *diarchyClient) TakeSnapshot(ctx context.Context, req *TakeSnapshotReque
 // Checksum calls diarchy.v1.Diarchy.Checksum.
 func (c *diarchyClient) Checksum(ctx context.Context, req *ChecksumRequest) (*ChecksumResponse, error) {
 	response, err := c.checksum.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ReadState calls diarchy.v1.Diarchy.ReadState.
+func (c *diarchyClient) ReadState(ctx context.Context, req *ReadStateRequest) (*ReadStateResponse, error) {
+	response, err := c.readState.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -1058,6 +1079,9 @@ type DiarchyHandler interface {
 	TakeSnapshot(context.Context, *TakeSnapshotRequest) (*SnapshotReport, error)
 	// Checksum returns a hash of the state of the answering node's replica.
 	Checksum(context.Context, *ChecksumRequest) (*ChecksumResponse, error)
+	// ReadState returns a part of the state of a machine with JSON snapshots, for people. All callers
+	// share one capture, which may be old.
+	ReadState(context.Context, *ReadStateRequest) (*ReadStateResponse, error)
 	// SaveSnapshot streams a backup. The last message carries the report.
 	SaveSnapshot(context.Context, *SaveSnapshotRequest, *connect.ServerStream[SaveSnapshotResponse]) error
 	// Export streams the oldest state that the group still has, and its log since, for
@@ -1269,6 +1293,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("Checksum")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchyReadStateHandler := connect.NewUnaryHandlerSimple(
+		DiarchyReadStateProcedure,
+		svc.ReadState,
+		connect.WithSchema(diarchyMethods.ByName("ReadState")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchySaveSnapshotHandler := connect.NewServerStreamHandlerSimple(
 		DiarchySaveSnapshotProcedure,
 		svc.SaveSnapshot,
@@ -1455,6 +1485,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyTakeSnapshotHandler.ServeHTTP(w, r)
 		case DiarchyChecksumProcedure:
 			diarchyChecksumHandler.ServeHTTP(w, r)
+		case DiarchyReadStateProcedure:
+			diarchyReadStateHandler.ServeHTTP(w, r)
 		case DiarchySaveSnapshotProcedure:
 			diarchySaveSnapshotHandler.ServeHTTP(w, r)
 		case DiarchyExportProcedure:
@@ -1610,6 +1642,10 @@ func (UnimplementedDiarchyHandler) TakeSnapshot(context.Context, *TakeSnapshotRe
 
 func (UnimplementedDiarchyHandler) Checksum(context.Context, *ChecksumRequest) (*ChecksumResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Checksum is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) ReadState(context.Context, *ReadStateRequest) (*ReadStateResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.ReadState is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) SaveSnapshot(context.Context, *SaveSnapshotRequest, *connect.ServerStream[SaveSnapshotResponse]) error {

@@ -119,4 +119,4 @@ func upgradeFinishCommand(stdio) *cobra.Command {
 }
 
 // notNil returns a list that JSON shows as [], not as null.
-func notNil(list []string) []string { return append([]string{}, list...) }
+func notNil[T any](list []T) []T { return append([]T{}, list...) }

@@ -14,6 +14,9 @@ import (
 //go:embed page.html
 var pageHTML string
 
+//go:embed machine.html
+var machineHTML string
+
 //go:embed page.css
 var pageCSS []byte
 
@@ -47,7 +50,7 @@ func serveAsset(w http.ResponseWriter, kind string, b []byte) error {
 	return err
 }
 
-var templates = template.Must(template.New("page").Parse(pageHTML))
+var templates = template.Must(template.New("page").Parse(pageHTML + machineHTML))
 
 // part is the content of the element with this id. Each part is updated separately.
 type part struct {
@@ -55,11 +58,20 @@ type part struct {
 	HTML template.HTML `json:"html"`
 }
 
+// Begins and Ends report whether the part is the first or the last one of the machine.
+func (p part) Begins() bool { return p.ID == machineParts[0] }
+func (p part) Ends() bool   { return p.ID == machineParts[len(machineParts)-1] }
+
 // draw renders the parts of a view, from the top of the page to its bottom.
 func (p *Page) draw(v *view) ([]part, error) {
 	names := []string{"state", "panel", "groups", "nodes", "changes"}
 	if v.Group != "" {
 		names[3] = "members"
+	}
+	if v.Machine != nil && p.cfg.MachineFirst {
+		names = slices.Concat(machineParts, names)
+	} else if v.Machine != nil { // a halt needs much room, and must not move the rest
+		names = append(names, machineParts...)
 	}
 	var out []part
 	for _, name := range names {

@@ -27,7 +27,7 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer p.leave(v)
-	q := queryOf(r)
+	q := p.queryOf(r)
 	k, err := p.present(r.Context(), q)
 	if err != nil {
 		return err
@@ -42,8 +42,10 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) error {
 	tick := time.NewTicker(drawEvery)
 	defer tick.Stop()
 	sent := map[string]template.HTML{}
-	for {
-		events, err := p.events(p.newView(k, q, time.Now()), sent)
+	for inspected := new(inspection); ; {
+		view := p.newView(k, q, time.Now())
+		p.inspect(r.Context(), view, q, inspected)
+		events, err := p.events(view, sent)
 		if err != nil {
 			p.cfg.Logger.Error("status page: rendering failed", "err", err)
 		}

@@ -1,6 +1,6 @@
 // Package page is the status page of a cluster, for people. The front page has the problems, the
 // groups and the nodes. Each group has a page with its replicas, charts, members and leader
-// changes, and one with its keys. The server renders everything, so the pages can be read without
+// changes and its machine, and one with its keys. The server renders everything, so the pages can be read without
 // JavaScript; a small script applies the changes.
 //
 // The page judges nothing: it shows service.ClusterHealth and service.GroupStatus. It polls its
@@ -8,7 +8,7 @@
 // It defines no HTTP routes: package server defines them.
 //
 // Read watch.go for the polling, view.go for the data given to the templates, and
-// page.html for the page itself.
+// page.html for the page itself. machine.go, tree.go and machine.html show a group's machine.
 package page
 
 import (
@@ -29,7 +29,8 @@ import (
 
 // Source is where the page gets its data: a part of service.Service. If it also has the method
 // ClusterHealth of service.Health, the page asks only for the status of the groups that it shows
-// with charts. Otherwise it has to ask for that of every group.
+// with charts. Otherwise it has to ask for that of every group. If it is a service.Inspector, the page of a
+// group shows its machine to all who may see the page.
 type Source interface {
 	Groups(ctx context.Context) ([]service.GroupInfo, error)
 	GroupStatus(ctx context.Context, group string) (service.GroupStatus, error)
@@ -57,10 +58,20 @@ type Config struct {
 	Missing func() []string
 	// Panel, if set, returns HTML that is shown above the groups, for example buttons.
 	Panel func(Scene) (template.HTML, error)
+	// ShowsOutput reports whether a viewer may see what a group's plugin prints. With nil, nobody may.
+	ShowsOutput func(r *http.Request, group string) bool
+	// CommandToken, if set, lets the form send commands, and not only queries. The form posts to the routes
+	// of the API, with the token in the header TokenHeader.
+	CommandToken string
+	// MachineFirst is for the machine's author, whose saves reach the groups: a group's page begins with its machine.
+	MachineFirst bool
 	// ViewersMax limits how many viewers get live updates; default 64.
 	ViewersMax int
 	Logger     *slog.Logger
 }
+
+// TokenHeader has the Config.CommandToken in the requests of the form.
+const TokenHeader = "Diarchy-Page-Token"
 
 // Scene is the argument of Config.Panel. Leads maps a node's name to the groups that the node
 // leads. Groups are all groups but the internal one.
@@ -141,14 +152,15 @@ func Guard(h http.Header) {
 var ErrClosed = errors.New("the page is closed")
 
 // Whole writes the complete page in its current state. With ?group=NAME that is the page of a
-// group. Otherwise it is the front page, and ?filter=WORDS and ?page=N choose the groups of its list.
+// group, where ?path and ?from choose a part of its state. Otherwise it is the front page, and ?filter=WORDS and ?page=N choose the groups of its list.
 func (p *Page) Whole(w http.ResponseWriter, r *http.Request) error {
-	q := queryOf(r)
+	q := p.queryOf(r)
 	k, err := p.present(r.Context(), q)
 	if err != nil {
 		return err
 	}
 	v := p.newView(k, q, time.Now())
+	p.inspect(r.Context(), v, q, new(inspection))
 	parts, err := p.draw(v)
 	if err != nil {
 		return err

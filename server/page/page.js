@@ -32,7 +32,7 @@
   // focus, what was typed, and a click that has begun.
   const morph = (node, want) => {
     if (node.nodeName !== want.nodeName) return node.replaceWith(want);
-    if (node.isEqualNode(want) || (node.nodeName === "INPUT" && node === document.activeElement)) return;
+    if (node.isEqualNode(want) || node.hasAttribute?.("data-keep") || (node.nodeName === "INPUT" && node === document.activeElement)) return;
     if (node.nodeType !== Node.ELEMENT_NODE) return void (node.nodeValue = want.nodeValue);
     for (const name of node.getAttributeNames()) if (!want.hasAttribute(name)) node.removeAttribute(name);
     for (const { name, value } of want.attributes) if (node.getAttribute(name) !== value) node.setAttribute(name, value);
@@ -65,14 +65,74 @@
     fold();
   });
 
+  // The form begins with the first example. The button for the example's kind is the one that Ctrl-Enter presses.
+  const choose = (example) => {
+    const form = document.getElementById("send");
+    form.querySelector("textarea").value = form.dataset.filled = example.value;
+    for (const button of form.querySelectorAll("button")) button.classList.toggle("main", example.matches("." + button.value));
+  };
+  const prepareForm = () => {
+    const [form, first] = [document.getElementById("send"), document.querySelector(".examples button")];
+    for (const button of form?.querySelectorAll("button") ?? []) button.disabled = false;
+    if (first && !("filled" in form.dataset) && !form.querySelector("textarea").value) choose(first);
+  };
+  prepareForm();
+  document.addEventListener("click", (e) => e.target.matches(".examples button") && choose(e.target));
+  document.addEventListener("keydown", (e) => {
+    if (e.key === "Enter" && (e.ctrlKey || e.metaKey) && e.target.form?.id === "send") (e.target.form.querySelector(".main") ?? e.target.form.query).click();
+  });
+
+  // textOf shows an answer as text, with escapes for what could hide or reorder other text, or else in hexadecimal.
+  const textOf = (bytes) => {
+    const shown = bytes.subarray(0, 1 << 16);
+    const more = shown.length < bytes.length ? `… (${bytes.length} bytes)` : "";
+    const hex = (n, digits) => n.toString(16).padStart(digits, "0");
+    try {
+      const text = new TextDecoder("utf-8", { fatal: true }).decode(shown, { stream: !!more });
+      return text.replace(/(?![\n\t])[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, (c) => "\\u" + hex(c.charCodeAt(0), 4)) + more;
+    } catch {
+      return "0x" + Array.from(shown, (b) => hex(b, 2)).join("") + more;
+    }
+  };
+
+  let sent = 0; // only the newest request shows its answer
+  document.addEventListener("submit", async (e) => {
+    if (e.target.id !== "send") return;
+    e.preventDefault();
+    const [form, mine] = [e.target, ++sent];
+    const answered = (text, tone) => mine === sent && Object.assign(form.querySelector("output"), { textContent: text, className: "data " + tone });
+    const text = form.querySelector("textarea").value;
+    const body = /^0x([0-9a-f]{2})+$/i.test(text) ? Uint8Array.from(text.slice(2).match(/../g), (b) => parseInt(b, 16)) : text;
+    const headers = { "Content-Type": "application/octet-stream", "Diarchy-Page-Token": form.dataset.token };
+    answered("waiting for the answer…", "none");
+    try {
+      const answer = await fetch(location.origin + form.getAttribute("action") + e.submitter.value, { method: "POST", headers, body });
+      const isError = !answer.ok && answer.headers.get("Content-Type") === "application/json";
+      const bytes = isError ? new TextEncoder().encode((await answer.json()).message) : new Uint8Array(await answer.arrayBuffer());
+      answered(textOf(bytes) || "(an empty answer)", answer.ok ? "good" : "bad");
+      connect();
+    } catch (error) {
+      answered(`no answer: ${error.message}`, "bad");
+    }
+  });
+
+  // The branches of the state that the user has folded or unfolded stay so.
+  const unfolded = new Map();
+  document.addEventListener("click", (e) => {
+    const branch = e.target.closest("summary")?.parentElement;
+    if (branch) unfolded.set(branch.dataset.path, !branch.open);
+  });
+
   const show = () => {
     for (const [id, html] of newest) {
       const part = document.getElementById(id);
       if (!part) continue;
       const want = part.cloneNode(false);
       want.innerHTML = html;
+      for (const branch of want.querySelectorAll("details")) branch.open = unfolded.get(branch.dataset.path) ?? branch.open;
       morph(part, want);
     }
+    prepareForm();
     fold();
     asked = false;
   };
@@ -114,6 +174,16 @@
   addEventListener("pagehide", () => events.close());
   addEventListener("pageshow", (e) => e.persisted && connect());
   for (const name of ["pointermove", "pointerdown", "wheel"]) addEventListener(name, () => (aimedAt = performance.now()), { passive: true });
+
+  // Another part of the state is shown without a new page, so that the form keeps its text.
+  document.addEventListener("click", (e) => {
+    if (!e.target.matches('#tree a[href^="/?"]') || e.ctrlKey || e.metaKey || e.shiftKey) return;
+    e.preventDefault();
+    history.pushState(null, "", e.target.getAttribute("href"));
+    document.querySelector("#tree .pane").scrollTop = 0;
+    connect();
+  });
+  addEventListener("popstate", () => connect());
 
   let typing;
   document.addEventListener("input", (e) => {

@@ -18,12 +18,19 @@ import (
 type query struct {
 	group, filter string
 	page          int // of the list, from 1
+	// These choose a part of the group's state.
+	path   string
+	from   int64
+	output bool // the viewer may see the plugin's output
 }
 
-func queryOf(r *http.Request) query {
+func (p *Page) queryOf(r *http.Request) query {
 	v := r.URL.Query()
 	page, _ := strconv.Atoi(v.Get("page")) // anything else means the first page
-	return query{v.Get("group"), v.Get("filter"), page}
+	from, _ := strconv.ParseInt(v.Get("from"), 10, 64)
+	q := query{group: v.Get("group"), filter: v.Get("filter"), page: page, path: v.Get("path"), from: max(from, 0)}
+	q.output = q.group != "" && p.cfg.ShowsOutput != nil && p.cfg.ShowsOutput(r, q.group)
+	return q
 }
 
 // chartsMax is how many groups the front page shows with charts. If there are more, it has a list.
@@ -57,6 +64,7 @@ type view struct {
 	Changes      []changeView
 	Nodes        []nodeView
 	Members      *memberView
+	Machine      *machineView
 
 	scene  Scene
 	now    time.Time

@@ -1,0 +1,15 @@
+package client
+
+import (
+	"context"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+)
+
+// State returns a part of the state of a machine with JSON snapshots, for people to look at. The path is a JSON
+// pointer. Of that value's members, it returns at most "limit" after the first "from"; 0 is the default limit.
+//
+// The state is from a capture that all callers share, and may be old. A program should send a query instead.
+func (g *Group) State(ctx context.Context, path string, from int64, limit int32) (*pb.ReadStateResponse, error) {
+	return read(ctx, g.c, &pb.ReadStateRequest{Group: g.name, Path: path, From: from, Limit: limit}, pb.DiarchyClient.ReadState)
+}

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"time"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+const (
+	statePath    = "/v1/groups/{group}/state"
+	activityPath = "/v1/groups/{group}/activity"
+	// statePathBytesMax limits a path, since answers are kept under it.
+	statePathBytesMax = 32 << 10
+)
+
+// outputNeeds is the right to a plugin's output. No backup contains that, and it may quote the plugin's environment.
+var outputNeeds = need{admin, groupData}
+
+var errNoInspector = engine.ErrUnsupported.Because("this node cannot look into machines")
+
+func (s *Server) state(ctx context.Context, group string, q service.StateQuery) (service.State, error) {
+	inspector, ok := s.svc.(service.Inspector)
+	switch {
+	case !ok:
+		return service.State{}, errNoInspector
+	case len(q.Path) > statePathBytesMax:
+		return service.State{}, engine.ErrInvalid.Because("a path has at most %d bytes", statePathBytesMax)
+	}
+	return inspector.State(ctx, group, q)
+}
+
+func (s *Server) getState(w http.ResponseWriter, r *request) error {
+	from, _, badFrom := r.number("from")
+	limit, _, badLimit := r.number("limit")
+	if err := cmp.Or(badFrom, badLimit); err != nil {
+		return err
+	}
+	q := service.StateQuery{Path: r.query.Get("path"), From: int64(from), Limit: int(min(limit, service.StateLimitMax+1))}
+	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return s.state(ctx, r.group, q) })
+}
+
+func (s *Server) getActivity(w http.ResponseWriter, r *request) error {
+	brief, badBrief := r.flag("brief")
+	output, badOutput := r.flag("output")
+	after, given, badAfter := r.number("after")
+	if err := cmp.Or(badBrief, badOutput, badAfter); err != nil {
+		return err
+	}
+	q := service.ActivityQuery{Brief: brief, Output: output}
+	if given {
+		q.After = time.Unix(0, int64(after))
+	}
+	if output {
+		if _, err := r.who.check(outputNeeds, r.group); err != nil {
+			return err
+		}
+	}
+	inspector, ok := s.svc.(service.Inspector)
+	if !ok {
+		return errNoInspector
+	}
+	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return inspector.Activity(ctx, r.group, q) })
+}
+
+// pageShowsOutput lets an administrator's browser see the output. A browser's rights are capped so that other
+// sites cannot make it change something, and they cannot read the page.
+func (s *Server) pageShowsOutput(r *http.Request, group string) bool {
+	_, err := sender{s.callers.sender(r).caller, admin}.check(outputNeeds, group)
+	return err == nil
+}
+
+func (p *rpc) ReadState(ctx context.Context, m *pb.ReadStateRequest) (*pb.ReadStateResponse, error) {
+	st, err := p.s.state(ctx, m.Group, service.StateQuery{Path: m.Path, From: m.From, Limit: int(m.Limit)})
+	return &pb.ReadStateResponse{
+		Number: st.Number, Age: int64(st.Age), Current: st.Current, Json: string(st.Value), WaitingCount: int64(st.Waiting.Count),
+		Cuts: each(st.Cuts, func(c service.StateCut) *pb.StateCut {
+			return &pb.StateCut{Path: c.Path, From: c.From, Shown: c.Shown, Size: c.Size}
+		}),
+		Waiting: each(st.Waiting.Oldest, func(c service.SeenCommand) *pb.WaitingCall {
+			out := &pb.WaitingCall{Number: c.Number, Caller: c.Caller, CallerName: service.ValidText(c.CallerName), Command: c.Command.Data}
+			if !c.Time.IsZero() {
+				out.Time = c.Time.UnixNano()
+			}
+			return out
+		}),
+	}, toConnect(err)
+}

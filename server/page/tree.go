@@ -1,0 +1,128 @@
+package page
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/display"
+	"github.com/diarchy/diarchy/internal/machine/outline"
+)
+
+// treeView is a part of a machine's state.
+type treeView struct {
+	Age, Err       string
+	Crumbs         []linkView // from the whole state to this part
+	Previous, Next string     // links
+	Range          string
+	Root           *branch
+}
+
+type linkView struct{ Text, Link string }
+
+// A branch is a value of the state.
+type branch struct {
+	Key, Path string
+	// Text is the value, or the preview of a collection. Class is its colour.
+	Text, Class, Note string
+	Open              bool
+	Members           []branch
+	More              linkView // set if the value is cut
+}
+
+const previewChars = 100
+
+func treeOf(s *service.State, q query, now time.Time) (t treeView) {
+	g := grower{group: q.group, now: now, cuts: map[string]service.StateCut{}}
+	t.Crumbs = []linkView{{"State", g.link("", 0)}}
+	path := ""
+	for _, key := range outline.Split(q.path) {
+		path = outline.Join(path, key)
+		t.Crumbs = append(t.Crumbs, linkView{quoted(key, previewBytes), g.link(path, 0)})
+	}
+	if len(s.Value) == 0 {
+		return t
+	}
+	if t.Age = fmt.Sprintf("after command %d", s.Number); s.Current {
+		t.Age += ", up to date"
+	} else {
+		t.Age += ", captured " + ago(s.Age)
+	}
+	for _, c := range s.Cuts {
+		g.cuts[c.Path] = c
+	}
+	t.Root = new(g.grow("", path, s.Value, 0))
+	if c, ok := g.cuts[path]; ok {
+		t.Range = fmt.Sprintf("%s–%s of %s", count(uint64(min(c.From+1, c.Size))), count(uint64(min(c.From+c.Shown, c.Size))), count(uint64(c.Size)))
+		if c.From > 0 {
+			t.Previous = g.link(path, max(0, min(c.From, c.Size)-max(c.Shown, membersShown)))
+		}
+		if c.From+c.Shown < c.Size {
+			t.Next = g.link(path, c.From+c.Shown)
+		}
+	}
+	return t
+}
+
+// A grower makes the branches of one tree.
+type grower struct {
+	group string
+	now   time.Time
+	cuts  map[string]service.StateCut
+}
+
+func (g *grower) link(path string, from int64) string {
+	return "/?" + url.Values{"group": {g.group}, "path": {path}, "from": {strconv.FormatInt(from, 10)}}.Encode()
+}
+
+func (g *grower) grow(key, path string, value json.RawMessage, depth int) branch {
+	b := branch{Key: quoted(key, previewBytes), Path: path, Text: string(value), Class: "word", Open: depth == 1}
+	cut, isCut := g.cuts[path]
+	if isCut {
+		b.More = linkView{count(uint64(cut.Size-cut.Shown)) + " more", g.link(path, cut.Shown)}
+	}
+	d := json.NewDecoder(bytes.NewReader(value))
+	switch first, _ := d.Token(); first := first.(type) {
+	case string:
+		if b.Text, b.Class = `"`+display.Cell(first)+`"`, "text"; depth == 0 {
+			b.Text = display.Text(first)
+		}
+		if at, err := time.Parse(time.RFC3339, first); err == nil && at.After(g.now) {
+			b.Note = "in " + roughly(at.Sub(g.now))
+		}
+		if isCut {
+			b.More.Link = g.link(path, 0)
+		}
+	case json.Delim:
+		var previews []string
+		for i := cut.From; d.More(); i++ {
+			name, member := any(strconv.FormatInt(i, 10)), json.RawMessage{}
+			if first == '{' {
+				name, _ = d.Token()
+			}
+			if d.Decode(&member) != nil {
+				break
+			}
+			m := g.grow(fmt.Sprint(name), outline.Join(path, fmt.Sprint(name)), member, depth+1)
+			if b.Members, previews = append(b.Members, m), append(previews, m.Text); first == '{' {
+				previews[len(previews)-1] = m.Key + ": " + m.Text
+			}
+			if m.Class == "text" && b.Note == "" { // a timer shows its time while it is folded
+				b.Note = m.Note
+			}
+		}
+		preview := strings.Join(previews, ", ")
+		if short := fmt.Sprintf("%.*s", previewChars, preview); isCut || short != preview {
+			preview = short + "…"
+		}
+		if b.Text, b.Class = fmt.Sprintf("%c%s%c", first, preview, value[len(value)-1]), "many"; b.Note == "" && (depth == 1 || isCut) {
+			b.Note = count(uint64(max(cut.Size, int64(len(b.Members)))))
+		}
+	}
+	return b
+}
