@@ -27,10 +27,15 @@ loopback. Both groups run the same state machine, as a plugin process beside eac
 the bundled key-value store or, with --plugin, your own. With --engine there is only the
 group on that engine.
 
+With --plugin, each save builds the project and upgrades the groups, which keep their state.
+If a command has halted a group, the saved version executes it. If a version is refused, the
+groups go on with theirs. The key r replaces them by empty ones. The terminal shows what one
+replica of each group prints, and the page shows the machine.
+
 All data is in a temporary directory, which Ctrl-C removes. With --data-dir the data
 stays, and the next 'diarchy dev' continues from it. A second Ctrl-C stops at once.
 If you have edited the plugin meanwhile, the groups start with the build that they ran, and
-are upgraded to the present files. These also execute a command that has halted a group.
+are upgraded to the present files.
 
 --debug runs your plugin under a debugger in this terminal, and --attach waits for one that
 you start in any debugger. There is then one node with one group, so each command reaches a
@@ -143,6 +148,9 @@ func runDev(ctx context.Context, io stdio, r *dev.Run, c devChoice) error {
 		err = r.Check(ctx)
 	default:
 		r.Site = func(lab *dev.Lab, l net.Listener) func() { return watch.Serve(lab, l, release.This().Version, termOf) }
+		if r.Project != nil {
+			defer listenForKey(io.in, r.Project)()
+		}
 		err = r.Serve(ctx)
 	}
 	if r.Abandoned {
@@ -180,6 +188,8 @@ func devPlugins(ctx context.Context, io stdio, r *dev.Run, exe string, c devChoi
 		if r.Debug, err = devDebug(io, c.debug, spec, r.Dir); err != nil {
 			return err
 		}
+	} else if r.Project, err = devProject(r, c, spec); err != nil {
+		return err
 	} else if broken, ok := errors.AsType[*plugins.Error](mute); ok {
 		if !r.Builds.Has(spec.Name) {
 			return broken.Err

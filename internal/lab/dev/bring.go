@@ -84,11 +84,6 @@ func machineOf(s *pb.GroupStatusResponse) *pb.MachineStatus {
 	return nil
 }
 
-// labelOf returns the label of the plugin that a group runs.
-func labelOf(s *pb.GroupStatusResponse) string {
-	return strings.TrimPrefix(machineOf(s).GetRuns(), "plugin:")
-}
-
 // install makes the running nodes load the block of a build, unless they have started with it.
 func (cl *Cluster) install(ctx context.Context, label string) error {
 	if err := cl.writeConfigs(); err != nil {
@@ -129,32 +124,33 @@ func (cl *Cluster) prune(ctx context.Context, ask *Node) error {
 }
 
 // bringGroups brings the run's groups to the present build, and tells the user. It updates their statuses.
-func (r *Run) bringGroups(ctx context.Context, statuses []*pb.GroupStatusResponse) error {
+func (r *Run) bringGroups(ctx context.Context, statuses []*pb.GroupStatusResponse) (err error) {
+	if r.Present == "" {
+		return nil
+	}
 	for i, g := range r.Groups {
-		var refusal error
-		changed := ""
-		if r.Present != "" {
-			within, cancel := context.WithTimeout(ctx, startWithin)
-			changed, refusal = r.cluster.Bring(within, g.Name, r.Present)
-			cancel()
-		}
-		s, err := r.cluster.Status(ctx, g.Name)
-		if err != nil {
+		changed, refusal := r.bring(ctx, g.Name)
+		if statuses[i], err = r.cluster.Status(ctx, g.Name); err != nil {
 			return err
 		}
-		statuses[i] = s
 		if changed != "" {
 			fmt.Fprintf(r.Out, "%s %s\n", g.Name, changed)
 		}
-		if refusal != nil {
-			fmt.Fprintf(r.Out, "%s runs %s, and not the present files: %v\n", g.Name, labelOf(s), refusal)
-		}
-		if m := machineOf(s); m.GetState() == "halted" {
-			fmt.Fprintf(r.Out, "%s is halted at command %d: %s\n  mend the machine and start again, or go on without the command: %s group resolve %[1]s --at %[2]d --skip\n",
-				g.Name, m.GetHalted().GetNumber(), m.GetHalted().GetCause(), r.Command)
-		} else if refusal != nil {
-			fmt.Fprintf(r.Out, "  mend the machine and start again, or add flags to: %s group upgrade %s --plugin %s\n", r.Command, g.Name, r.Present)
-		}
+		fmt.Fprint(r.Out, r.refusalText(g.Name, refusal))
 	}
 	return nil
+}
+
+func (r *Run) bring(ctx context.Context, group string) (changed string, refusal error) {
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	return r.cluster.Bring(ctx, group, r.Present)
+}
+
+func (r *Run) refusalText(group string, refusal error) string {
+	if refusal == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s goes on with its version, and not the present files: %v\n  mend the machine and save, start afresh, or add flags to: %s group upgrade %[1]s --plugin %[4]s\n",
+		group, refusal, r.Command, r.Present)
 }

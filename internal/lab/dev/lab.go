@@ -6,6 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // Lab performs the actions of the buttons on the page of 'diarchy dev': it starts a load, and
@@ -14,14 +18,17 @@ type Lab struct {
 	run *Run
 	// follow is called after every start of a node.
 	follow func(*Node)
+	// lastUsed is the group that has most recently executed a command, or halted.
+	lastUsed atomic.Pointer[string]
+
+	mu sync.Mutex // held during each action
 	// "commands" has the commands that the load writes, and "queries" has example queries to
 	// show. If there are no commands, "mute" is the reason.
 	commands, queries [][]byte
 	mute              string
-
-	mu     sync.Mutex // held during each action
-	load   *load
-	killed map[*Process]bool // processes that the user has killed
+	client            *client.Client // of the page's form; nil before its first use
+	load              *load
+	killed            map[*Process]bool // processes that the user has killed
 }
 
 // Acts are the actions that Do accepts.
@@ -34,6 +41,7 @@ const (
 	ActResume = "resume" // send SIGCONT to a node
 	ActCut    = "cut"    // cut a node off from all others
 	ActHeal   = "heal"   // reconnect a node that was cut off
+	ActAfresh = "afresh" // replace the groups of the user's plugin by empty ones
 )
 
 // States of a node.
@@ -47,16 +55,63 @@ const (
 func newLab(r *Run, follow func(*Node)) *Lab {
 	l := &Lab{run: r, follow: follow, killed: map[*Process]bool{}, commands: puts()}
 	if r.Examples != nil {
-		var err error
-		l.commands, l.queries, err = r.Examples()
-		switch {
-		case err != nil:
-			l.commands, l.mute = nil, err.Error()
-		case len(l.commands) == 0:
-			l.mute = "the state machine has no example commands"
-		}
+		l.setExamples(r.Examples())
 	}
 	return l
+}
+
+func (l *Lab) setExamples(commands, queries [][]byte, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch l.commands, l.queries, l.mute = commands, queries, ""; {
+	case err != nil:
+		l.commands, l.mute = nil, err.Error()
+	case len(commands) == 0:
+		l.mute = "the state machine has no example commands"
+	}
+}
+
+// Home returns the group that the author of a plugin sees first, or "" if the run has the bundled machine.
+func (l *Lab) Home() string {
+	if l.run.Builds == nil {
+		return ""
+	}
+	return l.run.Groups[0].Name
+}
+
+// Follows reports whether the run follows the files of a plugin, so that ActAfresh works.
+func (l *Lab) Follows() bool { return l.run.Project != nil }
+
+// byLastUse returns the run's groups, with the one that was used last in front.
+func (l *Lab) byLastUse() []Group {
+	groups := slices.Clone(l.run.Groups)
+	if last := l.lastUsed.Load(); last != nil {
+		i := slices.IndexFunc(groups, func(g Group) bool { return g.Name == *last })
+		groups[0], groups[i] = groups[i], groups[0]
+	}
+	return groups
+}
+
+// Group returns the client with which the page's form reaches a group. All its commands have one caller.
+func (l *Lab) Group(name string) (_ *client.Group, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.client == nil {
+		if l.client, err = client.New(client.Config{Addresses: l.run.cluster.ClientAddrs()}); err != nil {
+			return nil, err
+		}
+	}
+	return l.client.Group(name), nil
+}
+
+// forgetClient is called when the groups that the form and the load know are gone.
+func (l *Lab) forgetClient() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.rest(); l.client != nil {
+		_ = l.client.Close()
+		l.client = nil
+	}
 }
 
 // NodeState is a node's name, client address and state.
@@ -86,14 +141,18 @@ func (cl *Cluster) stateOf(n *Node) string {
 // Rate returns the number of commands per second that the load writes to each group. It is
 // 0 if there are no commands for a load.
 func (l *Lab) Rate() int {
-	if l.mute != "" {
+	if l.Mute() != "" {
 		return 0
 	}
 	return loadClients * int(1e9/loadPause)
 }
 
 // Mute returns the reason why there are no commands for a load, or "".
-func (l *Lab) Mute() string { return l.mute }
+func (l *Lab) Mute() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mute
+}
 
 // Loaded reports whether the load is running.
 func (l *Lab) Loaded() bool {
@@ -102,7 +161,7 @@ func (l *Lab) Loaded() bool {
 	return l.load != nil
 }
 
-// Do performs an action. ActLoad and ActRest need no node. An action that changes nothing
+// Do performs an action. ActLoad, ActRest and ActAfresh need no node. An action that changes nothing
 // is no error.
 func (l *Lab) Do(act, node string) error {
 	l.mu.Lock()
@@ -112,6 +171,12 @@ func (l *Lab) Do(act, node string) error {
 		return l.begin()
 	case ActRest:
 		l.rest()
+		return nil
+	case ActAfresh:
+		if !l.Follows() {
+			return errors.New("only a run that follows the files of a plugin can start afresh")
+		}
+		notify.Poke(l.run.Project.Afresh)
 		return nil
 	}
 	cl := l.run.cluster
@@ -187,9 +252,9 @@ func (l *Lab) rest() {
 // close stops the load. It also resumes and reconnects nodes that otherwise could not stop
 // gracefully.
 func (l *Lab) close() {
+	l.forgetClient()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.rest()
 	cl := l.run.cluster
 	for _, n := range cl.Nodes {
 		switch state := cl.stateOf(n); {

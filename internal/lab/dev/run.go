@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"text/tabwriter"
 	"time"
 	"unicode"
@@ -43,6 +44,8 @@ type Run struct {
 	// groups are brought, or "" if they stay as they are.
 	Builds  *Builds
 	Present string
+	// Project is set if the run follows the files of the user's plugin.
+	Project *Project
 	// Deploy is the nodes' block "deploy"; "" for none.
 	Deploy string
 	// Engines are the names of the program's engines, between which groups can switch.
@@ -114,6 +117,15 @@ func (r *Run) Serve(ctx context.Context) error {
 		}
 		r.introduce(statuses, lab)
 		if r.Debug == nil {
+			var following sync.WaitGroup
+			defer following.Wait()
+			defer end()
+			if r.Project != nil {
+				following.Go(func() { r.follow(ctx, lab) })
+				for _, g := range r.Groups {
+					following.Go(func() { r.echo(ctx, lab, g.Name) })
+				}
+			}
 			return r.watch(w, lab)
 		}
 		debugged := make(chan error, 1)
@@ -141,7 +153,11 @@ func (r *Run) openSite(lab *Lab) (stop func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("serve the page: %w", err)
 	}
-	fmt.Fprintf(r.Out, "\nwatch: http://%s/ (the groups side by side, and buttons that break things)\n", l.Addr())
+	shows := "the groups side by side"
+	if lab.Home() != "" {
+		shows = "your machine, a form for its commands"
+	}
+	fmt.Fprintf(r.Out, "\nwatch: http://%s/ (%s, and buttons that break things)\n", l.Addr(), shows)
 	return r.Site(lab, l), nil
 }
 
@@ -346,7 +362,14 @@ func (r *Run) introduce(statuses []*pb.GroupStatusResponse, lab *Lab) {
 		fmt.Fprintf(r.Out, "\nAdd --timeout 10m to a command that will stop at a breakpoint.\n%s\n\n", r.Debug.Advice)
 		return
 	}
-	fmt.Fprintln(r.Out, "\nCtrl-C ends it.")
+	fmt.Fprintln(r.Out)
+	if r.Project != nil {
+		fmt.Fprint(r.Out, "Each save upgrades the groups, which keep their state. ")
+		if r.Project.HasKey {
+			fmt.Fprintf(r.Out, "The key %c empties them. ", AfreshKey)
+		}
+	}
+	fmt.Fprintln(r.Out, "Ctrl-C ends it.")
 }
 
 func roleOf(s *pb.GroupStatusResponse, n *Node) string {

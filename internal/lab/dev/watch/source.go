@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -109,6 +110,18 @@ func (s *source) Nodes(ctx context.Context) ([]service.NodeInfo, error) {
 func (s *source) ClusterHealth(ctx context.Context) (h service.ClusterHealth, err error) {
 	err = s.ask(ctx, "/v1/health", &h)
 	return h, err
+}
+
+// State implements service.Inspector.
+func (s *source) State(ctx context.Context, group string, q service.StateQuery) (st service.State, err error) {
+	err = s.ask(ctx, fmt.Sprintf("/v1/groups/%s/state?path=%s&from=%d&limit=%d", url.PathEscape(group), url.QueryEscape(q.Path), q.From, q.Limit), &st)
+	return st, err
+}
+
+// Activity implements service.Inspector, for the queries of the page.
+func (s *source) Activity(ctx context.Context, group string, q service.ActivityQuery) (a service.Activity, err error) {
+	err = s.ask(ctx, fmt.Sprintf("/v1/groups/%s/activity?output=%t", url.PathEscape(group), q.Output), &a)
+	return a, err
 }
 
 // numbers returns, for each of the groups, the number of the latest command that any node has

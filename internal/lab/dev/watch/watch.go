@@ -8,19 +8,24 @@
 package watch
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/subtle"
 	_ "embed" // for the buttons' template
 	"errors"
 	"html/template"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/server/page"
@@ -49,6 +54,7 @@ func Serve(lab *dev.Lab, l net.Listener, version string, termText func(string, e
 	s := &site{lab: lab, source: newSource(lab), origin: http.NewCrossOriginProtection(), token: rand.Text()}
 	s.page = page.New(page.Config{
 		Source: s.source, NumbersOf: s.source.numbers, Keys: true, Name: "dev", Version: version, TermText: termText, Panel: s.panel,
+		CommandToken: s.token, MachineFirst: lab.Home() != "", ShowsOutput: func(*http.Request, string) bool { return true },
 	})
 	server := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 32 << 10}
 	done := make(chan struct{})
@@ -72,7 +78,11 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var err error
 	switch r.Method + " " + r.URL.Path {
 	case "GET /":
-		err = s.page.Whole(w, r)
+		if home := s.lab.Home(); home != "" && r.URL.RawQuery == "" {
+			http.Redirect(w, r, "/?"+url.Values{"group": {home}}.Encode(), http.StatusSeeOther)
+		} else {
+			err = s.page.Whole(w, r)
+		}
 	case "GET /events":
 		err = s.page.Events(w, r)
 	case "GET /page.css":
@@ -84,6 +94,8 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		if keys, _ := path.Match("/groups/*/kv", r.URL.Path); keys && r.Method == http.MethodGet {
 			err = s.source.forward(w, r)
+		} else if to := formPath.FindStringSubmatch(r.URL.Path); to != nil && r.Method == http.MethodPost {
+			err = s.send(w, r, to[1], to[2] == "propose")
 		} else {
 			http.NotFound(w, r)
 		}
@@ -111,9 +123,7 @@ const formBytesMax = 4 << 10
 // act performs a button's action. Browsers without JavaScript are redirected to the page.
 func (s *site) act(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
-	given := r.PostFormValue("token")
-	if s.origin.Check(r) != nil || subtle.ConstantTimeCompare([]byte(given), []byte(s.token)) != 1 {
-		http.Error(w, "this request does not come from the current run's page: reload the page", http.StatusForbidden)
+	if !s.admits(w, r, r.PostFormValue("token")) {
 		return
 	}
 	var err error
@@ -129,6 +139,56 @@ func (s *site) act(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	http.Redirect(w, r, "/", http.StatusSeeOther)
+}
+
+// admits refuses a request unless it comes from the page.
+func (s *site) admits(w http.ResponseWriter, r *http.Request, token string) bool {
+	ok := s.origin.Check(r) == nil && subtle.ConstantTimeCompare([]byte(token), []byte(s.token)) == 1
+	if !ok {
+		http.Error(w, "this request does not come from the current run's page: reload the page", http.StatusForbidden)
+	}
+	return ok
+}
+
+var formPath = regexp.MustCompile(`^/v1/groups/([^/]+)/(propose|query)$`)
+
+const (
+	commandBytesMax = 16 << 20 // the group has its own limit
+	// answerWithin is long, because a call waits for its answer.
+	answerWithin = 10 * time.Minute
+)
+
+// send passes a command or query from the page's form on to a group.
+func (s *site) send(w http.ResponseWriter, r *http.Request, group string, isCommand bool) error {
+	if !s.admits(w, r, r.Header.Get(page.TokenHeader)) {
+		return nil
+	}
+	data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, commandBytesMax))
+	if err != nil {
+		return err
+	}
+	g, err := s.lab.Group(group)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), answerWithin)
+	defer cancel()
+	var answer []byte
+	if isCommand {
+		result, failure := g.Propose(ctx, data)
+		answer, err = result.Value, failure
+	} else {
+		result, failure := g.Query(ctx, data, client.ReadOptions{})
+		answer, err = result.Value, failure
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return nil
+	}
+	page.Guard(w.Header())
+	w.Header().Set("Content-Type", "application/octet-stream")
+	_, err = w.Write(answer)
+	return err
 }
 
 // nodeView is a node with its buttons on the page.
@@ -160,9 +220,10 @@ func (s *site) panel(scene page.Scene) (template.HTML, error) {
 		Rate   int
 		Mute   string
 		Loaded bool
+		Afresh bool
 		Nodes  []nodeView
 		Groups []groupView
-	}{Token: s.token, Rate: s.lab.Rate(), Mute: s.lab.Mute(), Loaded: s.lab.Loaded()}
+	}{Token: s.token, Rate: s.lab.Rate(), Mute: s.lab.Mute(), Loaded: s.lab.Loaded(), Afresh: s.lab.Follows()}
 	for _, b := range s.lab.Nodes() {
 		v.Nodes = append(v.Nodes, nodeView{b, scene.Leads[b.Name], buttons[b.State]})
 	}

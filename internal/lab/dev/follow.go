@@ -1,0 +1,185 @@
+package dev
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+)
+
+// A Project has the files of the user's plugin, which a run follows.
+type Project struct {
+	// Paths are files and directories.
+	Paths []string
+	// Build adds the present files to Run.Builds, and returns their label.
+	Build func(context.Context) (label string, err error)
+	// Examples is Run.Examples for the last build. "mute" says why it has none, and "broken" why it cannot start.
+	Examples func(context.Context) (commands, queries [][]byte, mute, broken error)
+	// Afresh has a signal whenever the user wants empty groups.
+	Afresh chan struct{}
+	// HasKey is true if a key gives that signal.
+	HasKey bool
+}
+
+// AfreshKey is the key that the run tells the user of.
+const AfreshKey = 'r'
+
+const (
+	lookEvery = 50 * time.Millisecond
+	// settleFor lets an editor finish a save.
+	settleFor = 20 * time.Millisecond
+)
+
+// follow brings the groups to each saved version of the project, until ctx ends.
+func (r *Run) follow(ctx context.Context, lab *Lab) {
+	var seen uint64 // 0 at first, because the files may have changed while the cluster started
+	said := ""
+	for pause := time.Duration(0); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.Project.Afresh:
+			if said = r.startAfresh(ctx, lab); ctx.Err() == nil {
+				fmt.Fprint(r.Out, said)
+			}
+		case <-time.After(pause):
+		}
+		began := time.Now()
+		now := r.stamp()
+		if pause = max(lookEvery, 20*time.Since(began)); now == seen || !notify.Sleep(ctx, settleFor) || r.stamp() != now {
+			continue
+		}
+		r.takeSave(ctx, lab, seen == 0, func(text string, isFailure bool) {
+			// A failure is not repeated, since this output may go to a file in the project.
+			if ctx.Err() == nil && text != "" && (!isFailure || text != said) {
+				fmt.Fprint(r.Out, text)
+				said = text
+			}
+		})
+		seen = now
+	}
+}
+
+// takeSave builds the files and upgrades the groups. It begins with the one that the user has tried last, since
+// on a small computer each takes the processors from the others.
+func (r *Run) takeSave(ctx context.Context, lab *Lab, isFirst bool, say func(text string, isFailure bool)) {
+	const goOn = "%v\nThe groups go on with the version that they have.\n"
+	began := time.Now()
+	label, err := r.Project.Build(ctx)
+	if err != nil {
+		say(fmt.Sprintf(goOn, err), true)
+		return
+	}
+	if isFirst && label == r.Present {
+		return
+	}
+	r.Present = label
+	refusals, isNew := "", false
+	for _, g := range lab.byLastUse() {
+		changed, refusal := r.bring(ctx, g.Name)
+		if changed != "" {
+			say(fmt.Sprintf("%s %s in %.1fs\n", g.Name, changed, time.Since(began).Seconds()), false)
+			isNew = true
+		}
+		if refusal != nil && refusals == "" {
+			if err := r.takeExamples(ctx, lab); err != nil {
+				say(fmt.Sprintf(goOn, err), true)
+				return
+			}
+		}
+		refusals += r.refusalText(g.Name, refusal)
+	}
+	if say(refusals, true); isNew {
+		_ = r.takeExamples(ctx, lab) // the groups have just started it
+	}
+}
+
+// takeExamples gives the lab the examples of the last build. It returns an error only if that cannot start.
+func (r *Run) takeExamples(ctx context.Context, lab *Lab) error {
+	commands, queries, mute, broken := r.Project.Examples(ctx)
+	if broken == nil {
+		lab.setExamples(commands, queries, mute)
+	}
+	return broken
+}
+
+// startAfresh replaces the groups by empty ones, and returns what to tell the user.
+func (r *Run) startAfresh(ctx context.Context, lab *Lab) string {
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	label, err := r.Project.Build(ctx)
+	if err == nil {
+		err = r.takeExamples(ctx, lab)
+	}
+	if err == nil {
+		r.Present = label
+		err = r.cluster.install(ctx, label)
+	}
+	if err != nil {
+		return fmt.Sprintf("%v\nThe groups keep their state, because the present files cannot start.\n", err)
+	}
+	defer lab.forgetClient()
+	for _, g := range r.Groups {
+		if err := r.cluster.makeAgain(ctx, g.Name, label); err != nil {
+			return fmt.Sprintf("%s has not started afresh: %v\n", g.Name, err)
+		}
+	}
+	return "The groups have started afresh with " + label + ".\n"
+}
+
+// makeAgain destroys a group, and creates an empty one like it with a build.
+func (cl *Cluster) makeAgain(ctx context.Context, group, label string) error {
+	s, err := cl.AwaitGroup(ctx, group, func(*pb.GroupStatusResponse) error { return nil })
+	if err != nil {
+		return err
+	}
+	leader, err := cl.Leader(s)
+	if err != nil {
+		return err
+	}
+	spec := s.GetInfo().GetSpec()
+	spec.Machine = "plugin:" + label
+	if _, err = leader.RPC().DestroyGroup(ctx, &pb.DestroyGroupRequest{Group: group, Confirm: group}); err == nil {
+		_, err = leader.RPC().CreateGroup(ctx, &pb.CreateGroupRequest{Spec: spec})
+	}
+	if err == nil {
+		_, err = cl.AwaitGroup(ctx, group, settled)
+	}
+	return err
+}
+
+// stamp returns a hash of the names, sizes and times of the project's files. It leaves out hidden ones, what
+// tools write, and the run's own directory.
+func (r *Run) stamp() uint64 {
+	h := fnv.New64a()
+	for _, root := range r.Project.Paths {
+		root, _ = filepath.EvalSymlinks(root) // "" while an editor replaces the file
+		_ = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
+			switch {
+			case err != nil:
+			case path != root && e.IsDir() && isNoSource(path, r.Dir):
+				return fs.SkipDir
+			case path == root && !e.IsDir(), !e.IsDir() && e.Name()[0] != '.':
+				if info, err := os.Stat(path); err == nil {
+					fmt.Fprintln(h, path, info.Size(), info.ModTime().UnixNano())
+				}
+			}
+			return nil
+		})
+	}
+	return h.Sum64()
+}
+
+func isNoSource(dir, home string) bool {
+	name := filepath.Base(dir)
+	_, noEnvironment := os.Stat(filepath.Join(dir, "pyvenv.cfg"))
+	return dir == home || strings.HasPrefix(name, ".") || slices.Contains([]string{"node_modules", "__pycache__", "bin"}, name) || noEnvironment == nil
+}
