@@ -40,6 +40,7 @@ type heavyNode struct {
 	wrong    atomic.Bool // it keeps other notes than it was given, and its answers show that
 	fails    atomic.Bool
 	dies     atomic.Bool
+	lost     atomic.Bool // for queries
 }
 
 func (m *heavyNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
@@ -50,6 +51,9 @@ func (m *heavyNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Resul
 }
 
 func (m *heavyNotes) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
+	if m.lost.Load() {
+		return nil, fsm.ErrLost
+	}
 	select {
 	case m.turn <- struct{}{}:
 		<-m.turn
@@ -321,8 +325,8 @@ func TestOneRequestKillsOneMachineAtMost(t *testing.T) {
 			n.dies.Store(true)
 			n.captures.Store(0)
 		}
-		_, err = r.leader.TakeSnapshot(r.ctx(time.Minute), "notes")
-		if died := r.of["n1"].captures.Load() + r.of["n2"].captures.Load() + r.of["n3"].captures.Load(); died != 1 || AsError(err).Code != CodeMachineDown {
+		_, err = r.followers[0].Backup(r.ctx(time.Minute), "notes", io.Discard)
+		if died := r.of["n1"].captures.Load() + r.of["n2"].captures.Load() + r.of["n3"].captures.Load(); died != 1 || AsError(err).Code != CodeConflict {
 			t.Errorf("%d machines have died: %v", died, err)
 		}
 	})
@@ -370,6 +374,39 @@ func TestDefaultSnapshotsComeLessOftenAsTheStateGrows_long(t *testing.T) {
 		}
 		if len(at) != 3 { // at 64, 128 and 256 MiB
 			t.Errorf("320 MiB have brought snapshots at %v", at)
+		}
+	})
+}
+
+func TestLeaderThatStopsPassesOverACapturingFollower(t *testing.T) {
+	for captures := range 2 {
+		withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
+			_, err := r.leader.TakeSnapshot(r.ctx(time.Minute), "notes") // now it knows that captures are long
+			r.must(err)
+			time.Sleep(2 * longCapture)
+			var summing sync.WaitGroup
+			defer summing.Wait()
+			summing.Go(func() { _, _ = r.followers[captures].Checksum(r.ctx(time.Minute), "notes") })
+			time.Sleep(300 * time.Millisecond)
+			r.stop(r.leader.name)
+			if s := r.status(r.followers[captures]); slices.ContainsFunc(s.Leaderships, func(l service.Leadership) bool { return l.Leader == s.Node }) {
+				t.Errorf("it has led: %+v", s.Leaderships)
+			}
+		})
+	}
+}
+
+func TestStaleReadWaitsForACaptureIfNoOtherReplicaAnswers(t *testing.T) {
+	withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
+		var summing sync.WaitGroup
+		defer summing.Wait()
+		for _, n := range r.followers {
+			summing.Go(func() { _, _ = n.Checksum(r.ctx(time.Minute), "notes") })
+		}
+		time.Sleep(time.Second)
+		r.of[r.leader.name].lost.Store(true)
+		if a, err := r.followers[0].Query(r.ctx(time.Minute), "notes", ReadQuery{Consistency: Stale}); err != nil || string(a.Value) != "first" {
+			t.Errorf("%q, %v", a.Value, err)
 		}
 	})
 }

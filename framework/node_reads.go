@@ -49,6 +49,7 @@ func suitsFollower(q *service.ReadQuery) bool {
 
 // query executes a read on the group's leader or on this node's follower, or a stale one on any replica.
 func (r *router) query(ctx context.Context, t target, q service.ReadQuery) (service.Answer, error) {
+	captures := false
 	switch {
 	case t.local != nil && suitsFollower(&q) && t.local.ReadsAsFollower():
 		return notify.Await(q, func(qs []service.ReadQuery, done func(int, service.Answer, error)) {
@@ -57,15 +58,21 @@ func (r *router) query(ctx context.Context, t target, q service.ReadQuery) (serv
 	case q.Consistency != service.Stale:
 		return routeOne(ctx, r, t, reads, q)
 	case t.local != nil:
-		if a, err := t.local.Query(ctx, q); q.NoForward || !errors.Is(err, engine.ErrNotLeader) {
+		a, err := t.local.Query(ctx, q)
+		if q.NoForward || !errors.Is(err, engine.ErrNotLeader) {
 			return a, r.clientError(err)
-		} // only other replicas can know the token's history
+		}
+		captures = replica.SentAway(err) // or else only other replicas can know the token's history
 	case q.NoForward:
 		return service.Answer{}, r.clientError(&engine.Error{Code: engine.CodeNotLeader, Message: "this node has no replica of the group", Leader: r.leaderHint(t.info.ID)})
 	}
 	a, err := anyReplica(ctx, r, t, func(ctx context.Context, p *peer.Peer) (service.Answer, error) {
 		return p.QueryGroup(ctx, t.info.ID, q)
 	})
+	if captures && helpsElsewhere(err, progress) {
+		q.NoForward = true // so it waits for the end of the capture
+		return r.query(ctx, t, q)
+	}
 	if errors.Is(err, engine.ErrNotLeader) {
 		err = engine.ErrNoQuorum.Because("no replica that this node reaches can answer: %v", err)
 	}
@@ -123,7 +130,11 @@ func (r *router) queryAll(ctx context.Context, t target, b readBatch) {
 				return
 			}
 			go func() { // see query
-				a, err := r.query(ctx, target{info: t.info}, stale.requests[i])
+				to := target{info: t.info}
+				if replica.SentAway(err) {
+					to = t
+				}
+				a, err := r.query(ctx, to, stale.requests[i])
 				stale.done(i, a, err)
 			}()
 		})

@@ -93,7 +93,8 @@ func (b *borrower) borrow(ctx context.Context, q LoanRequest, t terms, f capture
 		case !b.captures.areLong():
 			return errCaptureHere
 		case t.givesUp && errors.Is(err, engine.ErrMachineDown):
-			return engine.ErrMachineDown.Because("the state was not captured: %s", err)
+			// Nodes and clients would retry ErrMachineDown, until no machine is left.
+			return engine.ErrConflict.Because("a machine has died in the capture, so no other was asked: %s; see 'diarchy group status %s', and retry", err, b.cfg.Identity.Name)
 		case unaidedSince.IsZero():
 			unaidedSince = time.Now()
 		case time.Since(unaidedSince) >= t.patience:

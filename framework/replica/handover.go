@@ -121,6 +121,11 @@ func (v *survey) bestVoter(accepts func(service.ReplicaStatus) bool) engine.Node
 // stepDown hands leadership over, if possible to a replica that works. Otherwise the engine chooses, as it
 // would in an election.
 func (l *leader) stepDown(ctx context.Context) error {
+	if l.captures.areLong() { // a follower may just have begun one
+		briefly, cancel := context.WithTimeout(ctx, withinHalf(ctx, closeTransfer))
+		l.group.AskPeers(briefly)
+		cancel()
+	}
 	return l.consensus.transfer(ctx, l.group.survey().bestVoter(func(r service.ReplicaStatus) bool { return r.Condition.Works() }))
 }
 
