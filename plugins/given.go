@@ -7,32 +7,42 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/files/filehash"
 )
 
+// copyLinger is how long a given program's copy outlasts its last process. It is longer than the pause before a
+// lost machine is started again, so that needs no room on the disk.
+const copyLinger = time.Minute
+
 // Start starts a machine from a program that is not configured, and that "write" provides. The Spec needs a
-// SHA256, and its Path is only what the process is called. The process runs a copy of its own, which Start
-// checks while it writes it, and which goes when the process ends.
+// SHA256, and its Path is only what the process is called. Processes of one program share a copy, which Start
+// checks each time, and writes if necessary.
 func (h *Host) Start(ctx context.Context, s Spec, group string, write func(io.Writer) error) (fsm.Machine, error) {
 	s.setDeadlines()
-	dir, err := h.dirFor(s)
+	program, err := h.holdCopy(s)
 	if err != nil {
 		return nil, err
 	}
-	program := staged{path: filepath.Join(dir, "program"), sha256: strings.ToLower(s.SHA256), own: true}
-	var p *process
-	if err = writeChecked(program, write); err == nil && s.User != "" {
-		err = makeReadable(dir)
+	if sum, lacks := filehash.SHA256(program.path); lacks != nil || sum != program.sha256 {
+		err = h.writeCopy(program, write)
 	}
+	if err == nil && s.User != "" {
+		err = makeReadable(filepath.Dir(program.path))
+	}
+	var p *process
 	if err == nil {
 		p, err = h.prepare(s, group, program)
 	}
 	if err != nil {
-		return nil, &Error{Plugin: s.ID(), Err: errors.Join(err, os.RemoveAll(dir))}
+		h.releaseCopy(program)
+		return nil, &Error{Plugin: s.ID(), Err: err}
 	}
 	if err := p.start(ctx); err != nil {
 		return nil, err
@@ -40,21 +50,48 @@ func (h *Host) Start(ctx context.Context, s Spec, group string, write func(io.Wr
 	return &instance{Client: p.machine, process: p}, nil
 }
 
-// dirFor makes a directory that only the host writes to.
-func (h *Host) dirFor(s Spec) (string, error) {
+// holdCopy returns the place of a program's copy, which stays until releaseCopy.
+func (h *Host) holdCopy(s Spec) (staged, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed {
-		return "", &Error{Plugin: s.ID(), Err: errHostClosed}
+		return staged{}, &Error{Plugin: s.ID(), Err: errHostClosed}
 	}
 	if err := errors.Join(s.checkLimits(), h.admit([]Spec{s})); err != nil {
-		return "", err
+		return staged{}, err
 	}
-	return os.MkdirTemp(h.dir.path, "given")
+	sum := strings.ToLower(s.SHA256)
+	path := filepath.Join(h.dir.path, "given-"+url.PathEscape(sum), "program")
+	h.given[path]++
+	return staged{path: path, sha256: sum, given: true}, nil
 }
 
-func writeChecked(program staged, write func(io.Writer) error) error {
-	f, err := os.OpenFile(program.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o500)
+func (h *Host) releaseCopy(program staged) {
+	time.AfterFunc(h.linger, func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if h.given[program.path]--; h.given[program.path] == 0 && !h.closed {
+			delete(h.given, program.path)
+			_ = os.RemoveAll(filepath.Dir(program.path)) // or else Close does
+		}
+	})
+}
+
+func (h *Host) writeCopy(program staged, write func(io.Writer) error) error {
+	fresh, err := os.MkdirTemp(h.dir.path, "new")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(fresh)
+	name := filepath.Base(program.path)
+	if err := writeChecked(filepath.Join(fresh, name), program.sha256, write); err != nil {
+		return err
+	}
+	return moveInto(fresh, filepath.Dir(program.path), []string{name})
+}
+
+func writeChecked(path, want string, write func(io.Writer) error) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o500)
 	if err != nil {
 		return err
 	}
@@ -62,8 +99,8 @@ func writeChecked(program staged, write func(io.Writer) error) error {
 	if err := errors.Join(write(io.MultiWriter(f, hash)), f.Close()); err != nil {
 		return err
 	}
-	if sum := hex.EncodeToString(hash.Sum(nil)); sum != program.sha256 {
-		return fmt.Errorf("wrong checksum: the program's SHA-256 is %s, not %q; it was not run", sum, program.sha256)
+	if sum := hex.EncodeToString(hash.Sum(nil)); sum != want {
+		return fmt.Errorf("wrong checksum: the program's SHA-256 is %s, not %q; it was not run", sum, want)
 	}
 	return nil
 }

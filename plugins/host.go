@@ -45,12 +45,14 @@ type Host struct {
 	options Options
 	log     *slog.Logger
 	dir     *runDir // nil while no plugin is configured
+	linger  time.Duration
 
 	staging sync.Mutex // held while a program is being copied
 
 	mu      sync.Mutex
 	index   index             // replaced as a whole, never modified
 	staged  map[string]staged // by Spec.ID
+	given   map[string]int    // how many hold each copy of Start, by its path
 	running map[*process]struct{}
 	started int
 	closed  bool
@@ -65,7 +67,7 @@ func New(o Options) (*Host, error) {
 	}
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.StartTimeout = cmp.Or(o.StartTimeout, startTimeout)
-	h := &Host{options: o, log: o.Logger, index: x, staged: map[string]staged{}, running: map[*process]struct{}{}}
+	h := &Host{options: o, log: o.Logger, index: x, staged: map[string]staged{}, given: map[string]int{}, linger: copyLinger, running: map[*process]struct{}{}}
 	if err := h.admit(x.specs); err != nil {
 		return nil, errors.Join(err, h.dir.close())
 	}

@@ -269,8 +269,8 @@ func (p *process) stop(closed bool) {
 			}
 		}
 		_ = os.RemoveAll(p.dir)
-		if program := p.child.staged; program.own {
-			_ = os.RemoveAll(filepath.Dir(program.path))
+		if program := p.child.staged; program.given {
+			p.host.releaseCopy(program)
 		}
 		p.host.unregister(p)
 	})

@@ -27,8 +27,8 @@ type staged struct {
 	sha256 string
 	// filesSHA256 covers Spec.Files, and is "" without any.
 	filesSHA256 string
-	// own: the copy and its directory belong to one process.
-	own bool
+	// given: the copy is one of Host.Start, and the process holds it.
+	given bool
 }
 
 // stage copies s's files into a subdirectory of dir. The subdirectory's name is a hash of the
