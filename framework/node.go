@@ -110,10 +110,10 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.registration = &registration{nodeEnv: env, catalogue: n.catalogue, registered: errNotRegistered}
 	n.levels = &levels{env, n.replicas, n.survey, n.catalogue}
 	n.reconciler = &reconciler{env, n.replicas, n.catalogue, n.registration, n.levels, &leftovers{replicaSet: replicas, survey: n.survey, unmarked: map[engine.UUID]bool{}}}
-	n.coordinator = &coordinator{env, n.survey, n.catalogue}
+	n.depot = newDepot(env, n.replicas, n.survey, n.catalogue)
+	n.coordinator = &coordinator{env, n.survey, n.catalogue, n.depot}
 	n.mover = &mover{env, n.replicas, n.survey, n.router, n.catalogue}
 	n.planner = &planner{env, n.replicas, n.survey, n.catalogue, n.registration, n.mover}
-	n.depot = newDepot(env, n.replicas, n.survey, n.catalogue)
 	c.Machines = n.depot.machines(c.Machines)
 	n.readiness = &readiness{nodeEnv: env, replicas: n.replicas, survey: n.survey, registration: n.registration, started: time.Now()}
 	replicas.replicaHost = &replicaHost{env, replica.NewNeighbours(), &helm.Config{

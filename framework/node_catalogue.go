@@ -145,14 +145,16 @@ func (cc *catalogueClient) forget(ctx context.Context, id engine.NodeID) error {
 	return err
 }
 
-func (cc *catalogueClient) tellUpgrade(ctx context.Context, info *service.GroupInfo, m service.MachineStatus) {
+// tellUpgrade reports whether the catalogue knows a replica's last upgrade now.
+func (cc *catalogueClient) tellUpgrade(ctx context.Context, info *service.GroupInfo, m service.MachineStatus) bool {
 	if m.UpgradedAt <= info.UpgradedAt {
-		return
+		return true
 	}
-	cmd := catalogue.Command{Op: catalogue.OpUpgrade, ID: info.ID, Machine: m.Machine, At: m.UpgradedAt}
-	if _, err := cc.change(ctx, cmd); err != nil {
+	_, err := cc.change(ctx, catalogue.Command{Op: catalogue.OpUpgrade, ID: info.ID, Machine: m.Machine, At: m.UpgradedAt})
+	if err != nil {
 		cc.log.Warn("the catalogue could not be told of an upgrade yet", "group", info.Name, "err", err)
 	}
+	return err == nil
 }
 
 // await waits until the given function returns true for the newest view. It returns

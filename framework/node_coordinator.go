@@ -15,6 +15,7 @@ type coordinator struct {
 	nodeEnv
 	survey    *survey
 	catalogue *catalogueClient
+	depot     *depot
 }
 
 // memberError is the refusal of one member.

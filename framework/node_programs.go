@@ -80,7 +80,7 @@ func (d *depot) begin(ctx context.Context, group string) error {
 	if err := service.ValidName(group); err != nil || group == service.SystemGroup {
 		return engine.ErrInvalid.Because("%.80q cannot be the name of a group with a deployed program", group)
 	}
-	d.catalogue.renew(ctx)
+	d.catalogue.fetch(ctx)
 	return d.views.Get().NeedsLevel("a deployed program", level.Deploys)
 }
 
@@ -163,18 +163,18 @@ func (d *depot) spread(ctx context.Context, group string, rep *service.ProgramRe
 		nodes = g.Placed
 	}
 	failures := d.offer(ctx, nodes, &peerpb.ProgramRequest{Group: group, Machine: rep.Machine, Try: g == nil})
-	var refusal error
+	var refusal, full error
+	rep.Refused = map[string]string{}
 	for _, id := range nodes {
 		switch err, name := failures[id], v.NodeName(id); {
 		case err == nil:
 			on, rep.Nodes = append(on, id), append(rep.Nodes, name)
 		case peer.IsUnreachable(err), errors.Is(err, engine.ErrDeadline), errors.Is(err, context.Canceled):
 			rep.Absent = append(rep.Absent, name)
+		case errors.Is(err, engine.ErrNoRoom): // like a node that is down, it fetches the program later
+			full, rep.Refused[name] = notTaken(name, err), service.ValidText(err.Error())
 		default:
-			if refusal == nil {
-				refusal, rep.Refused = notTaken(name, err), map[string]string{}
-			}
-			rep.Refused[name] = service.ValidText(err.Error())
+			refusal, rep.Refused[name] = cmp.Or(refusal, notTaken(name, err)), service.ValidText(err.Error())
 		}
 	}
 	slices.Sort(rep.Nodes)
@@ -183,7 +183,7 @@ func (d *depot) spread(ctx context.Context, group string, rep *service.ProgramRe
 	case refusal != nil && (g != nil || len(on) == 0):
 		return nil, refusal
 	case len(on) == 0, g != nil && len(on) <= len(nodes)/2:
-		return nil, engine.ErrNoQuorum.Because("%d of %d nodes have taken the program, fewer than a majority; nothing was changed", len(on), len(nodes))
+		return nil, cmp.Or[error](full, engine.ErrNoQuorum.Because("%d of %d nodes have taken the program, fewer than a majority; nothing was changed", len(on), len(nodes)))
 	}
 	return on, nil
 }
@@ -222,16 +222,66 @@ func (d *depot) offer(ctx context.Context, nodes []engine.NodeID, q *peerpb.Prog
 	return failures
 }
 
-// try starts and ends a program, if the request says so.
+// try starts, opens and ends a program, if the request says so.
 func (d *depot) try(ctx context.Context, q *peerpb.ProgramRequest) error {
 	if !q.Try {
 		return nil
 	}
-	m, err := d.start(ctx, programs.Ref{Group: q.Group, Machine: q.Machine})
-	if err == nil {
-		_ = m.Close() // it has no state
+	return d.dir.WithTrialDir(func(dir string) error {
+		m, err := d.start(ctx, programs.Ref{Group: q.Group, Machine: q.Machine})
+		if err != nil {
+			return err
+		}
+		defer m.Close() // it has no state
+		_, err = m.Open(fsm.WithDir(ctx, dir))
+		return err
+	})
+}
+
+// admit says whether this node lets its replica of a group change to a machine. The key of a deployed one must still be
+// allowed, and also for the name of the machine that it replaces. Only trials ask: once the group has decided, its
+// replicas must follow.
+func (d *depot) admit(ctx context.Context, group engine.UUID, machine string) error {
+	r := d.replicas.get(group)
+	switch {
+	case !service.IsDeployed(machine):
+		return nil
+	case r == nil:
+		return engine.ErrStopped.Because("the replica has stopped")
+	case d.cfg.Deploy.Signers == nil:
+		return errNoDeploy
 	}
-	return err
+	signers, err := d.cfg.Deploy.Signers()
+	if err != nil {
+		return engine.ErrDenied.Because("on node %s, the file of signers cannot be used: %s", d.cfg.Name, err)
+	}
+	ref := programs.Ref{Group: r.info().Name, Machine: machine}
+	h, err := d.allowedHead(ctx, ref, signers)
+	if errors.Is(err, engine.ErrDenied) {
+		return engine.ErrDenied.Because("on node %s, %s: if you trust this build, use 'diarchy deploy --sign-again'; nothing was changed", d.cfg.Name, err)
+	} else if err != nil {
+		return err
+	}
+	runs := cmp.Or(r.runningMachine(), r.info().Machine)
+	if err := signers.CheckKey(h.Key(), programs.NameOf(runs)); err != nil {
+		return engine.ErrDenied.Because("group %s runs %s, and on node %s, %s; nothing was changed", ref.Group, runs, d.cfg.Name, err)
+	}
+	return nil
+}
+
+// allowedHead fetches a program unless this node has it with a signature that it allows.
+func (d *depot) allowedHead(ctx context.Context, ref programs.Ref, signers programs.Signers) (programs.Head, error) {
+	h, err := d.store.Head(ref)
+	var denied error
+	if err == nil {
+		if denied = signers.Check(h); denied == nil {
+			return h, nil
+		}
+	}
+	if err := d.fetch(ctx, ref, d.sources(ref.Group)...); err != nil {
+		return h, cmp.Or(denied, err)
+	}
+	return d.store.Head(ref)
 }
 
 // TakeProgram implements peerpb.PeerServer.
@@ -378,7 +428,7 @@ func (d *depot) start(ctx context.Context, ref programs.Ref) (m fsm.Machine, err
 // checkDeployed refuses a deployed program that the catalogue does not list for a group.
 func (cc *catalogueClient) checkDeployed(ctx context.Context, group, machine string) error {
 	if cc.views.Get().CheckDeployed(group, machine) != nil {
-		cc.renew(ctx)
+		cc.fetch(ctx)
 	}
 	return cc.views.Get().CheckDeployed(group, machine)
 }

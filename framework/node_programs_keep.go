@@ -20,18 +20,18 @@ import (
 
 const (
 	programTicks = 3
-	// refetchTicks is the pause before a program that could not be fetched is tried again.
+	// refetchTicks is the pause before a program is looked for again.
 	refetchTicks = 30
 )
 
 // keepFiles fetches the programs of this node's groups before a replica needs them, so that the copies stay many
 // while members change. It deletes the files that the catalogue does not list.
 func (d *depot) keepFiles(ctx context.Context) {
-	failed := map[programs.Ref]time.Time{}
+	var looks map[listing]look
 	for notify.Sleep(ctx, programTicks*d.cfg.Tick) {
 		room.AwaitDisk(ctx, func() {
 			if d.cfg.Deploy.Signers != nil {
-				failed = d.fetchLacking(ctx, d.judgeKeys(), failed)
+				looks = d.fetchLacking(ctx, d.judgeKeys(), looks)
 			}
 			if err := d.store.Sweep(d.neededFiles(), d.cfg.Deploy.Grace, func() bool { return d.isUpToDate(ctx) }); err != nil {
 				d.log.Debug("programs that are no longer needed could not be deleted", "err", err)
@@ -74,27 +74,40 @@ func (d *depot) judgeKeys() programs.Signers {
 	return signers
 }
 
-// fetchLacking also looks for new signatures of programs whose key was removed. It takes and returns the times at
-// which fetches have failed.
-func (d *depot) fetchLacking(ctx context.Context, signers programs.Signers, before map[programs.Ref]time.Time) (failed map[programs.Ref]time.Time) {
-	failed = map[programs.Ref]time.Time{}
+// A listing is a program in the catalogue, until it is sent again or stops running.
+type listing struct {
+	programs.Ref
+	changed uint64
+}
+
+func listingOf(p catalogue.Program) listing {
+	return listing{programs.Ref{Group: p.Group, Machine: p.Machine}, p.Changed}
+}
+
+// A look is when fetchLacking has last looked for a program.
+type look struct {
+	at     time.Time
+	failed bool
+}
+
+// fetchLacking also gets the new signatures of programs whose key was removed. It passes over those whose newest
+// key is not allowed: a replica that needs one asks for it.
+func (d *depot) fetchLacking(ctx context.Context, signers programs.Signers, before map[listing]look) map[listing]look {
+	looks := map[listing]look{}
 	for _, p := range slices.Backward(d.views.Get().State.Programs) {
-		ref := programs.Ref{Group: p.Group, Machine: p.Machine}
-		if signers == nil || d.replicas.all().byName[p.Group] == nil || ctx.Err() != nil {
+		if d.replicas.all().byName[p.Group] == nil || p.Key != "" && signers.CheckKey(p.Key, programs.NameOf(p.Machine)) != nil || ctx.Err() != nil {
 			continue
 		}
-		if h, err := d.store.Head(ref); err == nil && signers.Check(h) == nil {
+		l := listingOf(p)
+		if looks[l] = before[l]; time.Since(before[l].at) < refetchTicks*d.cfg.Tick {
 			continue
 		}
-		if at, again := before[ref]; again && time.Since(at) < refetchTicks*d.cfg.Tick {
-			failed[ref] = at
-		} else if err := d.fetch(ctx, ref, d.sources(p.Group)...); err != nil {
-			if failed[ref] = time.Now(); !again {
-				d.log.Warn("this node has no copy of a program with a signature that it allows", "group", p.Group, "machine", p.Machine, "err", err)
-			}
+		_, err := d.allowedHead(ctx, l.Ref, signers)
+		if looks[l] = (look{time.Now(), err != nil}); err != nil && !before[l].failed {
+			d.log.Warn("this node has no copy of a program with a signature that it allows", "group", p.Group, "machine", p.Machine, "err", err)
 		}
 	}
-	return failed
+	return looks
 }
 
 // neededFiles returns the catalogue's programs. A recovery may have lost the newest of those, so it adds all of a
@@ -116,20 +129,16 @@ func (d *depot) neededFiles() (needed []programs.Ref) {
 
 // discardOld takes programs out of the catalogue, while this node leads the system group.
 func (d *depot) discardOld(ctx context.Context) {
-	type version struct {
-		programs.Ref
-		changed uint64
-	}
-	var since map[version]time.Time
+	var since map[listing]time.Time
 	for notify.Sleep(ctx, d.cfg.Deploy.Grace/10) {
 		before, v := since, d.views.Get()
-		since = map[version]time.Time{}
+		since = map[listing]time.Time{}
 		if system := d.replicas.live(d.identity.systemID()); system == nil || system.MustLead() != nil {
 			continue
 		}
 		reports := map[string]health.Reports{}
 		for _, p := range v.State.Superseded() {
-			key := version{programs.Ref{Group: p.Group, Machine: p.Machine}, p.Changed}
+			key := listingOf(p)
 			if since[key] = before[key]; since[key].IsZero() {
 				since[key] = time.Now()
 			}

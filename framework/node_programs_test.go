@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,15 +24,17 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/signed"
 	"github.com/diarchy/diarchy/raftengine"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
 const (
 	ann, bob     = signed.Key("ann"), signed.Key("bob")
+	toyMaker     = signed.Key("toy maker")
 	programGrace = 20 * time.Second
 )
 
-// deployRig has nodes whose programs are texts. All run the machine "notes", but those that say "broken".
+// deployRig has nodes whose programs are texts. All run the machine "notes", but those that say "broken" or "shut".
 type deployRig struct {
 	*rig
 	nodes []*rigNode
@@ -58,7 +61,7 @@ func (r *deployRig) config(node string) DeployConfig {
 		Grace: programGrace,
 		Signers: func() (programs.Signers, error) {
 			key, _ := r.keys.LoadOrStore(node, ann)
-			return key.(signed.Key).Allowed("notes"), nil
+			return programs.ParseSigners(key.(signed.Key).Line("notes") + toyMaker.Line("toy"))
 		},
 		Start: func(_ context.Context, _ string, b programs.Bundle) (fsm.Machine, error) {
 			var text strings.Builder
@@ -68,9 +71,18 @@ func (r *deployRig) config(node string) DeployConfig {
 			if r.ran.Store(node+": "+text.String(), true); text.String() == "broken" {
 				return nil, errors.New("it is broken")
 			}
+			if text.String() == "shut" {
+				return &shutNotes{}, nil
+			}
 			return &notes{}, nil
 		},
 	}
+}
+
+type shutNotes struct{ notes }
+
+func (*shutNotes) Open(context.Context) (fsm.Opened, error) {
+	return fsm.Opened{}, errors.New("it does not open")
 }
 
 func (r *deployRig) put(key signed.Key, group, program string) (service.ProgramReport, error) {
@@ -155,6 +167,108 @@ func TestEachNodeChecksTheKey(t *testing.T) {
 		if want, _ := ann.Bundle("notes", "1", "first"); !bytes.Equal(passedOn.Bytes(), want) {
 			t.Errorf("a node without the program sends %q", &passedOn)
 		}
+	})
+}
+
+func TestFirstProgramMustOpen(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		if _, err := r.put(ann, "notes", "shut"); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "it does not open") {
+			t.Errorf("got %v", err)
+		}
+		if left, _ := filepath.Glob(filepath.Join(r.nodes[0].dir, "trials", "*")); len(left) > 0 {
+			t.Errorf("left %v", left)
+		}
+	})
+}
+
+func TestEachTrialChecksTheKey(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		refused := func(machine, want string) {
+			t.Helper()
+			if _, err := r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", machine); !errors.Is(err, engine.ErrDenied) || !strings.Contains(err.Error(), want) {
+				t.Errorf("%v; expected %q", err, want)
+			}
+		}
+		r.create(r.nodes[0], "notes", 3)
+		bundle, toy := toyMaker.Bundle("toy", "1", "a toy")
+		_, err := r.nodes[0].PutProgram(r.ctx(time.Minute), "notes", "", bytes.NewReader(bundle))
+		r.must(err)
+		refused(toy, "for the name notes")
+		first := r.deploy("first")
+		refused(toy, "for the name notes")
+		r.runs(r.deploy("second"), r.nodes...)
+		for _, n := range r.nodes { // the leader, and each member
+			r.keys.Store(n.name, bob)
+			refused(first, "--sign-again")
+			r.keys.Store(n.name, ann)
+		}
+		if _, ran := r.ran.Load("n1: a toy"); ran {
+			t.Error("the toy has run")
+		}
+	})
+}
+
+// tightDisk reports no free space while it is told to.
+type tightDisk struct {
+	storage.FS
+	full *atomic.Bool
+}
+
+func (d tightDisk) Free(dir string) (free, size uint64, ok bool) {
+	if d.full.Load() {
+		return 0, 1 << 40, true
+	}
+	return 1 << 39, 1 << 40, true
+}
+
+func TestFullDiskOfOneMemberStopsNoDeploy(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		first, tune, full := r.deploy("first"), r.tune, new(atomic.Bool)
+		r.tune = func(c *NodeConfig) { tune(c); c.FS = tightDisk{storage.OS, full} }
+		r.runs(first, r.restart(2))
+		r.eventually("n1 leads", func() bool { return r.nodes[0].Transfer(r.ctx(time.Minute), "notes", "n1") == nil })
+		full.Store(true)
+		second := r.deploy("second")
+		full.Store(false)
+		r.runs(second, r.nodes...)
+	})
+}
+
+func TestCatalogueLearnsOfEachProgramThatRuns(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		first, err := r.put(ann, "notes", "first")
+		r.must(err)
+		_, err = r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: first.Machine, Replicas: 1, Nodes: []engine.NodeID{r.nodes[0].id}})
+		r.must(err)
+		r.propose(r.nodes[0], "notes", "a note")
+		second, err := r.put(ann, "notes", "second")
+		r.must(err)
+		r.stop("n2")
+		r.stop("n3")
+		_, err = r.nodes[0].Upgrade(r.ctx(30*time.Second), "notes", second.Machine)
+		r.must(err)
+		if _, err := r.nodes[0].Upgrade(r.ctx(30*time.Second), "notes", first.Machine); !errors.Is(err, ErrNoQuorum) {
+			t.Errorf("a second upgrade that the catalogue misses: %v", err)
+		}
+	})
+}
+
+func TestQuietGroupDropsItsPrograms_long(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		const builds = 60
+		for i := range builds {
+			r.deploy(fmt.Sprint("build ", i))
+		}
+		time.Sleep(3 * programGrace)
+		list, err := r.nodes[0].Programs(r.ctx(time.Minute), "notes")
+		if err != nil || len(list.Programs) > builds/2 {
+			t.Fatalf("%d programs: %v", len(list.Programs), err)
+		}
+		fresh := r.start("n4")
+		r.must(fresh.Join(r.ctx(time.Minute), r.nodes[0].Cluster()))
+		r.registered(fresh)
+		r.must(r.nodes[0].Replace(r.ctx(time.Minute), "notes", "n3", "n4", false))
+		r.runs(list.Machine, fresh)
 	})
 }
 

@@ -216,6 +216,7 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 			g := v.ByID[id]
 			return g == nil || v.State.MayLead(g, node)
 		},
+		ShortLog: func() bool { return r.views.Get().Crowded[info.Name] },
 		SkipsCrashes: func() bool {
 			if g := r.views.Get().ByID[id]; g != nil {
 				return g.OnCrash == service.Skip

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -90,9 +91,13 @@ func (co *coordinator) tryMachine(ctx context.Context, id engine.UUID, g *replic
 		if err := co.catalogue.checkDeployed(ctx, listed.Name, t.Machine); err != nil {
 			return rep, err
 		}
-		if m := g.Status().Machine; service.IsDeployed(m.Machine) { // or the catalogue might never learn that it has run, and discard it
-			co.catalogue.tellUpgrade(ctx, &listed.GroupInfo, m)
+		// The catalogue would discard a program of which it never learns that it has run.
+		if m := g.Status().Machine; service.IsDeployed(m.Machine) && !co.catalogue.tellUpgrade(ctx, &listed.GroupInfo, m) {
+			return rep, engine.ErrNoQuorum.Because("the catalogue cannot be told that the group runs %s: see 'diarchy group status system'; nothing was changed", m.Machine)
 		}
+	}
+	if err := co.depot.admit(ctx, id, t.Machine); err != nil {
+		return rep, refusedUpgrade(co.cfg.Name, err)
 	}
 	q := &peerpb.MachineRequest{Group: id[:], Machine: t.Machine, At: t.At, DropFields: t.DropFields, Replay: t.Replay, ReplayAfter: uint64(t.ReplayAfter)}
 	t.CompareFields = true
@@ -172,6 +177,11 @@ func (s *peerService) upgrade(ctx context.Context, q *peerpb.MachineRequest, dry
 // TryMachine implements peerpb.PeerServer.
 func (s *peerService) TryMachine(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.MachineReply, error) {
 	return replyWith(s, q.Group, func(g *replica.Group) (*peerpb.MachineReply, error) {
+		if err := s.depot.admit(ctx, engine.UUID(q.Group), q.Machine); errors.Is(err, engine.ErrNoRoom) {
+			return nil, engine.ErrStopped.Because("%s", err) // like a member that is down, it catches up later
+		} else if err != nil {
+			return nil, err
+		}
 		o := service.UpgradeOptions{DropFields: q.DropFields, Replay: q.Replay}
 		opened, _, err := replica.Trial{Machine: q.Machine, At: q.At, ReplayAfter: engine.Position(q.ReplayAfter), UpgradeOptions: o}.Run(ctx, g)
 		return &peerpb.MachineReply{Name: opened.Name, Version: opened.Version}, err

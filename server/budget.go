@@ -136,7 +136,7 @@ func weightOf(path string, n need) int {
 	switch {
 	case path == "/events", path == tailPath, path == pb.DiarchyTailProcedure: // they last, and have limits of their own
 		return 0
-	case n == need{reader, clusterData}, path == "/v1/debug":
+	case n == need{reader, clusterData}, path == "/v1/debug", path == programsPath && n == need{reader, groupData}: // the list of programs asks every node
 		return 256
 	case n == need{reader, groupData}: // backups and checksums
 		return 8

@@ -44,7 +44,7 @@ func (s *State) CheckRoomFor(p service.Program) error {
 	for _, other := range own {
 		bytes += other.Bytes
 	}
-	const until = "a program goes when it has never run, or the group's log no longer reaches back to it: see 'diarchy deploy --history'"
+	const until = "old ones go within an hour, if all replicas answer and the log has moved on: see docs/deploying.md, \"At a limit\""
 	switch {
 	case s.Program(p.Group, p.Machine) != nil:
 	case len(own) >= service.GroupProgramsMax || bytes > service.GroupProgramBytesMax:
@@ -53,6 +53,26 @@ func (s *State) CheckRoomFor(p service.Program) error {
 		return engine.ErrTooLarge.Because("the cluster has %d programs already, the most it takes; %s", service.ProgramsMax, until)
 	}
 	return nil
+}
+
+// programsCrowd is how many programs a group may have before it shortens its log for them.
+const programsCrowd = 32
+
+// Crowded returns the groups whose programs approach a limit. Their replicas keep as little log as they can, because a
+// quiet group's log would otherwise reach back to its first program for ever.
+func (s *State) Crowded() map[string]bool {
+	crowded, count, bytes := map[string]bool{}, map[string]int{}, map[string]int64{}
+	most := programsCrowd
+	if len(s.Programs) > service.ProgramsMax/2 {
+		most = ProgramsKept + 1
+	}
+	for _, p := range s.Programs {
+		count[p.Group]++
+		if bytes[p.Group] += p.Bytes; count[p.Group] > most || bytes[p.Group] > service.GroupProgramBytesMax/2 {
+			crowded[p.Group] = true
+		}
+	}
+	return crowded
 }
 
 // programBytesMax bounds the texts of one program.

@@ -401,7 +401,8 @@ type Config struct {
 	Withhold func() bool
 	// ShortOfMemory and ShortOfDisk return true while the node is short of these. The engine should
 	// then keep as little as it can, in its caches and of the entries before its snapshots. ShortOfDisk
-	// is also true while another replica has no room for those entries. They are quick, and may be nil.
+	// is also true while another replica has no room for those entries, or they hold on to too many deployed programs.
+	// They are quick, and may be nil.
 	ShortOfMemory, ShortOfDisk func() bool
 	// MayGrow is to be asked before the log takes more disk space, with its present size and the bytes that
 	// it wants. While the answer is no, the engine should act as on a full disk, and ask again about once

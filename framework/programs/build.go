@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
+	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -111,13 +112,20 @@ func (b Build) Statement() []byte {
 	return text
 }
 
-// Machine returns the build's name as in GroupSpec.Machine: deployed:NAME@VERSION+CHECKSUM.
+// Machine returns the build's name as in GroupSpec.Machine: deployed:NAME@VERSION+CHECKSUM. The checksum has 128
+// bits, so that not even an author can make two builds with one name.
 func (b Build) Machine() string {
 	name, sum := b.Name, sha256.Sum256(b.Statement())
 	if b.Version != "" {
 		name += "@" + b.Version
 	}
-	return fmt.Sprintf("%s%s+%x", service.DeployedPrefix, name, sum[:10])
+	return fmt.Sprintf("%s%s+%x", service.DeployedPrefix, name, sum[:16])
+}
+
+// NameOf returns the name of any kind of machine, without its kind, version and checksum: "orders" for plugin:orders@2.
+func NameOf(machine string) string {
+	name := machine[strings.Index(machine, ":")+1:]
+	return name[:strings.IndexAny(name+"@", "@+")]
 }
 
 // Bytes returns the size of all files.

@@ -37,7 +37,7 @@ func TestStatementAndNameStay(t *testing.T) {
 	const want = "diarchy program 1\nname orders\nversion 1.2\nlanguage native\n" +
 		"file linux/amd64 3 7692c3ad3540bb803c020b3aee66cd8887123234ea0c6e7143c0add73ff431ed\n" +
 		"file linux/arm64 5 d9298a10d1b0735837dc4bd85dac641b0f3cef27a47e5d53a54f2f3f5b2fcffa\n"
-	if got := string(twoSystems.Statement()); got != want || twoSystems.Machine() != "deployed:orders@1.2+aba832dd44d360bdc244" {
+	if got := string(twoSystems.Statement()); got != want || twoSystems.Machine() != "deployed:orders@1.2+aba832dd44d360bdc2446bba5063df6d" {
 		t.Errorf("%s is %s", twoSystems.Machine(), got)
 	}
 }
@@ -221,6 +221,16 @@ func TestUploadEndsAtTheReserveOrItsDeadline(t *testing.T) {
 		if cancel(); !errors.Is(err, want) || len(s.files()) > 0 {
 			t.Errorf("%v, and the files %v; expected %v", err, s.files(), want)
 		}
+	}
+}
+
+func TestProgramNeedsRoomForTheCopyThatRuns(t *testing.T) {
+	program := strings.Repeat("p", 10_000)
+	bundle, _ := ann.Bundle("orders", "1", program)
+	s := newShop(t)
+	s.room = service.Room{Size: 100_000, Free: 16_000, Reserve: 1_000}
+	if err := s.put(t.Context(), "shop", bytes.NewReader(bundle)); !errors.Is(err, engine.ErrNoRoom) {
+		t.Errorf("got %v", err)
 	}
 }
 

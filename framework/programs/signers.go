@@ -23,9 +23,12 @@ type signer struct {
 }
 
 // Check returns an error unless the head's key may sign its name.
-func (s Signers) Check(h Head) error {
-	if key := h.Key(); !slices.ContainsFunc(s, func(s signer) bool { return s.key == key && s.names.match(h.Name) }) {
-		return engine.ErrDenied.Because("the file of signers does not allow the key %s for the name %s", key, h.Name)
+func (s Signers) Check(h Head) error { return s.CheckKey(h.Key(), h.Name) }
+
+// CheckKey returns an error unless the key with a fingerprint may sign a name.
+func (s Signers) CheckKey(key, name string) error {
+	if !slices.ContainsFunc(s, func(s signer) bool { return s.key == key && s.names.match(name) }) {
+		return engine.ErrDenied.Because("the file of signers does not allow the key %s for the name %s", key, name)
 	}
 	return nil
 }

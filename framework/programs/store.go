@@ -50,7 +50,7 @@ type Ref struct{ Group, Machine string }
 func groupPrefix(group string) string { return fmt.Sprintf("%.12x-", sha256.Sum256([]byte(group))) }
 
 func fileName(r Ref) string {
-	return fmt.Sprintf("%s%.12x", groupPrefix(r.Group), sha256.Sum256([]byte(r.Machine)))
+	return fmt.Sprintf("%s%.16x", groupPrefix(r.Group), sha256.Sum256([]byte(r.Machine)))
 }
 
 const (
@@ -77,7 +77,8 @@ func (s *Store) Put(ctx context.Context, group string, b Bundle) error {
 		return err
 	}
 	defer end()
-	if err := s.checkRoom(prefix, name, b.Bytes()); err != nil {
+	runs, _, _ := b.FileFor(ThisSystem) // a process runs a copy of it
+	if err := s.checkRoom(prefix, name, b.Bytes()+runs.Bytes); err != nil {
 		return err
 	}
 	temp := filepath.Join(s.dir, prefix+unfinished)

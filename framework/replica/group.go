@@ -99,6 +99,8 @@ type GroupConfig struct {
 	// Shortages returns what this node and others are short of. It is called for every batch of
 	// commands, and the result is not modified. May be nil.
 	Shortages func() []service.Shortage
+	// ShortLog returns true while the log before the snapshots should be as short as on a full disk. It is quick, and may be nil.
+	ShortLog func() bool
 	// SnapshotBytes returns about how large the replica's newest snapshot is on the disk. It is called when a machine
 	// starts, so that a restart does not bring the next snapshot early. May be nil.
 	SnapshotBytes func() int64

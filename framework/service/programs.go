@@ -66,8 +66,8 @@ type ProgramReport struct {
 	// Nodes have it. Absent have not answered, and fetch it when they need it.
 	Nodes  []string `json:"nodes"`
 	Absent []string `json:"absent,omitempty"`
-	// Refused has the reasons of the nodes that cannot run it. The group does not exist then, and will be
-	// placed on other nodes. A refusal by a node of an existing group is an error.
+	// Refused has the reasons of the nodes that cannot run it. A new group will be placed on other nodes. A
+	// node of an existing group may only lack room, and fetches it later; any other refusal is an error.
 	Refused map[string]string `json:"refused,omitempty"`
 }
 

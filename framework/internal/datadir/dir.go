@@ -27,6 +27,7 @@ const (
 	catalogueFile    = "catalogue.json"
 	groupsDir        = "groups"
 	groupFile        = "group.json"
+	trialsDir        = "trials"
 	replicaDir       = "replica"
 	lockFile         = "lock"
 	probeFile        = "probe"
@@ -62,6 +63,22 @@ func (d *Dir) Programs(signers func() (programs.Signers, error), disk func() ser
 	return programs.NewStore(d.fs, d.join("programs"), signers, disk)
 }
 
+// WithTrialDir lends an empty directory to a machine that belongs to no replica. It is "" if other processes cannot
+// reach the files. The next Lock removes what a crash has left.
+func (d *Dir) WithTrialDir(use func(dir string) error) error {
+	if d.fs != storage.OS {
+		return use("")
+	}
+	if err := d.mkdirTraversable(d.join(trialsDir)); err != nil {
+		return err
+	}
+	dir, err := storage.MkdirTemp(d.fs, d.join(trialsDir), "trial-")
+	if err != nil {
+		return err
+	}
+	return errors.Join(use(dir), d.fs.RemoveAll(dir))
+}
+
 // GroupPath is the directory that has everything of a group's replica.
 func (d *Dir) GroupPath(id engine.UUID) string { return d.join(groupsDir, id.String()) }
 
@@ -88,6 +105,9 @@ func (d *Dir) Lock() error {
 		return fmt.Errorf("lock the data directory %s: %w", d.path, err)
 	}
 	d.held = held
+	if d.exists(d.join(trialsDir)) {
+		_ = d.fs.RemoveAll(d.join(trialsDir)) // or else the next start does
+	}
 	return nil
 }
 

@@ -10,6 +10,7 @@
 //	catalogue.json          the newest catalogue seen: the node finds its groups and
 //	                        peers in it while the system group is down
 //	programs/               deployed programs: programs.Store
+//	trials/                 the data of programs that are tried for a new group
 //	groups/UUID/group.json  Record
 //	groups/UUID/replica/    GroupConfig.Dir of the replica
 //	groups/UUID/contradicted.json

@@ -19,7 +19,7 @@ import (
 func FilesOf(g service.GroupSpec) int {
 	const logFiles, pluginFiles = 6, 7
 	n := logFiles + max(0, g.Replicas-1)
-	if strings.HasPrefix(g.Machine, "plugin:") {
+	if strings.HasPrefix(g.Machine, "plugin:") || service.IsDeployed(g.Machine) {
 		n += pluginFiles
 	}
 	return n

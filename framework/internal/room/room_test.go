@@ -55,6 +55,7 @@ func TestRoomForAReplica(t *testing.T) {
 		"no limit":          {service.NodeInfo{}, plugin, nil},
 		"just enough files": {service.NodeInfo{Files: service.OpenFiles{Used: 184, Limit: 256}}, builtin, nil},
 		"a plugin's files":  {service.NodeInfo{Files: service.OpenFiles{Used: 184, Limit: 256}}, plugin, engine.ErrTooLarge},
+		"a deployed one's":  {service.NodeInfo{Files: service.OpenFiles{Used: 184, Limit: 256}}, service.GroupSpec{Machine: "deployed:p+1", Replicas: 3}, engine.ErrTooLarge},
 		"short of memory":   {service.NodeInfo{Short: []service.Room{{Resource: service.Memory}}}, builtin, engine.ErrNoRoom},
 		"short of disk":     {service.NodeInfo{Short: []service.Room{{Resource: service.Disk}}}, builtin, nil},
 	} {

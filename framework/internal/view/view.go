@@ -21,13 +21,14 @@ type View struct {
 	ByID        map[engine.UUID]*catalogue.Group
 	ByName      map[string]*catalogue.Group
 	Nodes       map[engine.NodeID]*catalogue.Node
+	Crowded     map[string]bool // see catalogue.State.Crowded
 }
 
 // New indexes a catalogue. The incarnation is that of the system group.
 func New(incarnation uint32, s *catalogue.State) *View {
 	v := &View{
 		Seen: time.Now(), Incarnation: incarnation, State: s, ByID: map[engine.UUID]*catalogue.Group{},
-		ByName: map[string]*catalogue.Group{}, Nodes: map[engine.NodeID]*catalogue.Node{},
+		ByName: map[string]*catalogue.Group{}, Nodes: map[engine.NodeID]*catalogue.Node{}, Crowded: s.Crowded(),
 	}
 	for i := range s.Groups {
 		g := &s.Groups[i]
