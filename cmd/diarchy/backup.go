@@ -327,6 +327,7 @@ func anyVersionFlag(cmd *cobra.Command, to *bool) {
 
 func signAgainFlag(cmd *cobra.Command) {
 	cmd.Flags().String("key", "", "sign the backup's deployed programs again with this SSH key, if the nodes no longer allow theirs")
+	oldSignersFlag(cmd)
 }
 
 type restoreFunc func(context.Context, backup.Cluster, io.ReadSeeker, backup.RestoreOptions) ([]backup.Outcome, error)
@@ -335,7 +336,7 @@ type restoreFunc func(context.Context, backup.Cluster, io.ReadSeeker, backup.Res
 func restoreWith(cmd *cobra.Command, args []string, keysOf func() ([]backup.Identity, error), o backup.RestoreOptions, f restoreFunc) error {
 	var err error
 	if key, _ := cmd.Flags().GetString("key"); key != "" {
-		if o.Sign, err = signerOf(cmd, key); err != nil {
+		if o.Sign, err = resignerOf(cmd, key); err != nil {
 			return err
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/text/display"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
 
 const deployLong = `Build a state machine, sign it, send it to the nodes, and make a group run it.
@@ -33,7 +34,8 @@ Each node runs a program only if its deploy.signers_file allows the key for the 
 --key is a private SSH key, or the public half of one in ssh-agent. 'diarchy dev' needs none.
 
 --history lists the group's builds. --back returns to the one before, or to BUILD, through the
-same trial. --sign-again gives BUILD the signature of another key.`
+same trial. --sign-again gives BUILD the signature of another key, if the file of --signers
+allows its old one.`
 
 type deployFlags struct {
 	group, key               string
@@ -75,6 +77,7 @@ func deployCommand() *cobra.Command {
 	fs.BoolVar(&f.history, "history", false, "list who has deployed which builds")
 	fs.BoolVar(&f.back, "back", false, "return to the build that ran before, or to BUILD")
 	fs.BoolVar(&f.signAgain, "sign-again", false, "sign BUILD, which the cluster has, with --key")
+	oldSignersFlag(cmd)
 	return targetFlags(cmd)
 }
 
@@ -137,12 +140,9 @@ func (d *deployment) ship(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	var rep client.ProgramReport
-	isSent := func(p client.Program) bool { return p.Machine == head.Machine() && p.Key == head.Key() }
-	if d.have.Machine != head.Machine() || !slices.ContainsFunc(d.have.Programs, isSent) {
-		if rep, err = d.send(ctx, programs.Bundle{Head: head, Content: bytes.NewReader(content)}); err != nil {
-			return err
-		}
+	rep, err := d.send(ctx, programs.Bundle{Head: head, Content: bytes.NewReader(content)}) // also if it runs: nodes may have lost it
+	if err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.t.timeout)
 	defer cancel()
@@ -185,6 +185,9 @@ func (d *deployment) create(ctx context.Context, rep client.ProgramReport) error
 		return fmt.Errorf("group %s was not created: it is to have %d replicas, and only %s can run the program", d.group, spec.Replicas, strings.Join(rep.Nodes, ", "))
 	}
 	if d.upgrade.DryRun {
+		if err := checkSpec(specpb.Spec(spec)); err != nil {
+			return err
+		}
 		return done(d.cmd, d.outcome(rep.Machine, false), "%s starts on %s; group %s would be created, and nothing was changed", buildName(rep.Machine), strings.Join(rep.Nodes, ", "), d.group)
 	}
 	r, err := createGroup(ctx, d.cmd, d.t, spec)
@@ -195,6 +198,18 @@ func (d *deployment) create(ctx context.Context, rep client.ProgramReport) error
 		return err
 	}
 	return done(d.cmd, d.outcome(rep.Machine, true), "created group %s (%s on %s) with replicas on %v", r.Name, buildName(r.Machine), r.Engine, r.Nodes)
+}
+
+// checkSpec has those checks of a new group that need no node.
+func checkSpec(s service.GroupSpec) error {
+	driver, known := engines[s.Engine]
+	if !known {
+		return usagef("--engine %q: expected one of %s", s.Engine, strings.Join(engineNames(), ", "))
+	}
+	if err := cmp.Or(s.Validate(), s.CheckEngine(driver, 0, 0)); err != nil {
+		return usagef("%s", err)
+	}
+	return nil
 }
 
 func (d *deployment) outcome(machine string, changed bool) map[string]any {
@@ -238,6 +253,8 @@ func (d *deployment) change(ctx context.Context, machine string) error {
 	switch {
 	case at != 0 && runs == machine:
 		return fmt.Errorf("group %s is halted because command %d crashes this very build: mend it, or see 'diarchy group resolve --help'", d.group, at)
+	case at != 0 && d.upgrade.Replay:
+		return usagef("group %s is halted at command %d, where --replay cannot begin: deploy without it, or first skip the command with 'diarchy group resolve'", d.group, at)
 	case at != 0 && !d.upgrade.DryRun:
 		d.say("group %s is halted at command %d: trying %s on its state and that command", d.group, at, name)
 		if err := g.UpgradeAtDropping(ctx, at, machine, d.upgrade.DropFields...); err != nil {
@@ -278,8 +295,32 @@ func (d *deployment) goBack(ctx context.Context, build string) error {
 	return d.change(ctx, before.Machine)
 }
 
+func oldSignersFlag(cmd *cobra.Command) {
+	cmd.Flags().String("signers", "", "file with the SSH keys whose programs may be signed again with --key")
+}
+
+// resignerOf returns a function that signs only what a key of --signers has signed. Neither a node nor a backup is
+// trusted to say what deserves the user's signature.
+func resignerOf(cmd *cobra.Command, key string) (func(programs.Head) (programs.Head, error), error) {
+	file, _ := cmd.Flags().GetString("signers")
+	if file == "" {
+		return nil, usagef("signing again vouches for code that you have not built: name the old keys that you trust with --signers FILE")
+	}
+	signers, err := programs.ReadSigners(file)
+	if err != nil {
+		return nil, fmt.Errorf("--signers: %w", err)
+	}
+	sign, err := signerOf(cmd, key)
+	return func(old programs.Head) (programs.Head, error) {
+		if err := signers.Check(old); err != nil {
+			return old, fmt.Errorf("%s was not signed again: in %s, %w", buildName(old.Machine()), file, err)
+		}
+		return sign(old.Build)
+	}, err
+}
+
 func (d *deployment) resign(ctx context.Context, build string) error {
-	sign, err := signerOf(d.cmd, d.key)
+	sign, err := resignerOf(d.cmd, d.key)
 	if err != nil {
 		return err
 	}
@@ -287,7 +328,7 @@ func (d *deployment) resign(ctx context.Context, build string) error {
 	if err != nil {
 		return err
 	}
-	if b.Head, err = sign(b.Build); err != nil {
+	if b.Head, err = sign(b.Head); err != nil {
 		return err
 	}
 	rep, err := d.send(ctx, b)

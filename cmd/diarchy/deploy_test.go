@@ -157,10 +157,14 @@ func (s *site) underLoad(do func()) (apples int64) {
 // shipAndLose takes a project through the life of a cluster. "mend" returns the arguments for its second build.
 func (s *site) shipAndLose(engine string, project []string, mend func() []string) (second string) {
 	s.deploy(1, "does not allow the key.*nothing was changed", append(project, "--key", s.file("bob"))...)
+	s.deploy(2, "no_such", append(project, "--dry-run", "--option", "no_such=1")...)
 	s.deploy(0, "would be created", append(project, "--dry-run")...)
 	first := s.deploy(0, "created group orders", append(project, "--engine", engine)...)
-	s.deploy(0, "nothing to do", project...)
 	s.allRun(first)
+	for _, n := range s.Nodes {
+		s.check(os.RemoveAll(n.DataDir + "/programs"))
+	}
+	s.deploy(0, "it is on n1, n2, n3.*nothing to do", project...)
 	s.expect(0, "", "group", "transfer", "orders", "n1")
 	s.check(s.Nodes[2].Process().Signal(syscall.SIGTERM))
 	eventually.True(s.t, "n3 has stopped", s.Nodes[2].Ended)
@@ -190,13 +194,21 @@ func (s *site) shipAndLose(engine string, project []string, mend func() []string
 	s.expect(0, "", "backup", "save", s.file("backup"))
 	s.expect(0, "verified +orders", "backup", "verify", s.file("backup"))
 
+	write(s.t, s.file("old"), readAll(s.t, s.file("signers")))
 	s.allow("bob")
 	s.expect(1, "was not run", "plugin", "replay", s.file("export"), "deployed:orders", "--signers", s.file("signers"))
-	s.deploy(0, "is signed by", "--sign-again", second, "--key", s.file("bob"))
+	s.deploy(2, "--signers", "--sign-again", second, "--key", s.file("bob"))
+	s.deploy(1, "was not signed again", "--sign-again", second, "--key", s.file("bob"), "--signers", s.file("signers"))
+	s.deploy(0, "is signed by", "--sign-again", second, "--key", s.file("bob"), "--signers", s.file("old"))
+	s.deploy(1, "--sign-again", "--back")
 	s.Kill()
 	s.startAnew()
-	s.expect(1, "sign it again with --key", "backup", "restore", s.file("backup"))
-	s.expect(0, "restored +orders", "backup", "restore", s.file("backup"), "--key", s.file("bob"))
+	s.expect(1, "--signers, and sign again with --key", "backup", "restore", s.file("backup"))
+	for _, verb := range []string{"restore", "verify"} {
+		s.expect(2, "--signers", "backup", verb, s.file("backup"), "--key", s.file("bob"))
+		s.expect(1, "was not signed again", "backup", verb, s.file("backup"), "--key", s.file("bob"), "--signers", s.file("signers"))
+	}
+	s.expect(0, "restored +orders", "backup", "restore", s.file("backup"), "--key", s.file("bob"), "--signers", s.file("old"))
 	s.allow("ann")
 	s.expect(0, fmt.Sprintf(`"count": ?%d\b`, apples+1), "propose", "orders", addApple)
 	s.allRun(second)
@@ -265,6 +277,7 @@ func TestDeployInPython_long_python(t *testing.T) {
 	s.deploy(2, "ValueError.*nothing was changed", project)
 	edit(t, source, "ValueError", "Refused")
 	s.deploy(0, "nothing was changed", project, "--dry-run")
+	s.deploy(2, "--replay cannot begin", project, "--replay")
 	s.deploy(0, "is halted at command.*group orders runs", project)
 	s.expect(1, "sorry", "propose", "orders", `{"take":{"item":"pears","count":1}}`)
 }

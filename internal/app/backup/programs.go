@@ -71,10 +71,11 @@ func (p *savedPrograms) add(group, machine string, bundle io.Reader) error {
 	return err
 }
 
-// deploy gives a group the program of a group in the backup, if that has one. The nodes check it as in any deploy.
+// deploy gives a group the program of a group in the backup, if that has one and it is the group's machine.
+// The nodes check it as in any deploy.
 func (r *restorer) deploy(ctx context.Context, from string, to service.GroupSpec) error {
 	saved, has := r.programs.byGroup[from]
-	if !has {
+	if !has || saved.machine != to.Machine {
 		return nil
 	}
 	b, err := programs.Read(io.NewSectionReader(r.programs.spool, saved.offset, saved.size))
@@ -82,14 +83,14 @@ func (r *restorer) deploy(ctx context.Context, from string, to service.GroupSpec
 		err = fmt.Errorf("%w: it has %s in place of %s", ErrDamaged, b.Machine(), saved.machine)
 	}
 	if err == nil && r.Sign != nil {
-		b.Head, err = r.Sign(b.Build)
+		b.Head, err = r.Sign(b.Head)
 	}
 	if err != nil {
 		return err
 	}
 	rep, err := r.PutProgram(ctx, to.Name, "", b.Reader())
 	if errors.Is(err, engine.ErrDenied) && r.Sign == nil {
-		return fmt.Errorf("%w. If you trust the backup's %s, sign it again with --key", err, saved.machine)
+		return fmt.Errorf("%w. If you know that key and still trust what it has signed, allow it in a file for --signers, and sign again with --key", err)
 	}
 	for node, why := range rep.Refused {
 		if err == nil && len(rep.Nodes) < to.Replicas {

@@ -143,6 +143,7 @@ func (b *reader) read(f func(service.GroupInfo, io.Reader) error) error {
 		if rest, isProgram := strings.CutPrefix(h.Name, programPrefix); isProgram {
 			group, build, _ := strings.Cut(rest, "/")
 			g, ok = groups[groupPrefix+group+groupSuffix]
+			ok = ok && service.IsDeployed(g.Machine)
 			g.Machine, use = service.DeployedPrefix+build, b.keepProgram
 			groups[groupPrefix+group+groupSuffix] = g
 		}

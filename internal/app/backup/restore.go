@@ -30,8 +30,9 @@ type RestoreOptions struct {
 	// AnyVersion loads each group's data into the machine that the group runs, whichever version
 	// wrote the data.
 	AnyVersion bool
-	// Sign, if set, gives the backup's deployed programs new signatures.
-	Sign func(programs.Build) (programs.Head, error)
+	// Sign, if set, gives the backup's deployed programs new signatures. It must check the old key, because whoever
+	// could write to the backup may have put any program there.
+	Sign func(programs.Head) (programs.Head, error)
 	// LeaderWait limits how long to wait for the leader of a new group; default 1 minute.
 	LeaderWait time.Duration
 	// Done, if set, is called after each group.
