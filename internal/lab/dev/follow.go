@@ -160,12 +160,13 @@ func (cl *Cluster) makeAgain(ctx context.Context, group, label string) error {
 // tools write, and the run's own directory.
 func (r *Run) stamp() uint64 {
 	h := fnv.New64a()
+	home, _ := filepath.EvalSymlinks(r.Dir) // like the roots
 	for _, root := range r.Project.Paths {
 		root, _ = filepath.EvalSymlinks(root) // "" while an editor replaces the file
 		_ = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 			switch {
 			case err != nil:
-			case path != root && e.IsDir() && isNoSource(path, r.Dir):
+			case path != root && e.IsDir() && isNoSource(path, home):
 				return fs.SkipDir
 			case path == root && !e.IsDir(), !e.IsDir() && e.Name()[0] != '.':
 				if info, err := os.Stat(path); err == nil {
