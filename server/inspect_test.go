@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -34,7 +35,11 @@ type shownDesk struct {
 	say func(string, bool)
 }
 
-type captureCount struct{ captures, cost atomic.Int64 }
+type captureCount struct {
+	captures, cost atomic.Int64
+	bare           atomic.Int64 // instances for the group "bare", which are desks without examples
+	fatal          atomic.Bool
+}
 
 func (m *shownDesk) OnOutput(say func(string, bool)) { m.say = say }
 
@@ -53,7 +58,9 @@ func (m *shownDesk) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result
 
 func (m *shownDesk) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	m.captures.Add(1)
-	time.Sleep(time.Duration(m.cost.Load()))
+	if time.Sleep(time.Duration(m.cost.Load())); m.fatal.Load() {
+		return nil, fmt.Errorf("out of memory")
+	}
 	return m.Machine.Snapshot(ctx)
 }
 
@@ -66,9 +73,13 @@ func whileLooking(t *testing.T, test func(*testing.T, *talking, *captureCount)) 
 				for _, node := range []string{"n1", "n2"} {
 					rig.Serve(framework.NodeConfig{
 						Name: node, Engines: map[string]engine.Driver{"vsr": vsrengine.Driver(), "raft": raftengine.Driver()}, SystemEngine: "vsr",
-						Machines: func(string, string) (fsm.Factory, error) {
+						Machines: func(group, _ string) (fsm.Factory, error) {
 							return func(ctx context.Context) (fsm.Machine, error) {
 								m, err := desk.New(ctx)
+								if group == "bare" {
+									count.bare.Add(1)
+									return m, err
+								}
 								return &shownDesk{Machine: m, captureCount: count}, err
 							}, nil
 						},
@@ -98,6 +109,90 @@ func (n *talking) activity() (a service.Activity) {
 		n.t.Fatal(res.Status)
 	}
 	return a
+}
+
+// browse sends a token as a browser does.
+func (n *talking) browse(token, method, path, query string) *http.Response {
+	n.t.Helper()
+	first := n.begin(token, "GET", "/healthz", nil)
+	first.Body.Close()
+	r := first.Request.Clone(n.t.Context())
+	r.Method, r.URL.Path, r.URL.RawQuery = method, path, query
+	r.Header.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(":"+token)))
+	res, err := n.web.Do(r)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return res
+}
+
+func TestAStateIsCapturedAgainOnlyIfTheMachineHasGotSomething(t *testing.T) {
+	whileLooking(t, func(t *testing.T, n *talking, count *captureCount) {
+		captures := func(parts ...string) int64 {
+			t.Helper()
+			time.Sleep(time.Second)
+			before := count.captures.Load()
+			n.want(n.begin("reader", "GET", deskPath+"/state", nil), 200, append(parts, `"current":true`)...)
+			return count.captures.Load() - before
+		}
+		captures()
+		n.want(n.begin("ann", "PUT", deskPath+"/sessions/"+deskSession, nil), 204)
+		if captures() != 0 {
+			t.Error("captured after a log entry that the machine has not got")
+		}
+		n.want(n.inSession(1, "who", ""), 200)
+		captures(`"number":1`, `"Ended":0`)
+		n.want(n.begin("ann", "DELETE", deskPath+"/sessions/"+deskSession, nil), 204)
+		captures(`"number":1`, `"Ended":1`)
+
+		backup := n.begin("admin", "GET", deskPath+"/snapshot", nil)
+		saved, _ := io.ReadAll(backup.Body)
+		backup.Body.Close()
+		n.want(n.begin("admin", "PUT", deskPath+"/snapshot", saved), 200)
+		if captures() == 0 {
+			t.Error("not captured after a restore")
+		}
+	})
+}
+
+func TestLookingDoesNotKillAMachineAgain(t *testing.T) {
+	whileLooking(t, func(t *testing.T, n *talking, count *captureCount) {
+		n.do("")
+		count.fatal.Store(true)
+		before := count.captures.Load()
+		for range 4 { // within the replica's own first pause
+			n.want(n.begin("reader", "GET", deskPath+"/state", nil), 409, "out of memory")
+			time.Sleep(time.Second)
+		}
+		if got := count.captures.Load() - before; got != 1 {
+			t.Errorf("the machine has died of %d captures", got)
+		}
+	})
+}
+
+func TestAPageDoesNotStopAGroupOfOneReplica(t *testing.T) {
+	whileLooking(t, func(t *testing.T, n *talking, count *captureCount) {
+		count.cost.Store(int64(time.Second))
+		n.want(n.begin("reader", "GET", deskPath+"/state", nil), 200)
+		n.want(n.browse("reader", "GET", "/", "group=desk"), 200, "Ended")
+		n.do("")
+		time.Sleep(30 * time.Second)
+		n.want(n.browse("reader", "GET", "/", "group=desk"), 200, "diarchy group state desk")
+		n.want(n.begin("reader", "GET", deskPath+"/state", nil), 200)
+	})
+}
+
+func TestNoInstanceIsStartedForAMachineWithoutExamples(t *testing.T) {
+	whileLooking(t, func(t *testing.T, n *talking, count *captureCount) {
+		if _, err := n.node.Ensure(t.Context(), service.GroupSpec{Name: "bare", Engine: "vsr", Replicas: 1}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		n.want(n.begin("reader", "GET", "/v1/groups/bare/activity", nil), 200, `"running"`)
+		if time.Sleep(time.Second); count.bare.Load() != 1 {
+			t.Errorf("%d instances", count.bare.Load())
+		}
+	})
 }
 
 func TestAllWhoLookShareOneCapture(t *testing.T) {
@@ -185,17 +280,15 @@ func TestWhoSeesWhatOfAMachine(t *testing.T) {
 	whileLooking(t, func(t *testing.T, n *talking, _ *captureCount) {
 		n.activity()
 		n.want(n.begin("ann", "POST", deskPath+"/propose", []byte("\"emit <script> \u202e\"")), 200)
-		n.want(n.begin("bob", "GET", deskPath+"/state", nil), 403)
-		n.want(n.begin("bob", "GET", deskPath+"/activity", nil), 403)
-		n.want(n.begin("reader", "GET", deskPath+"/activity?output", nil), 403)
-		for token, seesOutput := range map[string]bool{"reader": false, "admin": true} {
-			r := n.begin(token, "GET", "/healthz", nil).Request.Clone(t.Context())
-			r.URL.Path, r.URL.RawQuery = "/", "group=desk"
-			r.Header.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(":"+token)))
-			res, err := n.web.Do(r)
-			if err != nil {
-				t.Fatal(err)
+		for path, token := range map[string]string{"/state": "bob", "/activity": "bob", "/activity?output": "reader"} {
+			res := n.begin(token, "GET", deskPath+path, nil)
+			if res.Body.Close(); res.StatusCode != 403 {
+				t.Errorf("%s asks for %s: %s", token, path, res.Status)
 			}
+		}
+		for token, seesOutput := range map[string]bool{"reader": false, "admin": true} {
+			n.want(n.browse(token, "POST", deskPath+"/propose", ""), 403)
+			res := n.browse(token, "GET", "/", "group=desk")
 			body, _ := io.ReadAll(res.Body)
 			res.Body.Close()
 			for text, want := range map[string]bool{"printed 1": seesOutput, "&lt;script&gt;": true, `\u202e`: true, "\u202e": false, "Send query": true, "Send command": false, "Ended": true} {

@@ -188,6 +188,9 @@ type examples struct {
 
 func (e *examples) get(s *shared) (commands, queries [][]byte) {
 	opened, name := s.state.openedAs()
+	if opened.Commands == nil && opened.Queries == nil && s.state.phase() == phaseRunning {
+		return nil, nil
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if build := buildOf(&opened); (e.of == nil || *e.of != build) && !e.making && s.state.phase() == phaseRunning {

@@ -197,6 +197,7 @@ func (a *applier) callApply(to engine.Position) error {
 	a.executedAt = start
 	a.state.begin(start)
 	b.began = start
+	a.showcase.outdate(to)
 	a.recorder.Begin(to)
 	err := a.applyInPortions(fb)
 	a.recorder.End()

@@ -30,6 +30,7 @@ func (a *applier) applyInPortions(b fsm.Batch) error {
 func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, err error) {
 	var result [1]fsm.Result
 	a.state.begin(time.Now())
+	a.showcase.outdate(at.Tick)
 	a.recorder.Begin(at.Tick)
 	defer a.recorder.End()
 	if m, ok := a.machine.(portion.Streamer); ok {

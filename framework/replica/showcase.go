@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -40,11 +41,19 @@ func restAfter(took time.Duration) time.Time {
 // Invariants: at most one capture is under way, and none begins before "rested". Captures and reads go on when
 // their callers give up, so a caller with little time gets its answer by asking again.
 type showcase struct {
+	changedAt atomic.Uint64 // see outdate
+
 	mu       sync.Mutex
 	shown    *exhibit      // nil if there is none
 	renewing chan struct{} // closed when the capture has ended; nil if none is under way
 	rested   time.Time
 	drop     *time.Timer
+}
+
+// outdate is called before the machine gets a command, a tick or another state at a position. Other entries of the log
+// leave a capture current. Only the applier's goroutine may call it.
+func (c *showcase) outdate(at engine.Position) {
+	c.changedAt.Store(max(uint64(at), c.changedAt.Load()))
 }
 
 // An exhibit is one capture in a temporary file, or the error in its place.
@@ -64,6 +73,12 @@ type exhibit struct {
 	parts   map[service.StateQuery]partOrError
 }
 
+// isCurrent is also true if the machine is halted before its next change.
+func (e *exhibit) isCurrent(s *shared) bool {
+	applied := s.progress.position()
+	return e.at >= min(applied, engine.Position(s.showcase.changedAt.Load()))
+}
+
 type partOrError struct {
 	outline.Part
 	err error
@@ -78,7 +93,7 @@ func (g *Group) State(ctx context.Context, q service.StateQuery) (service.State,
 	if err := s.checkGate(forExport); err != nil { // the capture may be older than the distrust
 		return service.State{}, err
 	}
-	e, err := s.showcase.get(ctx, s)
+	e, err := s.showcase.get(ctx, s, s.refusesCaptureFor(q))
 	if err != nil {
 		return service.State{}, err
 	}
@@ -92,19 +107,35 @@ func (g *Group) State(ctx context.Context, q service.StateQuery) (service.State,
 	case err != nil:
 		return service.State{}, engine.ErrDeadline.Because("the capture of the state is still being read: ask again")
 	}
-	out := service.State{Number: e.number, Age: time.Since(e.taken), Current: e.at >= s.progress.position(), Value: part.Value, Waiting: s.roster.get(ctx, s).Waiting}
+	out := service.State{Number: e.number, Age: time.Since(e.taken), Current: e.isCurrent(s), Value: part.Value, Waiting: s.roster.get(ctx, s).Waiting}
 	for _, c := range part.Cuts {
 		out.Cuts = append(out.Cuts, service.StateCut(c))
 	}
 	return out, nil
 }
 
-// get returns the capture. It renews one that is out of date, if it may do so soon.
-func (c *showcase) get(ctx context.Context, s *shared) (*exhibit, error) {
+// refusesCaptureFor returns why a look is not worth a new capture, or nil.
+func (s *shared) refusesCaptureFor(q service.StateQuery) error {
+	if f := s.state.unsaved.last.Load(); f != nil { // each try may kill the machine
+		return f.refusal(s.cfg.Identity.Name)
+	}
+	if q.Unasked && s.captures.areLong() && !s.borrower.applies() && s.halted.Load() == nil {
+		return engine.ErrConflict.Because("a capture would stop this group for about %s, because it has no other replica: 'diarchy group state %s' takes one all the same",
+			s.captures.took().Round(100*time.Millisecond), s.cfg.Identity.Name)
+	}
+	return nil
+}
+
+// get returns the capture. If that is out of date, it returns the refusal, or without one renews the capture if it may do so soon.
+func (c *showcase) get(ctx context.Context, s *shared, refusal error) (*exhibit, error) {
 	opened, _ := s.state.openedAs()
 	c.mu.Lock()
 	e := c.shown
-	isGood := e != nil && (e.err == nil && e.at >= s.progress.position() || errors.Is(e.err, outline.ErrFormat) && e.build == buildOf(&opened))
+	isGood := e != nil && (e.err == nil && e.isCurrent(s) || errors.Is(e.err, outline.ErrFormat) && e.build == buildOf(&opened))
+	if !isGood && refusal != nil {
+		c.mu.Unlock()
+		return nil, refusal
+	}
 	if !isGood && c.renewing == nil && time.Until(c.rested) < renewalPatience/2 {
 		c.renewing = make(chan struct{})
 		go c.renew(s, c.rested)

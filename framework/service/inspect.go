@@ -29,6 +29,8 @@ type StateQuery struct {
 	From int64 `json:"from"`
 	// Limit is how many members are returned at most; 0 for StateLimit.
 	Limit int `json:"limit"`
+	// Unasked is for a view that renews itself. It gets ErrConflict in place of a long capture in a group of one replica.
+	Unasked bool `json:"unasked,omitempty"`
 }
 
 // The default and the maximum of StateQuery.Limit.

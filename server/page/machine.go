@@ -75,6 +75,7 @@ type callView struct{ Who, What string }
 type inspection struct {
 	activity service.Activity
 	state    service.State
+	captured time.Time // the state
 }
 
 // inspect adds the machine to the view of a group.
@@ -96,10 +97,12 @@ func (p *Page) inspect(ctx context.Context, v *view, q query, last *inspection) 
 	})
 	if !m.Keys {
 		var s service.State
-		if s, noState = source.State(ctx, q.group, service.StateQuery{Path: q.path, From: q.from, Limit: membersShown}); noState == nil {
-			last.state = s
+		if s, noState = source.State(ctx, q.group, service.StateQuery{Path: q.path, From: q.from, Limit: membersShown, Unasked: true}); noState == nil {
+			last.state, last.captured = s, v.now.Add(-s.Age)
 		} else if engine.AsError(noState).Code == engine.CodeInvalid {
 			last.state = service.State{}
+		} else {
+			last.state.Age, last.state.Current = v.now.Sub(last.captured), false
 		}
 	}
 	both.Wait()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"hash/crc32"
 	"net/url"
 	"strconv"
 	"strings"
@@ -27,7 +28,9 @@ type linkView struct{ Text, Link string }
 
 // A branch is a value of the state.
 type branch struct {
-	Key, Path string
+	Key string
+	// Path tells the script which branch this is. It is a checksum, because paths can be long.
+	Path uint32
 	// Text is the value, or the preview of a collection. Class is its colour.
 	Text, Class, Note string
 	Open              bool
@@ -35,16 +38,24 @@ type branch struct {
 	More              linkView // set if the value is cut
 }
 
-const previewChars = 100
+const (
+	previewChars = 100
+	crumbsMax    = 8 // each has a link with its whole path
+)
 
 func treeOf(s *service.State, q query, now time.Time) (t treeView) {
 	g := grower{group: q.group, now: now, cuts: map[string]service.StateCut{}}
 	t.Crumbs = []linkView{{"State", g.link("", 0)}}
-	path := ""
-	for _, key := range outline.Split(q.path) {
-		path = outline.Join(path, key)
-		t.Crumbs = append(t.Crumbs, linkView{quoted(key, previewBytes), g.link(path, 0)})
+	keys, joined := outline.Split(q.path), new(strings.Builder)
+	for i, key := range keys {
+		joined.WriteString(outline.Join("", key))
+		if left := len(keys) - i; left <= crumbsMax {
+			t.Crumbs = append(t.Crumbs, linkView{quoted(key, previewBytes), g.link(joined.String(), 0)})
+		} else if left == crumbsMax+1 {
+			t.Crumbs = append(t.Crumbs, linkView{"…", g.link(joined.String(), 0)})
+		}
 	}
+	path := joined.String()
 	if len(s.Value) == 0 {
 		return t
 	}
@@ -81,7 +92,7 @@ func (g *grower) link(path string, from int64) string {
 }
 
 func (g *grower) grow(key, path string, value json.RawMessage, depth int) branch {
-	b := branch{Key: quoted(key, previewBytes), Path: path, Text: string(value), Class: "word", Open: depth == 1}
+	b := branch{Key: quoted(key, previewBytes), Path: crc32.ChecksumIEEE([]byte(path)), Text: string(value), Class: "word", Open: depth == 1}
 	cut, isCut := g.cuts[path]
 	if isCut {
 		b.More = linkView{count(uint64(cut.Size-cut.Shown)) + " more", g.link(path, cut.Shown)}
