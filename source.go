@@ -10,7 +10,7 @@ import "embed"
 //go:embed fsm/*.go fsm/fsmtest/*.go
 //go:embed framework/*.go framework/catalogue/*.go framework/engine/*.go framework/enginekit/*.go framework/eras/*.go framework/health/*.go
 //go:embed framework/internal/*/*.go
-//go:embed framework/nodetest/*.go framework/peer/*.go framework/peerpb/*.go framework/plan/*.go framework/service/*.go framework/streamnet/*.go
+//go:embed framework/nodetest/*.go framework/peer/*.go framework/peerpb/*.go framework/plan/*.go framework/programs/*.go framework/service/*.go framework/streamnet/*.go
 //go:embed framework/replica/*.go framework/replica/internal/*/*.go
 //go:embed plugins/fsmpb/*.go plugins/internal/wire/*.go plugins/plugintest/*.go plugins/sdk/*.go
 //go:embed storage/*.go storage/internal/optional/*.go storage/journal/*.go storage/memfs/*.go
