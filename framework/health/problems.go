@@ -234,6 +234,7 @@ func (e *examination) checkHalted() {
 	isSymptom := func(p service.Problem) bool {
 		return p.Name == nameOf(service.MachineDown) && slices.Contains(nodes, p.Node)
 	}
+	deployed, deploy := service.IsDeployed(e.group.Machine), "diarchy deploy PATH --group "+e.Name
 	switch {
 	case at == nil:
 	case slices.ContainsFunc(e.Replicas, at.PassedBy):
@@ -243,13 +244,20 @@ func (e *examination) checkHalted() {
 			"Put the former build back and restart the node, which loses nothing. A skip may undo what clients were told", at.What()),
 			". If the former build is gone, '%s' goes on with a mended one", e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION"))
 	case at.Tick:
+		upgrade := e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION")
+		if deployed {
+			upgrade = deploy
+		}
 		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, a time update", at.What()),
-			"; '%s' switches to another version", e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION"))
+			"; '%s' switches to another version", upgrade)
 	default:
 		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s", at.What())
-		mention(p,
-			"; check the command, then run '%s' to continue without it, or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the machine",
-			e.command("resolve", "--at", fmt.Sprint(at.Number), "--skip"))
+		mention(p, "; check the command, then run '%s' to continue without it", e.command("resolve", "--at", fmt.Sprint(at.Number), "--skip"))
+		if deployed {
+			mention(p, ", or '%s' to execute it with a mended build", deploy)
+		} else {
+			p.Text += ", or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the machine"
+		}
 		if e.OnCrash != service.Skip {
 			p.Text += fmt.Sprintf("; after '%s' the group skips later commands that throw by itself", e.command("on-crash", "skip"))
 		}

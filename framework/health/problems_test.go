@@ -131,6 +131,21 @@ func TestNoSkipIsAdvisedForWhatANewBuildDiesOn(t *testing.T) {
 	}
 }
 
+func TestAHaltedProgramIsMendedAsItWasInstalled(t *testing.T) {
+	for machine, want := range map[string]string{"plugin:orders@1": "--upgrade NAME@VERSION", "deployed:orders@1+3f": "'diarchy deploy PATH --group g'"} {
+		for _, tick := range []bool{false, true} {
+			s, rs := state(3), reports("Lff")
+			s.Groups[0].Machine = machine
+			ofC(func(s *service.ReplicaStatus) {
+				s.Machine = service.MachineStatus{State: "halted", Halted: &service.HaltedCommand{Position: 9, Number: 7, Tick: tick}}
+			})(s, rs)
+			if text := strings.Join(Group(s, &s.Groups[0], rs).Problems, "\n"); !strings.Contains(text, want) {
+				t.Errorf("%s: %s", machine, text)
+			}
+		}
+	}
+}
+
 func TestGroupInMemoryWithoutALeaderNamesTheWayBack(t *testing.T) {
 	for durability, want := range map[string]bool{"memory": true, "disk": false} {
 		s, rs := state(3), reports("ff-")
