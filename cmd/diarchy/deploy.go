@@ -63,7 +63,10 @@ func deployCommand() *cobra.Command {
 				if err := d.look(ctx); err != nil {
 					return err
 				}
-				return do(d, ctx, arg)
+				if err = do(d, ctx, arg); err != nil && (ctx.Err() != nil || client.CodeOf(err) != "" && client.HappenedOf(err) == client.Maybe) {
+					return &repeatable{err, cmp.Or(d.again, "the same command")}
+				}
+				return err
 			})
 		},
 	}
@@ -86,21 +89,25 @@ func (f *deployFlags) choose(arg string) (func(*deployment, context.Context, str
 	if _, err := f.spec(f.group); err != nil {
 		return nil, err
 	}
-	switch {
+	switch badName := service.ValidName(f.group); {
 	case f.group == "":
 		return nil, usagef("'diarchy deploy' needs --group GROUP")
+	case badName != nil:
+		return nil, usagef("--group: %v", badName)
+	case f.signAgain && f.upgrade.DryRun:
+		return nil, usagef("--sign-again has no --dry-run")
 	case f.upgrade.AcceptFrom != 0 && !f.upgrade.Replay:
 		return nil, usagef("--accept-from needs --replay")
 	case f.history && !f.back && !f.signAgain && arg == "":
 		return (*deployment).showHistory, nil
 	case f.back && !f.history && !f.signAgain:
 		return (*deployment).goBack, nil
-	case f.signAgain && !f.history && !f.back && arg != "" && !f.upgrade.DryRun:
+	case f.signAgain && !f.history && !f.back && arg != "":
 		return (*deployment).resign, nil
 	case !f.history && !f.back && !f.signAgain && arg != "":
 		return (*deployment).ship, nil
 	}
-	return nil, usagef("expected one of PATH, --history, --back [BUILD] and --sign-again BUILD; the last has no --dry-run")
+	return nil, usagef("expected one of PATH, --history, --back [BUILD] and --sign-again BUILD")
 }
 
 // A deployment is one run of the command.
@@ -109,6 +116,8 @@ type deployment struct {
 	cmd  *cobra.Command
 	t    *target
 	have client.Programs
+	// again is the command that finishes this run after an interruption, unless that is the same one.
+	again string
 }
 
 func (d *deployment) say(format string, args ...any) {
@@ -278,23 +287,6 @@ func (d *deployment) change(ctx context.Context, machine string) error {
 	return upgradeGroup(ctx, d.cmd, d.t, d.group, machine, d.upgrade, value)
 }
 
-func (d *deployment) goBack(ctx context.Context, build string) error {
-	var before client.Program
-	for _, p := range d.have.Programs {
-		if p.Machine != d.have.Machine && p.Until > before.Until {
-			before = p
-		}
-	}
-	if build != "" {
-		before.Machine = machineOfBuild(build)
-	} else if before.Machine == "" {
-		return fmt.Errorf("no other deployed build has run in group %s: 'diarchy group upgrade' changes to a plugin block", d.group)
-	}
-	ctx, cancel := context.WithTimeout(ctx, d.t.timeout)
-	defer cancel()
-	return d.change(ctx, before.Machine)
-}
-
 func oldSignersFlag(cmd *cobra.Command) {
 	cmd.Flags().String("signers", "", "file with the SSH keys whose programs may be signed again with --key")
 }
@@ -364,7 +356,7 @@ func (b *boundedBuffer) Write(p []byte) (int, error) {
 
 func (d *deployment) showHistory(context.Context, string) error {
 	if d.have.Machine == "" && len(d.have.Programs) == 0 {
-		return fmt.Errorf("no such group: %q; see 'diarchy group list'", d.group)
+		return errNoGroup(d.group)
 	}
 	rows := [][]string{}
 	for _, p := range slices.Backward(d.have.Programs) {

@@ -60,6 +60,8 @@ func (f *buildFlags) make(ctx context.Context, path string, systems []string, sa
 		err = statErr
 	case len(systems) == 0:
 		err = errors.New("no node takes deployed programs: set deploy.signers_file in their configuration (docs/deploying.md)")
+	case len(f.systems) > 0 && (isInterpreted || !info.IsDir()):
+		err = usagef("--system is for a project in Go, and %s is none", path)
 	case !info.IsDir():
 		err = b.takeFile(path, systems)
 	case isInterpreted:
@@ -156,6 +158,8 @@ func (b *builder) takeFile(path string, systems []string) error {
 		b.Language = programs.Python
 	case len(typescript.Contents(program)) > 0:
 		b.Language = programs.TypeScript
+	case slices.Contains([]string{".go", ".py", ".ts"}, filepath.Ext(path)):
+		return usagef("%s is source code: deploy its project, %s", path, filepath.Dir(path))
 	case shebang.Of(path).Interpreter != "":
 		return usagef("%s is a script: expected its project, a file of 'diarchy plugin build', or a native program", path)
 	case len(systems) > 1:

@@ -11,7 +11,9 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/crypto/ssh"
@@ -63,18 +65,46 @@ func signerOf(cmd *cobra.Command, file string) (signFunc, error) {
 			return h, err
 		}, nil
 	}
-	if !isLocked || !term.IsTerminal(int(os.Stdin.Fd())) {
-		return nil, fmt.Errorf("%s is a public key or has a passphrase, and %w: add the key with ssh-add", file, err)
+	if !isLocked {
+		return nil, fmt.Errorf("%s gives only the public half of a key, and %w: add the key with ssh-add, or name the private key's file", file, err)
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "passphrase of %s: ", file)
-	passphrase, err := term.ReadPassword(int(os.Stdin.Fd()))
-	if fmt.Fprintln(cmd.ErrOrStderr()); err == nil {
+	if !term.IsTerminal(int(os.Stdin.Fd())) {
+		return nil, fmt.Errorf("%s has a passphrase, there is no terminal to ask for it, and %w: add the key with ssh-add", file, err)
+	}
+	passphrase, err := askPassphrase(cmd, file)
+	if err == nil {
 		key, err = ssh.ParsePrivateKeyWithPassphrase([]byte(text), passphrase)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	return signWith(key), nil
+}
+
+// askPassphrase reads from the terminal, without echo. A signal does not end such a read, so it is then left behind.
+func askPassphrase(cmd *cobra.Command, file string) ([]byte, error) {
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	terminal := int(os.Stdin.Fd())
+	before, err := term.GetState(terminal)
+	if err != nil {
+		return nil, err
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "passphrase of %s: ", file)
+	defer fmt.Fprintln(cmd.ErrOrStderr())
+	var passphrase []byte
+	read := make(chan error, 1)
+	go func() {
+		var err error
+		passphrase, err = term.ReadPassword(terminal)
+		read <- err
+	}()
+	select {
+	case err := <-read:
+		return passphrase, err
+	case <-ctx.Done():
+		return nil, errors.Join(errors.New("no passphrase was given"), term.Restore(terminal, before))
+	}
 }
 
 // withAgent passes a key of ssh-agent to a function.

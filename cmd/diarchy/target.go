@@ -210,12 +210,23 @@ var connectionFixes = []struct {
 	{&client.Error{Code: pb.CodeUnauthenticated}, "name the file that holds the token with --token-file or DIARCHY_TOKEN_FILE"},
 }
 
+// A repeatable error has interrupted work that a second run finishes, whatever the first has done.
+type repeatable struct {
+	error
+	again string // what to run
+}
+
+func (r *repeatable) Unwrap() error { return r.error }
+
 // nextStep returns what the user can do about an error, to append to its message.
 func nextStep(err error) string {
 	for _, s := range connectionFixes {
 		if errors.Is(err, s.cause) {
 			return "; " + s.fix
 		}
+	}
+	if r, ok := errors.AsType[*repeatable](err); ok {
+		return "; to finish, run " + r.again
 	}
 	if kv.NeedsSession(err.Error()) {
 		return "; locks and keys in a session need feature level 4: see 'diarchy upgrade status'"
