@@ -21,6 +21,7 @@ const (
 	depthMax                = 8
 	keyCharsMax             = 1024
 	tagsMax                 = 8 // around one value
+	keysOffered             = 8 // in place of one that is missing
 )
 
 // A shape is how a collection is written.
@@ -66,12 +67,20 @@ func (r *jsonReader) Read(ctx context.Context, path string, from int64, limit in
 	w := &walk{scanner: newScanner(ctx, r.snapshot), tagged: r.tagged, root: r.root}
 	at := ""
 	for _, key := range Split(path) {
-		if at = Join(at, key); !w.find(key) {
+		if found, instead := w.find(key); !found {
 			if err := w.failure(); err != nil {
 				return Part{}, err
 			}
-			return Part{}, fmt.Errorf("%w: %.200q", ErrNoPath, at)
+			parent := "the state"
+			if at != "" {
+				parent = fmt.Sprintf("%.200q", at)
+			}
+			if key == "" {
+				instead += "; a slash with no key after it stands for the empty key"
+			}
+			return Part{}, fmt.Errorf("%w: %.200q; %s %s", ErrNoPath, Join(at, key), parent, instead)
 		}
+		at = Join(at, key)
 	}
 	w.show(at, 0, from, limit)
 	return Part{w.out, w.cuts}, w.failure()
@@ -174,17 +183,33 @@ func (w *walk) key(is shape, i int64, wanted bool) (key string) {
 	return key
 }
 
-// find goes on to the value of a member of the next value.
-func (w *walk) find(want string) (found bool) {
-	if is, _, _ := w.enter(); is != single {
-		w.members(is, func(int64) bool { return true }, func(_ int64, key string) bool {
-			if found = key == want; !found {
-				w.skip()
-			}
-			return !found
-		})
+// find goes on to the value of a member of the next value. If there is none, it says what that value has instead.
+func (w *walk) find(want string) (found bool, instead string) {
+	is, _, _ := w.enter()
+	if is == single {
+		return false, "is no object or array"
 	}
-	return found
+	var first []string // as they are written in a path
+	size := w.members(is, func(int64) bool { return true }, func(i int64, key string) bool {
+		if found = key == want; found {
+			return false
+		}
+		if w.skip(); i < keysOffered {
+			first = append(first, fmt.Sprintf("%.40q", escape.Replace(key)))
+		}
+		return true
+	})
+	switch {
+	case found:
+		return true, ""
+	case size == 0:
+		return false, "is empty"
+	case is == array || is == series:
+		return false, fmt.Sprintf("has the places 0 to %d", size-1)
+	case size > keysOffered:
+		return false, fmt.Sprintf("has %s and %d more", strings.Join(first, ", "), size-keysOffered)
+	}
+	return false, "has " + strings.Join(first, ", ")
 }
 
 // show writes the next value.

@@ -38,7 +38,12 @@ var cases = []struct {
 	{`[[1800000000000000000,"py",1]]`, "", "", 0, `[["2027-01-15T08:00:00Z","py",1]] []`},
 	{`[{"key":"go","at":1800000000000000000,"value":1}]`, "", "", 0, `[{"key":"go","at":"2027-01-15T08:00:00Z","value":1}] []`},
 	{`[{"key":"ts","at":{"$bigint":"1800000000000000000"},"value":1}]`, "Node 22", "0", 0, `{"key":"ts","at":"2027-01-15T08:00:00Z","value":1} []`},
-	{`{"a":1}`, "", "a/b", 0, `the state has no such value: "/a/b"`},
+	{`{"a":1}`, "", "a/b", 0, `the state has no such value: "/a/b"; "/a" is no object or array`},
+	{`{"a/b":1,"c":2}`, "", "a/b", 0, `the state has no such value: "/a"; the state has "a~1b", "c"`},
+	{`{"a":[1,2]}`, "", "a/2", 0, `the state has no such value: "/a/2"; "/a" has the places 0 to 1`},
+	{`{}`, "", "/", 0, `the state has no such value: "/"; the state is empty; a slash with no key after it stands for the empty key`},
+	{`{"a":1,"b":1,"c":1,"d":1,"e":1,"f":1,"g":1,"h":1,"i":1}`, "", "z", 0,
+		`the state has no such value: "/z"; the state has "a", "b", "c", "d", "e", "f", "g", "h" and 1 more`},
 	{"dkv\x01", "", "", 0, ErrFormat.Error()},
 	{`{"a":[1`, "", "", 0, ErrFormat.Error()},
 }
