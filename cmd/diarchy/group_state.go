@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -74,9 +75,12 @@ func explainState(w io.Writer, group string, s *pb.ReadStateResponse) {
 		cuts = cuts[more:]
 	}
 	for _, c := range cuts {
-		fmt.Fprintf(w, "# cut: %d of %d at %s", c.GetShown(), c.GetSize(), display.Cell("/"+strings.TrimPrefix(c.GetPath(), "/")))
+		fmt.Fprintf(w, "# cut: %d of %d at %s", c.GetShown(), c.GetSize(), display.Cell(cmp.Or(c.GetPath(), "the top")))
+		if c.GetFrom() > 0 {
+			fmt.Fprintf(w, ", after the first %d", min(c.GetFrom(), c.GetSize()))
+		}
 		if next := c.GetFrom() + c.GetShown(); next < c.GetSize() {
-			fmt.Fprintf(w, "; more: diarchy group state %s %s --from %d", group, display.Cell(shellQuoted(c.GetPath())), next)
+			fmt.Fprintf(w, "; more: diarchy group state %s --from %d", strings.TrimSuffix(group+" "+shellQuoted(c.GetPath()), " "), next)
 		}
 		fmt.Fprintln(w)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	module "github.com/diarchy/diarchy"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/diarchy/diarchy/plugins/scaffold"
 )
@@ -104,9 +105,20 @@ func introduceProject(cmd *cobra.Command, dir, source, test string) error {
 	return nil
 }
 
-// shellQuoted quotes a path for the shell if it needs quotes.
+// shellQuoted quotes a path for the shell if it needs quotes. What a terminal cannot show is written as $'\033'.
 func shellQuoted(path string) string {
-	if strings.ContainsAny(path, " \t'\"$&;()<>|*?[]#~`\\!") {
+	if display.Cell(path) != path {
+		quoted := []byte("$'")
+		for _, b := range []byte(path) {
+			if b < ' ' || b > '~' || b == '\'' || b == '\\' || b == '!' {
+				quoted = fmt.Appendf(quoted, `\%03o`, b)
+			} else {
+				quoted = append(quoted, b)
+			}
+		}
+		return string(quoted) + "'"
+	}
+	if strings.ContainsAny(path, " '\"$&;()<>|*?[]{}#~`\\!") {
 		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 	}
 	return path
