@@ -37,6 +37,8 @@ func TestDevFollowsTheFiles(t *testing.T) {
 		d.await(t, `a mistake.*\nThe groups go on`)
 		propose("put \x1b[2J")
 		d.await(t, group+` is halted at command 2: put \\u001b\[2J`)
+		save("panics", "no mend")
+		d.await(t, group+" stays halted: .*\n.* group resolve "+group+" --at 2 --skip")
 		save(planted.Sound, "")
 		d.await(t, group+" has executed command 2")
 		save(planted.Barrier, "")
@@ -49,6 +51,27 @@ func TestDevFollowsTheFiles(t *testing.T) {
 		_ = d.cmd.Process.Signal(syscall.SIGTERM)
 		d.wait(t)
 	})
+}
+
+func TestTheFormInChromium_long(t *testing.T) {
+	dir := tempHere(t)
+	d := start(t, []string{"TMPDIR=" + dir}, "dev", "--any-ports", "--nodes", "1", "--engine", "raft", "--plugin", plantedProgram(t, dir+"/gate", planted.Barrier, ""))
+	defer func() {
+		_ = d.cmd.Process.Signal(syscall.SIGINT)
+		d.wait(t)
+	}()
+	s := openPage(t, browser(t), d.await(t, `(?s)watch: (http://\S+/).*Ctrl-C ends it`)[1])
+	for _, width := range []int64{400, 1366} {
+		s.do(chromedp.EmulateViewport(width, 800))
+		s.until("an answer of eight lines is whole", `(o => (o.textContent = "line\n".repeat(8), o.scrollHeight <= o.clientHeight))(document.querySelector("#send output"))`)
+	}
+	for i := range 7 { // more than a browser has connections
+		s.send("propose", "wait")
+		s.shows("#recent b", fmt.Sprint(i+1))
+	}
+	s.shows("#callers", "4 waiting calls")
+	s.send("propose", "open")
+	s.shows("#callers", "0 waiting calls")
 }
 
 // An authorsEdit adds to the command "add" of a new project: it prints, emits an event, and crashes on an item.

@@ -96,6 +96,10 @@
   };
 
   let sent = 0; // only the newest request shows its answer
+  // Each call that waits takes one of the browser's six connections. The oldest is given up, so that the command
+  // that answers the others can still be sent.
+  const pending = new Set();
+  const pendingMax = 4;
   document.addEventListener("submit", async (e) => {
     if (e.target.id !== "send") return;
     e.preventDefault();
@@ -105,14 +109,18 @@
     const body = /^0x([0-9a-f]{2})+$/i.test(text) ? Uint8Array.from(text.slice(2).match(/../g), (b) => parseInt(b, 16)) : text;
     const headers = { "Content-Type": "application/octet-stream", "Diarchy-Page-Token": form.dataset.token };
     answered("waiting for the answer…", "none");
+    const request = new AbortController();
+    for (const old of [...pending.add(request)].slice(0, -pendingMax)) old.abort();
     try {
-      const answer = await fetch(location.origin + form.getAttribute("action") + e.submitter.value, { method: "POST", headers, body });
+      const answer = await fetch(location.origin + form.getAttribute("action") + e.submitter.value, { method: "POST", headers, body, signal: request.signal });
       const isError = !answer.ok && answer.headers.get("Content-Type") === "application/json";
       const bytes = isError ? new TextEncoder().encode((await answer.json()).message) : new Uint8Array(await answer.arrayBuffer());
       answered(textOf(bytes) || "(an empty answer)", answer.ok ? "good" : "bad");
       connect();
     } catch (error) {
       answered(`no answer: ${error.message}`, "bad");
+    } finally {
+      pending.delete(request);
     }
   });
 

@@ -44,7 +44,10 @@ func (cl *Cluster) Bring(ctx context.Context, group, label string) (changed stri
 		_, err = leader.RPC().Upgrade(ctx, &pb.UpgradeRequest{Group: group, Machine: machine})
 	}
 	if e, ok := errors.AsType[*connect.Error](err); ok {
-		return "", errors.New(e.Message())
+		err = errors.New(e.Message())
+	}
+	if h := machineOf(before).GetHalted(); err != nil && h != nil {
+		return "", &stillHalted{err, h.GetNumber()}
 	} else if err != nil {
 		return "", err
 	}
@@ -55,6 +58,12 @@ func (cl *Cluster) Bring(ctx context.Context, group, label string) (changed stri
 		return settled(s)
 	})
 	return changed, err
+}
+
+// stillHalted is the refusal of a group that is halted at a command.
+type stillHalted struct {
+	error
+	at uint64
 }
 
 // settled is a condition for AwaitGroup: the replicas that can be reached run the same machine, and have
@@ -151,6 +160,15 @@ func (r *Run) refusalText(group string, refusal error) string {
 	if refusal == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s goes on with its version, and not the present files: %v\n  mend the machine and save, start afresh, or add flags to: %s group upgrade %[1]s --plugin %[4]s\n",
-		group, refusal, r.Command, r.Present)
+	what, ways := "goes on with its version, and not the present files", "mend the machine and save, or start afresh"
+	upgrade := fmt.Sprintf("%s group upgrade %s --plugin %s", r.Command, group, r.Present)
+	if h, ok := errors.AsType[*stillHalted](refusal); ok {
+		resolve := fmt.Sprintf("%s group resolve %s --at %d", r.Command, group, h.at)
+		what, ways = "stays halted", "mend the machine and save, start afresh, or go on without the command: "+resolve+" --skip"
+		upgrade = resolve + " --upgrade " + r.Present
+	}
+	if strings.Contains(refusal.Error(), "--drop-field") {
+		ways += "\n  if the field is meant to go: " + upgrade + " --drop-field NAME"
+	}
+	return fmt.Sprintf("%s %s: %v\n  %s\n", group, what, refusal, ways)
 }
