@@ -39,6 +39,7 @@ type captureCount struct {
 	captures, cost atomic.Int64
 	bare           atomic.Int64 // instances for the group "bare", which are desks without examples
 	fatal          atomic.Bool
+	start          atomic.Int64 // how long a new instance takes
 }
 
 func (m *shownDesk) OnOutput(say func(string, bool)) { m.say = say }
@@ -75,6 +76,7 @@ func whileLooking(t *testing.T, test func(*testing.T, *talking, *captureCount)) 
 						Name: node, Engines: map[string]engine.Driver{"vsr": vsrengine.Driver(), "raft": raftengine.Driver()}, SystemEngine: "vsr",
 						Machines: func(group, _ string) (fsm.Factory, error) {
 							return func(ctx context.Context) (fsm.Machine, error) {
+								time.Sleep(time.Duration(count.start.Load()))
 								m, err := desk.New(ctx)
 								if group == "bare" {
 									count.bare.Add(1)
@@ -273,6 +275,23 @@ func TestAHaltIsShownAndItsOutputIsNotRepeated(t *testing.T) {
 			_, err := n.node.State(t.Context(), "desk", service.StateQuery{})
 			return err
 		})
+	})
+}
+
+func TestALookDuringACrashDoesNotHideTheState(t *testing.T) {
+	whileLooking(t, func(t *testing.T, n *talking, count *captureCount) {
+		count.start.Store(int64(5 * time.Second))
+		n.do("")
+		var sender sync.WaitGroup
+		defer sender.Wait()
+		sender.Go(func() { n.begin("ann", "POST", deskPath+"/propose", desk.Command("panic now")) })
+		time.Sleep(2 * time.Second)
+		_, _ = n.node.State(t.Context(), "desk", service.StateQuery{}) // it may be refused
+		eventually.True(t, "the halt", func() bool { return n.activity().Halt != nil })
+		time.Sleep(10 * time.Second)
+		if _, err := n.node.State(t.Context(), "desk", service.StateQuery{}); err != nil {
+			t.Error(err)
+		}
 	})
 }
 

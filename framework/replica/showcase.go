@@ -194,8 +194,11 @@ func (c *showcase) renew(s *shared, rested time.Time) {
 		e.file = nil
 	}
 	took := time.Since(e.taken)
-	if !e.given.IsZero() { // the wait for a busy machine is no work
+	switch {
+	case !e.given.IsZero(): // the wait for a busy machine is no work
 		took = min(took, 2*(s.captures.took()+time.Since(e.given)))
+	case errors.Is(e.err, engine.ErrMachineDown) && s.state.unsaved.last.Load() == nil: // nor is that for one that is starting
+		took = 0
 	}
 	c.mu.Lock()
 	old := c.shown
