@@ -41,13 +41,13 @@ const (
 // follow brings the groups to each saved version of the project, until ctx ends.
 func (r *Run) follow(ctx context.Context, lab *Lab) {
 	var seen uint64 // 0 at first, because the files may have changed while the cluster started
-	said := ""
+	failed := ""    // what was said of the last save, if the groups have not taken it
 	for pause := time.Duration(0); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.Project.Afresh:
-			if said = r.startAfresh(ctx, lab); ctx.Err() == nil {
+			if said := r.startAfresh(ctx, lab); ctx.Err() == nil {
 				fmt.Fprint(r.Out, said)
 			}
 		case <-time.After(pause):
@@ -57,49 +57,51 @@ func (r *Run) follow(ctx context.Context, lab *Lab) {
 		if pause = max(lookEvery, 20*time.Since(began)); now == seen || !notify.Sleep(ctx, settleFor) || r.stamp() != now {
 			continue
 		}
-		r.takeSave(ctx, lab, seen == 0, func(text string, isFailure bool) {
-			// A failure is not repeated, since this output may go to a file in the project.
-			if ctx.Err() == nil && text != "" && (!isFailure || text != said) {
-				fmt.Fprint(r.Out, text)
-				said = text
-			}
-		})
+		switch isNew, failure := r.takeSave(ctx, lab, seen == 0); {
+		case ctx.Err() != nil:
+		case failure == failed: // not repeated, since this output may go to a file in the project
+		case failure == "" && !isNew:
+			fmt.Fprintln(r.Out, "The groups have the present files.")
+			failed = ""
+		default:
+			fmt.Fprint(r.Out, failure)
+			failed = failure
+		}
 		seen = now
 	}
 }
 
 // takeSave builds the files and upgrades the groups. It begins with the one that the user has tried last, since
-// on a small computer each takes the processors from the others.
-func (r *Run) takeSave(ctx context.Context, lab *Lab, isFirst bool, say func(text string, isFailure bool)) {
+// on a small computer each takes the processors from the others. It reports each upgrade at once, and returns
+// whether there was one, and what to say if a group has not taken the files.
+func (r *Run) takeSave(ctx context.Context, lab *Lab, isFirst bool) (isNew bool, failure string) {
 	const goOn = "%v\nThe groups go on with the version that they have.\n"
 	began := time.Now()
 	label, err := r.Project.Build(ctx)
 	if err != nil {
-		say(fmt.Sprintf(goOn, err), true)
-		return
+		return false, fmt.Sprintf(goOn, err)
 	}
 	if isFirst && label == r.Present {
-		return
+		return false, ""
 	}
 	r.Present = label
-	refusals, isNew := "", false
 	for _, g := range lab.byLastUse() {
 		changed, refusal := r.bring(ctx, g.Name)
-		if changed != "" {
-			say(fmt.Sprintf("%s %s in %.1fs\n", g.Name, changed, time.Since(began).Seconds()), false)
+		if changed != "" && ctx.Err() == nil {
+			fmt.Fprintf(r.Out, "%s %s in %.1fs\n", g.Name, changed, time.Since(began).Seconds())
 			isNew = true
 		}
-		if refusal != nil && refusals == "" {
+		if refusal != nil && failure == "" {
 			if err := r.takeExamples(ctx, lab); err != nil {
-				say(fmt.Sprintf(goOn, err), true)
-				return
+				return isNew, fmt.Sprintf(goOn, err)
 			}
 		}
-		refusals += r.refusalText(g.Name, refusal)
+		failure += r.refusalText(g.Name, refusal)
 	}
-	if say(refusals, true); isNew {
+	if isNew {
 		_ = r.takeExamples(ctx, lab) // the groups have just started it
 	}
+	return isNew, failure
 }
 
 // takeExamples gives the lab the examples of the last build. It returns an error only if that cannot start.
