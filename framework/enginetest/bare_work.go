@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
@@ -106,7 +107,7 @@ func (n *member) snapshot(bytes int) engine.Position {
 func (n *member) checkSnapshot() (at engine.Position) {
 	n.b.t.Helper()
 	at, r, err := n.e.OpenSnapshot()
-	if errors.Is(err, engine.ErrNoSnapshot) {
+	if errors.Is(err, engine.ErrNoSnapshot) || errors.Is(err, eras.ErrNoState) { // a member that has joined after a switch says the latter
 		return 0
 	}
 	if err != nil {
