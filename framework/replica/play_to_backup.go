@@ -64,7 +64,7 @@ func (p *Playback) playTo(until service.Until) error {
 				err = errors.New("the group is upgraded there, and the log lacks the outcome")
 			}
 		} else if err = a.ctx.Err(); err == nil {
-			err = p.playCommands(until)
+			err = p.nextCommands(func(taken int) bool { return taken < a.pace.limit() && p.wants(until, taken) })
 		}
 		if err != nil {
 			return fmt.Errorf("the log can be played up to %s, and fails after it: %w", reached, err)
@@ -82,12 +82,4 @@ func (p *Playback) playTo(until service.Until) error {
 // wants reports whether the next entry is to be played, if so many commands before it wait in a batch.
 func (p *Playback) wants(until service.Until, waiting int) bool {
 	return p.nextErr == nil && (until.Number == nil || p.a.st.number+uint64(waiting) < *until.Number) && (until.Time == 0 || p.NextTime() <= until.Time)
-}
-
-func (p *Playback) playCommands(until service.Until) error {
-	var batch []engine.Entry
-	for bytes := 0; len(batch) < p.a.pace.limit() && bytes < batchBytesMax && p.wants(until, len(batch)) && p.next.Kind != engine.KindControl; p.readNext() {
-		batch, bytes = append(batch, p.next), bytes+len(p.next.Data)
-	}
-	return p.a.applyBatch(batch, batch[len(batch)-1].Position)
 }

@@ -265,6 +265,16 @@ func (p *Playback) Next() (note string, err error) {
 	return note, nil
 }
 
+// nextCommands is Next for a command and those that follow it, in one batch. The function gets how many are in the
+// batch, and reports whether the next entry may join them.
+func (p *Playback) nextCommands(joins func(taken int) bool) error {
+	batch, bytes := []engine.Entry{p.next}, len(p.next.Data)
+	for p.readNext(); p.nextErr == nil && p.next.Kind != engine.KindControl && bytes < batchBytesMax && joins(len(batch)); p.readNext() {
+		batch, bytes = append(batch, p.next), bytes+len(p.next.Data)
+	}
+	return p.a.applyBatch(batch, batch[len(batch)-1].Position)
+}
+
 // compareDigests is called after an entry with the digests of the group's replicas.
 func (p *Playback) compareDigests() {
 	ds := &p.a.st.digests

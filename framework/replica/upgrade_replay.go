@@ -277,11 +277,7 @@ func (p *replayer) step(to engine.Position) (err error) {
 	case p.next.Kind == engine.KindControl:
 		_, err = p.Next()
 	default:
-		var commands []engine.Entry
-		for ; len(commands) < replayedCommandsMax && p.nextErr == nil && p.next.Kind != engine.KindControl && p.next.Position <= to; p.readNext() {
-			commands = append(commands, p.next)
-		}
-		err = p.a.applyBatch(commands, commands[len(commands)-1].Position)
+		err = p.nextCommands(func(taken int) bool { return taken < replayedCommandsMax && p.next.Position <= to })
 	}
 	return err
 }
