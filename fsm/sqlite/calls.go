@@ -109,11 +109,10 @@ func dropCalls(w *guard.Guard, n fsm.Notice) (withdrawn []fsm.Call, err error) {
 	return withdrawn, err
 }
 
-// waitingCalls returns fsm.Opened.Waiting: the newest that fit into a message of the plugin protocol.
+// waitingCalls returns fsm.Opened.Waiting.
 func waitingCalls(w *guard.Guard) (all []uint64, err error) {
-	err = w.Each("select call from diarchy_calls order by call desc limit 500000", func(row *sqlite3.Stmt) {
+	err = w.Each("select call from diarchy_calls order by call", func(row *sqlite3.Stmt) {
 		all = append(all, uint64(row.ColumnInt64(0)))
 	})
-	slices.Reverse(all)
 	return all, err
 }
