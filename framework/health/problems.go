@@ -47,6 +47,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkHalted()
 	e.checkSkips()
 	e.checkSnapshots()
+	e.checkArchive(leader)
 	e.checkQuorum()
 	e.checkRoom(leader.NoRoom)
 	e.checkVoters()

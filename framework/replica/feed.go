@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -28,6 +29,13 @@ type Feed struct {
 	group    *Group
 	spool    *spool.Spool
 	archived atomic.Pointer[service.Archived]
+	behind   atomic.Pointer[Behind]
+}
+
+// Behind says since when the store has lacked entries, and why. The zero value means that it lacks none.
+type Behind struct {
+	Since time.Time
+	Cause string
 }
 
 // SpoolLimits bound what a Feed keeps.
@@ -102,6 +110,24 @@ func (f *Feed) published() *service.Archived {
 		return nil
 	}
 	return f.archived.Load()
+}
+
+// PublishBehind sets what Lag reports. nil says nothing.
+func (f *Feed) PublishBehind(b *Behind) { f.behind.Store(b) }
+
+// Lag returns ReplicaStatus.ArchiveLag. It may be called at any time, and on nil.
+func (f *Feed) Lag() *service.ArchiveLag {
+	if f == nil {
+		return nil
+	}
+	switch b := f.behind.Load(); {
+	case b == nil:
+		return nil
+	case b.Since.IsZero():
+		return &service.ArchiveLag{}
+	default:
+		return &service.ArchiveLag{For: time.Since(b.Since), Cause: b.Cause}
+	}
 }
 
 // AskLeader returns what the group's leader has published, or nil.

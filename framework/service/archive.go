@@ -33,6 +33,13 @@ type Archived struct {
 	Through engine.Position `json:"through"`
 }
 
+// ArchiveLag says for how long the continuous backup has lacked entries of a replica.
+type ArchiveLag struct {
+	For time.Duration `json:"for"`
+	// Cause is the last failure in that time, if the replica has had one.
+	Cause string `json:"cause,omitempty"`
+}
+
 // Until says how far a log is played. The zero value plays all of it.
 type Until struct {
 	// Number, if set, is the last command.

@@ -107,6 +107,8 @@ type ReplicaStatus struct {
 	Latency *Latency `json:"latency,omitempty"`
 	// Archived is set on a leader that keeps a continuous backup from which the group can be restored.
 	Archived *Archived `json:"archived,omitempty"`
+	// ArchiveLag is set on a leader that keeps a continuous backup, and on followers whose leader says nothing of it.
+	ArchiveLag *ArchiveLag `json:"archive_lag,omitempty"`
 }
 
 // Retry describes a node's attempts to reopen a stopped replica.

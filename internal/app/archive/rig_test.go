@@ -282,6 +282,17 @@ func (r *rig) expectRefusal(until service.Until, words ...string) {
 	}
 }
 
+// expectProblem checks that the cluster's only problem is a lag with the given cause, or for "" that it has none.
+func (r *rig) expectProblem(cause string) {
+	r.t.Helper()
+	h, err := r.node().ClusterHealth(r.ctx)
+	r.must(err)
+	p := h.Problems
+	if cause == "" && len(p) > 0 || cause != "" && (h.Well || len(p) != 1 || p[0].Name != "archive-lags" || !strings.Contains(p[0].Text, cause)) {
+		r.t.Errorf("problems: %+v, expected the cause %q", p, cause)
+	}
+}
+
 func (r *rig) spans() []archive.Span {
 	r.t.Helper()
 	all, err := r.archive().Spans(r.ctx)

@@ -85,9 +85,9 @@ type shipper struct {
 	tip   *tip
 	tipAt time.Time
 	tipIn *place
-	// heard is what a follower knows. behindSince is zero if the store had everything at the last look.
-	heard       service.Archived
-	behindSince time.Time
+	// heard is what a follower knows. behind is zero if the store had everything at the last look.
+	heard  service.Archived
+	behind replica.Behind
 
 	// stateEnded gets the result of the state that is being shipped; nil if there is none.
 	stateEnded    chan error
@@ -98,7 +98,8 @@ type shipper struct {
 // run ends with the first context or the replica, after a last round within the second context.
 func (s *shipper) run(ctx, last context.Context) {
 	defer s.feed.Close()
-	defer s.Metrics.behindSince.Delete(s)
+	s.Metrics.shippers.Store(s, nil)
+	defer s.Metrics.shippers.Delete(s)
 	life, end := context.WithCancel(ctx)
 	defer func() {
 		if end(); s.stateEnded != nil {
@@ -153,47 +154,49 @@ func (s *shipper) round(life, last context.Context, leads bool) bool {
 	if a.place != s.tipIn {
 		s.tip, s.tipIn = nil, a.place
 	}
-	if s.behindSince.IsZero() && (s.tip == nil || s.feed.Backlog(s.tip.end.Position, 0).Any) {
-		s.behindSince = began
+	if s.behind.Since.IsZero() && (s.tip == nil || s.feed.Backlog(s.tip.end.Position, 0).Any) {
+		s.behind.Since = began
 	}
-	s.Metrics.behindSince.Store(s, s.behindSince)
+	s.feed.PublishBehind(new(s.behind))
 	line, err := Line{a.Archive, s.group.Identity()}, a.refusal
 	if err == nil {
 		err = s.ship(last, line)
 	}
 	if err != nil {
-		if s.tip = nil; life.Err() == nil && (a.refusal == nil || began.Sub(s.behindSince) >= s.Pace.Every) { // other nodes may still be starting
-			s.complain(line.Name, err)
+		if s.tip = nil; life.Err() == nil && (a.refusal == nil || began.Sub(s.behind.Since) >= s.Pace.Every) { // other nodes may still be starting
+			s.fail(err)
 		}
 	} else if leads {
 		s.beginState(life, line)
 	}
 	if s.led = leads; leads {
-		s.Metrics.behindSince.Store(s, s.behindSince)
+		s.feed.PublishBehind(new(s.behind))
 	} else {
-		s.tip = nil
+		s.tip, s.behind.Cause = nil, ""
 		s.feed.Publish(nil)
-		s.Metrics.behindSince.Delete(s)
+		s.feed.PublishBehind(nil)
 	}
 	return err == nil
 }
 
+// fail logs a failure, and keeps it for the replica's status.
+func (s *shipper) fail(err error) {
+	s.behind.Cause = service.ValidText(fmt.Sprintf("%.500s", err))
+	s.complain(s.group.Identity().Name, err)
+}
+
 // follow reports the lag in place of a leader that says nothing: its node may have no continuous backup, or an older release.
 func (s *shipper) follow(ctx context.Context) {
-	silent := false
+	var told *replica.Behind
 	if !s.feed.Backlog(s.heard.Through, 0).Any || ctx.Err() != nil {
-		s.behindSince = time.Time{}
+		s.behind = replica.Behind{}
 	} else if a := s.feed.AskLeader(ctx); a != nil && a.Through > s.heard.Through {
-		s.heard, s.behindSince = *a, time.Time{}
+		s.heard, s.behind = *a, replica.Behind{}
 		s.feed.Drop(a.End)
-	} else {
-		s.behindSince, silent = cmp.Or(s.behindSince, time.Now()), a == nil && s.group.EngineStatus().Leader != ""
+	} else if s.behind.Since = cmp.Or(s.behind.Since, time.Now()); a == nil && s.group.EngineStatus().Leader != "" {
+		told = new(s.behind)
 	}
-	if silent {
-		s.Metrics.behindSince.Store(s, s.behindSince)
-	} else {
-		s.Metrics.behindSince.Delete(s)
-	}
+	s.feed.PublishBehind(told)
 }
 
 // ship stores all that the replica had applied before the call.
@@ -237,12 +240,12 @@ func (s *shipper) beginAnew() bool {
 // noteShipped gets what has come since a round began.
 func (s *shipper) noteShipped(rest replica.Backlog, began time.Time) {
 	if !s.tip.isRooted() {
-		s.behindSince = cmp.Or(s.behindSince, began)
+		s.behind.Since = cmp.Or(s.behind.Since, began)
 		return
 	}
 	s.heard = service.Archived{Incarnation: s.group.Identity().Incarnation, End: s.tip.end.Position, Through: s.tip.end.Position}
-	if s.behindSince = began; !rest.Any {
-		s.heard.Through, s.behindSince = max(s.heard.End, rest.End.Position), time.Time{}
+	if s.behind = (replica.Behind{Since: began}); !rest.Any {
+		s.heard.Through, s.behind = max(s.heard.End, rest.End.Position), replica.Behind{}
 	}
 	s.feed.Publish(new(s.heard))
 }
@@ -318,6 +321,6 @@ func (s *shipper) endState(err error) {
 	}
 	s.noStateBefore = time.Now().Add(s.Pace.Every / 2 << min(s.stateFailures, 7))
 	if s.stateFailures++; !errors.Is(err, context.Canceled) {
-		s.complain(s.group.Identity().Name, fmt.Errorf("add a state: %w", err))
+		s.fail(fmt.Errorf("add a state: %w", err))
 	}
 }

@@ -197,11 +197,29 @@ func TestFollowersReportALeaderThatDoesNotArchive(t *testing.T) {
 		if lag := r.metric("diarchy_archive_lag_seconds"); lag < 15 {
 			t.Errorf("the lag is %v", lag)
 		}
+		time.Sleep(time.Minute)
+		r.expectProblem("the leader's node keeps none")
 		r.write(leader, r.store)
 		r.rest()
+		r.expectProblem("")
 		if lag := r.metric("diarchy_archive_lag_seconds"); lag != 0 {
 			t.Errorf("in the end the lag is %v", lag)
 		}
+	})
+}
+
+func TestStatusSaysWhyTheArchiveLags(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		r.rest()
+		comeBack := r.store.Leave()
+		r.propose("a")
+		r.rest()
+		r.expectProblem("")
+		time.Sleep(time.Minute)
+		r.expectProblem("the store is away")
+		comeBack()
+		r.rest()
+		r.expectProblem("")
 	})
 }
 

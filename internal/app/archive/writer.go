@@ -207,8 +207,7 @@ func inTurn(ctx context.Context, turns chan struct{}, f func() error) error {
 
 // Metrics describes a node's writers for Prometheus.
 type Metrics struct {
-	// behindSince has a time.Time for each *shipper that leads, or whose leader says nothing.
-	behindSince    sync.Map
+	shippers       sync.Map // a set of the *shipper that run
 	failures, gaps atomic.Int64
 }
 
@@ -230,12 +229,11 @@ func (m *Metrics) Collect(c chan<- prometheus.Metric) {
 	c <- prometheus.MustNewConstMetric(failuresMetric, prometheus.CounterValue, float64(m.failures.Load()))
 	c <- prometheus.MustNewConstMetric(gapsMetric, prometheus.CounterValue, float64(m.gaps.Load()))
 	lags := map[string]time.Duration{} // a closed replica's shipper may still be there beside the next
-	for s, since := range m.behindSince.Range {
-		group, lag := s.(*shipper).group.Identity().Name, time.Duration(0)
-		if since := since.(time.Time); !since.IsZero() {
-			lag = time.Since(since)
+	for key := range m.shippers.Range {
+		s := key.(*shipper)
+		if group, lag := s.group.Identity().Name, s.feed.Lag(); lag != nil {
+			lags[group] = max(lags[group], lag.For)
 		}
-		lags[group] = max(lags[group], lag)
 	}
 	for group, lag := range lags {
 		c <- prometheus.MustNewConstMetric(lagMetric, prometheus.GaugeValue, lag.Seconds(), group)

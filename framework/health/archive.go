@@ -1,0 +1,28 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// archiveLagMax is also the threshold of the alert DiarchyArchiveLags.
+const archiveLagMax = time.Minute
+
+// checkArchive believes the leader if that keeps a continuous backup, and otherwise the followers. The text has no
+// figure, so that it is true of all groups that lag.
+func (e *examination) checkArchive(leader *Report) {
+	lags := func(r service.ReplicaStatus) bool { return r.ArchiveLag != nil && r.ArchiveLag.For > archiveLagMax }
+	var why string
+	switch {
+	case lags(leader.Status):
+		why = cmp.Or(leader.Status.ArchiveLag.Cause, "the store is slow, or a large state is on its way")
+	case leader.Leads() && leader.Status.ArchiveLag == nil && slices.ContainsFunc(e.Replicas, lags):
+		why = "the leader's node keeps none; give all nodes the same backup block"
+	default:
+		return
+	}
+	e.add(service.Warning, "archive-lags", "", "the continuous backup has lacked commands for over a minute: %s", why).Command = "diarchy backup list --help"
+}
