@@ -188,7 +188,7 @@ bench-watch: ## watches and locks beside etcd's
 bench-far: ## the same with TLS and distant nodes, on Linux: 20 minutes; FAR='-parts writes -rtt 20ms' measures a part
 	$(call beside-etcd,./far) $(FAR)
 
-bench-apps: ## clients in Python and TypeScript beside PostgreSQL's, on Linux: 3 minutes; APPS='-rows python,asyncpg' measures a part
+bench-apps: ## clients in Python and TypeScript beside PostgreSQL's, on Linux: 5 minutes; APPS='-rows python,asyncpg' measures a part
 	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
 	cd tools/bench-service && $(GO) run ./apps -diarchy $(CURDIR)/bin/diarchy $(APPS)
 
