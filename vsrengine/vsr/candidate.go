@@ -447,6 +447,7 @@ func onProgress(r *Replica, m *Message, _ *peer) {
 func (r *Replica) beginView(c *logChoice) {
 	r.leaveView()
 	r.vc.viewBegan()
+	r.withdrawSuspicion() // it may have asked for a higher view than this one
 	r.commit = max(r.commit, c.commit)
 	r.adoptLog(c.headers, c.head)
 	r.prim.startHead, r.beginHead = c.head, c.head
