@@ -227,6 +227,7 @@ func TestSnapshotThatDoesNotFitIsNotWritten(t *testing.T) {
 			return nil
 		})
 		c.disks[0].Space(500 << 10)
+		time.Sleep(5 * time.Second) // until the node has noticed: a put that finds the log without room waits for some
 		_ = c.awaitPut(engine.ErrNoRoom)
 		if time.Sleep(10 * time.Second); writes.Load() > 0 {
 			t.Errorf("%d writes of a snapshot", writes.Load())
