@@ -104,11 +104,17 @@ const (
 	lookEvery   = 100 * time.Millisecond
 )
 
-// until polls the page, without reloading it, until a JavaScript expression becomes true.
+// until polls the page, without reloading it, until a JavaScript expression becomes true. chromedp.Poll would
+// stay with one document, which just after a navigation may be the old one.
 func (s *browserPage) until(what, expression string) {
 	s.t.Helper()
-	if _, err := chromedp.Run(s.ctx, chromedp.Poll[bool](expression, chromedp.WithPollingTimeout(shownWithin), chromedp.WithPollingInterval(lookEvery))); err != nil {
-		s.t.Fatalf("the page does not show that %s: %v\n%s", what, err, s.text())
+	for end := time.Now().Add(shownWithin); ; time.Sleep(lookEvery) {
+		shown, err := chromedp.Run(s.ctx, chromedp.Evaluate[bool]("Boolean("+expression+")"))
+		if shown {
+			return
+		} else if time.Now().After(end) {
+			s.t.Fatalf("the page does not show that %s: %v\n%s", what, err, s.text())
+		}
 	}
 }
 
