@@ -127,9 +127,9 @@ func (b *builder) compile(ctx context.Context, dir string, systems []string) err
 	return nil
 }
 
-var versionField = regexp.MustCompile(`fsm\.Opened\{[^}]*?\bVersion:\s*"([A-Za-z0-9][A-Za-z0-9._-]{0,63})"`)
+var versionField = regexp.MustCompile(`(?:fsm\.Opened|sqlite\.Config\[[^{]*\])\{[^}]*?\bVersion:\s*"([A-Za-z0-9][A-Za-z0-9._-]{0,63})"`)
 
-// versionInGo returns the version that a machine's Open gives as a literal, or "".
+// versionInGo returns the version that a machine's Open or its sqlite.Config gives as a literal, or "".
 func versionInGo(files []string) string {
 	for _, file := range files {
 		source, _ := os.ReadFile(file) // the compiler says why not

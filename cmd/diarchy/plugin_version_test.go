@@ -16,3 +16,11 @@ func TestVersionIn(t *testing.T) {
 		}
 	}
 }
+
+func TestEachTemplateInGoShowsItsVersion(t *testing.T) {
+	for _, project := range []string{"project", "project-sql"} {
+		if got := versionInGo([]string{"../../plugins/scaffold/" + project + "/machine.go"}); got != "1" {
+			t.Errorf("%s has version %q", project, got)
+		}
+	}
+}
