@@ -25,7 +25,7 @@ rules. 'diarchy group snapshot' saves and restores a single group.
 
 FILE is a file, - for standard input or output, or s3://BUCKET/PREFIX/NAME. A directory or
 s3://BUCKET/PREFIX means the newest complete backup in it, and for 'save' a new file there.
-If it has backups of several clusters, name the file.
+If it has backups of several clusters, name the file, or for 'restore' and 'verify' the --cluster.
 With --config-file, FILE may be left out: it is the place in the node's backup block.
 
 S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL for servers other
@@ -50,6 +50,7 @@ type backupPlace struct {
 	location   string
 	s3         backup.S3Options
 	recipients []string
+	cluster    string // whose backups; "" if the command line does not say
 }
 
 // placeOf returns the place that the argument or the configuration names.
@@ -71,6 +72,9 @@ func placeOf(cmd *cobra.Command, args []string) (backupPlace, error) {
 	}
 	if p.location == "" {
 		return p, usagef("'%s' needs FILE, or --config-file with a backup block", cmd.CommandPath())
+	}
+	if p.cluster, _ = cmd.Flags().GetString("cluster"); p.cluster != "" && (!isStore(p.location) || strings.HasSuffix(p.location, ".backup")) {
+		return p, usagef("--cluster chooses among the backups in a place, and %s is none", p.location)
 	}
 	return p, nil
 }
@@ -241,7 +245,7 @@ func openCluster(cmd *cobra.Command, args []string) (io.ReadSeekCloser, string, 
 		return nil, "", err
 	}
 	if p.location != "-" {
-		return backup.OpenFile(cmd.Context(), p.location, p.s3)
+		return backup.OpenFile(cmd.Context(), p.location, p.s3, p.cluster)
 	}
 	f, err := os.CreateTemp(workDir(), "diarchy-*.partial")
 	if err != nil {

@@ -25,7 +25,7 @@ func untilFlags(cmd *cobra.Command) {
 }
 
 func clusterFlag(cmd *cobra.Command) {
-	cmd.Flags().String("cluster", "", "the id of the cluster, if the place has continuous backups of several")
+	cmd.Flags().String("cluster", "", "the id of the cluster, if the place has backups of several")
 }
 
 // untilOf reads the flag --until, which may be absent.
@@ -49,8 +49,7 @@ func momentOf(ctx context.Context, cmd *cobra.Command, p backupPlace, keys []bac
 	if isStore(p.location) {
 		var s backup.Store
 		if s, err = backup.OpenStore(p.location, p.s3); err == nil {
-			cluster, _ := cmd.Flags().GetString("cluster")
-			m.Archive, found, err = backup.Choose(ctx, backup.Objects{Store: s, Keys: keys}, cluster)
+			m.Archive, found, err = backup.Choose(ctx, backup.Objects{Store: s, Keys: keys}, p.cluster)
 		}
 	} else if _, err := os.Stat(p.location); err != nil {
 		return m, err
@@ -75,7 +74,7 @@ func hasArchive(ctx context.Context, p backupPlace) (continuous, files bool) {
 		return false, false
 	}
 	list, err := s.List(ctx)
-	_, files = backup.Newest(list)
+	_, files = backup.Newest(backup.OfCluster(list, p.cluster))
 	return true, files || err != nil
 }
 

@@ -29,7 +29,7 @@ func TestNamesWithTagAndWithID(t *testing.T) {
 	if err != nil || len(files) != len(all) || slices.ContainsFunc(files, func(f File) bool { return f.Cluster != id }) {
 		t.Errorf("listed %v, %v", files, err)
 	}
-	f, at, err := OpenFile(t.Context(), string(dir), S3Options{})
+	f, at, err := OpenFile(t.Context(), string(dir), S3Options{}, "")
 	if err != nil || at != dir.Location(all[3]) {
 		t.Fatalf("opened %s, %v", at, err)
 	}

@@ -19,9 +19,9 @@ func OpenStore(location string, o S3Options) (Store, error) {
 }
 
 // OpenFile opens a backup at a location. For a directory, or a prefix in S3, it opens the newest
-// complete backup there, and refuses a place with backups of several clusters. It also returns
-// the backup's location.
-func OpenFile(ctx context.Context, location string, o S3Options) (io.ReadSeekCloser, string, error) {
+// complete backup there of the given cluster. For "" it refuses a place with backups of several clusters.
+// It also returns the backup's location.
+func OpenFile(ctx context.Context, location string, o S3Options, cluster string) (io.ReadSeekCloser, string, error) {
 	if IsS3(location) {
 		if _, ok := parseName(path.Base(location)); ok {
 			return openObject(ctx, location, o)
@@ -43,15 +43,22 @@ func OpenFile(ctx context.Context, location string, o S3Options) (io.ReadSeekClo
 			return r, at, nil
 		}
 	}
-	f, ok := Newest(files)
-	if !ok {
+	f, ok := Newest(OfCluster(files, cluster))
+	if !ok && cluster != "" {
+		return nil, "", fmt.Errorf("%s has no complete backup of the cluster %q: 'diarchy backup list' shows what is there", location, cluster)
+	} else if !ok {
 		return nil, "", fmt.Errorf("%s has no complete backup with a name like diarchy-TIME-CLUSTER.backup: name a file; 'diarchy backup list' shows what is there", location)
 	}
-	if slices.ContainsFunc(files, func(other File) bool { return other.Complete && other.Cluster != f.Cluster }) {
+	if cluster == "" && slices.ContainsFunc(files, func(other File) bool { return other.Complete && other.Cluster != f.Cluster }) {
 		return nil, "", fmt.Errorf("%s has backups of several clusters: choose one of the files that 'diarchy backup list' shows", location)
 	}
 	r, err := s.Open(ctx, f.Name)
 	return r, s.Location(f.Name), err
+}
+
+// OfCluster returns the files of a cluster, which is named as in File.Cluster. For "" it returns all.
+func OfCluster(files []File, cluster string) []File {
+	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return cluster != "" && tagOf(f.Cluster) != tagOf(cluster) })
 }
 
 // openObject opens s3://BUCKET/PREFIX/NAME.

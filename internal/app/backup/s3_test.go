@@ -85,7 +85,7 @@ func TestS3(t *testing.T) {
 		t.Fatal(err)
 	}
 	for location, want := range map[string]int{s.Location(f.Name): 17 << 20, s.Location("by-hand"): len("later"), "s3://backups/prod/": len("later"), "s3://backups/prod": len("later")} {
-		r, at, err := OpenFile(t.Context(), location, o)
+		r, at, err := OpenFile(t.Context(), location, o, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -170,7 +170,7 @@ func TestS3Errors(t *testing.T) {
 	if _, err := missing.List(t.Context()); err == nil || !strings.Contains(err.Error(), "s3://nowhere/prod") || strings.Contains(err.Error(), "two-secret") {
 		t.Errorf("no such bucket: %v", err)
 	}
-	if _, _, err := OpenFile(t.Context(), "s3://backups/empty", o); err == nil || !strings.Contains(err.Error(), "no complete backup") {
+	if _, _, err := OpenFile(t.Context(), "s3://backups/empty", o, ""); err == nil || !strings.Contains(err.Error(), "no complete backup") {
 		t.Errorf("an empty place: %v", err)
 	}
 	malformed := o

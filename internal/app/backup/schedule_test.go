@@ -196,7 +196,7 @@ func TestOpenFileOfSeveralClusters(t *testing.T) {
 	}
 	put("diarchy-20260101T000000Z-0a0a0a0a.backup")
 	put("diarchy-20260102T000000Z-0b0b0b0b.incomplete")
-	f, _, err := OpenFile(t.Context(), string(dir), S3Options{})
+	f, _, err := OpenFile(t.Context(), string(dir), S3Options{}, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -204,8 +204,15 @@ func TestOpenFileOfSeveralClusters(t *testing.T) {
 		t.Error(err)
 	}
 	put("diarchy-20260103T000000Z-0b0b0b0b.backup")
-	if _, at, err := OpenFile(t.Context(), string(dir), S3Options{}); err == nil || !strings.Contains(err.Error(), "several clusters") {
+	if _, at, err := OpenFile(t.Context(), string(dir), S3Options{}, ""); err == nil || !strings.Contains(err.Error(), "several clusters") {
 		t.Errorf("opened %s, %v", at, err)
+	}
+	f, at, err := OpenFile(t.Context(), string(dir), S3Options{}, "0a0a0a0a")
+	if err != nil || f.Close() != nil || !strings.HasSuffix(at, "0a0a0a0a.backup") {
+		t.Errorf("of the first cluster: opened %s, %v", at, err)
+	}
+	if _, at, err := OpenFile(t.Context(), string(dir), S3Options{}, "0c0c0c0c"); err == nil {
+		t.Errorf("of another cluster: opened %s", at)
 	}
 }
 
