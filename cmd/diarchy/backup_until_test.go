@@ -55,6 +55,10 @@ func localS3(t *testing.T, dir string, away *atomic.Bool) (block, keyFile string
 		if away.Load() {
 			panic(http.ErrAbortHandler)
 		}
+		if r.ContentLength < 0 { // as rclone's server does
+			http.Error(w, "MissingContentLength", http.StatusLengthRequired)
+			return
+		}
 		s3.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)

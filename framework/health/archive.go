@@ -24,5 +24,5 @@ func (e *examination) checkArchive(leader *Report) {
 	default:
 		return
 	}
-	e.add(service.Warning, "archive-lags", "", "the continuous backup has lacked commands for over a minute: %s", why).Command = "diarchy backup list --help"
+	e.add(service.Warning, "archive-lags", "", "the continuous backup lags by over a minute: %s", why)
 }

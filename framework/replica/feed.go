@@ -143,7 +143,8 @@ func (f *Feed) AskLeader(ctx context.Context) *service.Archived {
 	return nil
 }
 
-// WriteState writes the newest snapshot, or the state of the new group. It takes a snapshot if that is before the given position.
+// WriteState writes the newest snapshot, and takes one if that is before the given position. For position 0 it writes
+// the state of the new group.
 func (f *Feed) WriteState(ctx context.Context, atLeast engine.Position, w io.Writer) (Part, error) {
 	g := f.group
 	pass := g.a.passFor(forExport)
@@ -155,11 +156,15 @@ func (f *Feed) WriteState(ctx context.Context, atLeast engine.Position, w io.Wri
 			return Part{}, err
 		}
 	}
-	at, snapshot, err := g.consensus.openSnapshot()
-	if err == nil {
-		defer snapshot.Close()
-	} else if !errors.Is(err, engine.ErrNoSnapshot) {
-		return Part{}, err
+	var at engine.Position
+	var snapshot io.ReadCloser
+	if atLeast > 0 {
+		var err error
+		if at, snapshot, err = g.consensus.openSnapshot(); err == nil {
+			defer snapshot.Close()
+		} else if !errors.Is(err, engine.ErrNoSnapshot) {
+			return Part{}, err
+		}
 	}
 	if at < atLeast {
 		return Part{}, engine.ErrBusy.Because("the replica has no snapshot at position %d yet", atLeast)

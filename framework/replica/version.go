@@ -25,6 +25,6 @@ func checkVersion(machine string, info *statefile.Info) error {
 		return nil
 	}
 	return engine.ErrUnsupported.Because("version %q of machine %q wrote the backup, and the group runs version %q, which may misread it; nothing was changed. "+
-		"Change the group to version %[1]q with 'diarchy group upgrade', or restore with --any-version (HTTP: any_version=true) if version %[3]q can read it",
+		"Change the group to version %[1]q with 'diarchy deploy' or 'diarchy group upgrade', or restore with --any-version (HTTP: any_version=true) if version %[3]q can read it",
 		info.MachineVersion, info.MachineName, machine)
 }

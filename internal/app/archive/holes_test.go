@@ -23,6 +23,25 @@ func TestAStoreThatWasEmptiedIsFilledAgain(t *testing.T) {
 	})
 }
 
+func TestAGroupThatIsCreatedWhileTheStoreIsAwayLosesNothing(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		r.must(r.node().DestroyGroup(r.ctx, "g", "g"))
+		r.rest()
+		comeBack := r.store.Leave()
+		_, err := r.node().CreateGroup(r.ctx, service.GroupSpec{Name: "g", Engine: r.engine, Options: shortLogs[r.engine], Machine: "plugin:list@1", Replicas: 3})
+		r.must(err)
+		r.rest()
+		r.propose("a")
+		r.deploy("2")
+		r.propose("b")
+		r.outrunLogs()
+		comeBack()
+		r.rest()
+		r.expect(number(1), "a@1")
+		r.expect(latest, r.state("g"))
+	})
+}
+
 func TestAHoleInTheCatalogueDoesNotHideAGroup(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		create := func(name string) {

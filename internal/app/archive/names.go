@@ -18,7 +18,7 @@ import (
 // The objects of a cluster, below "continuous/CLUSTER/":
 //
 //	progress.json                                       how far each group is archived (progress.go)
-//	nodes/NODE                                          empty; shows that the nodes share the store
+//	nodes/NODE                                          its id; shows that the nodes share the store
 //	groups/LINE/states/END-NUMBER-TIME-PROGRAM-ANEW     a state
 //	groups/LINE/log/END-NUMBER-TIME-AFTER-DECIDES       a piece
 //	groups/LINE/programs/END-PROGRAM                    a deployed program, for an object that ends there

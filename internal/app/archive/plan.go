@@ -150,7 +150,7 @@ func (l Line) planFrom(ctx context.Context, s state, until service.Until, m mark
 		return nil, &Unreachable{Reach: &p.End, ToEnd: p, Why: fmt.Errorf("the continuous backup ends before command %d", *until.Number)}
 	}
 	known := time.Unix(0, max(asOf, p.End.Time)).UTC().Format(time.RFC3339)
-	return nil, &Unreachable{Reach: &p.End, ToEnd: p, Why: fmt.Errorf("the continuous backup is only known to be complete up to %s, so a running cluster may need another minute", known)}
+	return nil, &Unreachable{Reach: &p.End, ToEnd: p, Why: fmt.Errorf("the continuous backup is only known to be complete up to %s, so a running cluster may need another minute, unless 'diarchy status' says that it lags", known)}
 }
 
 // Last returns the id of the group that has last had a name, and the last time at which it is known to have run.

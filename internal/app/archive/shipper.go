@@ -78,6 +78,9 @@ type shipper struct {
 	*Writer
 	group *replica.Group
 	feed  *replica.Feed
+	// young says that the replica had no snapshot when the feed began, and has not known the store to have its group
+	// since. The line then begins with the group's creation, even if the store is away until after a snapshot.
+	young bool
 
 	// led is true from the first round as leader until the round after the last.
 	led bool
@@ -191,7 +194,7 @@ func (s *shipper) follow(ctx context.Context) {
 	if !s.feed.Backlog(s.heard.Through, 0).Any || ctx.Err() != nil {
 		s.behind = replica.Behind{}
 	} else if a := s.feed.AskLeader(ctx); a != nil && a.Through > s.heard.Through {
-		s.heard, s.behind = *a, replica.Behind{}
+		s.heard, s.behind, s.young = *a, replica.Behind{}, false
 		s.feed.Drop(a.End)
 	} else if s.behind.Since = cmp.Or(s.behind.Since, time.Now()); a == nil && s.group.EngineStatus().Leader != "" {
 		told = new(s.behind)
@@ -205,7 +208,7 @@ func (s *shipper) ship(ctx context.Context, l Line) error {
 		if err := inTurn(ctx, s.pieceTurns, func() (err error) { s.tip, err = l.readTip(ctx, s.Pace); return err }); err != nil {
 			return err
 		}
-		if s.tipAt = time.Now(); s.tip.newest == nil && s.tip.end.Position == 0 {
+		if s.tipAt = time.Now(); s.tip.newest == nil && s.tip.end.Position == 0 && !s.young {
 			s.beginAnew()
 		}
 	}
@@ -242,6 +245,9 @@ func (s *shipper) noteShipped(rest replica.Backlog, began time.Time) {
 	if !s.tip.isRooted() {
 		s.behind.Since = cmp.Or(s.behind.Since, began)
 		return
+	}
+	if s.young = false; s.behind.Cause != "" {
+		s.Logger.Info("the continuous backup works again", "group", s.group.Identity().Name)
 	}
 	s.heard = service.Archived{Incarnation: s.group.Identity().Incarnation, End: s.tip.end.Position, Through: s.tip.end.Position}
 	if s.behind = (replica.Behind{Since: began}); !rest.Any {

@@ -108,7 +108,7 @@ func (w *Writer) Run(ctx context.Context) {
 		known = map[*replica.Group]bool{}
 		for _, g := range w.Node.Replicas() {
 			if known[g] = true; !before[g] && !w.Ignores(g.Identity().Name) {
-				s := &shipper{Writer: w, group: g, feed: g.Feed(w.Pace.Spool)}
+				s := &shipper{Writer: w, group: g, feed: g.Feed(w.Pace.Spool), young: g.EngineStatus().Snapshot == 0}
 				running.Go(func() { s.run(ctx, last) })
 			}
 		}
@@ -165,7 +165,11 @@ func (w *Writer) checkShared(ctx context.Context, a admission) (refusal, _ error
 		if a.refusal == nil { // it has had the mark
 			return nil, ErrReplaced
 		}
-		if _, err := a.put(ctx, false, func(io.Writer) (string, error) { return a.key(nodesDir + string(self)), nil }); err != nil {
+		_, err := a.put(ctx, false, func(to io.Writer) (string, error) {
+			_, err := fmt.Fprintln(to, self) // the library for S3 sends an empty object without a length, which some servers refuse
+			return a.key(nodesDir + string(self)), err
+		})
+		if err != nil {
 			return nil, err
 		}
 		marked[self] = true

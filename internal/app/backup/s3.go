@@ -102,6 +102,9 @@ func (s *s3Store) explain(what string, err error) error {
 	if err == nil {
 		return nil
 	}
+	if request, ok := err.(*url.Error); ok { // its URL says the same as the step, at great length
+		err = request.Err
+	}
 	return fmt.Errorf("%s: %w", s.step(what), err)
 }
 
