@@ -177,7 +177,7 @@ func (s *site) endsAnEndlessStatement() {
 	}
 	both := []*started{start(s.t, nil, args...), start(s.t, nil, args...)}
 	eventually.True(s.t, "two statements keep a third out", func() bool {
-		out, _ := diarchy(s.t, "group", "select", "orders", "select 1", "--addr", s.Nodes[0].ClientAddr(), "--ca-file", s.file("ca.pem"), "--timeout", "500ms")
+		out, _ := diarchy(s.t, "group", "select", "orders", "select 1", "--addr", s.Nodes[0].ClientAddr(), "--ca-file", s.file("ca.pem"), "--timeout", "3s")
 		return strings.Contains(out, "2 other statements")
 	})
 	s.expect(1, "not enough", "propose", "orders", `{"take":{"item":"pears","count":1}}`)

@@ -33,15 +33,25 @@ func (g *Group) Select(ctx context.Context, q service.SelectQuery) (service.Sele
 	case q.Statement == "" || len(q.Statement) > service.StatementBytesMax:
 		return service.Selection{}, engine.ErrInvalid.Because("a statement has 1 to %d bytes", service.StatementBytesMax)
 	}
+	limited, cancel := context.WithTimeout(ctx, patienceOfSelect(ctx))
+	defer cancel()
 	select {
 	case g.a.selectSlots <- struct{}{}:
 		defer func() { <-g.a.selectSlots }()
-	case <-ctx.Done():
+	case <-limited.Done():
 		return service.Selection{}, engine.ErrDeadline.Because("%d other statements are running", selectsMax)
 	}
 	_, number, _, _ := g.a.progress.get()
 	found, err := g.a.runStatement(ctx, fsm.Statement{Text: q.Statement, RowsMax: q.Limit, BytesMax: service.SelectBytesMax})
 	return service.Selection{Number: number, Columns: found.Columns, Rows: found.Rows, More: found.More}, err
+}
+
+// patienceOfSelect is how long a statement may wait for its turn, or run. It leaves the time to tell the caller why it has ended.
+func patienceOfSelect(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(service.SelectTimeMax, time.Until(deadline)*19/20)
+	}
+	return service.SelectTimeMax
 }
 
 // runStatement is an fsm.Select for whichever machine runs now. Its errors are those of package engine.
@@ -57,10 +67,7 @@ func (s *shared) runStatement(ctx context.Context, statement fsm.Statement) (fsm
 	} else if run == nil {
 		return fsm.Selection{}, engine.ErrUnsupported.Because("the machine of group %q keeps no database, so it has no SQL: send it a query", s.cfg.Identity.Name)
 	}
-	patience := service.SelectTimeMax
-	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, time.Until(deadline)*19/20) // the rest is for the answer
-	}
+	patience := patienceOfSelect(ctx)
 	limited, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	watched, end := context.WithCancelCause(limited)
