@@ -250,7 +250,9 @@ func TestStatesAreAddedAndOldOnesDeleted(t *testing.T) {
 		r.rest()
 		r.must(r.archive().Prune(r.ctx, time.Unix(0, times[kept].Time), r.node().Groups))
 		r.expect(latest, states[len(states)-1])
-		r.expectRefusal(now(), `had no group "g"`)
+		gone := now()
+		r.rest() // a new state of the catalogue may be in the store before the piece that leads to it
+		r.expectRefusal(gone, `had no group "g"`)
 		r.must(r.archive().Prune(r.ctx, time.Now(), r.node().Groups))
 		if left := r.store.Keys("/groups/g_"); len(left) != 0 {
 			t.Errorf("a destroyed group has left %q", left)
