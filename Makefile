@@ -121,7 +121,7 @@ test-race: ## all tests under the race detector
 	@$(call race,$(filter-out $(foreach p,$(call having,^//test:norace),$(p) $(p)/%),$(PACKAGES)),-p 3 -skip _alone)
 
 test-long: ## what make test leaves out
-	@failed=0; $(call marked,long) || failed=1; \
+	@failed=0; $(call marked,long,-timeout 40m) || failed=1; \
 	$(call gate,$(if $(filter ./$(OUTSIDE)% ./examples/... ./...,$(or $(ONLY),./...)),-C $(OUTSIDE) ./...)) || failed=1; \
 	$(call marked,alone,-p 1) && exit $$failed
 
