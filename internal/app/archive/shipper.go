@@ -246,7 +246,7 @@ func (s *shipper) noteShipped(rest replica.Backlog, began time.Time) {
 		s.behind.Since = cmp.Or(s.behind.Since, began)
 		return
 	}
-	if s.young = false; s.behind.Cause != "" {
+	if s.young = false; s.behind.Cause != "" && s.stateFailures == 0 {
 		s.Logger.Info("the continuous backup works again", "group", s.group.Identity().Name)
 	}
 	s.heard = service.Archived{Incarnation: s.group.Identity().Incarnation, End: s.tip.end.Position, Through: s.tip.end.Position}
