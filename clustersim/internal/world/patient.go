@@ -65,7 +65,9 @@ type patient struct {
 func newPatient(p *Process) *patient {
 	m := &patient{process: p, file: &p.Computer.Patient, data: patientData{Calls: map[int]uint64{}}}
 	m.Handle = func(e fsm.Entry, n int) (int, error) {
-		if n > 0 {
+		if n > 0 && e.Caller.ID == 0 { // below feature level 4
+			return 0, fsm.ErrNoCaller
+		} else if n > 0 {
 			m.data.Calls[n] = e.Index
 			return 0, fsm.ErrLater
 		}
