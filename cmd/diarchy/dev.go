@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 
@@ -241,5 +242,8 @@ func commandName(exe string) string {
 // parentWatch returns true if 'go run' has started this program. This program must then exit
 // with its parent, because a killed 'go run' does not stop the program.
 func parentWatch(exe string) bool {
-	return strings.Contains(filepath.ToSlash(exe), "/go-build")
+	return builtByGoRun.MatchString(filepath.ToSlash(exe))
 }
+
+// builtByGoRun matches the go tool's temporary directory, and an entry of its cache, which GOCACHE may put anywhere.
+var builtByGoRun = regexp.MustCompile(`/go-build|/[0-9a-f]{64}-d/`)

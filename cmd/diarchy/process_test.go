@@ -297,6 +297,18 @@ func TestDevEndsWithGoRun(t *testing.T) {
 	t.Logf("all processes were gone %s after SIGKILL of the go tool", time.Since(killed).Round(time.Millisecond))
 }
 
+func TestGoRunIsNoticedWhereverItsCacheIs(t *testing.T) {
+	for exe, want := range map[string]bool{
+		"/tmp/go-build123/b001/exe/diarchy":                    true,
+		"/cache/20/" + strings.Repeat("2a", 32) + "-d/diarchy": true,
+		"/usr/bin/diarchy":                                     false,
+	} {
+		if parentWatch(exe) != want {
+			t.Errorf("%s: expected %v", exe, want)
+		}
+	}
+}
+
 func TestDevContinuesFromItsDirectory(t *testing.T) {
 	t.Parallel()
 	tmp := tempHere(t)
