@@ -213,7 +213,7 @@ conformance: ## the Engine contract's suite on every engine, its cases of engine
 
 released: $(NPM_TOOLS) ## record what RELEASE, the tag or commit that is checked out, promises
 	$(if $(RELEASE),,$(error RELEASE=tag is missing))
-	RECORD_RELEASE=1 DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(GO) test -count=1 $(call named,Released)
+	RECORD_RELEASE=1 DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(GO) test -count=1 -skip _long $(call named,Released)
 	RECORD_RELEASE=1 $(GO) test -count=1 -run '^TestMonitoring$$/^names$$' ./deploy/monitoring
 	internal/testkit/promises/testdata/record.sh $(RELEASE)
 

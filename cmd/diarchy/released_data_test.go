@@ -3,14 +3,17 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
 
@@ -55,6 +58,49 @@ func TestReleasedDataOpens(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A node goes on with the continuous backup of each release that has one, and both parts of it can be restored.
+func TestReleasedArchiveGoesOn(t *testing.T) {
+	for _, release := range releasesWithSQL(t) {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			dir := tempHere(t)
+			promises.Unpack(t, "data-"+release, dir)
+			flags, addr := soloFlags(t, dir+"/data")
+			flags = append(flags, "-c", write(t, dir+"/node.hcl", continuousIn(dir)), "--timing-heartbeat", "50ms", "--timing-election", "50ms")
+			groups := []string{"raft-wal", "vsr"}
+
+			start(t, nil, flags...)
+			ready(t, addr)
+			for _, group := range groups {
+				send(t, addr, "PUT", group, "key-10", "new", nil)
+			}
+			awaitArchived(t, dir, 35, groups)
+			must(t, "upgrade", "finish", "--addr", addr)
+			for _, group := range groups {
+				for until, key10 := range map[string]string{"34": "changed 32", "latest": "new 35"} {
+					as := group + "-" + until
+					must(t, "backup", "restore", dir+"/backups", "--group", group, "--until", until, "--as", as, "--addr", addr)
+					holdsReleased(t, addr, as, key10)
+				}
+			}
+		})
+	}
+}
+
+// awaitArchived waits until the continuous backup in a directory has the commands of some groups up to a number.
+func awaitArchived(t *testing.T, dir string, number int, groups []string) {
+	t.Helper()
+	eventually.NoError(t, "the commands are archived", func() error {
+		list := must(t, "backup", "list", "-c", dir+"/node.hcl")
+		for _, group := range groups {
+			if !regexp.MustCompile(fmt.Sprintf(`(?m)^%s .* 0 to %d `, group, number)).MatchString(list) {
+				return errors.New(list)
+			}
+		}
+		return nil
+	})
 }
 
 // holdsReleased checks the values and revisions of all keys that record.sh has written to a

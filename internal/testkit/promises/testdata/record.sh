@@ -1,8 +1,9 @@
 #!/bin/sh
-# Adds a release, a commit or a tag, to releases.txt, and makes three archives of it:
+# Adds a release, a commit or a tag, to releases.txt, and makes four archives of it:
 #   source-RELEASE.tar.zst   programs of its time, and the SDK of plugins
 #   sdks-RELEASE.tar.zst     its packages for Python and TypeScript, with programs that use them
-#   data-RELEASE.tar.zst     what its node and its `snapshot save` store
+#   data-RELEASE.tar.zst     what its node, its continuous backup and its `snapshot save` store
+#   sql-RELEASE.tar.zst      the same of machines on SQLite, and a deployed program: see record-sql.sh
 # It needs ports 27460 to 27462 of the loopback address.
 set -eu
 release=${1:?usage: record.sh RELEASE}
@@ -20,10 +21,15 @@ git archive "$release^{tree}" examples/python-queue examples/typescript-queue sd
   sdks/typescript/src sdks/typescript/package.json sdks/typescript/tsconfig.json sdks/typescript/test/driver.ts |
   zstd -19 -qfo "$here/sdks-$release.tar.zst"
 CGO_ENABLED=0 go build -o "$work/diarchy" ./cmd/diarchy
-mkdir "$work/released"
+mkdir -p "$work/released/backups"
 cd "$work/released"
 
 cat > groups.hcl <<'END'
+backup {
+  schedule   = "0 3 1 1 *"
+  to         = "backups"
+  continuous = true
+}
 group "raft-wal" {
   engine   = "raft"
   machine  = "builtin:kv"
@@ -79,8 +85,11 @@ curl -sfX PUT -H "Diarchy-Session: $session" -H 'Diarchy-Seq: 1' -d holder "$of/
 curl -sX PUT -H "Diarchy-Session: $waiter" -H 'Diarchy-Seq: 1' -d waiter "$of/kv/lock?hold=lock&wait=1s" | grep '"waiting"'
 "$work/diarchy" group engine switched vsr
 curl -sfX PUT -H "Diarchy-Session: $session" -H 'Diarchy-Seq: 2' -d holder "$of/kv/owned?hold=session"
+until [ "$("$work/diarchy" backup list -c groups.hcl | grep -c 'its creation')" -ge 5 ]; do sleep 1; done
 kill $node
 wait $node
 node=
 tar --sort=name --owner=0 --group=0 --numeric-owner -cf - . | zstd -19 -qfo "$here/data-$release.tar.zst"
+
+"$here/record-sql.sh" "$release" "$work/diarchy"
 grep -qxF "$release" "$here/releases.txt" || echo "$release" >> "$here/releases.txt"
