@@ -1,9 +1,11 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -50,18 +52,31 @@ type Until struct {
 
 const untilLatest = "latest"
 
-// untilLayouts have the zone as logs and databases print it. A space may stand for the T.
-var untilLayouts = []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07"}
+// timeForm is a time with its zone as logs, databases and RFC 3339 have it, in capitals. Of the names of zones, only
+// those of UTC mean the same everywhere.
+var timeForm = regexp.MustCompile(`^(?:(?:MON|TUE|WED|THU|FRI|SAT|SUN) )?` + // journalctl
+	`(\d{4}-\d\d-\d\d)[T ](\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)? ?` +
+	`(?:Z|UTC|GMT|([+-]\d\d)(?::?(\d\d))?(?: [A-Z]{3,5}| [+-]\d+)?)` +
+	`(?: M=[+-][\d.]+)?$`) // Go's monotonic clock
+
+// parseTime returns Unix nanoseconds, and false if the text is no time or does not fit into them.
+func parseTime(s string) (int64, bool) {
+	m := timeForm.FindStringSubmatch(strings.ToUpper(s))
+	if m == nil {
+		return 0, false
+	}
+	day, minute, seconds, zone := m[1], m[2], cmp.Or(m[3], ":00"), cmp.Or(m[4], "+00")+":"+cmp.Or(m[5], "00")
+	t, err := time.Parse(time.RFC3339, day+"T"+minute+seconds+zone)
+	return t.UnixNano(), err == nil && t.Unix() > 0 && t.Year() < 2262
+}
 
 // ParseUntil reads the number of a command, a time with its zone, or "latest".
 func ParseUntil(s string) (Until, error) {
 	if number, err := strconv.ParseUint(s, 10, 64); err == nil {
 		return Until{Number: &number}, nil
 	}
-	for _, layout := range untilLayouts {
-		if t, err := time.Parse(layout, strings.Replace(s, " ", "T", 1)); err == nil && t.Unix() > 0 && t.Year() < 2262 { // what fits into nanoseconds
-			return Until{Time: t.UnixNano()}, nil
-		}
+	if t, ok := parseTime(s); ok {
+		return Until{Time: t}, nil
 	}
 	if s == untilLatest {
 		return Until{}, nil
