@@ -1,12 +1,17 @@
 package archive_test
 
 import (
+	"context"
+	"errors"
+	"io"
 	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/app/backup"
 )
 
@@ -124,6 +129,41 @@ func TestAGroupThatTheCatalogueLacksIsNamed(t *testing.T) {
 		}
 		if !isNamed() {
 			t.Error("the new group is left out without a word")
+		}
+	})
+}
+
+// troubled fails in the middle of one object.
+type troubled struct {
+	archive.Store
+	key string
+	err error
+}
+
+func (s troubled) Open(ctx context.Context, key string) (io.ReadCloser, error) {
+	r, err := s.Store.Open(ctx, key)
+	if err == nil && key == s.key {
+		r = io.NopCloser(io.MultiReader(io.LimitReader(r, 30), iotest.ErrReader(s.err)))
+	}
+	return r, err
+}
+
+func TestAStoresTroubleIsNoHole(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		r.propose("a")
+		r.deploy("2")
+		r.rest()
+		r.propose("b")
+		r.rest()
+		last := func(keys []string) string { return keys[len(keys)-1] }
+		for _, key := range []string{last(r.keys("log")), last(r.keys("programs")), last(r.store.Keys("/groups/system_"))} {
+			for want, trouble := range map[string]error{"run the command again": errors.New("503"), "in cold storage": archive.ErrCold} {
+				a := r.archive()
+				a.Store = troubled{r.store, key, trouble}
+				if _, err := r.restore(a, latest, false); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "--until") {
+					t.Errorf("%s: %v; expected %q", key, err, want)
+				}
+			}
 		}
 	})
 }

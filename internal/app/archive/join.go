@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/programs"
@@ -29,7 +30,8 @@ func (l Line) piecePart(p piece) part {
 	return part{replica.Part{After: p.after, End: p.LogPoint, Decides: p.decides}, l.key(logDir + p.name()), p.size}
 }
 
-// Export writes the plan's objects as one export. If one cannot be read, the error is an *Unreachable.
+// Export writes the plan's objects as one export. If one is missing or damaged, the error is an *Unreachable. If it
+// cannot be read for another reason, the error is an *Unread.
 func (p *Plan) Export(ctx context.Context, w io.Writer) error {
 	parts := []part{p.statePart(p.state)}
 	for _, next := range slices.Concat(p.pieces, p.ahead) {
@@ -48,6 +50,8 @@ func (p *Plan) Export(ctx context.Context, w io.Writer) error {
 		err := add(j, parts[i], coming[0])
 		if coming = coming[1:]; out.err != nil || ctx.Err() != nil {
 			return cmp.Or(out.err, ctx.Err())
+		} else if _, mayPass := errors.AsType[*Unread](err); mayPass {
+			return err
 		} else if err != nil {
 			return p.unreachable(parts, i, err)
 		}
@@ -55,7 +59,7 @@ func (p *Plan) Export(ctx context.Context, w io.Writer) error {
 	return j.End()
 }
 
-// unreachable is the error if the i-th part cannot be read.
+// unreachable is the error if the i-th part is lost.
 func (p *Plan) unreachable(parts []part, i int, err error) error {
 	if i == 0 {
 		return &Unreachable{Why: fmt.Errorf("%w. Without that state, a restore would begin at the one before it", err)}
@@ -105,18 +109,64 @@ func (a Archive) prefetch(ctx context.Context, p part) opener {
 	}
 }
 
-func add(j *replica.Joiner, p part, open opener) error {
-	r, err := open()
-	if err == nil {
+// An Unread is the error for an object that is not known to be lost. So it names no earlier point: whoever restored
+// that would give up commands that the store has.
+type Unread struct {
+	Key string
+	Why error
+}
+
+func (e *Unread) Unwrap() error { return e.Why }
+
+func (e *Unread) Error() string {
+	switch {
+	case errors.Is(e.Why, ErrLocked):
+		return fmt.Sprintf("%s: %v", e.Key, e.Why)
+	case errors.Is(e.Why, ErrCold):
+		return fmt.Sprintf("%s is in cold storage: let the store bring back the objects in the group's folder, and run the command again", e.Key)
+	}
+	return fmt.Sprintf("%s cannot be read now: %v. Nothing is known to be lost: run the command again when the store answers", e.Key, e.Why)
+}
+
+// read passes an object to a function that fails only if it finds the wrong bytes, or none. The store's own error
+// comes first, because to a decoder a lost connection looks like damage.
+func read(key string, open opener, decode func(*watchedReader) error) error {
+	r, failure := open()
+	if failure == nil {
 		defer r.Close()
-		err = j.Add(p.Part, r)
+		watched := &watchedReader{r: r}
+		err := decode(watched)
+		if err == nil {
+			return nil
+		}
+		if _, damaged := errors.AsType[*replica.DamagedError](err); !damaged && watched.err == nil {
+			return fmt.Errorf("%s is damaged, or of a later release: %w", key, err)
+		}
+		failure = cmp.Or(watched.err, ErrDamaged)
 	}
-	if _, damaged := errors.AsType[*replica.DamagedError](err); damaged {
-		return fmt.Errorf("%s is damaged", p.key)
-	} else if err != nil {
-		return fmt.Errorf("%s cannot be read: %w", p.key, err)
+	switch {
+	case errors.Is(failure, fs.ErrNotExist):
+		return fmt.Errorf("%s is missing", key)
+	case errors.Is(failure, ErrDamaged):
+		return fmt.Errorf("%s is damaged", key)
 	}
-	return nil
+	return &Unread{key, failure}
+}
+
+type watchedReader struct {
+	r   io.Reader
+	err error
+}
+
+func (w *watchedReader) Read(b []byte) (n int, err error) {
+	if n, err = w.r.Read(b); err != io.EOF {
+		w.err = cmp.Or(w.err, err)
+	}
+	return n, err
+}
+
+func add(j *replica.Joiner, p part, open opener) error {
+	return read(p.key, open, func(r *watchedReader) error { return j.Add(p.Part, r) })
 }
 
 // EachProgram passes the deployed programs that the plan may need to a function. Nothing has checked their keys.
@@ -145,14 +195,14 @@ func (l Line) WithProgram(ctx context.Context, machine string, use func(programs
 
 func (l Line) withProgram(ctx context.Context, p program, use func(programs.Bundle) error) error {
 	key := l.key(programsDir + p.name())
-	r, err := l.Store.Open(ctx, key)
-	if err != nil {
-		return fmt.Errorf("%s cannot be read: %w", key, err)
-	}
-	defer r.Close()
-	b, err := programs.Read(r)
-	if err != nil || programOf(b.Machine()) != p.id {
-		return fmt.Errorf("%s is damaged, or cannot be read: %v", key, cmp.Or(err, errors.New("it is another program")))
-	}
-	return use(b)
+	var refusal error
+	err := read(key, func() (io.ReadCloser, error) { return l.Store.Open(ctx, key) }, func(r *watchedReader) error {
+		b, err := programs.Read(r)
+		if err != nil || programOf(b.Machine()) != p.id {
+			return cmp.Or(err, errors.New("it is another program"))
+		}
+		refusal = use(b)
+		return r.err
+	})
+	return cmp.Or(err, refusal)
 }

@@ -43,7 +43,8 @@ type Store interface {
 	List(ctx context.Context, folder, after string) iter.Seq2[Object, error]
 	// Create begins an object. If it is secret and the store has recipients, it is encrypted.
 	Create(ctx context.Context, secret bool) (Draft, error)
-	// Open decrypts an object if it must. The error matches fs.ErrNotExist if there is none.
+	// Open decrypts an object if it must. Its errors and those of reading match fs.ErrNotExist if there is no such
+	// object, and may match ErrDamaged, ErrCold or ErrLocked. After any other, the next attempt may succeed.
 	Open(ctx context.Context, key string) (io.ReadCloser, error)
 	// Remove removes an object or an empty folder, if it exists.
 	Remove(ctx context.Context, key string) error
@@ -51,6 +52,13 @@ type Store interface {
 
 // ErrReplaced says that a store is no longer the one that was written to. A Writer then opens it again.
 var ErrReplaced = errors.New("the place has been emptied or replaced, or its drive was mounted or unmounted")
+
+// Why an object that exists cannot be read.
+var (
+	ErrDamaged = errors.New("it is damaged")
+	ErrCold    = errors.New("it is in cold storage")
+	ErrLocked  = errors.New("no key fits")
+)
 
 // An Object is in a folder of a store.
 type Object struct {

@@ -45,14 +45,17 @@ func (a Archive) readProgress(ctx context.Context) (progress, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return progress{}, nil
 	} else if err != nil {
-		return nil, err
+		return nil, &Unread{a.key(progressKey), err}
 	}
 	defer r.Close()
 	text, err := io.ReadAll(io.LimitReader(r, progressBytesMax))
-	if p := (progress{}); err == nil && json.Unmarshal(text, &p) == nil {
+	if err != nil {
+		return nil, &Unread{a.key(progressKey), err}
+	}
+	if p := (progress{}); json.Unmarshal(text, &p) == nil {
 		return p, nil
 	}
-	return nil, err
+	return nil, nil
 }
 
 // advance returns the mark after a look at the group that began at the given time. Every committed entry is on one of

@@ -277,8 +277,13 @@ func (w *Writer) shipProgram(ctx context.Context, l Line, machine string, at eng
 	if !service.IsDeployed(machine) {
 		return nil
 	}
-	_, err := l.put(ctx, true, func(to io.Writer) (string, error) {
-		return l.key(programsDir + program{at, programOf(machine)}.name()), w.Node.GetProgram(ctx, l.Name, machine, to)
+	p := program{at, programOf(machine)}
+	stored, err := l.programs(ctx)
+	if err != nil || slices.Contains(stored, p) { // from an earlier attempt; a bucket may refuse to replace it
+		return err
+	}
+	_, err = l.put(ctx, true, func(to io.Writer) (string, error) {
+		return l.key(programsDir + p.name()), w.Node.GetProgram(ctx, l.Name, machine, to)
 	})
 	if errors.Is(err, engine.ErrInvalid) { // no later attempt would find it
 		w.Logger.Warn("the continuous backup lacks a program that the cluster has deleted", "group", l.Name, "machine", machine)

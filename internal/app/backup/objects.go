@@ -123,21 +123,62 @@ func (d *draft) Discard() {
 
 // Open implements archive.Store.
 func (o Objects) Open(ctx context.Context, key string) (io.ReadCloser, error) {
-	r, err := o.Store.Open(ctx, key)
-	if refusal, ok := errors.AsType[minio.ErrorResponse](err); ok && refusal.Code == minio.NoSuchKey {
-		return nil, fmt.Errorf("%s: %w", o.Store.Location(key), fs.ErrNotExist)
-	} else if err != nil {
-		return nil, err
-	}
-	plain, err := decrypt(r, o.Keys)
+	stored, err := o.Store.Open(ctx, key)
 	if err != nil {
-		return nil, errors.Join(err, r.Close())
+		return nil, kindOf(err)
 	}
-	return struct {
-		io.Reader
-		io.Closer
-	}{plain, r}, nil
+	r := &object{Closer: stored, stored: source{r: stored}}
+	if r.plain, err = decrypt(&r.stored, o.Keys); err != nil || r.hasFailed() {
+		return nil, errors.Join(r.blame(err), r.Close())
+	}
+	return r, nil
 }
+
+// An object is read with the errors that archive.Store promises.
+type object struct {
+	io.Closer
+	stored source
+	plain  io.Reader
+}
+
+func (o *object) Read(b []byte) (n int, err error) {
+	if n, err = o.plain.Read(b); err != nil && err != io.EOF {
+		err = o.blame(err)
+	}
+	return n, err
+}
+
+func (o *object) hasFailed() bool { return o.stored.err != nil && o.stored.err != io.EOF }
+
+// blame tells the store's failure from one to decrypt what it has sent.
+func (o *object) blame(err error) error {
+	switch {
+	case o.hasFailed():
+		return kindOf(o.stored.err)
+	case errors.Is(err, ErrNoKey), errors.Is(err, ErrWrongKey):
+		return kindError{err, archive.ErrLocked}
+	}
+	return kindError{err, archive.ErrDamaged}
+}
+
+// kindOf makes an error of S3 match the one that means the same for all stores.
+func kindOf(err error) error {
+	switch refusal, _ := errors.AsType[minio.ErrorResponse](err); refusal.Code {
+	case minio.NoSuchKey:
+		return kindError{err, fs.ErrNotExist}
+	case "InvalidObjectState":
+		return kindError{err, archive.ErrCold}
+	}
+	return err
+}
+
+// A kindError also matches its kind, which adds nothing to its text.
+type kindError struct {
+	error
+	kind error
+}
+
+func (e kindError) Unwrap() []error { return []error{e.error, e.kind} }
 
 // Remove implements archive.Store.
 func (o Objects) Remove(ctx context.Context, key string) error {
@@ -200,23 +241,43 @@ func (d Dir) makeFolders(name string) error {
 	return durable.SyncDir(filepath.Dir(d.Location(folder)))
 }
 
-// Folder implements Store.
+// sortedProof is how many names in a row must come in order before a server is trusted to sort. By chance, that
+// happens once in 10^18 listings.
+const sortedProof = 20
+
+// Folder implements Store. Some servers list in an order of their own, and begin "after" a name in that order. So the
+// folder is read whole, unless the server has shown that it sorts.
 func (s *s3Store) Folder(ctx context.Context, folder, after string) (page []archive.Object, _ error) {
 	o := minio.ListObjectsOptions{Prefix: s.prefix + folder}
-	if after != "" {
+	if after != "" && s.sorts() {
 		o.StartAfter = o.Prefix + after
 	}
+	inOrder, last := 0, ""
 	for object := range s.client.ListObjectsIter(ctx, s.bucket, o) {
 		if object.Err != nil {
 			return nil, s.explain("list "+folder, object.Err)
 		}
-		if name := strings.TrimPrefix(object.Key, o.Prefix); name > after {
+		name := strings.TrimPrefix(object.Key, o.Prefix)
+		if name > after {
 			page = append(page, archive.Object{Name: name, Size: object.Size})
 		}
-		if len(page) >= listPage && !strings.HasSuffix(object.Key, "/") { // a folder comes after its page's objects, so those are read whole
+		if strings.HasSuffix(name, "/") { // a folder comes after its page's objects, so those are read whole
+			continue
+		}
+		if name < last {
+			s.seenUnsorted.Store(true)
+		} else if inOrder++; inOrder == sortedProof {
+			s.seenSorted.Store(true)
+		}
+		if last = name; len(page) >= listPage && s.sorts() {
 			break
 		}
+	}
+	if o.StartAfter != "" && !s.sorts() {
+		return s.Folder(ctx, folder, after)
 	}
 	slices.SortFunc(page, func(a, b archive.Object) int { return strings.Compare(a.Name, b.Name) })
 	return page, s.explain("list "+folder, ctx.Err())
 }
+
+func (s *s3Store) sorts() bool { return s.seenSorted.Load() && !s.seenUnsorted.Load() }

@@ -49,6 +49,11 @@ type past struct {
 // from before the hole: their own archives may be whole.
 func (m Moment) recall(ctx context.Context, only ...string) (*past, error) {
 	p, err := m.playCatalogue(ctx, service.Until{Time: m.Until.Time})
+	for _, plain := range []error{ErrNoKey, ErrWrongKey} {
+		if errors.Is(err, plain) {
+			return nil, plain
+		}
+	}
 	u, unreachable := errors.AsType[*archive.Unreachable](err)
 	if !unreachable {
 		return p, err
@@ -136,11 +141,6 @@ const runsOn = time.Minute
 
 // explainCatalogue names a time, because the number of the catalogue's command is of no use to an operator.
 func explainCatalogue(u *archive.Unreachable) error {
-	for _, plain := range []error{ErrNoKey, ErrWrongKey} {
-		if errors.Is(u, plain) {
-			return plain
-		}
-	}
 	if u.Reach == nil {
 		return fmt.Errorf("read the list of groups: %w", u.Why)
 	}
@@ -161,8 +161,10 @@ func stream(ctx context.Context, plan *archive.Plan, use func(io.Reader) error) 
 	err := use(r)
 	cancel()
 	_ = r.Close() // never fails
-	if u, ok := errors.AsType[*archive.Unreachable](<-written); ok {
-		return u
+	failure := <-written
+	_, lost := errors.AsType[*archive.Unreachable](failure)
+	if _, unread := errors.AsType[*archive.Unread](failure); lost || unread {
+		return failure
 	}
 	return err
 }

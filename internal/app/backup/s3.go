@@ -11,6 +11,7 @@ import (
 	"os"
 	"path"
 	"strings"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -50,6 +51,8 @@ type s3Store struct {
 	client         *minio.Client
 	bucket, prefix string
 	tempDir        string
+	// These say in which order the server has listed names (see Folder).
+	seenSorted, seenUnsorted atomic.Bool
 }
 
 // OpenS3 returns the store at s3://BUCKET/PREFIX. It reads the keys (see KeysError), but does
