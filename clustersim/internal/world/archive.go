@@ -22,7 +22,8 @@ func (p *Process) withArchive(s *agent.Simulated) *agent.Simulated {
 	if w := p.Computer.w; w.Archives() {
 		r := plan.Rand(w.Plan.Seed, "archive")
 		s.Archive, s.ArchivePace = w.Store.While(p.Alive), archive.Pace{
-			Every: plan.OneOf(r, 300*time.Millisecond, time.Second), PieceBytes: plan.OneOf(r, 1<<10, 64<<10), LogBytes: plan.OneOf[int64](r, 16<<10, 1<<20), RequestBytes: 1 << 10,
+			Every: plan.OneOf(r, 300*time.Millisecond, time.Second), PieceBytes: plan.OneOf(r, 1<<10, 64<<10),
+			LogBytes: plan.OneOf[int64](r, 16<<10, 1<<20), Pieces: 24,
 			Spool: replica.SpoolLimits{SegmentBytes: plan.OneOf(r, 1<<10, 16<<10), Bytes: plan.OneOf(r, 16<<10, 256<<10)},
 		}
 	}

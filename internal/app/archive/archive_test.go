@@ -218,7 +218,7 @@ func TestAnotherBuildIsNoticed(t *testing.T) {
 
 func TestStatesAreAddedAndOldOnesDeleted(t *testing.T) {
 	pace := testPace
-	pace.LogBytes, pace.RequestBytes = 4<<10, 1<<10
+	pace.Pieces = 4
 	onEachEngine(t, pace, func(t *testing.T, r *rig) {
 		var times []service.Until
 		var states []string

@@ -165,7 +165,7 @@ func (a Archive) Last(ctx context.Context, name string) (id engine.UUID, last in
 	}
 	last = -1
 	for _, l := range slices.DeleteFunc(lines, func(l Line) bool { return l.Name != name }) {
-		t, err := l.readTip(ctx, Pace{})
+		t, err := l.readTip(ctx)
 		if err != nil {
 			return id, 0, err
 		}
@@ -184,7 +184,7 @@ func (a Archive) Last(ctx context.Context, name string) (id engine.UUID, last in
 func (a Archive) ActiveAfter(ctx context.Context, when int64) (groups []engine.GroupIdentity, _ error) {
 	lines, err := a.Lines(ctx)
 	for _, l := range lines {
-		t, err := l.readTip(ctx, Pace{})
+		t, err := l.readTip(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -199,7 +199,7 @@ func (a Archive) ActiveAfter(ctx context.Context, when int64) (groups []engine.G
 func (a Archive) HasData(ctx context.Context) (bool, error) {
 	lines, err := a.Lines(ctx)
 	for _, l := range slices.DeleteFunc(lines, func(l Line) bool { return l.Name == service.SystemGroup }) {
-		t, err := l.readTip(ctx, Pace{})
+		t, err := l.readTip(ctx)
 		if err != nil || t.end.Number > 0 || cmp.Or(t.newest, &state{}).Number > 0 {
 			return err == nil, err
 		}

@@ -102,7 +102,10 @@ type node struct {
 }
 
 // testPace adds no state by itself, and its segments are so small that the spool has files.
-var testPace = archive.Pace{Every: time.Second, PieceBytes: 8 << 10, LogBytes: 1 << 30, Spool: replica.SpoolLimits{SegmentBytes: 2 << 10, Bytes: 1 << 20}}
+var testPace = archive.Pace{
+	Every: time.Second, PieceBytes: 8 << 10, LogBytes: 1 << 30, Pieces: 1 << 30,
+	Spool: replica.SpoolLimits{SegmentBytes: 2 << 10, Bytes: 1 << 20},
+}
 
 const deployer = signed.Key("ann")
 

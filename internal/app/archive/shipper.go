@@ -22,13 +22,13 @@ type tip struct {
 	end  service.LogPoint
 	// newest is the last state; nil if there is none.
 	newest *state
-	// weight is that of the pieces after that state, and setBack says that the group's time goes back in them.
-	weight  int64
-	setBack bool
+	// These count the pieces after that state, and setBack says that the group's time goes back in them.
+	pieces, bytes int64
+	setBack       bool
 }
 
 // readTip goes back to the state before the newest, because that may have overtaken the pieces.
-func (l Line) readTip(ctx context.Context, pace Pace) (*tip, error) {
+func (l Line) readTip(ctx context.Context) (*tip, error) {
 	states, err := l.states(ctx)
 	if err != nil {
 		return nil, err
@@ -45,15 +45,16 @@ func (l Line) readTip(ctx context.Context, pace Pace) (*tip, error) {
 			return nil, err
 		}
 		runs = extend(runs, run{p.after, p.LogPoint})
-		t.add(p, pace)
+		t.add(p)
 	}
 	t.from = runs[len(runs)-1].after
 	return t, nil
 }
 
-func (t *tip) add(p piece, pace Pace) {
+func (t *tip) add(p piece) {
 	if t.newest != nil && p.Position > t.newest.Position {
-		t.weight, t.setBack = t.weight+max(p.size, pace.RequestBytes), t.setBack || p.Time < t.end.Time && p.after >= t.newest.Position
+		t.pieces, t.bytes = t.pieces+1, t.bytes+p.size
+		t.setBack = t.setBack || p.Time < t.end.Time && p.after >= t.newest.Position
 	}
 	t.end = p.LogPoint
 }
@@ -69,7 +70,7 @@ func (t *tip) stateDue(pace Pace) (atLeast engine.Position, due bool) {
 	case t.setBack: // a restore to a time would stop at the entries from the future
 		return t.end.Position, true
 	}
-	return (t.newest.Position+t.end.Position)/2 + 1, t.weight >= max(t.newest.size, pace.LogBytes)
+	return (t.newest.Position+t.end.Position)/2 + 1, pace.outgrows(t.pieces, t.bytes, t.newest.size)
 }
 
 // A shipper serves one replica. While that leads, it ships the pieces, and beside them a state when one is due. While
@@ -205,7 +206,7 @@ func (s *shipper) follow(ctx context.Context) {
 // ship stores all that the replica had applied before the call.
 func (s *shipper) ship(ctx context.Context, l Line) error {
 	if s.tip == nil || time.Since(s.tipAt) > 60*s.Pace.minute() { // somebody may have deleted a part
-		if err := inTurn(ctx, s.pieceTurns, func() (err error) { s.tip, err = l.readTip(ctx, s.Pace); return err }); err != nil {
+		if err := inTurn(ctx, s.pieceTurns, func() (err error) { s.tip, err = l.readTip(ctx); return err }); err != nil {
 			return err
 		}
 		if s.tipAt = time.Now(); s.tip.newest == nil && s.tip.end.Position == 0 && !s.young {
@@ -267,7 +268,7 @@ func (s *shipper) shipPiece(ctx context.Context, l Line, end service.LogPoint) (
 		return l.key(logDir + p.name()), err
 	})
 	if err == nil {
-		s.tip.add(p, s.Pace)
+		s.tip.add(p)
 	}
 	return err
 }

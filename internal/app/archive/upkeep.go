@@ -212,7 +212,7 @@ func (l Line) prune(ctx context.Context, horizon int64, ended bool) error {
 		old++
 	}
 	if ended {
-		t, err := l.readTip(ctx, Pace{})
+		t, err := l.readTip(ctx)
 		if err != nil {
 			return err
 		}

@@ -24,7 +24,7 @@ import (
 // manyStates adds a state after every few pieces.
 func manyStates() archive.Pace {
 	pace := testPace
-	pace.LogBytes, pace.RequestBytes = 4<<10, 4<<10
+	pace.Pieces = 1
 	return pace
 }
 

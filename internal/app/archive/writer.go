@@ -36,20 +36,29 @@ type Pace struct {
 	// A leader ships a piece at least Every so often, and whenever it has PieceBytes of entries.
 	Every      time.Duration
 	PieceBytes int
-	// A state is due when the pieces since the last one outweigh it, and LogBytes. A piece weighs at least
-	// RequestBytes, which a restore could read in the time of one request.
-	LogBytes, RequestBytes int64
-	Spool                  replica.SpoolLimits
+	// LogBytes and Pieces are the least that makes a state due (see outgrows).
+	LogBytes int64
+	Pieces   int64
+	Spool    replica.SpoolLimits
 }
 
 // usualPace leaves two of ten seconds for the upload.
 var usualPace = Pace{
-	Every: 8 * time.Second, PieceBytes: 16 << 20, LogBytes: 64 << 20, RequestBytes: 256 << 10,
+	Every: 8 * time.Second, PieceBytes: 16 << 20, LogBytes: 64 << 20, Pieces: 1000,
 	Spool: replica.SpoolLimits{SegmentBytes: 4 << 20, Bytes: 1 << 30},
 }
 
 // minute is that at the usual pace.
 func (p Pace) minute() time.Duration { return p.Every * 15 / 2 }
+
+// outgrows reports whether the pieces since a state call for another. Their bytes do so when they are as many as the
+// state's. Their number matters too, because each costs a restore two requests, and every listing a name. But small
+// pieces must not cause many large states. So a state of the usual pace waits for one piece for each 4 KiB that it has,
+// which is 42 MiB of states a day at most. Beyond 300 MiB, that would take more than a week, and it waits no longer.
+func (p Pace) outgrows(pieces, bytes, stateBytes int64) bool {
+	const stateBytesPerPiece, longestWait = 4 << 10, 75
+	return bytes >= max(stateBytes, p.LogBytes) || pieces >= min(max(stateBytes/stateBytesPerPiece, p.Pieces), longestWait*p.Pieces)
+}
 
 const (
 	// requestsAtOnce limits what one job asks of the store or the nodes at a time.
