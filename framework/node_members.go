@@ -25,7 +25,7 @@ func (n *Node) ChangeMembership(ctx context.Context, group string, r service.Cha
 // which may be dead or wiped. If ctx ends first, the cluster goes on by itself, and a
 // second call waits for that. If both names are the same, and no other node had
 // that name before, the node's own replica is replaced by an empty replica. A running replica
-// keeps its data, and only becomes a voter.
+// keeps its data: a learner becomes a voter, and for a voter the result is ErrConflict.
 func (n *Node) Replace(ctx context.Context, group, oldNode, newNode string, force bool) error {
 	return n.mover.change(ctx, group, replaceTimeout, func(ctx context.Context, t target) error { return n.mover.replaceIn(ctx, t, oldNode, newNode, force) })
 }

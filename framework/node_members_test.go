@@ -51,8 +51,11 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 		return unready(service.ForAll) == "" && strings.Contains(unready(service.ForRestart), "diarchy group replace notes n3 n3")
 	})
 	for _, group := range []string{"notes", SystemGroup} {
-		if err := fresh.Replace(r.ctx(30*time.Second), group, "n3", "n3", false); err != nil {
-			t.Fatalf("replace in %s: %v", group, err)
+		if group != SystemGroup { // there the early call has done it
+			r.must(fresh.Replace(r.ctx(30*time.Second), group, "n3", "n3", false))
+		}
+		if err := fresh.Replace(r.ctx(30*time.Second), group, "n3", "n3", false); !errors.Is(err, ErrConflict) || HappenedOf(err) != No {
+			t.Fatalf("replace of a voter that runs in %s: %v", group, err)
 		}
 		// A repeated call succeeds and changes nothing.
 		if err := fresh.Replace(r.ctx(30*time.Second), group, string(old), "n3", false); err != nil {

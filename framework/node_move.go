@@ -84,7 +84,7 @@ func (mv *mover) begin(ctx context.Context, t target, g plan.Group, m catalogue.
 	if g.Move != nil {
 		return j, nil
 	}
-	j.ID, j.Force = newUUID(), force
+	j.ID, j.Force, j.members = newUUID(), force, new(g.Status.Membership.ID)
 	adds := m.To != "" && !slices.Contains(g.Placed, m.To)
 	if adds {
 		if err := room.ForReplica(room.WithPlaced(mv.survey.askRoom(ctx)[m.To].Info, g.State), g.GroupSpec); err != nil {
@@ -117,6 +117,7 @@ type job struct {
 	ended    bool      // only if the move is not recorded
 	stalled  time.Time // since when the new replica is broken
 	givenUp  error     // why this job has given the move up
+	members  *uint64   // the id of the membership before the move; nil if another job has begun it
 }
 
 // run takes steps until the move has ended. If ctx ends first, the leader of the system group goes on.
@@ -156,6 +157,8 @@ func (j *job) result(g plan.Group) error {
 		done = done && fresh.Suffrage == engine.Voter.String() && fresh.Err == ""
 	}
 	switch {
+	case done && j.InPlace() && j.members != nil && *j.members == g.Status.Membership.ID: // it has started by itself meanwhile
+		return g.StaysInPlace(j.To)
 	case done && (!j.Back || j.From != "" && !j.InPlace()):
 		return nil
 	case j.givenUp != nil:

@@ -120,7 +120,8 @@ func groupReplaceCommand() *cobra.Command {
 		Long: "Add a learner on NEW, promote it when it has caught up, then remove OLD. Use it for a\n" +
 			"node that is gone for good, or one whose disk was wiped and which has rejoined as a\n" +
 			"new node. If OLD and NEW are the same node, its stopped replica is removed, the\n" +
-			"replica's data is set aside, and an empty replica is added in its place.",
+			"replica's data is set aside, and an empty replica is added in its place.\n" +
+			"A voter that runs keeps its data, and the command fails.",
 		Example: "  diarchy group replace orders n3 n4\n  diarchy group replace orders n3 n3\n  diarchy group replace orders 3f0c2a9e-1b7d-4a53-8d0e-5f6a7b8c9d0e n3", Args: exactly("GROUP", "OLD", "NEW"),
 		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
 			if err := t.Group(args[0]).Replace(ctx, args[1], args[2], force); err != nil {

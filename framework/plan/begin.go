@@ -94,6 +94,8 @@ func (g Group) Replace(from, to engine.NodeID) (*catalogue.Move, error) {
 	case from == to && g.isMember(from) && lacksOnlyItsMachine(health.Of(g.Status, from)):
 		return nil, engine.ErrConflict.Because("the replica on %s has not stopped, so it would stay as it is: only its machine does not run. "+
 			"'diarchy group rebuild %s %[1]s' gives that the leader's state", name(from), g.Name)
+	case from == to && g.isVoter(from) && runs(health.Of(g.Status, from)):
+		return nil, g.StaysInPlace(from)
 	case from == to:
 		return &catalogue.Move{From: from, To: to, Vote: true}, nil
 	case !g.has(from) && g.isMember(to):
@@ -104,6 +106,13 @@ func (g Group) Replace(from, to engine.NodeID) (*catalogue.Move, error) {
 		return nil, engine.ErrConflict.Because("node %s is a voter of group %q already, so the group would have one voter fewer: choose another node, or use 'diarchy group remove'", name(to), g.Name)
 	}
 	return &catalogue.Move{From: from, To: to, Vote: g.owesVote(from)}, nil
+}
+
+// StaysInPlace is the refusal to replace a voter that runs by a replica on the same node.
+func (g Group) StaysInPlace(id engine.NodeID) error {
+	return engine.ErrConflict.Because("the replica on %s runs and votes, so it keeps its data; nothing was changed. "+
+		"If an earlier command has put it there, nothing is left to do. 'diarchy group rebuild %s %[1]s' gives its machine the leader's state",
+		g.State.NameOf(id), g.Name)
 }
 
 func lacksOnlyItsMachine(r *service.ReplicaStatus) bool {

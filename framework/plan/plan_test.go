@@ -102,6 +102,8 @@ func TestChoiceOfMoves(t *testing.T) {
 		"replace a learner":            {choice(draw("Lvvl").Replace("d", "e")), "d>e"},
 		"replace a lost vote":          {choice(draw("Lvp").Replace("c", "d")), "c>d votes"},
 		"replace in place":             {choice(draw("Lvx").Replace("c", "c")), "c>c votes"},
+		"replace a running voter":      {choice(draw("Lvv").Replace("c", "c")), "refused"},
+		"replace a running learner":    {choice(draw("Lvl").Replace("c", "c")), "c>c votes"},
 		"replace only a machine":       {choice(machineDown.Replace("c", "c")), "refused"},
 		"replace again":                {choice(draw("Lv.v").Replace("c", "d")), "nothing"},
 		"replace a stranger":           {choice(draw("Lvv").Replace("d", "e")), "refused"},

@@ -172,6 +172,9 @@ func (u *upgrade) replace(n *node, program string) {
 		eventually.NoError(u.t, n.name+" has its place in "+g, func() error {
 			return within(func(ctx context.Context) error {
 				_, err := u.nodes[0].rpc.Replace(ctx, &pb.ReplaceRequest{Group: g, OldNode: n.name, NewNode: n.name})
+				if err != nil && strings.Contains(err.Error(), "runs and votes") { // the cluster has finished an earlier try
+					return nil
+				}
 				return err
 			})
 		})
