@@ -61,10 +61,18 @@ func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *
 		return rep, replica.NotLeader(s)
 	}
 	m := g.Status().Machine
+	if m.Machine == machine && !o.DryRun {
+		if m, err = g.ConfirmedMachine(ctx); err != nil {
+			return rep, err
+		}
+	}
 	rep.Machine, rep.Name, rep.Version = machine, m.Name, m.Version
 	if m.Machine != machine || m.Upgrade != nil || o.DryRun {
 		began := time.Now()
 		t := replica.Trial{Machine: machine, UpgradeOptions: o}
+		if t, err = t.Pin(g); err != nil {
+			return rep, refusedUpgrade(co.cfg.Name, err)
+		}
 		if o.Replay {
 			if t.ReplayAfter, err = g.ReplayBase(ctx); err != nil {
 				return rep, err

@@ -195,7 +195,7 @@ func (a *applier) callApply(to engine.Position) error {
 	fb := fsm.Batch{Entries: b.entries, Time: b.entries[last].Time, Host: a.hostFor(to)}
 	start := time.Now()
 	a.executedAt = start
-	a.state.begin(start)
+	a.state.begin(start, to)
 	b.began = start
 	a.showcase.outdate(to)
 	a.recorder.Begin(to)

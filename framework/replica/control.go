@@ -61,18 +61,15 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 			return nil, nil
 		}
 		return nil, a.callTick(at)
-	case codec.ControlRestore, codec.ControlRestoreEmpty:
-		var hash [32]byte
-		var history engine.UUID
-		copy(hash[:], d.Take(len(hash)))
-		copy(history[:], d.Take(len(history)))
+	case codec.ControlRestore, codec.ControlRestoreEmpty, codec.ControlRestoreTried:
+		r := d.Restore(kind)
 		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		if kind == codec.ControlRestoreEmpty && a.st.number > 0 {
-			return hasData(a.st.number), nil
+		if refusal := a.checkRestore(r); refusal != nil {
+			return refusal, nil
 		}
-		return nil, a.restore(hash, history, h.Time, at)
+		return nil, a.restore(r.Hash, r.History, h.Time, at)
 	case codec.ControlUpgrade:
 		return a.upgrade(h, &d, at)
 	case codec.ControlUpgradeOutcome:

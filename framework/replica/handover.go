@@ -49,6 +49,19 @@ func (h *handOvers) consider(ctx context.Context, l *leader, s *engine.Status) {
 	h.after = time.Now().Add(h.pause)
 }
 
+// observeRace looks how far the other members are while this replica's machine is in a long call. It begins before the
+// machine counts as slow, so that it knows by then who is twice as fast.
+func (l *leader) observeRace(ctx context.Context) {
+	call, ok := l.state.soundCall()
+	if !ok || time.Since(call.Began) < l.cfg.MachineStallAfter/4 {
+		return
+	}
+	l.group.AskPeers(ctx)
+	for _, m := range l.group.survey().members() {
+		l.race.Observe(call, time.Now(), &m)
+	}
+}
+
 // whyNotLead returns why this replica should not lead, "" if it may. The function "accepts"
 // reports whether another replica may lead in its place. If "accepts" is nil, every replica
 // that is fit may lead.
@@ -56,8 +69,14 @@ func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.
 	if h := l.halted.Load(); h != nil {
 		return "its machine is halted at " + h.What(), h.PassedBy
 	}
-	if !l.state.mayLead(l.cfg.MachineStallAfter) {
-		return "its machine is " + l.state.status(l.cfg.MachineStallAfter).State, nil
+	if call, onlyBusy := l.state.soundCall(); !l.state.mayLead(l.cfg.MachineStallAfter) {
+		if onlyBusy && l.cfg.PeerState != nil {
+			accepts = func(r service.ReplicaStatus) bool {
+				still, _ := l.state.soundCall() // it may have ended while the members were asked
+				return still == call && l.race.Outruns(call, time.Now(), r.Node)
+			}
+		}
+		return "its machine is " + l.state.status(l.cfg.MachineStallAfter).State, accepts
 	}
 	c, majority := l.cfg.clockAmongPeers(s)
 	l.clockWarning.Store(c.warning)
@@ -169,8 +188,10 @@ func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) {
 	}
 	if g.a.state.failing(g.cfg.MachineStallAfter) && g.consensus.status().Role != engine.RoleLeader {
 		// This machine may never answer the callers, so they get an error now. The new
-		// leader's machine may still execute their commands.
-		g.a.pending.failAll(engine.ErrMaybe.Because("leadership moved to another replica (%s): the command may have happened, or may yet", why))
+		// leader's machine may still execute their commands. A restore waits on: it has no session,
+		// so only this machine can tell its caller what has come of it.
+		moved := engine.ErrMaybe.Because("leadership moved to another replica (%s): the command may have happened, or may yet", why)
+		g.a.pending.failUnless(moved, func(c *call) bool { return c.restores })
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -38,6 +39,7 @@ type leader struct {
 	clockWarning atomic.Value                       // a string; "" unless this node's clock differs from the other voters'
 
 	// Only the office's goroutine uses these.
+	race   health.Race
 	last   engine.Position // the end of the log
 	busyAt time.Time       // when the log last grew, a member was short, or a state was being borrowed
 }
@@ -61,6 +63,7 @@ func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	l.compareReplicas(ctx, s)
 	l.proposeIfHealthy(ctx, l.nextLevel())
 	l.proposeIfHealthy(ctx, l.nextQuota())
+	l.observeRace(ctx)
 	l.timers.handOvers.consider(ctx, l, s)
 	short := l.timers.nudges.nudge(ctx, l, s)
 	if short || aside || l.borrower.open.Load() > 0 || s.Last != l.last { // only a group that is not quiet learns soon that a shortage is over

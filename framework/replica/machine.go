@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -48,7 +50,7 @@ type machineState struct {
 	callEnded   chan struct{} // closed when the current call ends; nil unless an answer waits for that
 	unproven    bool          // see condition
 	rebuilds    uint64        // the calls of setUnproven
-	busy        time.Time     // when the current call into the machine began
+	busy        machineCall   // the zero value between calls
 	held        *heldMachine
 	quarantined string          // why the replica is quarantined, "" while it is not
 	replay      *service.Replay // see condition; never modified
@@ -59,6 +61,14 @@ type machineState struct {
 
 	unsaved unsaved
 }
+
+// machineCall is the call into the machine that is under way.
+type machineCall struct {
+	health.Call
+	loads bool // it loads a backup. That takes its time, and says nothing against the machine
+}
+
+func (c machineCall) isOpen() bool { return !c.Began.IsZero() }
 
 // A machine's status can also show these two states, which are not phases.
 const (
@@ -148,7 +158,7 @@ func (s *machineState) endSkip() {
 func (s *machineState) mayLead(stallAfter time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	skips := s.skipping && (s.busy.IsZero() || time.Since(s.busy) < poison.Patience)
+	skips := s.skipping && (!s.busy.isOpen() || time.Since(s.busy.Began) < poison.Patience)
 	return s.quarantined == "" && !s.replay.Rewrites() && (skips || s.now == phaseRunning && !s.isSlow(stallAfter))
 }
 
@@ -239,15 +249,30 @@ func (s *machineState) phase() phase {
 	return s.now
 }
 
-func (s *machineState) begin(now time.Time) {
+// begin is called before a call into the machine. For the position, see health.Call.
+func (s *machineState) begin(now time.Time, through engine.Position) {
 	s.mu.Lock()
-	s.busy = now
+	s.busy = machineCall{Call: health.Call{Began: now, Through: through}}
 	s.mu.Unlock()
+}
+
+// beginLoad is begin for the restore at a position.
+func (s *machineState) beginLoad(at engine.Position) {
+	s.mu.Lock()
+	s.busy = machineCall{Call: health.Call{Began: time.Now(), Through: at}, loads: true}
+	s.mu.Unlock()
+}
+
+// soundCall returns the current call, if there is one and nothing else is wrong with the machine.
+func (s *machineState) soundCall() (_ health.Call, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.busy.Call, s.busy.isOpen() && s.now == phaseRunning && s.quarantined == "" && !s.replay.Rewrites()
 }
 
 func (s *machineState) end() {
 	s.mu.Lock()
-	s.busy = time.Time{}
+	s.busy = machineCall{}
 	if s.callEnded != nil {
 		close(s.callEnded)
 		s.callEnded = nil
@@ -259,7 +284,7 @@ func (s *machineState) end() {
 func (s *machineState) endOfCall() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.busy.IsZero() && s.callEnded == nil {
+	if s.busy.isOpen() && s.callEnded == nil {
 		s.callEnded = make(chan struct{})
 	}
 	return s.callEnded
@@ -267,7 +292,7 @@ func (s *machineState) endOfCall() <-chan struct{} {
 
 // isSlow reports whether the running machine has been in one call for too long. The caller holds mu.
 func (s *machineState) isSlow(stallAfter time.Duration) bool {
-	return s.now == phaseRunning && !s.busy.IsZero() && time.Since(s.busy) >= stallAfter
+	return s.now == phaseRunning && s.busy.isOpen() && time.Since(s.busy.Began) >= stallAfter
 }
 
 // failing reports whether the machine cannot answer the commands it was given. A machine
@@ -275,17 +300,17 @@ func (s *machineState) isSlow(stallAfter time.Duration) bool {
 func (s *machineState) failing(stallAfter time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.down || s.isSlow(stallAfter)
+	return s.down || s.isSlow(stallAfter) && !s.busy.loads
 }
 
 // busyFor is how long the current call into the machine has lasted, 0 without one.
 func (s *machineState) busyFor() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.busy.IsZero() {
+	if !s.busy.isOpen() {
 		return 0
 	}
-	return time.Since(s.busy)
+	return time.Since(s.busy.Began)
 }
 
 // acquire returns the machine to query, or an error that says why there is none. The
@@ -342,9 +367,11 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	if s.lost != nil {
 		m.Lost, m.LostAt = s.lost.Error(), s.lostAt
 	}
-	if s.isSlow(stallAfter) {
+	if s.isSlow(stallAfter) && s.busy.loads {
+		m.State, m.Err = phaseStarting.String(), "loading a backup"
+	} else if s.isSlow(stallAfter) {
 		m.State = machineSlow
-		m.Err = fmt.Sprintf("a call into the machine has lasted %s", time.Since(s.busy).Round(time.Millisecond))
+		m.Err = fmt.Sprintf("a call into the machine has lasted %s", time.Since(s.busy.Began).Round(time.Millisecond))
 	}
 	if s.now == phaseRunning && s.quarantined != "" {
 		m.State, m.Err = machineQuarantined, s.quarantined

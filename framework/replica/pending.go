@@ -162,11 +162,14 @@ func (p *pending) drained() <-chan struct{} {
 	return p.idle
 }
 
-func (p *pending) failAll(err error) {
+func (p *pending) failAll(err error) { p.failUnless(err, func(*call) bool { return false }) }
+
+// failUnless fails all waiters but those whose call is spared.
+func (p *pending) failUnless(err error, spared func(*call) bool) {
 	p.mu.Lock()
 	var out []waiter
 	for i := range p.slots {
-		if ref := p.slots[i].ref; ref != 0 {
+		if ref := p.slots[i].ref; ref != 0 && !spared(p.slots[i].caller) {
 			w, _ := p.takeLocked(ref)
 			out = append(out, w)
 		}

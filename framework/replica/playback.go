@@ -32,6 +32,8 @@ type Export struct {
 	ahead []engine.Entry
 	// first is the position of the state, and end the last position to play. Later entries are only for looking ahead.
 	first, end engine.Position
+	// actives has the machine of the state, and each that has taken over since.
+	actives []statefile.ActiveMachine
 }
 
 // OpenExport checks a file. It returns a *DamagedError if the file is damaged or cut short.
@@ -74,7 +76,17 @@ func (x *Export) read() (*statefile.ExportReader, error) {
 	return statefile.OpenExport(io.NewSectionReader(x.file, 0, math.MaxInt64))
 }
 
-// findMachines sets the field Machines.
+// activeAt returns the statefile.ActiveMachine.Name that the group had when it reached a position.
+func (x *Export) activeAt(at engine.Position) (name string) {
+	for _, m := range x.actives {
+		if m.Since < at {
+			name = m.Name
+		}
+	}
+	return name
+}
+
+// findMachines sets the fields Machines and "actives".
 func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entry) {
 	var guard poison.Guard
 	for i := range x.ahead {
@@ -93,6 +105,7 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 	}
 	active := head.Active
 	x.Machines = []string{cmp.Or(active, head.FirstMachine)}
+	x.actives = []statefile.ActiveMachine{{Name: active}}
 	for _, at := range slices.Sorted(maps.Keys(changes)) {
 		if changes[at] == "" || changes[at] == active || at <= head.First || at > x.end {
 			continue
@@ -104,6 +117,7 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 		switch outcome {
 		case outcomeCommit:
 			active, x.Machines = changes[at], append(x.Machines, changes[at])
+			x.actives = append(x.actives, statefile.ActiveMachine{Name: active, Since: at})
 		case outcomePending:
 			return
 		}

@@ -84,7 +84,7 @@ func (p *proposer) followLevel(ctx context.Context) (err error) {
 // engine's error, the applier's result, or ErrMaybe when ctx ends. The map "refused" has the
 // commands that the caller has refused already.
 func (p *proposer) submit(ctx context.Context, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error)) {
-	w := &call{done: done}
+	w := &call{done: done, restores: kind == engine.KindControl && codec.Control(cs[0].Data[0]).Restores()}
 	w.open.Store(int64(len(cs)) + 1)
 	defer w.finish() // only after w.stop is set, because the last answer calls w.stop
 	if kind == engine.KindCommand {
@@ -230,6 +230,8 @@ type call struct {
 	open    atomic.Int64       // commands not answered yet, plus one for the call itself
 	stop    func() bool        // unregisters from the context; may be nil
 	single  [1]engine.Proposal // the memory for a batch of one
+
+	restores bool // its one entry is a restore
 }
 
 // complete answers the i-th command. It does not block.

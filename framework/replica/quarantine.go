@@ -59,7 +59,7 @@ func (a *applier) stateDigest() ([]byte, error) {
 	if !a.opened.Capabilities.Digest {
 		return nil, nil
 	}
-	a.state.begin(time.Now())
+	a.state.begin(time.Now(), a.at+1)
 	b, err := a.machine.Digest(a.ctx)
 	a.state.end()
 	if err != nil && !errors.Is(err, fsm.ErrUnsupported) {

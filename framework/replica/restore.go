@@ -1,10 +1,10 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -23,15 +23,14 @@ import (
 // at the restore's place in the log. So a command is either committed before the restore, which is then
 // refused, or executed after it.
 //
+// It returns ErrInvalid if the group has changed its machine since the payload was staged, because the new one
+// may not be able to load it. That too is decided at the restore's place in the log.
+//
 // The result is the state with which the restored history begins. The group's status cannot tell that,
 // because commands or another restore may have followed.
 func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool) (service.Token, error) {
 	if _, number, _, _ := g.a.progress.get(); onlyEmpty && number > 0 {
 		return service.Token{}, hasData(number)
-	}
-	kind := codec.ControlRestore
-	if onlyEmpty && g.a.level.Load() >= level.RestoreEmpty { // members with an older release do not know codec.ControlRestoreEmpty
-		kind = codec.ControlRestoreEmpty
 	}
 	// The level decides which backups the group takes, and whether its numbers jump.
 	if err := g.proposer.followLevel(ctx); err != nil {
@@ -40,11 +39,35 @@ func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool
 	if err := g.checkStagedLevel(hash); err != nil {
 		return service.Token{}, err
 	}
-	body := append([]byte{byte(kind)}, hash[:]...)
-	var history engine.UUID
-	_, _ = rand.Read(history[:]) // never fails
-	r, err := g.proposer.control(ctx, append(body, history[:]...))
+	triedOn, err := g.triedOn(ctx, hash)
+	if err != nil {
+		return service.Token{}, err
+	}
+	entry := codec.Restore{Hash: hash, OnlyEmpty: onlyEmpty && g.a.level.Load() >= level.RestoreEmpty}
+	_, _ = rand.Read(entry.History[:]) // never fails
+	if g.a.allRead(level.TriedOn) {
+		entry.TriedOn = &triedOn
+	} else if _, runs := g.a.state.openedAs(); runs != triedOn || g.a.state.upgrade.Load() != nil { // all that a leader alone can do
+		return service.Token{}, g.a.untriedRestore(triedOn)
+	}
+	r, err := g.proposer.control(ctx, entry.Encode())
 	return r.Token, err
+}
+
+// checkRestore returns why the group refuses a restore at this point of its log, or nil.
+func (a *applier) checkRestore(r codec.Restore) error {
+	switch {
+	case r.OnlyEmpty && a.st.number > 0:
+		return hasData(a.st.number)
+	case r.TriedOn != nil && *r.TriedOn != a.st.active.Name:
+		return a.untriedRestore(*r.TriedOn)
+	}
+	return nil
+}
+
+func (s *shared) untriedRestore(triedOn string) error {
+	return engine.ErrInvalid.Because("the backup was tried on machine %s, and an upgrade has come in between; nothing was restored. "+
+		"Restore it again, which tries it on the group's present machine", cmp.Or(triedOn, s.cfg.MachineName))
 }
 
 func hasData(number uint64) error {
@@ -73,7 +96,7 @@ func (g *Group) checkStagedLevel(hash [32]byte) error {
 // payload, it fetches the payload now. After an error, the applier starts a new machine,
 // which reaches the same entry again.
 func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at engine.Position) error {
-	a.state.begin(time.Now()) // a restore may take long: then a leader hands leadership over
+	a.state.beginLoad(at)
 	defer a.state.end()
 	if err := a.restoreStaged(hash, history, clock, at); err != nil {
 		return fmt.Errorf("restore of payload %x: %w", hash[:4], err)

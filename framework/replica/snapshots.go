@@ -109,7 +109,7 @@ func (a *applier) captureMachine(handover, pages bool) (fsm.Snapshot, error) {
 	if pages {
 		ctx = fsm.WithPages(ctx)
 	}
-	a.state.begin(time.Now())
+	a.state.begin(time.Now(), a.at)
 	end := a.timeCapture()
 	s, err := a.machine.Snapshot(ctx)
 	a.state.end()

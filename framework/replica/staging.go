@@ -57,14 +57,39 @@ func (s *shared) stage(ctx context.Context, r io.Reader, how trial) (hash [32]by
 	if how == onItsOwnMachine {
 		kind = staging.Accepted
 	}
-	info, hash, err := s.staged.PutBackup(ctx, kind, r, func(r io.Reader) error { return s.tryPayload(ctx, r, how) })
+	var machine string
+	info, hash, err := s.staged.PutBackup(ctx, kind, r, func(r io.Reader) (err error) {
+		machine, err = s.tryPayload(ctx, r, how)
+		return err
+	})
+	if err == nil && kind == staging.Restore {
+		s.staged.NoteTrial(hash, machine)
+	}
 	return hash, info.SnapshotReport, stagingError(err)
 }
 
 // StagePayload stores a payload fetched from another node, after checking it against
 // hash. The leader has already accepted the payload's version.
 func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) error {
-	return stagingError(g.a.staged.PutPayload(ctx, r, hash, func(r io.Reader) error { return g.a.tryPayload(ctx, r, afterTheLeader) }))
+	return stagingError(g.a.staged.PutPayload(ctx, r, hash, func(r io.Reader) error {
+		_, err := g.a.tryPayload(ctx, r, afterTheLeader)
+		return err
+	}))
+}
+
+// triedOn returns the machine that has loaded a staged payload. If the payload was staged before a restart, or
+// for another leader, it is tried now.
+func (g *Group) triedOn(ctx context.Context, hash [32]byte) (machine string, err error) {
+	if machine, ok := g.a.staged.TriedOn(hash); ok {
+		return machine, nil
+	}
+	f, err := g.OpenStaged(hash)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	machine, err = g.a.tryPayload(ctx, f, whateverItsVersion)
+	return machine, stagingError(err)
 }
 
 // stagingError adds "nothing was changed" to an error.
@@ -94,58 +119,58 @@ func (g *Group) OpenStaged(hash [32]byte) (io.ReadCloser, error) {
 const trialWait = 10 * time.Second
 
 // tryPayload restores a payload into a temporary machine. So a backup that cannot be
-// restored is refused before the group agrees on it.
-func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) error {
+// restored is refused before the group agrees on it. The result is the machine's statefile.ActiveMachine.Name.
+func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) (machine string, err error) {
 	if how == onItsOwnMachine && s.lacksState.Load() {
-		return nil // there is no state to lose, and no machine to compare with
+		return "", nil // there is no state to lose, and no machine to compare with
 	}
 	if s.aside.Load() { // there is no memory for a machine
 		if how == onItsOwnMachine || how == afterTheLeader {
-			return nil
+			return "", nil
 		}
-		return errAskAnother
+		return "", errAskAnother
 	}
 	wait, cancel := context.WithTimeout(ctx, trialWait)
 	defer cancel()
 	select { // the machine's name is known only after its start
 	case <-s.loaded:
 	case <-s.ctx.Done():
-		return engine.ErrStopped
+		return "", engine.ErrStopped
 	case <-wait.Done():
-		return engine.ErrMachineDown.Because("this replica's machine has not started yet, so the backup cannot be tried on it")
+		return "", engine.ErrMachineDown.Because("this replica's machine has not started yet, so the backup cannot be tried on it")
 	}
 	opened, machine := s.state.openedAs()
 	p, err := statefile.OpenPayload(r)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer p.Close()
 	if opened.Name != p.Info.MachineName {
-		return engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q", p.Info.MachineName, opened.Name)
+		return "", engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q", p.Info.MachineName, opened.Name)
 	}
 	if err := checkVersion(opened.Version, &p.Info); err != nil && how == onGroupsMachine {
-		return err
+		return "", err
 	}
 	if how == onItsOwnMachine {
 		machine = p.Info.Active.Name
 	}
 	dir, err := s.machineDirs.create(trialDirPrefix)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer s.machineDirs.abandon(dir)()
 	m, err := s.newMachine(ctx, machine)
 	if err != nil {
-		return fmt.Errorf("start a machine to try the backup on: %w", err)
+		return "", fmt.Errorf("start a machine to try the backup on: %w", err)
 	}
 	defer m.Close()
 	if _, err := m.Open(s.machineDirs.give(ctx, dir)); err != nil {
-		return fmt.Errorf("open a machine to try the backup on: %w", err)
+		return "", fmt.Errorf("open a machine to try the backup on: %w", err)
 	}
 	if err := restoreFrom(ctx, m, &p.Info, p, make([]byte, codec.HostHeadSize)); err != nil {
-		return engine.ErrInvalid.Because("the machine cannot restore this backup: %v", err)
+		return "", engine.ErrInvalid.Because("the machine cannot restore this backup: %v", err)
 	}
-	return nil
+	return machine, nil
 }
 
 // openOrFetch opens a payload that a restore entry names. If this replica has not stored

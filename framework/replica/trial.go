@@ -31,6 +31,20 @@ type Trial struct {
 	// ReplayAfter is the leader's [Group.ReplayBase]. It is only for Replay.
 	ReplayAfter engine.Position
 	service.UpgradeOptions
+
+	basis *codec.Basis // nil without Pin
+}
+
+// Pin is called on the leader before Run. Commit then returns ErrNotUpgraded if a restore or another upgrade
+// comes in between, because the trial says nothing about the state after those.
+func (t Trial) Pin(g *Group) (Trial, error) {
+	if err := g.a.checkGate(forCapture); err != nil { // a replay passes machines and histories that have ended
+		return t, err
+	}
+	t.basis = new(codec.Basis)
+	_, t.basis.Machine = g.a.state.openedAs()
+	_, _, _, t.basis.History = g.a.progress.get()
+	return t, nil
 }
 
 // Run returns ErrInvalid if the replica should not switch to the machine. A dry run returns that only if
@@ -64,6 +78,9 @@ func (t Trial) successor(s *shared) (to codec.Successor, err error) {
 	}
 	if t.Replay {
 		to.Replays, to.After, to.AcceptFrom = true, t.ReplayAfter, t.AcceptFrom
+	}
+	if s.allRead(level.TriedOn) {
+		to.TriedOn = t.basis
 	}
 	switch {
 	case t.Machine == "" || len(t.Machine) > service.MachineBytesMax:

@@ -37,6 +37,10 @@ import (
 //   - Every snapshot contains a.st.active. So a replica that starts from an older
 //     snapshot runs the old machine up to the upgrade, and a replica that starts from a
 //     newer snapshot runs the new machine at once.
+//
+// The entry names the machine and the history on which the new machine was tried. If the group has
+// others at that place, no replica gets ready. So such an upgrade too has an outcome in the log, and
+// those who only read the log need no second rule.
 
 // upgradeOutcome is whether the group switches machines.
 type upgradeOutcome uint8
@@ -83,19 +87,23 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 		return nil, nil // this upgrade is already done
 	}
 	ahead := outcomeScanner{log: a.stored, upgrade: at, next: at + 1}
+	untried := a.checkBasis(to.TriedOn)
+	aborted := cmp.Or(untried, error(engine.ErrNotUpgraded))
 	outcome, err := ahead.scan()
 	if err != nil || outcome == outcomeAbort {
-		return engine.ErrNotUpgraded, err
+		return aborted, err
 	}
 	defer a.ring.notify() // notify again: the wait for the outcome may have consumed a wake-up that was meant for the method "run"
 	defer a.state.upgrade.Store(nil)
-	next, err := a.prepareSuccessor(to, at, outcome == outcomePending)
-	if err != nil {
+	var next *successor
+	if untried != nil && outcome == outcomePending {
+		next = refusedSuccessor(untried)
+	} else if next, err = a.prepareSuccessor(to, at, outcome == outcomePending); err != nil {
 		return nil, err
 	}
 	if outcome, err = a.awaitUpgradeOutcome(&ahead, up, next, outcome); err != nil || outcome == outcomeAbort {
 		a.discardSuccessor(next)
-		return engine.ErrNotUpgraded, err
+		return aborted, err
 	}
 	if next.err != nil {
 		a.kept.Store(nil)
@@ -106,6 +114,19 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 	a.activate(next)
 	a.serve()
 	return nil, nil
+}
+
+// checkBasis returns an error if the group's state is no longer of the kind on which a successor was tried.
+func (a *applier) checkBasis(tried *codec.Basis) error {
+	const again = "nothing was changed. Upgrade again, which tries the machine on the present state"
+	switch {
+	case tried == nil:
+	case tried.Machine != a.st.active.Name:
+		return engine.ErrNotUpgraded.Because("the group has changed to machine %s since the trial; %s", a.st.active.Name, again)
+	case tried.History != a.history:
+		return engine.ErrNotUpgraded.Because("the group was restored or recovered since the trial; %s", again)
+	}
+	return nil
 }
 
 // awaitUpgradeOutcome returns the outcome of an upgrade from the log. After a commit
@@ -195,6 +216,13 @@ type successor struct {
 	err     error
 	done    chan struct{}
 	cancel  context.CancelFunc
+}
+
+// refusedSuccessor is one that has failed before it was started.
+func refusedSuccessor(why error) *successor {
+	s := &successor{err: why, done: make(chan struct{}), cancel: func() {}}
+	close(s.done)
+	return s
 }
 
 // discardSuccessor stops the preparation and removes the new machine with its data. It

@@ -37,6 +37,20 @@ func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uin
 	return r.Token.Number, err
 }
 
+// ConfirmedMachine, called on the leader, describes the machine that the group runs after all that was committed before
+// the call. Status can name an earlier one: a replay passes them all, and a leader may be behind its log, or deposed.
+func (g *Group) ConfirmedMachine(ctx context.Context) (service.MachineStatus, error) {
+	if err := g.barrier.awaitReadIndex(ctx); err != nil {
+		return service.MachineStatus{}, err
+	}
+	m := g.Status().Machine
+	if m.State != phaseRunning.String() && m.State != machineSlow {
+		return m, engine.ErrMachineDown.Because("the leader cannot tell which machine the group runs, because its own is %s: "+
+			"see 'diarchy group status %s'", m.State, g.cfg.Identity.Name)
+	}
+	return m, nil
+}
+
 // upgradeAttempt is what a replica that has led remembers of an upgrade that has no outcome yet.
 type upgradeAttempt struct {
 	at    engine.Position

@@ -199,6 +199,7 @@ func (r *mendedReplay) compare(old, mended []answer) {
 // A replayer is a Playback of the replica's own log, on the replica's machines.
 type replayer struct {
 	*Playback
+	export    *Export
 	removeDir func()
 	isMended  bool     // the mended machine stands for every machine that is started from now on
 	answers   []answer // of the last step
@@ -224,7 +225,7 @@ func (r *mendedReplay) play(ctx context.Context, x *Export, isMended bool) (*rep
 	if err != nil {
 		return nil, err
 	}
-	p := &replayer{removeDir: s.machineDirs.abandon(dir), isMended: isMended}
+	p := &replayer{export: x, removeDir: s.machineDirs.abandon(dir), isMended: isMended}
 	p.Playback, err = x.Play(ctx, PlaybackConfig{Dir: s.home.outside(dir), Machines: func(name string) (fsm.Factory, error) {
 		return func(ctx context.Context) (fsm.Machine, error) {
 			m, runs := &replayedMachine{in: p}, name
@@ -274,6 +275,9 @@ func (p *replayer) step(to engine.Position) (err error) {
 	switch kind, _ := codec.ControlOf(&p.next); {
 	case kind == codec.ControlUpgrade && p.isMended:
 		p.readNext()
+	case kind.Restores() && p.isMended: // it must be refused exactly if the group has refused it
+		p.a.st.active.Name = p.export.activeAt(p.next.Position)
+		_, err = p.Next()
 	case p.next.Kind == engine.KindControl:
 		_, err = p.Next()
 	default:

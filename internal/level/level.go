@@ -92,6 +92,9 @@ const (
 	Capturing = 5
 	// Deploys: the catalogue lists deployed programs, and nodes send them to each other.
 	Deploys = 5
+
+	// TriedOn: the entries of restores and upgrades name the machine that they were tried on.
+	TriedOn = 6
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -83,6 +83,7 @@ func sharedFormats(t *testing.T) (out []string) {
 		{"entry of eras", "framework/eras/reports.go", "beginData"},
 		{"flag of a session's opening", "framework/replica/callers.go", "openExtended"},
 		{"terms of a successor", "framework/replica/internal/codec/successor.go", "termsMark"},
+		{"basis of a successor", "framework/replica/internal/codec/successor.go", "basisMark"},
 		{"kv snapshot format", "fsm/kv/snapshot.go", "snapshotWithOwners"},
 		{"kv command", "fsm/kv/command.go", "OpPutInSession"},
 		{"kv command", "fsm/kv/command.go", "OpLock"},

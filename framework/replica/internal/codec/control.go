@@ -26,6 +26,7 @@ const (
 	ControlRecovered      Control = 15 // body: uvarint incarnation; see numbers.go of package replica; proposed only at level.NumbersJump or higher
 	ControlQuota          Control = 16 // body: see Quota.Append; proposed only at level.Quotas or higher
 	ControlGiveUp         Control = 17 // body: 16 bytes session id, uvarint number of the call, 8 bytes owner unless it is zero; proposed only at level.Callers or higher
+	ControlRestoreTried   Control = 19 // body: see Restore; proposed only at level.TriedOn or higher
 )
 
 // ControlOf returns the kind and the body of a control entry, and 0 for any other entry.
@@ -38,13 +39,6 @@ func ControlOf(e *engine.Entry) (Control, Decoder) {
 	d := Decoder{Rest: data}
 	kind := Control(d.Byte())
 	return kind, d
-}
-
-// RestoredBy returns the hash of the payload that an entry restores.
-func RestoredBy(e *engine.Entry) (hash [32]byte, restores bool) {
-	kind, d := ControlOf(e)
-	copy(hash[:], d.Take(len(hash)))
-	return hash, kind == ControlRestore || kind == ControlRestoreEmpty
 }
 
 // AppendOwner appends an owner, unless it is zero.

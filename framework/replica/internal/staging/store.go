@@ -26,13 +26,14 @@ type Store struct {
 	dir    string
 	mu     sync.Mutex
 	used   map[[32]byte]engine.Position // position of the newest restore entry with this payload
+	tried  map[[32]byte]string          // the machine that has last loaded this payload in a trial
 }
 
 const stagingTemp = "tmp-"
 
 // New makes the directory, and removes the temporary files of an earlier process. The budget may be nil.
 func New(fsys storage.FS, dir string, budget *Budget) (*Store, error) {
-	s := &Store{budget: budget, fs: fsys, dir: dir, used: map[[32]byte]engine.Position{}}
+	s := &Store{budget: budget, fs: fsys, dir: dir, used: map[[32]byte]engine.Position{}, tried: map[[32]byte]string{}}
 	if err := storage.MkdirAll(s.fs, s.dir, 0o700); err != nil {
 		return s, err
 	}
@@ -140,6 +141,21 @@ func (s *Store) NoteUse(hash [32]byte, at engine.Position) {
 	s.mu.Unlock()
 }
 
+// NoteTrial records that a machine has loaded a payload.
+func (s *Store) NoteTrial(hash [32]byte, machine string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tried[hash] = machine
+}
+
+// TriedOn returns what NoteTrial has recorded since the store was opened.
+func (s *Store) TriedOn(hash [32]byte) (machine string, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	machine, ok = s.tried[hash]
+	return machine, ok
+}
+
 // Remove removes a payload, even if a restore uses it.
 func (s *Store) Remove(hash [32]byte) { _ = s.fs.Remove(s.path(hash)) } // or else Prune does
 
@@ -184,6 +200,7 @@ func (s *Store) Prune(snapshot, first engine.Position) {
 		if kept++; kept > stagedKept && s.used[hash] <= snapshot && s.used[hash] < first {
 			_ = s.fs.Remove(filepath.Join(s.dir, f.Name()))
 			delete(s.used, hash)
+			delete(s.tried, hash)
 		}
 	}
 }

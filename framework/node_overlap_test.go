@@ -1,0 +1,291 @@
+package framework_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/raftengine"
+	"github.com/diarchy/diarchy/vsrengine"
+)
+
+// A hookedCall is a call of Apply or Restore into a machine "builtin:notes" or "builtin:notes2".
+type hookedCall struct {
+	node, machine, method string
+	number                uint64 // of the state that is loaded, or of the first command
+	commands              int
+}
+
+// hookedGroup is a group "notes" on three nodes, whose machines call the test's function first.
+type hookedGroup struct {
+	*rig
+	leader    *rigNode
+	followers []*rigNode
+
+	refusesSnapshots atomic.Bool // only those that are for no upgrade
+
+	mu   sync.Mutex
+	hook func(context.Context, hookedCall) error
+}
+
+func withHookedGroup(t *testing.T, test func(*testing.T, *hookedGroup)) {
+	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := &hookedGroup{rig: newRig(t, driver)}
+				g.tune = func(c *NodeConfig) {
+					c.Machines = func(_, machine string) (fsm.Factory, error) {
+						return func(context.Context) (fsm.Machine, error) {
+							return &hookedNotes{group: g, node: c.Name, machine: machine}, nil
+						}, nil
+					}
+				}
+				nodes := g.form(3)
+				g.atLevel(level.Max, nodes...)
+				g.create(nodes[0], "notes", 3)
+				g.propose(nodes[0], "notes", "saved")
+				g.leader, g.followers, _ = hosts(t, g.rig, nodes, "notes")
+				test(t, g)
+			})
+		})
+	}
+}
+
+func (g *hookedGroup) on(hook func(context.Context, hookedCall) error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.hook = hook
+}
+
+func (g *hookedGroup) call(ctx context.Context, c hookedCall) error {
+	g.mu.Lock()
+	hook := g.hook
+	g.mu.Unlock()
+	if hook == nil {
+		return nil
+	}
+	return hook(ctx, c)
+}
+
+// backUp saves the state "saved", and goes on to "saved later".
+func (g *hookedGroup) backUp() []byte {
+	var b bytes.Buffer
+	_, err := g.leader.Backup(g.ctx(time.Minute), "notes", &b)
+	g.must(err)
+	g.propose(g.leader, "notes", "later")
+	return b.Bytes()
+}
+
+func (g *hookedGroup) restore(through *rigNode, backup []byte) error {
+	_, err := through.Restore(g.ctx(5*time.Minute), "notes", bytes.NewReader(backup), service.RestoreOptions{})
+	return err
+}
+
+func (g *hookedGroup) upgrade(through *rigNode, machine string) (service.UpgradeReport, error) {
+	return through.UpgradeWith(g.ctx(5*time.Minute), "notes", machine, service.UpgradeOptions{})
+}
+
+func (g *hookedGroup) status(n *rigNode) service.ReplicaStatus {
+	s, _ := n.LocalStatus("notes")
+	return s
+}
+
+func (g *hookedGroup) allHave(state string) {
+	g.t.Helper()
+	for _, n := range append(g.followers, g.leader) {
+		g.eventually(n.name+" has the state "+state, func() bool {
+			a, err := n.Query(g.ctx(time.Second), "notes", ReadQuery{Consistency: Stale, NoForward: true})
+			return err == nil && string(a.Value) == state && g.status(n).Machine.State == "running"
+		})
+	}
+}
+
+type hookedNotes struct {
+	notes
+	group         *hookedGroup
+	node, machine string
+}
+
+func (m *hookedNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	if err := m.group.call(ctx, hookedCall{m.node, m.machine, "apply", b.Entries[0].Index, len(b.Entries)}); err != nil {
+		return err
+	}
+	return m.notes.Apply(ctx, b, results)
+}
+
+func (m *hookedNotes) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader) error {
+	if err := m.group.call(ctx, hookedCall{m.node, m.machine, "restore", info.Index, 0}); err != nil {
+		return err
+	}
+	return m.notes.Restore(ctx, info, r)
+}
+
+func (m *hookedNotes) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
+	if _, handover := fsm.HandoverOf(ctx); !handover && m.group.refusesSnapshots.Load() {
+		return nil, fsm.ErrUnsavable
+	}
+	return m.notes.Snapshot(ctx)
+}
+
+// loadsAfterTrial is true once the group has agreed on a restore, because the numbers then jump.
+func (c hookedCall) loadsAfterTrial() bool { return c.method == "restore" && c.number > 1<<40 }
+
+func TestRestoreThatLoadsForLongSucceeds(t *testing.T) {
+	for name, c := range map[string]struct {
+		leaderLoads time.Duration
+		handsOver   bool
+	}{"the leader loads a little longer": {5 * time.Second, false}, "the leader loads much longer": {time.Minute, true}} {
+		t.Run(name, func(t *testing.T) {
+			withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+				backup, term := g.backUp(), g.status(g.leader).Term
+				g.on(func(ctx context.Context, call hookedCall) error {
+					if call.loadsAfterTrial() && call.node == g.leader.name {
+						notify.Sleep(ctx, c.leaderLoads)
+						if m := g.status(g.leader).Machine; m.State != "starting" {
+							t.Errorf("the machine that loads is %s", m.State)
+						}
+					} else if call.loadsAfterTrial() {
+						notify.Sleep(ctx, 3*time.Second)
+					}
+					return nil
+				})
+				g.must(g.restore(g.followers[0], backup))
+				if moved := g.status(g.leader).Term != term; moved != c.handsOver {
+					t.Errorf("the leadership has moved: %v", moved)
+				}
+				g.allHave("saved")
+			})
+		})
+	}
+}
+
+// The leader hands over because of the command before the restore.
+func TestRestoreOutlivesAHandOver(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		backup, term, entered := g.backUp(), g.status(g.leader).Term, make(chan struct{})
+		g.on(func(ctx context.Context, c hookedCall) error {
+			if c.method == "apply" && c.node == g.leader.name {
+				close(entered)
+				notify.Sleep(ctx, 10*time.Second)
+			}
+			return nil
+		})
+		go func() { _, _ = g.leader.Propose(t.Context(), "notes", Command{Data: []byte("slow")}) }()
+		<-entered
+		if g.must(g.restore(g.leader, backup)); g.status(g.leader).Term == term {
+			t.Error("the leadership has not moved")
+		}
+		g.allHave("saved")
+	})
+}
+
+func TestLeadershipStaysAmongEquallySlowMachines(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		term := g.status(g.leader).Term
+		g.on(func(ctx context.Context, c hookedCall) error {
+			each := []time.Duration{1100, 1500, 3000}[c.number%3] * time.Millisecond
+			if c.node != g.leader.name {
+				each -= each / 4
+			}
+			notify.Sleep(ctx, each*time.Duration(c.commands))
+			return nil
+		})
+		for range 12 {
+			_, err := g.leader.Propose(g.ctx(time.Minute), "notes", Command{Data: []byte("import")})
+			g.must(err)
+		}
+		if now := g.status(g.leader).Term; now != term {
+			t.Errorf("the term has risen from %d to %d", term, now)
+		}
+	})
+}
+
+func TestRestoreDuringAnUpgrade(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		backup := g.backUp()
+		g.on(func(ctx context.Context, c hookedCall) error {
+			if c.method != "restore" || c.machine != "builtin:notes2" {
+				return nil
+			}
+			if notify.Sleep(ctx, 5*time.Second); c.number != 2 {
+				return errors.New("the new version cannot load the backup")
+			}
+			return nil
+		})
+		upgraded := make(chan error, 1)
+		go func() { _, err := g.upgrade(g.leader, "builtin:notes2"); upgraded <- err }()
+		g.eventually("the upgrade is in the log", func() bool { return g.status(g.leader).Machine.Upgrade != nil })
+		if err := g.restore(g.followers[0], backup); HappenedOf(err) != No || !strings.Contains(err.Error(), "an upgrade has come in between") {
+			t.Errorf("the restore: %v", err)
+		}
+		g.must(<-upgraded)
+		g.allHave("saved later")
+	})
+}
+
+func TestRestoreDuringTheTrialOfAnUpgrade(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		backup, trying, restored := g.backUp(), make(chan struct{}, 8), make(chan struct{})
+		g.on(func(_ context.Context, c hookedCall) error {
+			if c.machine == "builtin:notes2" && c.node != g.leader.name {
+				trying <- struct{}{}
+				<-restored
+			}
+			return nil
+		})
+		upgraded := make(chan error, 1)
+		go func() { _, err := g.upgrade(g.leader, "builtin:notes2"); upgraded <- err }()
+		<-trying
+		err := g.restore(g.leader, backup)
+		close(restored)
+		g.must(err)
+		if err := <-upgraded; !errors.Is(err, ErrNotUpgraded) || !strings.Contains(err.Error(), "restored") {
+			t.Errorf("the upgrade: %v", err)
+		}
+		g.allHave("saved")
+	})
+}
+
+// The group has gone from version 1 to 2, and its only replica replays that. So for a while it shows version 1.
+func TestUpgradeDoesNotBelieveAReplay(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		n := g.leader
+		_, err := n.CreateGroup(g.ctx(time.Minute), GroupSpec{Name: "alone", Machine: "builtin:notes", Nodes: []NodeID{n.id}, Replicas: 1})
+		g.must(err)
+		g.propose(n, "alone", "a")
+		g.on(func(ctx context.Context, c hookedCall) error {
+			if c.method == "apply" && c.commands == 1 && c.number == 1 {
+				notify.Sleep(ctx, 20*time.Second)
+			}
+			return nil
+		})
+		g.refusesSnapshots.Store(true)
+		_, err = n.UpgradeWith(g.ctx(time.Minute), "alone", "builtin:notes2", service.UpgradeOptions{})
+		g.must(err)
+		g.stop(n.name)
+		n = g.start(n.name)
+		g.eventually("the leader shows the first machine", func() bool {
+			s, _ := n.LocalStatus("alone")
+			return s.Role == "leader" && s.Machine.Version != "" && s.Machine.Machine == "builtin:notes"
+		})
+		g.refusesSnapshots.Store(false)
+		_, err = n.UpgradeWith(g.ctx(time.Minute), "alone", "builtin:notes", service.UpgradeOptions{})
+		g.must(err)
+		g.propose(n, "alone", "b")
+		if s, _ := n.LocalStatus("alone"); s.Machine.Machine != "builtin:notes" {
+			t.Errorf("the upgrade has succeeded, and the group runs %s", s.Machine.Machine)
+		}
+	})
+}

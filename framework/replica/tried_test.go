@@ -1,0 +1,154 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+func atLevel(l int) func(*rig) {
+	return func(r *rig) { r.cfg.ClusterLevel = func() int { return l } }
+}
+
+func (r *rig) expectRefusal(err, want error, words string) {
+	r.t.Helper()
+	if !errors.Is(err, want) || engine.HappenedOf(err) != engine.No || !strings.Contains(err.Error(), words) {
+		r.t.Fatalf("got %v, want a refusal with %q", err, words)
+	}
+}
+
+// The upgrade is in the log and waits for its outcome, so the backup is still tried on the old machine.
+func TestRestoreBehindAnUpgradeIsRefused(t *testing.T) {
+	for _, l := range []int{level.TriedOn - 1, level.TriedOn} {
+		synctest.Test(t, func(t *testing.T) {
+			archive := archiveOf(t, 5)
+			v := newTwoVersions(t, atLevel(l))
+			v.expectAdd(1, 1)
+			v.must(v.g.proposer.followLevel(t.Context()))
+			v.engine.FailSnapshots(errors.New("so that a restart replays the restore"))
+			_, unblock := v.second.block("restore", false)
+			upgraded, restored := make(chan error), make(chan error)
+			go func() { upgraded <- v.upgrade() }()
+			synctest.Wait()
+			hash := v.stagedFrom(archive)
+			go func() { restored <- v.restore(t.Context(), hash) }()
+			synctest.Wait()
+			unblock()
+			v.must(<-upgraded)
+			v.expectRefusal(<-restored, engine.ErrInvalid, "an upgrade has come in between")
+			v.close()
+			v.open()
+			if got := v.sum(); got != 1 {
+				t.Errorf("level %d: the sum is %d after a replay", l, got)
+			}
+			if v.must(v.restore(t.Context(), v.stagedFrom(archive))); v.sum() != 5 {
+				t.Errorf("level %d: the sum is %d after the second restore", l, v.sum())
+			}
+		})
+	}
+}
+
+func TestPayloadFromBeforeARestartIsTriedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newTwoVersions(t, atLevel(level.TriedOn))
+		hash := v.stagedFrom(archiveOf(t, 5))
+		v.must(v.upgrade())
+		v.close()
+		v.open()
+		v.expectAdd(1, 2)
+		v.second.failRestores(errors.New("a unique index"))
+		v.expectRefusal(v.restore(t.Context(), hash), engine.ErrInvalid, "a unique index")
+		v.second.failRestores(nil)
+		if v.must(v.restore(t.Context(), hash)); v.sum() != 5 {
+			t.Errorf("the sum is %d", v.sum())
+		}
+	})
+}
+
+func (s *sumShared) failRestores(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.restoreErr = err
+}
+
+func TestUpgradeIsRefusedAfterAnotherChange(t *testing.T) {
+	for words, between := range map[string]func(*spoiling) error{
+		"was restored":             func(s *spoiling) error { return s.restore(s.t.Context(), s.stagedFrom(archiveOf(s.t.(*testing.T), 1))) },
+		"changed to machine other": func(s *spoiling) error { return s.upgradeTo("other") },
+	} {
+		withSpoiling(t, staysIntact, func(t *testing.T, s *spoiling) {
+			s.mustAdd(1, service.Session{})
+			s.engine.FailSnapshots(errors.New("so that a restart replays the upgrade"))
+			trial, err := Trial{Machine: "mended"}.Pin(s.g)
+			s.must(err)
+			s.must(between(s))
+			runs := s.g.Status().Machine.Machine
+			_, err = trial.Commit(t.Context(), s.g, 0)
+			s.expectRefusal(err, engine.ErrNotUpgraded, words)
+			s.restart()
+			if m := s.g.Status().Machine; m.Machine != runs || m.State != "running" {
+				t.Errorf("after a replay: %+v", m)
+			}
+			trial, err = trial.Pin(s.g)
+			s.must(err)
+			s.mustAdd(1, service.Session{}) // commands may come in between
+			_, err = trial.Commit(t.Context(), s.g, 0)
+			s.must(err)
+		})
+	}
+}
+
+// The mended machine stands for all machines of the replay, whichever a restore names.
+func TestMendedReplayRestoresWhatTheGroupHas(t *testing.T) {
+	for _, after := range []engine.Position{0, 2} {
+		withSpoiling(t, staysIntact, func(t *testing.T, s *spoiling) {
+			s.mustAdd(1, service.Session{})
+			s.engine.FailSnapshots(errors.New("so that the replay begins at the start"))
+			refused := s.stagedFrom(archiveOf(t, 3))
+			s.must(s.upgradeTo("other"))
+			s.must(s.restore(t.Context(), s.stagedFrom(archiveOf(t, 5))))
+			s.expectRefusal(s.restore(t.Context(), refused), engine.ErrInvalid, "tried on machine first")
+			to := Trial{Machine: "mended", ReplayAfter: after, UpgradeOptions: service.UpgradeOptions{Replay: true}, CompareFields: true}
+			_, _, err := to.Run(t.Context(), s.g)
+			s.must(err)
+			if _, err := to.Commit(t.Context(), s.g, 0); err != nil || s.sum() != 5 {
+				t.Errorf("a replay after position %d: the sum is %d, %v", after, s.sum(), err)
+			}
+		})
+	}
+}
+
+func TestEarlierLevelsGetNoEntryThatNamesItsTrial(t *testing.T) {
+	withSpoiling(t, staysIntact, func(t *testing.T, s *spoiling) {
+		s.close()
+		s.level.Store(level.TriedOn - 1)
+		s.open()
+		s.mustAdd(1, service.Session{})
+		s.engine.FailSnapshots(errors.New("so that the log stays"))
+		s.must(s.restore(t.Context(), s.stagedFrom(archiveOf(t, 1))))
+		trial, err := Trial{Machine: "mended"}.Pin(s.g)
+		s.must(err)
+		_, err = trial.Commit(t.Context(), s.g, time.Second)
+		s.must(err)
+		entries, _, err := s.g.Entries(1, 1<<20)
+		s.must(err)
+		found := 0
+		for i := range entries {
+			kind, _ := codec.ControlOf(&entries[i])
+			if kind == codec.ControlRestore || bytes.HasSuffix(entries[i].Data, encodeUpgrade(codec.Successor{Machine: "mended"}, time.Second)) {
+				found++
+			}
+		}
+		if found != 2 {
+			t.Errorf("%d of the two entries have the former format", found)
+		}
+	})
+}
