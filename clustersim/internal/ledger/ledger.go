@@ -89,6 +89,7 @@ type Ledger struct {
 	spoiled    *Spoiling                // nil while all snapshots work
 
 	lengthenings []*lengthening
+	loadings     []*Loading
 }
 
 // New returns an empty ledger, which reports a failed check to the function.

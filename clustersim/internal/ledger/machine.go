@@ -190,6 +190,9 @@ func (m *Machine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reade
 		return err
 	}
 	serial := first.Serial
+	if err := m.spendLoad(ctx, serial, info.Index); err != nil {
+		return err
+	}
 	info.Version, info.Size = kv.Version, -1
 	if err := m.sides.restore(ctx, info, io.LimitReader(r, int64(first.SideBytes))); err != nil {
 		return err

@@ -34,7 +34,8 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 }
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
-	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o), planted)
+	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
+		operator.OverlapKinds(o), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -49,6 +50,7 @@ func Counters() []string {
 	names = append(names, operator.DivergenceTried, operator.FormerBuildTried, operator.AcceptTried, operator.CapturesTried)
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, operator.RewindCounters()...)
+	names = append(names, operator.OverlapCounters()...)
 	names = append(names, clients.Counters()...)
 	return names
 }
@@ -103,6 +105,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Diverge,
 		op.Spoil,
 		op.Capture,
+		op.Overlap,
 		op.Throw,
 		op.Wait,
 		op.Rehearse,
