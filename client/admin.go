@@ -237,9 +237,16 @@ func (g *Group) Accept(ctx context.Context) error {
 
 // Skip unblocks a group whose state machine crashes on a command: the group continues
 // without that command. Pass the command's number, which is MachineStatus.Halted in Status.
-// If the answer is lost, retry; the command is skipped only once.
+// If the answer is lost, retry; the command is skipped only once. The skip is refused without proof
+// that no client has been told of the command, as while a member of the group does not answer.
 func (g *Group) Skip(ctx context.Context, at uint64) error {
 	_, err := unary(ctx, g.c, false, &pb.ResolveRequest{Group: g.name, At: at, Skip: true}, pb.DiarchyClient.Resolve)
+	return err
+}
+
+// SkipAcceptingLoss is Skip without the proof. An acknowledged write may be lost.
+func (g *Group) SkipAcceptingLoss(ctx context.Context, at uint64) error {
+	_, err := unary(ctx, g.c, false, &pb.ResolveRequest{Group: g.name, At: at, Skip: true, AcceptLoss: true}, pb.DiarchyClient.Resolve)
 	return err
 }
 

@@ -224,6 +224,10 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 			return r.info().OnCrash == service.Skip
 		},
 		AskPeer: func(ctx context.Context, peer engine.NodeID) { r.others.AskReplica(ctx, id, peer); r.room.Publish() },
+		FreshPeerState: func(ctx context.Context, peer engine.NodeID) (service.ReplicaStatus, bool) {
+			return r.others.FreshReplica(ctx, id, peer)
+		},
+		NameOf: func(node engine.NodeID) string { return r.views.Get().State.NameOf(node) },
 		FetchPayload: func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
 			return r.others.FetchPayload(ctx, id, from, hash)
 		},

@@ -127,3 +127,29 @@ func TestHaltedGroupIsUpgradedThroughAnyNode(t *testing.T) {
 		})
 	})
 }
+
+// The node that has stopped was heard a moment ago, and that must not count.
+func TestSkipWithoutAMemberNeedsConsentThroughAnyNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		r.tune = func(c *NodeConfig) {
+			c.Machines = func(string, string) (fsm.Factory, error) {
+				return func(context.Context) (fsm.Machine, error) { return &crashingNotes{}, nil }, nil
+			}
+		}
+		nodes := r.form(3)
+		r.create(nodes[0], "orders", 3)
+		_, _ = nodes[1].Propose(r.ctx(15*time.Second), "orders", Command{Data: []byte("deadly")})
+		r.eventually("all are halted", func() bool {
+			return !slices.ContainsFunc(nodes, func(n *rigNode) bool { s, _ := n.LocalStatus("orders"); return s.Machine.State != "halted" })
+		})
+		followers := slices.DeleteFunc(nodes, func(n *rigNode) bool { s, _ := n.LocalStatus("orders"); return s.Role == "leader" })
+		r.stop(followers[0].name)
+		err := followers[1].ResolveDropping(r.ctx(time.Minute), "orders", Resolution{At: 1, Skip: true}, nil)
+		if !errors.Is(err, ErrConflict) || !strings.Contains(err.Error(), "node "+followers[0].name+" does not answer") {
+			t.Fatal(err)
+		}
+		r.must(followers[1].ResolveDropping(r.ctx(time.Minute), "orders", Resolution{At: 1, Skip: true, AcceptLoss: true}, nil))
+		r.propose(followers[1], "orders", "after")
+	})
+}

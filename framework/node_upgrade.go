@@ -214,7 +214,9 @@ func (n *Node) ResolveDropping(ctx context.Context, group string, r service.Reso
 		},
 		func(p *peer.Peer) (struct{}, error) {
 			ctx, sent := peer.WatchSent(ctx)
-			_, err := p.Resolve(ctx, &peerpb.ResolveRequest{Group: t.info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: fields})
+			_, err := p.Resolve(ctx, &peerpb.ResolveRequest{
+				Group: t.info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: fields, AcceptLoss: r.AcceptLoss,
+			})
 			return struct{}{}, peer.CallError(p.Node, err, true, sent.Load())
 		})
 	return n.router.clientError(err)

@@ -192,7 +192,8 @@ func (s *peerService) Member(ctx context.Context, q *peerpb.MemberRequest) (*pee
 // Resolve implements peerpb.PeerServer.
 func (s *peerService) Resolve(ctx context.Context, q *peerpb.ResolveRequest) (*peerpb.Empty, error) {
 	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
-		return s.coordinator.resolve(ctx, engine.UUID(q.Group), g, service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade}, q.DropFields)
+		r := service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade, AcceptLoss: q.AcceptLoss}
+		return s.coordinator.resolve(ctx, engine.UUID(q.Group), g, r, q.DropFields)
 	})
 }
 

@@ -40,7 +40,7 @@ func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun b
 }
 
 func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (_ *pb.ResolveResponse, err error) {
-	r := service.Resolution{At: m.At, Skip: m.Skip, Upgrade: m.Upgrade}
+	r := service.Resolution{At: m.At, Skip: m.Skip, Upgrade: m.Upgrade, AcceptLoss: m.AcceptLoss}
 	if u, ok := p.svc.(service.Upgrader); ok {
 		err = u.ResolveDropping(ctx, m.Group, r, m.DropFields)
 	} else {

@@ -5944,7 +5944,10 @@ type ResolveRequest struct {
 	// GroupSpec.machine. Set either this or skip.
 	Upgrade string `protobuf:"bytes,4,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
 	// As in UpgradeRequest.
-	DropFields    []string `protobuf:"bytes,5,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
+	DropFields []string `protobuf:"bytes,5,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
+	// Skip although a client may have been told of the command, as while a member does
+	// not answer. An acknowledged write may then be lost.
+	AcceptLoss    bool `protobuf:"varint,6,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6012,6 +6015,13 @@ func (x *ResolveRequest) GetDropFields() []string {
 		return x.DropFields
 	}
 	return nil
+}
+
+func (x *ResolveRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
 }
 
 type ResolveResponse struct {
@@ -9234,14 +9244,16 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0fRebuildResponse\"%\n" +
 	"\rAcceptRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x10\n" +
-	"\x0eAcceptResponse\"\x85\x01\n" +
+	"\x0eAcceptResponse\"\xa6\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
 	"\x04skip\x18\x03 \x01(\bR\x04skip\x12\x18\n" +
 	"\aupgrade\x18\x04 \x01(\tR\aupgrade\x12\x1f\n" +
 	"\vdrop_fields\x18\x05 \x03(\tR\n" +
-	"dropFields\"\x11\n" +
+	"dropFields\x12\x1f\n" +
+	"\vaccept_loss\x18\x06 \x01(\bR\n" +
+	"acceptLoss\"\x11\n" +
 	"\x0fResolveResponse\"+\n" +
 	"\x13TakeSnapshotRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\xc7\x02\n" +

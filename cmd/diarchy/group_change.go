@@ -210,7 +210,7 @@ func groupRebuildCommand() *cobra.Command {
 
 func groupResolveCommand() *cobra.Command {
 	var at uint64
-	var skip bool
+	var skip, acceptLoss bool
 	var drop []string
 	var plugin string
 	cmd := &cobra.Command{
@@ -221,12 +221,17 @@ func groupResolveCommand() *cobra.Command {
 			"With --skip no replica executes the command: its sender gets an error, and the group\n" +
 			"continues with the next one. With --upgrade the group switches to another version of\n" +
 			"the state machine, which then executes the command. Every replica tests that first;\n" +
-			"if a test fails, nothing changes.",
+			"if a test fails, nothing changes.\n\n" +
+			"A skip needs proof that no client has been told of the command, for which every member\n" +
+			"must answer. Without it, the skip is refused unless you add --i-accept-loss.",
 		Example: "  diarchy group status orders\n  diarchy group resolve orders --at 1042 --skip\n" +
 			"  diarchy group resolve orders --at 1042 --upgrade orders@1.3.1", Args: exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if at == 0 || skip == (plugin != "") {
 				return usagef("expected --at N and either --skip or --upgrade NAME@VERSION ('diarchy group status %s' shows N)", args[0])
+			}
+			if acceptLoss && !skip {
+				return usagef("--i-accept-loss goes only with --skip")
 			}
 			return call(cmd, func(ctx context.Context, t *target) error {
 				if plugin != "" {
@@ -236,7 +241,11 @@ func groupResolveCommand() *cobra.Command {
 					return done(cmd, map[string]any{"group": args[0], "at": at, "plugin": plugin}, "group %s switches to %s at command %d", args[0], plugin, at)
 				}
 				before, _ := t.Group(args[0]).Status(ctx) // only for the wording
-				if err := t.Group(args[0]).Skip(ctx, at); err != nil {
+				decide := t.Group(args[0]).Skip
+				if acceptLoss {
+					decide = t.Group(args[0]).SkipAcceptingLoss
+				}
+				if err := decide(ctx, at); err != nil {
 					return err
 				}
 				return done(cmd, map[string]any{"group": args[0], "skipped": at}, "group %s skipped %s", args[0], culpritText(before, at))
@@ -246,6 +255,7 @@ func groupResolveCommand() *cobra.Command {
 	cmd.Flags().Uint64Var(&at, "at", 0, "number of the command ('group status' shows it)")
 	dropFieldFlag(cmd, &drop)
 	cmd.Flags().BoolVar(&skip, "skip", false, "continue without the command")
+	cmd.Flags().BoolVar(&acceptLoss, "i-accept-loss", false, "skip although the command may have been acknowledged")
 	cmd.Flags().StringVar(&plugin, "upgrade", "", "execute the command with this version of the state machine: NAME@VERSION of a plugin block")
 	return cmd
 }

@@ -80,7 +80,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The machine of group {{ $labels.group }} is halted'
-          description: 'A command crashes the state machine on {{ $labels.instance }}. An operator has to decide about it.'
+          description: 'A command crashes the state machine on {{ $labels.instance }}. diarchy status says whether the node is to blame, or an operator has to decide.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-command-crashes-the-machine
       - alert: DiarchyCommandsSkipped
         expr: 'sum by (job, group) (increase(diarchy_commands_skipped_total[15m])) > 0'

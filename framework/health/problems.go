@@ -232,50 +232,6 @@ func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
 	}
 }
 
-// checkHalted says what to do about a command that crashes the machines of a group.
-func (e *examination) checkHalted() {
-	var at *service.HaltedCommand
-	var nodes []string
-	for i := range e.Replicas {
-		// In any other state, the machine has not reached the command yet, or the group has decided about it.
-		// Damage is not the command's fault, so no skip must be advised for it.
-		if m := &e.Replicas[i].Machine; m.Halted != nil && m.State == "halted" && !hasDamagedDatabase(m) {
-			at, nodes = m.Halted, append(nodes, e.Replicas[i].Name)
-		}
-	}
-	isSymptom := func(p service.Problem) bool {
-		return p.Name == nameOf(service.MachineDown) && slices.Contains(nodes, p.Node)
-	}
-	deployed, deploy := service.IsDeployed(e.group.Machine), "diarchy deploy PATH --group "+e.Name
-	switch {
-	case at == nil:
-	case slices.ContainsFunc(e.Replicas, at.PassedBy):
-		e.add(service.Warning, "halted-on-some", "", "%s kills the machine on some replicas but not on others: look for a difference between their nodes (memory, versions), not at the command", at.What())
-	case at.ByNewBuild:
-		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: a new build of its machine dies on %s, which was in the log before it. "+
-			"Put the former build back and restart the node, which loses nothing. A skip may undo what clients were told", at.What()),
-			". If the former build is gone, '%s' goes on with a mended one", e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION"))
-	case at.Tick:
-		upgrade := e.command("resolve", "--at", fmt.Sprint(at.Number), "--upgrade NAME@VERSION")
-		if deployed {
-			upgrade = deploy
-		}
-		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, a time update", at.What()),
-			"; '%s' switches to another version", upgrade)
-	default:
-		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s", at.What())
-		mention(p, "; check the command, then run '%s' to continue without it", e.command("resolve", "--at", fmt.Sprint(at.Number), "--skip"))
-		if deployed {
-			mention(p, ", or '%s' to execute it with a mended build", deploy)
-		} else {
-			p.Text += ", or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the machine"
-		}
-		if e.OnCrash != service.Skip {
-			p.Text += fmt.Sprintf("; after '%s' the group skips later commands that throw by itself", e.command("on-crash", "skip"))
-		}
-	}
-}
-
 // checkRoom takes a text of DescribeShortage, which is all that a leader reports. The problem covers
 // that of the node.
 func (e *examination) checkRoom(shortage string) {

@@ -2409,6 +2409,7 @@ type ResolveRequest struct {
 	Skip          bool                   `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
 	Upgrade       string                 `protobuf:"bytes,4,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
 	DropFields    []string               `protobuf:"bytes,5,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
+	AcceptLoss    bool                   `protobuf:"varint,6,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2476,6 +2477,13 @@ func (x *ResolveRequest) GetDropFields() []string {
 		return x.DropFields
 	}
 	return nil
+}
+
+func (x *ResolveRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
 }
 
 type PayloadRequest struct {
@@ -3003,14 +3011,16 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\rAcceptRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"(\n" +
 	"\x10TakeStateRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\fR\x05group\"\x85\x01\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\"\xa6\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
 	"\x04skip\x18\x03 \x01(\bR\x04skip\x12\x18\n" +
 	"\aupgrade\x18\x04 \x01(\tR\aupgrade\x12\x1f\n" +
 	"\vdrop_fields\x18\x05 \x03(\tR\n" +
-	"dropFields\":\n" +
+	"dropFields\x12\x1f\n" +
+	"\vaccept_loss\x18\x06 \x01(\bR\n" +
+	"acceptLoss\":\n" +
 	"\x0ePayloadRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\"8\n" +

@@ -132,6 +132,8 @@ type shared struct {
 	skipped       atomic.Pointer[[]uint64] // replicatedState.skipped
 	lastSkip      atomic.Pointer[service.SkippedCommand]
 	putOff        putOffReads
+	retries       retries
+	departure     departure
 
 	captures       captures
 	newestSnapshot atomic.Pointer[cadence.Snapshot] // never nil, and never modified
@@ -236,6 +238,8 @@ func (a *applier) awaitWork() bool {
 	if a.machine != nil {
 		if ended = a.opened.Lost; a.skips.now.waits() || a.audit.OnProbation() {
 			retry = time.After(leadEvery) // nothing announces that a term has ended, or that the log was cut
+		} else if due, ok := a.retries.next(); ok {
+			retry = time.After(max(time.Until(due), leadEvery)) // it may be held back
 		} else if f := a.state.unsaved.last.Load(); f != nil {
 			retry = time.After(max(f.untilRetry(a.runningSince), time.Second)) // it may be overdue, as while the machine is halted
 		}
@@ -280,7 +284,7 @@ func (a *applier) advance(t taken) []engine.Entry {
 			return nil
 		}
 		t = taken{behind: true, through: t.through}
-	} else if a.state.phase() == Halted && !a.resumeIfDecided() || a.mustWait() {
+	} else if a.state.phase() == Halted && !a.resumeHalted() || a.mustWait() {
 		return nil
 	}
 	end := t.through

@@ -177,6 +177,7 @@ func (c *consensus) change(ctx context.Context, change engine.Change, basedOn ui
 }
 
 func (c *consensus) transfer(ctx context.Context, to engine.NodeID) error {
+	defer c.shared.leave(ctx)()
 	return c.log.Transfer(ctx, to)
 }
 

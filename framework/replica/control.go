@@ -104,10 +104,13 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		if refusal, err = a.poison.Check(s, at, a.st.skippedAt, a.st.switchedAt); err != nil && s.Threw {
+		if refusal, err = a.poison.Check(s, at, a.st.skippedAt, a.st.switchedAt); err != nil {
 			err = a.undoCommand(s, at, err)
 		}
 		return refusal, err
+	case codec.ControlHandoverNote: // poison.Decider has read it, if a command before it has thrown
+		a.departure.notedAt.Store(uint64(at))
+		return nil, nil
 	}
 	return nil, unknownEntry(at, errUnknownControl)
 }

@@ -41,6 +41,7 @@
 //	digests    finds replicas that diverge       compare.go collects, quarantine.go acts; builds.go audits a replay
 //	turns      shares a node among heavy groups  consensus.go
 //
+// halt_retry.go tries a halted command again if the node was to blame, and skip_handover.go lets the next leader skip.
 // outputs.go passes a machine's events and later answers on, and early.go holds those that arrive before their
 // command or tick has ended. retained.go owns all that outlives a machine. reload.go restarts a lost machine,
 // trial.go tries another version of it, upgrade.go switches to that, and aside.go closes it to spare memory.

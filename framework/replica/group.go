@@ -116,6 +116,10 @@ type GroupConfig struct {
 	// AskPeer asks another replica for its status, which PeerState then returns. May be
 	// nil.
 	AskPeer func(context.Context, engine.NodeID)
+	// FreshPeerState asks another replica for its status, and returns false without an answer. nil means PeerState.
+	FreshPeerState func(context.Context, engine.NodeID) (service.ReplicaStatus, bool)
+	// NameOf returns a node's name, for messages. nil means its id.
+	NameOf func(engine.NodeID) string
 	// FetchPayload gets a staged backup from another node. May be nil.
 	FetchPayload func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error)
 	// Borrow calls Group.Lend on another node. It is only used together with PeerState. If it is nil, a
@@ -195,6 +199,9 @@ func (c *GroupConfig) WithDefaults() {
 	}
 	if c.SnapshotBytes == nil {
 		c.SnapshotBytes = func() int64 { return 0 }
+	}
+	if c.NameOf == nil {
+		c.NameOf = func(id engine.NodeID) string { return string(id) }
 	}
 	if c.SkipsCrashes == nil {
 		c.SkipsCrashes = func() bool { return false }

@@ -41,6 +41,7 @@ func (g *Group) Close(ctx context.Context) error {
 	g.loops.Wait()
 	g.drain(ctx)
 	g.logLastDigest(ctx)
+	defer g.a.leave(ctx)() // also without another voter: this replica may be the next leader
 	g.transferBeforeClose(ctx)
 	err := g.consensus.close(ctx)
 	g.a.state.set(phaseStopped, nil)

@@ -95,6 +95,10 @@ func (a *applier) executeAlone(at engine.Position, execute func(skip bool) error
 		if err := a.switchMachine(d); err != nil {
 			return err
 		}
+	case poison.Skip:
+		if executed := a.poison.CheckReplayed(d, a.machineStoredTo); executed != nil {
+			return a.undoCommand(d, d.Decided, executed)
+		}
 	}
 	select {
 	case <-a.opened.Lost: // the machine died before the command
@@ -148,19 +152,43 @@ func (a *applier) skip(h *codec.Header, at engine.Position) {
 // noteDeath records that the machine died while it executed the entries after a.at, up to the
 // given position. The notices are those of a tick.
 func (a *applier) noteDeath(to engine.Position, cause error, notices ...fsm.Notice) {
-	if a.ctx.Err() == nil && !errors.Is(cause, fsm.ErrDetached) && a.poison.Died(a.at, to) {
+	if a.ctx.Err() != nil || errors.Is(cause, fsm.ErrDetached) {
+		return
+	}
+	if a.poison.RetriesAt(to) {
+		if a.nodeFault(cause) != "" {
+			a.haltAt(to, cause, notices)
+			return
+		}
+		a.clearHalt() // this is another kind of death, and one of those proves nothing
+	}
+	if a.poison.Died(a.at, to) {
 		a.haltAt(to, cause, notices)
 	}
 }
 
-// haltAt halts the machine before a command and saves the command for inspection. No
-// machine of the same version gets the command again, even after a restart of the node.
+// isUnanswered returns the service.HaltedCommand.Unanswered for the entry at a position.
+func (a *applier) isUnanswered(at engine.Position) bool {
+	if h := a.halted.Load(); h != nil && h.Position == at { // this may be from before a restart
+		return h.Unanswered
+	}
+	var h codec.Header
+	_, _ = a.stored.scan(at, func(e *engine.Entry) bool { // without the entry, nothing is claimed
+		_, _ = codec.DecodeEntry(e.Data, &h)
+		return false
+	})
+	return h.Origin == a.origin && a.answeredTo() < at
+}
+
+// haltAt halts the machine before a command and saves the command for inspection. Unless the node
+// is to blame, no machine of the same version gets the command again, even after a restart of the node.
 func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) {
 	h := &halt{
 		HaltedCommand: service.HaltedCommand{Position: at, Number: a.st.number + 1, Tick: true, Cause: cause.Error()},
 		Incarnation:   a.cfg.Identity.Incarnation, Machine: a.opened.Version, Since: time.Now(),
 		Tried: a.poison.Decisions()[at].Decided, Notices: notices,
 	}
+	h.NodeFault, h.Unanswered = a.nodeFault(cause), a.isUnanswered(at)
 	if a.audit.OnProbation() {
 		h.Newcomer = new(buildOf(&a.opened))
 		h.ByNewBuild = h.Tried == 0 && a.audit.Holds() && at <= a.audit.endAtOpen
@@ -222,6 +250,7 @@ func (a *applier) loadHalt() {
 func (a *applier) clearHalt() {
 	a.poison.SetHalt(poison.Halt{})
 	a.halted.Store(nil)
+	a.retries.end()
 	a.changed()
 	if err := a.home.fs.Remove(a.home.path(haltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		a.log.Warn("remove the record of the halt", "err", err)
@@ -250,19 +279,20 @@ func (a *applier) enterHalted() {
 	}
 	a.state.set(Halted, fmt.Errorf("it dies on %s: %s", what, h.Cause))
 	a.ring.fallBehind()
+	a.retries.plan(&h.HaltedCommand)
 	a.changed()
 	a.pending.failAll(engine.ErrMaybe.Because("the machine is halted at %s: the command may have happened, or may once the halt is resolved", h.What()))
 	a.progress.interrupt(engine.ErrHalted)
 }
 
-// resumeIfDecided lets a halted machine continue once the group has decided about the
-// command. It returns false until then.
-func (a *applier) resumeIfDecided() bool {
+// resumeHalted lets a halted machine continue once the group has decided about the
+// command, or a retry is due. It returns false until then.
+func (a *applier) resumeHalted() bool {
 	if err := a.scanForDecisions(); err != nil {
 		a.machineLost(err)
 		return false
 	}
-	if !a.poison.Released() {
+	if !a.poison.Released() && !a.retryIfDue() {
 		return false
 	}
 	a.replayTo = max(a.replayTo, a.ring.committed())
@@ -281,6 +311,7 @@ func (a *applier) scanForDecisions() error {
 	}
 	next, err := a.consensus.scan(from, func(e *engine.Entry) bool {
 		a.readDecisionEntry(e)
+		a.skips.decider.Observe(e)
 		return true
 	})
 	a.scannedTo = next - 1

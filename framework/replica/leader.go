@@ -51,6 +51,7 @@ type timers struct {
 	handOvers  handOvers
 	nudges     nudges
 	upgrade    upgradeAttempt
+	noteClosed uint64 // the position of the newest handover note that closeNote has dealt with
 }
 
 // round does each duty once, and returns how soon they are due again. Ticks and the timeouts of sessions must
@@ -60,6 +61,7 @@ func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	aside := l.notePeersAside(s) // before the duties that may wait, because commands are refused by it
 	l.renumber(ctx)
 	upgrading := l.timers.upgrade.decide(ctx, l, s)
+	l.closeNote(ctx)
 	l.compareReplicas(ctx, s)
 	l.proposeIfHealthy(ctx, l.nextLevel())
 	l.proposeIfHealthy(ctx, l.nextQuota())

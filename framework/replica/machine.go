@@ -154,7 +154,7 @@ func (s *machineState) endSkip() {
 }
 
 // mayLead is like healthy, but also true during a skip in which the machine does not hang. The other replicas
-// skip too, and a new leader could not decide about the commands that this one has proposed.
+// skip too, so none of them would do better.
 func (s *machineState) mayLead(stallAfter time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

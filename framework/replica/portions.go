@@ -105,6 +105,9 @@ func (a *applier) deliver(n int) error {
 	}
 	b.took = time.Since(b.began)
 	a.reviewResults(n)
+	if n > 0 {
+		a.departure.deliveredTo.Store(max(a.departure.deliveredTo.Load(), uint64(b.positions[n-1])))
+	}
 	a.finish(b.steps[b.doneSteps:steps], true)
 	a.st.digests.Add(b.entries[b.doneResults:n], b.results[b.doneResults:n])
 	b.doneResults, b.doneSteps = n, steps

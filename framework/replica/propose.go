@@ -162,7 +162,11 @@ func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refu
 	withOwner := p.allRead(level.SessionOwners)
 	full := false
 	p.pending.mu.Lock()
+	leaving := p.departure.leaving.Load() > 0 // under the lock, so that leave fails every caller that gets past this
 	for i := range cs {
+		if leaving && refused[i] == nil {
+			refused[i] = errLeaving
+		}
 		if refused[i] != nil {
 			continue
 		}

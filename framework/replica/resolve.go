@@ -5,13 +5,17 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
@@ -27,12 +31,21 @@ func (o *office) checkHalted() error {
 	if h == nil || o.consensus.status().Role != engine.RoleLeader {
 		return nil
 	}
-	if to, ok := o.group.survey().betterLeader(h.PassedBy); ok {
+	v := o.group.survey()
+	if to, ok := v.betterLeader(h.PassedBy); ok {
 		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), to)
 	}
 	name, otherWay := o.cfg.Identity.Name, ""
+	if h.NodeFault != "" {
+		return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s, and blames the %s of node %s. "+
+			"It goes on by itself once that is put right; see 'diarchy group status %[1]s'", name, h.What(), h.NodeFault, o.cfg.NameOf(o.cfg.Self))
+	}
 	if h.ByNewBuild {
 		return engine.ErrHalted.Because("group %q executes nothing: a new build of its machine dies on %s of its past; see 'diarchy group status %s'", name, h.What(), name)
+	}
+	if risk, mayPass := health.SkipRisk(&h.HaltedCommand, o.cfg.named(v.members())); risk != "" && !mayPass {
+		return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s. "+
+			"A skip could lose an acknowledged write, because %s; see 'diarchy group status %[1]s'", name, h.What(), risk)
 	}
 	if !h.Tick && !o.skipsCrashes() {
 		otherWay = "; after 'diarchy group on-crash " + name + " skip' the group skips later commands that throw by itself"
@@ -45,14 +58,22 @@ func (o *office) checkHalted() error {
 // is halted: skip it, or execute it with another machine. It returns when the decision is
 // committed and this replica's machine has passed the command. The caller should first
 // let every replica try the other machine ([Trial]). Errors: ErrNotLeader, ErrConflict
-// (nothing changed), ErrMaybe.
+// and ErrMachineDown (nothing changed), ErrMaybe.
 func (g *Group) Resolve(ctx context.Context, r service.Resolution) error {
 	return g.ResolveDropping(ctx, r, nil)
 }
 
 // ResolveDropping is Resolve with service.UpgradeOptions.DropFields.
 func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, fields []string) error {
+	release, err := g.holdRetries(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
 	h, err := g.CheckResolution(r)
+	if err == nil && r.Skip {
+		err = g.checkLoss(ctx, h, r)
+	}
 	if err != nil {
 		return err
 	}
@@ -97,10 +118,84 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 	}
 	for _, m := range s.Membership.Members {
 		if p, ok := g.cfg.peer(m.ID); ok && m.ID != g.cfg.Self && h.PassedBy(p) {
-			return nil, engine.ErrConflict.Because("node %s has executed %s: the group cannot decide on it; rebuild the replicas that are halted", m.ID, h.What())
+			return nil, g.errExecuted(m.ID, h)
 		}
 	}
 	return h, nil
+}
+
+func (g *Group) errExecuted(by engine.NodeID, h *halt) error {
+	return engine.ErrConflict.Because("node %s has executed %s: the group cannot decide on it; rebuild the replicas that are halted",
+		g.cfg.NameOf(by), h.What())
+}
+
+// proofPatience is how long a skip waits for members that have not come to the command yet.
+const proofPatience = 10 * time.Second
+
+// checkLoss returns an error if a skip could take back what a client has been told, unless the operator accepts that.
+func (g *Group) checkLoss(ctx context.Context, h *halt, r service.Resolution) error {
+	term, end := g.consensus.status().Term, time.Now().Add(withinHalf(ctx, proofPatience))
+	for {
+		members := g.askMembers(ctx)
+		if s := g.consensus.status(); s.Term != term { // another leader may have answered meanwhile
+			return NotLeader(s)
+		}
+		for _, m := range members {
+			if m.Node != g.cfg.Self && h.PassedBy(m) {
+				return g.errExecuted(m.Node, h)
+			}
+		}
+		risk, mayPass := health.SkipRisk(&h.HaltedCommand, members)
+		switch {
+		case risk == "":
+			return nil
+		case r.AcceptLoss:
+			g.cfg.Logger.Warn("the operator accepts that a skip may lose an acknowledged write", "at", h.What(), "because", risk)
+			return nil
+		case !mayPass || time.Now().After(end) || !notify.Sleep(ctx, leadEvery):
+			return engine.ErrConflict.Because("%s may have been acknowledged: %s. A skip would lose that write, and later commands could get "+
+				"other results than their senders have. Bring every member back, or accept that and repeat with --i-accept-loss; nothing was changed",
+				h.What(), risk)
+		}
+	}
+}
+
+// askMembers returns what each member says now. What it has said before may be from before it executed a command.
+func (g *Group) askMembers(ctx context.Context) []service.ReplicaStatus {
+	ctx, cancel := context.WithTimeout(ctx, withinHalf(ctx, proofPatience))
+	defer cancel()
+	members := g.consensus.status().Membership.Members
+	all := make([]service.ReplicaStatus, len(members))
+	var asking sync.WaitGroup
+	for i, m := range members {
+		asking.Go(func() {
+			s, answers := g.askMember(ctx, m.ID)
+			s.Node, s.Reachable = m.ID, answers
+			all[i] = s
+		})
+	}
+	asking.Wait()
+	return g.cfg.named(all)
+}
+
+func (g *Group) askMember(ctx context.Context, id engine.NodeID) (_ service.ReplicaStatus, answers bool) {
+	switch {
+	case id == g.cfg.Self:
+		s := g.Status()
+		s.Applied = g.a.answeredTo()
+		return s, true
+	case g.cfg.FreshPeerState != nil:
+		return g.cfg.FreshPeerState(ctx, id)
+	}
+	return g.cfg.peer(id)
+}
+
+// named gives the members their nodes' names.
+func (c *GroupConfig) named(members []service.ReplicaStatus) []service.ReplicaStatus {
+	for i := range members {
+		members[i].Name = c.NameOf(members[i].Node)
+	}
+	return members
 }
 
 // switchMachine switches to the machine that the group has chosen for the next command. A

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -19,9 +18,9 @@ import (
 //
 //  1. The machine says which command of its batch has thrown (fsm.Crash). The replica starts another machine
 //     at once. Commands and reads wait, and a leader goes on leading.
-//  2. Meanwhile the leader proposes a decision to skip the command. It does so only if it has proposed the
-//     command in its present term, and no machine of it has executed the command before. Then nobody has
-//     been told of the command's effect, or of a later command's.
+//  2. Meanwhile the leader proposes a decision to skip the command. It does so only if no other leader
+//     can have answered the command (poison.Decider), and no machine of it has executed the command before. Then
+//     nobody has been told of the command's effect, or of a later command's.
 //  3. The new machine executes everything before the command, and waits for the decision. If none comes, the
 //     replica treats the crash like any other (halt.go).
 //
@@ -32,7 +31,8 @@ import (
 
 // skipper is the applier's state for this. Only the applier's goroutine uses it.
 type skipper struct {
-	store *poison.Store // nil in a Playback
+	store   *poison.Store  // nil in a Playback
+	decider poison.Decider // gets the entries that scanForDecisions reads
 	// executedTo is the last position that a lost machine may have executed.
 	executedTo engine.Position
 	// undoneAt is the position of the newest decision for which the replica has undone a command.
@@ -49,9 +49,7 @@ type skip struct {
 
 	// These are set if the command is known, and awaits a decision.
 	decision   poison.Decision
-	term       engine.Term // of the command's entry
-	own        bool        // this replica has proposed the command
-	proposedAt time.Time   // when it has last proposed the decision
+	proposedAt time.Time // when it has last proposed the decision
 	termOverAt time.Time
 }
 
@@ -106,14 +104,10 @@ func (a *applier) noteCrash(to engine.Position, failure error) error {
 
 // awaitSkip begins the skip of a command that has thrown. It proposes the decision if this replica may.
 func (a *applier) awaitSkip(d poison.Decision, failure error) error {
-	entries, _, err := a.consensus.entries(d.At, 1)
-	i := slices.IndexFunc(entries, func(e engine.Entry) bool { return e.Position == d.At })
-	if i < 0 {
+	if err := a.scanForDecisions(); err != nil {
 		return errors.Join(failure, err)
 	}
-	var h codec.Header
-	_, _ = codec.DecodeEntry(entries[i].Data, &h) // the applier has decoded it before
-	k := &skip{to: d.At, decision: d, term: entries[i].Term, own: h.Origin == a.origin}
+	k := &skip{to: d.At, decision: d}
 	a.poison.SetAwaited(d.At)
 	a.pressForDecision(k)
 	return a.beginSkip(k, failure)
@@ -133,19 +127,21 @@ func (a *applier) beginSkip(k *skip, why error) error {
 // commands that wait for this very decision may fill the table of waiters.
 func (a *applier) pressForDecision(k *skip) poison.Wait {
 	s := a.consensus.status()
-	w := poison.Wait{TermOver: s.Term > k.term, Waited: time.Since(k.back), Election: a.cfg.patience()}
-	if w.TermOver {
+	w := poison.Wait{TermOver: a.skips.decider.Lapsed(s.Term, k.to), Waited: time.Since(k.back), Election: a.cfg.patience()}
+	if !w.TermOver {
+		k.termOverAt = time.Time{} // a handover note may be known only after its term
+	} else {
 		if k.termOverAt.IsZero() {
 			k.termOverAt = time.Now()
 		}
 		w.Waited = min(w.Waited, time.Since(k.termOverAt))
 	}
 	// On a state that is distrusted, a good command may throw.
-	w.Decides = k.own && s.Term == k.term && s.Role == engine.RoleLeader && !a.quarantined.Load()
+	w.Decides = s.Role == engine.RoleLeader && !a.quarantined.Load() &&
+		a.skips.decider.MaySkip(poison.Writer{Term: s.Term, Origin: a.origin}, k.to, a.scannedTo >= s.Last)
 	if w.Decides && time.Since(k.proposedAt) >= leadEvery {
 		k.proposedAt = time.Now()
-		entry := codec.AppendEntry(nil, a.origin, 0, a.st.time, &service.Command{Data: k.decision.Body()}, false)
-		a.consensus.propose([]engine.Proposal{{Kind: engine.KindControl, Data: entry}})
+		a.proposeUnawaited(k.decision.Body(), a.st.time)
 	}
 	return w
 }
@@ -257,14 +253,14 @@ func (a *applier) lookAhead() error {
 	return a.scanForDecisions()
 }
 
-// undoCommand is called at the position of the leader's decision about a command that this replica's machine has
+// undoCommand is called for the decision at a position, about a command that this replica's machine has
 // survived. It returns errSkipBegins, or the given error if no state from before the command is left.
 func (a *applier) undoCommand(d poison.Decision, at engine.Position, executed error) error {
 	if a.consensus == nil || at <= a.skips.undoneAt || a.consensus.status().Snapshot >= d.At {
 		return executed
 	}
 	a.skips.undoneAt = at
-	begins := a.beginSkip(&skip{to: at}, fmt.Errorf("%s has thrown on the leader, but not here", d.What()))
+	begins := a.beginSkip(&skip{to: at}, fmt.Errorf("%s has crashed the leader's machine, but not this one", d.What()))
 	a.discardOutputs()
 	a.tail.Clear()
 	a.events.RestartAt(service.EventPosition{History: a.history})

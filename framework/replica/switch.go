@@ -93,6 +93,7 @@ func (g *Group) CommitUnsealed(ctx context.Context, era service.Era) (engine.Pos
 
 // SealEra, called on the leader, ends the present era.
 func (g *Group) SealEra(ctx context.Context) error {
+	defer g.a.leave(ctx)()
 	return g.leaders.handOver(g.consensus.status().Term, "the group has switched its engine", func() error { return g.consensus.log.Seal(ctx) })
 }
 

@@ -54,6 +54,11 @@ func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialRepo
 	if err != nil {
 		return fsm.Opened{}, service.TrialReport{}, err
 	}
+	release, err := g.holdRetries(ctx)
+	if err != nil {
+		return fsm.Opened{}, service.TrialReport{}, err
+	}
+	defer release()
 	r := &trialRun{Trial: t, g: g, to: to, rehearses: t.DryRun && !t.Replay}
 	if t.Replay {
 		err = r.runOn(ctx, r.replayed)

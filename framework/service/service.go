@@ -271,4 +271,7 @@ type Resolution struct {
 	// version takes over just before the halted command and executes that command. Set
 	// either Upgrade or Skip.
 	Upgrade string
+	// AcceptLoss allows a skip without proof that no client has been told of the command, as while
+	// a member does not answer. An acknowledged write may then be lost.
+	AcceptLoss bool
 }

@@ -149,6 +149,11 @@ type HaltedCommand struct {
 	// ByNewBuild is true if a new program in the same plugin block has crashed on what was in the log before it.
 	// Clients may have the former program's answer, which a skip would take back.
 	ByNewBuild bool `json:"by_new_build,omitempty"`
+	// NodeFault is what the crash blames on the node: "disk or operating system", "memory" or "libraries". The replica
+	// then tries the command again by itself. It is "" if the crash blames the command, or nothing.
+	NodeFault string `json:"node_fault,omitempty"`
+	// Unanswered is true if this replica has proposed the command, and has told nobody of its effect.
+	Unanswered bool `json:"unanswered,omitempty"`
 }
 
 // What names the command: "command 7", or "the tick before command 7".

@@ -95,6 +95,8 @@ const (
 
 	// TriedOn: the entries of restores and upgrades name the machine that they were tried on.
 	TriedOn = 6
+	// HandoverNotes: a leader of a group that skips writes to the log which commands it has left unanswered.
+	HandoverNotes = 6
 )
 
 // Check returns an error if this release does not support the given level. The error begins

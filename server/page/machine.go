@@ -50,6 +50,7 @@ type haltView struct {
 	What, Cause, Stack, Command, File string
 	Number                            uint64
 	Saves, ByNewBuild                 bool // Saves: a save of the files is the way out
+	NodeFault                         string
 }
 
 type exampleView struct{ As, Kind, Text string }
@@ -134,7 +135,7 @@ func (m *machineView) fill(a *service.Activity, now time.Time, saves bool) {
 	if h := status.Halted; h != nil && a.Halt != nil {
 		m.Halt = &haltView{
 			What: h.What(), Number: h.Number, Cause: display.Text(a.Halt.Exception), Stack: display.Text(a.Halt.Stack), File: h.File,
-			Command: excerptText(a.Halt.Command, display.Text), Saves: saves, ByNewBuild: h.ByNewBuild,
+			Command: excerptText(a.Halt.Command, display.Text), Saves: saves, ByNewBuild: h.ByNewBuild, NodeFault: h.NodeFault,
 		}
 	}
 	if m.Token != "" {

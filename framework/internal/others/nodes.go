@@ -118,9 +118,16 @@ func clockAhead(theirs, asked, answered time.Time) *time.Duration {
 // AskReplica fetches the status of a group's replica on another node. It implements
 // GroupConfig.AskPeer.
 func (o *Nodes) AskReplica(ctx context.Context, group engine.UUID, node engine.NodeID) {
+	o.FreshReplica(ctx, group, node) // without an answer, the last status is used until it expires
+}
+
+// FreshReplica is like AskReplica, and returns the answer. It implements GroupConfig.FreshPeerState.
+func (o *Nodes) FreshReplica(ctx context.Context, group engine.UUID, node engine.NodeID) (service.ReplicaStatus, bool) {
 	ctx, cancel := context.WithTimeout(ctx, o.CallTimeout)
 	defer cancel()
-	_, _ = o.AskStatus(ctx, node, []engine.UUID{group}) // without an answer, the last status is used until it expires
+	reports, _ := o.AskStatus(ctx, node, []engine.UUID{group})
+	r, ok := reports[group]
+	return r.Status, ok
 }
 
 // ReplicaState returns the status of another node's replica, or ErrStopped if it has no state.

@@ -18,8 +18,9 @@ type activity struct {
 	Number  uint64
 	Machine struct {
 		Halted *struct {
-			Number uint64
-			Tick   bool
+			Number    uint64
+			Tick      bool
+			NodeFault string `json:"node_fault"`
 		}
 	}
 	Halt struct {
@@ -70,8 +71,11 @@ func (r *Run) haltText(group string, a *activity) string {
 	if h.Tick {
 		what = fmt.Sprint("the tick before command ", h.Number)
 	}
-	return fmt.Sprintf("%s is halted at %s\n  mend the machine and save, or go on without it: %s group resolve %[1]s --at %[4]d --skip\n",
-		group, strings.ReplaceAll(what+"\n"+a.Halt.Exception, "\n", "\n  "), r.Command, h.Number)
+	ways := fmt.Sprintf("mend the machine and save, or go on without it: %s group resolve %s --at %d --skip", r.Command, group, h.Number)
+	if h.NodeFault != "" {
+		ways = "the crash blames this computer's " + h.NodeFault + ", so the machine tries again by itself; if its code is the cause, " + ways
+	}
+	return fmt.Sprintf("%s is halted at %s\n  %s\n", group, strings.ReplaceAll(what+"\n"+a.Halt.Exception, "\n", "\n  "), ways)
 }
 
 // activity asks the first node that runs.

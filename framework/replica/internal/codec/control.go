@@ -26,6 +26,7 @@ const (
 	ControlRecovered      Control = 15 // body: uvarint incarnation; see numbers.go of package replica; proposed only at level.NumbersJump or higher
 	ControlQuota          Control = 16 // body: see Quota.Append; proposed only at level.Quotas or higher
 	ControlGiveUp         Control = 17 // body: 16 bytes session id, uvarint number of the call, 8 bytes owner unless it is zero; proposed only at level.Callers or higher
+	ControlHandoverNote   Control = 18 // body: see poison.HandoverNote; proposed only at level.HandoverNotes or higher
 	ControlRestoreTried   Control = 19 // body: see Restore; proposed only at level.TriedOn or higher
 )
 

@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // Deaths is how many machines must die in a row on one command.
@@ -27,9 +28,24 @@ type Guard struct {
 	suspectsAfter, suspectsTo engine.Position // a machine died on a command in (suspectsAfter, suspectsTo]; both are 0 if no machine has died
 	deaths                    int             // how often in a row a machine died while it executed only the entry at suspectsTo
 	halt                      Halt            // zero while the machine is not halted
+	retrying                  bool            // the present machine may have the command at which it is halted
 	awaited                   engine.Position // a command that has thrown, and that the leader may skip; 0 for none
 	stored                    []uint64        // the positions that were skipped according to a durable machine's record
 	decisions                 map[engine.Position]Decision
+}
+
+// NodeFault returns the service.HaltedCommand.NodeFault for the cause of a crash, which is 0 if the machine has
+// named none. On a node that is short of disk, such a death counts as the disk's.
+func NodeFault(cause fsm.CrashCause, shortOfDisk bool) string {
+	switch {
+	case cause == fsm.ByDisk, cause == 0 && shortOfDisk:
+		return "disk or operating system"
+	case cause == fsm.ByMemory:
+		return "memory"
+	case cause == fsm.ByImport:
+		return "libraries"
+	}
+	return ""
 }
 
 // Halt is the command that a machine is halted at.
@@ -78,7 +94,7 @@ func (p *Guard) Outdated(at engine.Position, version string) bool {
 func (p *Guard) Action(at engine.Position) (do Action, d Decision) {
 	d, decided := p.decisions[at]
 	switch {
-	case p.HaltedAt(at) && !p.Released():
+	case p.HaltedAt(at) && !p.Released() && !p.retrying:
 		return StayHalted, d
 	case d.Machine != "":
 		return SwitchMachine, d
@@ -140,13 +156,20 @@ func (p *Guard) SetStored(skippedAt []uint64) {
 
 // SetHalt records the command that the machine is halted at, zero for none.
 func (p *Guard) SetHalt(h Halt) {
-	p.halt = h
+	p.halt, p.retrying = h, false
 	p.updateUntil()
 }
+
+// Retry lets the present machine have the command that it is halted at.
+func (p *Guard) Retry() { p.retrying = true }
+
+// RetriesAt reports whether the present machine has got the command at a position because of Retry.
+func (p *Guard) RetriesAt(at engine.Position) bool { return p.retrying && p.HaltedAt(at) }
 
 // StartAt records that a machine starts from the state at a position. The machine does
 // not execute the commands up to that position again, so they need no care.
 func (p *Guard) StartAt(start engine.Position) {
+	p.retrying = false
 	if p.suspectsTo <= start {
 		p.suspectsAfter, p.suspectsTo, p.deaths = 0, 0, 0
 	}
@@ -210,6 +233,14 @@ func (p *Guard) CheckStored(to engine.Position, skippedAt []uint64) error {
 		if at <= to && d.Machine == "" && !inRecent(skippedAt, uint64(at)) {
 			return executedError(d)
 		}
+	}
+	return nil
+}
+
+// CheckReplayed is CheckStored for one decision to skip, which was found after the machine had been opened.
+func (p *Guard) CheckReplayed(d Decision, storedTo engine.Position) error {
+	if d.Decided != 0 && d.At <= storedTo && !inRecent(p.stored, uint64(d.At)) {
+		return executedError(d)
 	}
 	return nil
 }

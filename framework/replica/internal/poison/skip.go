@@ -56,9 +56,9 @@ const Patience = 30 * time.Second
 
 // A Wait is what a replica knows while its machine waits before a command that has thrown.
 type Wait struct {
-	// Decides: this replica has proposed the command, and still leads in the same term.
+	// Decides: this replica leads, and may skip the command (see Decider).
 	Decides bool
-	// TermOver: the command's term has ended. A decision can then come only if it is in the log already.
+	// TermOver: the term of the leader that could skip the command has ended. A decision can then come only if it is in the log already.
 	TermOver bool
 	// Waited counts from when the machine was back at the command, or from the end of the term if that is later.
 	Waited time.Duration

@@ -1,0 +1,112 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// SkipRisk returns why a client may have been told of the command at which a group is halted, or "" if the members
+// prove that none was. It gets all members, of which none serves a state with the command. The second result is true
+// if the risk may be gone once the members have come to the command.
+//
+// Only a leader answers, but any member may have led. One that is silent proves nothing. One that has restarted has
+// forgotten what it answered, so the proof is either of these:
+//
+//   - The member that has proposed the command says that it has not answered it.
+//   - The command crashes every member's machine, and none blames its node. Then it has always done so.
+func SkipRisk(at *service.HaltedCommand, members []service.ReplicaStatus) (why string, mayPass bool) {
+	unanswered := false
+	for _, m := range members {
+		switch h := m.Machine.Halted; {
+		case !m.Reachable:
+			return fmt.Sprintf("node %s does not answer, and may have executed it", m.Name), false
+		case at.PassedBy(m):
+			return fmt.Sprintf("an earlier machine of node %s has executed it", m.Name), false
+		case isHaltedAt(at, m) && h.ByNewBuild:
+			return fmt.Sprintf("the former build on node %s may have executed it", m.Name), false
+		case isHaltedAt(at, m):
+			unanswered = unanswered || h.Unanswered
+		}
+	}
+	if unanswered {
+		return "", false
+	}
+	if i := slices.IndexFunc(members, func(m service.ReplicaStatus) bool { return !isHaltedAt(at, m) }); i >= 0 {
+		return fmt.Sprintf("the machine of node %s has not come to it, and may have executed it before a restart", members[i].Name), true
+	}
+	if slices.ContainsFunc(members, func(m service.ReplicaStatus) bool { return m.Machine.Halted.NodeFault != "" }) {
+		return "the leader that took it has restarted or left, and may have executed it while its node was sound", false
+	}
+	return "", false
+}
+
+func isHaltedAt(at *service.HaltedCommand, m service.ReplicaStatus) bool {
+	return m.Machine.Halted != nil && m.Machine.Halted.Position == at.Position
+}
+
+// checkHalted says what to do about a command that crashes the machines of a group.
+func (e *examination) checkHalted() {
+	var at *service.HaltedCommand
+	var nodes, faults []string
+	for i := range e.Replicas {
+		// In any other state, the machine has not reached the command yet, or the group has decided about it.
+		// Damage is not the command's fault, so no skip must be advised for it.
+		if m := &e.Replicas[i].Machine; m.Halted != nil && m.State == "halted" && !hasDamagedDatabase(m) {
+			at, nodes = m.Halted, append(nodes, e.Replicas[i].Name)
+			if at.NodeFault != "" {
+				faults = append(faults, fmt.Sprintf("the %s of node %s", at.NodeFault, e.Replicas[i].Name))
+			}
+		}
+	}
+	isSymptom := func(p service.Problem) bool {
+		return p.Name == nameOf(service.MachineDown) && slices.Contains(nodes, p.Node)
+	}
+	if at == nil {
+		return
+	}
+	deployed, deploy := service.IsDeployed(e.group.Machine), "diarchy deploy PATH --group "+e.Name
+	resolve := e.command("resolve", "--at", fmt.Sprint(at.Number))
+	upgrade := resolve + " --upgrade NAME@VERSION"
+	mend := upgrade
+	if deployed {
+		mend = deploy
+	}
+	risk, mayPass := SkipRisk(at, e.Replicas)
+	blame := "the crash blames " + strings.Join(faults, " and ") + ". Put that right, and the machine goes on by itself"
+	switch passed := slices.ContainsFunc(e.Replicas, at.PassedBy); {
+	case passed && len(faults) > 0:
+		e.add(service.Warning, "halted-on-some", "", "some replicas are halted at %s: %s", at.What(), blame)
+	case passed:
+		e.add(service.Warning, "halted-on-some", "", "%s kills the machine on some replicas but not on others: "+
+			"look for a difference between their nodes (memory, versions), not at the command", at.What())
+	case len(faults) > 0:
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, and %s", at.What(), blame),
+			". If the machine's own code causes the error, '%s' goes on with a mended version", mend)
+	case at.ByNewBuild:
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: a new build of its machine dies on %s, "+
+			"which was in the log before it. Put the former build back and restart the node, which loses nothing. "+
+			"A skip may undo what clients were told", at.What()),
+			". If the former build is gone, '%s' goes on with a mended one", upgrade)
+	case at.Tick:
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, a time update", at.What()),
+			"; '%s' switches to another version", mend)
+	case risk != "" && !mayPass:
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s. "+
+			"A skip could lose an acknowledged write, because %s", at.What(), risk),
+			"; bring every member back, or let '%s' execute it with a mended version", mend)
+	default:
+		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s", at.What())
+		mention(p, "; check the command, then run '%s' to continue without it", resolve+" --skip")
+		if deployed {
+			mention(p, ", or '%s' to execute it with a mended build", deploy)
+		} else {
+			p.Text += ", or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the machine"
+		}
+		if e.OnCrash != service.Skip {
+			p.Text += fmt.Sprintf("; after '%s' the group skips later commands that throw by itself", e.command("on-crash", "skip"))
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// haltedMember makes a member from letters: it is halted (h), has proposed the command (p), blames its disk (d), has
+// a new build (n), has executed the command (x), or is silent (-).
+func haltedMember(letters string) service.ReplicaStatus {
+	has := func(letter string) bool { return strings.Contains(letters, letter) }
+	s := service.ReplicaStatus{Name: "n2", Reachable: !has("-"), Machine: service.MachineStatus{State: "replaying"}}
+	if has("x") {
+		s.Applied = 9
+	}
+	if has("h") {
+		s.Machine.State = "halted"
+		s.Machine.Halted = &service.HaltedCommand{Position: 9, Number: 7, Unanswered: has("p"), ByNewBuild: has("n")}
+	}
+	if has("d") {
+		s.Machine.Halted.NodeFault = "disk"
+	}
+	return s
+}
+
+func TestSkipRisk(t *testing.T) {
+	for picture, want := range map[string]string{
+		"hp h h":    "",
+		"h h h":     "",
+		"hp . .":    "",
+		"hdp hd hd": "",
+		"hp h -":    "does not answer",
+		"h h -":     "does not answer",
+		"h h .":     "has not come to it",
+		"hd hd hd":  "has restarted or left",
+		"h hd":      "has restarted or left",
+		"hx h h":    "an earlier machine",
+		"hp hn h":   "the former build",
+	} {
+		var members []service.ReplicaStatus
+		for letters := range strings.FieldsSeq(picture) {
+			members = append(members, haltedMember(letters))
+		}
+		got, mayPass := SkipRisk(members[0].Machine.Halted, members)
+		if (got == "") != (want == "") || !strings.Contains(got, want) || mayPass != (picture == "h h .") {
+			t.Errorf("%s: %q, %v; want %q", picture, got, mayPass, want)
+		}
+	}
+}
+
+func TestNoSkipIsAdvisedThatCouldLoseAWrite(t *testing.T) {
+	for _, x := range []struct{ picture, member, want string }{
+		{"Lff", "hdp", "blames the disk of node n3"},
+		{"L-f", "h", "node n2 does not answer"},
+	} {
+		s, rs := state(3), reports(x.picture)
+		ofC(func(s *service.ReplicaStatus) { s.Machine = haltedMember(x.member).Machine })(s, rs)
+		if text := strings.Join(Group(s, &s.Groups[0], rs).Problems, "\n"); !strings.Contains(text, x.want) || strings.Contains(text, "--skip") {
+			t.Errorf("%s: %s", x.picture, text)
+		}
+	}
+}

@@ -1,0 +1,129 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/portion"
+)
+
+// A crash that blames the node halts a machine like any other, because the blame may be wrong, and only a halted
+// group can be resolved. But a full disk gets room again, so the replica gives its machine the command again after
+// growing pauses. It counts as halted until a machine has survived.
+//
+// A retry must not cross a decision about the command. The leader holds its retries back from before it looks at the
+// members until the decision is committed, and every member does while it tries another version. A follower cannot
+// know of a decision that is not committed. But it acknowledges nothing, and undoes the command when the
+// decision arrives (undoCommand).
+
+const (
+	retryPauseMin = time.Second
+	retryPauseMax = time.Minute
+)
+
+// retries says when a halted machine gets its command again. It is safe for concurrent use.
+type retries struct {
+	mu     sync.Mutex
+	at     engine.Position // of the newest halt
+	pause  time.Duration
+	due    time.Time // zero unless a retry is planned
+	trying bool      // from the start of a retry until the halt has ended, or the next machine is back at the command
+	holds  int
+}
+
+// plan is called when a machine has come to the command that it is halted at.
+func (r *retries) plan(h *service.HaltedCommand) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.at != h.Position {
+		r.at, r.pause = h.Position, 0
+	}
+	r.trying, r.due = false, time.Time{}
+	if h.NodeFault != "" {
+		r.pause = min(max(2*r.pause, retryPauseMin), retryPauseMax)
+		r.due = time.Now().Add(r.pause)
+	}
+}
+
+// end is called when the halt has ended.
+func (r *retries) end() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.trying, r.due = false, time.Time{}
+}
+
+// next returns when to call begin, or false if no retry is planned.
+func (r *retries) next() (time.Time, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.due, !r.due.IsZero()
+}
+
+// begin reports whether a retry begins now.
+func (r *retries) begin() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.due.IsZero() || time.Now().Before(r.due) || r.holds > 0 {
+		return false
+	}
+	r.trying, r.due = true, time.Time{}
+	return true
+}
+
+func (r *retries) addHolds(n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.holds += n
+}
+
+func (r *retries) idle() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.trying
+}
+
+// holdRetries waits for the end of a retry that is under way. No other begins until the result is called.
+func (g *Group) holdRetries(ctx context.Context) (release func(), _ error) {
+	r := &g.a.retries
+	r.addHolds(1)
+	release = func() { r.addHolds(-1) }
+	ctx, cancel := context.WithTimeout(ctx, withinHalf(ctx, poison.Patience))
+	defer cancel()
+	if g.awaitChange(ctx, r.idle) != nil {
+		release()
+		return nil, engine.ErrMachineDown.Because("the machine has tried the command again at which it is halted, and is not back yet: " +
+			"try again; nothing was changed")
+	}
+	return release, nil
+}
+
+// retryIfDue lets the halted machine have its command once, if it is time.
+func (a *applier) retryIfDue() bool {
+	// The tail of a halted leader's log may be a decision whose proposer has given up waiting.
+	if s := a.consensus.status(); s.Role == engine.RoleLeader && s.Commit < s.Last || !a.retries.begin() {
+		return false
+	}
+	a.log.Info("the halted machine gets its command again, because the node was to blame", "at", a.halted.Load().What())
+	a.poison.Retry()
+	a.backoff = 0 // retries have their own pauses, in which a machine answers stale reads
+	return true
+}
+
+// nodeFault returns the service.HaltedCommand.NodeFault for the error of a call into the machine.
+func (a *applier) nodeFault(failure error) string {
+	var cause fsm.CrashCause
+	if crash, ok := errors.AsType[*fsm.Crash](failure); ok {
+		cause = crash.Cause
+	} else if a.opened.Process == nil { // a plugin's error is only a text, or that of its connection
+		if c := portion.CauseOf(failure); c != fsm.ByException {
+			cause = c
+		}
+	}
+	return poison.NodeFault(cause, a.cfg.shortOf(service.Disk)())
+}

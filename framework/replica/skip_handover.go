@@ -1,0 +1,104 @@
+package replica
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// A leader may skip only a command that nobody has been told of, and it cannot know what its predecessor has
+// answered. So a leader of a group that skips leaves its office in three steps:
+//
+//  1. It takes no more entries, and gives the waiting callers a moment to get their answers.
+//  2. It fails the callers that are left. From now on it cannot answer a command that is in the log.
+//  3. It commits a handover note, which has the last position that it may have answered.
+//
+// poison.Decider says who may then skip the commands after that position. No step waits for the machine, because a
+// queue of commands that throw can take far longer than a node has to stop. A note that gets lost only costs a halt.
+
+// departure is the state for this. It is safe for concurrent use.
+type departure struct {
+	// leaving counts the calls of leave that have not ended. The proposer reads it under pending.mu.
+	leaving atomic.Int32
+	// deliveredTo is the last position that was answered before the end of its batch.
+	deliveredTo atomic.Uint64
+	// notedAt is the position of the newest note that the applier has passed.
+	notedAt atomic.Uint64
+}
+
+var errLeaving = engine.ErrNotLeader.Because("this replica hands leadership over")
+
+// notePollEvery is how often a leader looks whether its note is committed.
+const notePollEvery = 5 * time.Millisecond
+
+// answeredTo returns the last position that this replica may have answered since it was opened. The applier
+// publishes a position before it takes that position's callers from the table.
+func (s *shared) answeredTo() engine.Position {
+	return max(s.progress.position(), engine.Position(s.departure.deliveredTo.Load()))
+}
+
+// leave is called before this replica ends its term on purpose. It uses at most half of the time that ctx has
+// left. The replica takes entries again when the result has been called.
+func (s *shared) leave(ctx context.Context) (stay func()) {
+	if !s.cfg.SkipsCrashes() || !s.allRead(level.HandoverNotes) || s.consensus.mustLead() != nil {
+		return func() {}
+	}
+	stay = func() { s.departure.leaving.Add(-1) }
+	if s.departure.leaving.Add(1) > 1 {
+		return stay
+	}
+	limit := withinHalf(ctx, 2*patienceOfLeader)
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if drained := s.pending.drained(); s.state.healthy(s.cfg.MachineStallAfter) {
+		select {
+		case <-drained:
+		case <-time.After(limit / 2):
+		}
+	}
+	s.pending.failAll(engine.ErrMaybe.Because("the leader hands over before it has executed the command: it may have happened, or may yet"))
+	if answered, last := s.answeredTo(), s.consensus.status().Last; answered < last && !s.commitNote(ctx, answered, last) {
+		s.log.Warn("the next leader may not learn which commands are unanswered: if one of them throws, the group halts")
+	}
+	return stay
+}
+
+// commitNote proposes a note, which will follow the position "last". It reports whether the note was committed
+// before ctx ended. It looks into the log, because the applier may be busy for long.
+func (s *shared) commitNote(ctx context.Context, answered, last engine.Position) (committed bool) {
+	_, _, groupTime, _ := s.progress.get()
+	s.proposeUnawaited(poison.HandoverNote(answered), groupTime)
+	for from := last + 1; ; {
+		var err error
+		from, err = s.consensus.scan(from, func(e *engine.Entry) bool {
+			kind, _ := codec.ControlOf(e)
+			committed = kind == codec.ControlHandoverNote
+			return !committed
+		})
+		if committed || err != nil || !notify.Sleep(ctx, notePollEvery) {
+			return committed
+		}
+	}
+}
+
+// proposeUnawaited proposes a control entry that has no waiter. It may be refused or lost.
+func (s *shared) proposeUnawaited(body []byte, groupTime int64) {
+	entry := codec.AppendEntry(nil, s.origin, 0, groupTime, &service.Command{Data: body}, false)
+	s.consensus.propose([]engine.Proposal{{Kind: engine.KindControl, Data: entry}})
+}
+
+// closeNote commits a tick once the machine has passed a note. Reads now show the commands before the note, so
+// it must not stay the last entry of an idle group, from which any later leader would take the right to skip them.
+func (l *leader) closeNote(ctx context.Context) {
+	at := l.departure.notedAt.Load()
+	if at > l.timers.noteClosed && l.state.healthy(patienceOfLeader) && l.group.proposer.tick(ctx) == nil {
+		l.timers.noteClosed = at
+	}
+}
