@@ -19,6 +19,13 @@ func TestSkipsAreChecked(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			expect(t, "", throwing(engine, plan.Step{Kind: "commands throw while a node crashes"}))
 		})
+		for _, kind := range []string{"commands throw while the leader leaves", "machines lack disk"} {
+			t.Run(engine+"/"+kind, func(t *testing.T) {
+				p := smallPlan(engine, plan.Step{Kind: kind})
+				p.Length = time.Second
+				expect(t, "", p)
+			})
+		}
 	}
 	for fault, check := range map[string]string{
 		"a command that throws leaves its effect": operator.SkipHasNoEffect,

@@ -65,7 +65,7 @@ func Counters() []string {
 		"a node is added", "a node is drained", "a drain is refused", "a drained node is started again", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused", shortageTried, asideTried,
-		logAside, logBack, diskIsFree, commandSkipped, haltResolved, callOutlived, answerMissed,
+		logAside, logBack, diskIsFree, commandSkipped, haltResolved, leaderLeft, skipRefused, callOutlived, answerMissed,
 		groupSaved, groupRestored, restoreUncertain, clusterRestored, groupReplayed,
 		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, FormerReturn, memoryCreated, memoryLost,
 		nameReused, switchMissed, survivorStarted,

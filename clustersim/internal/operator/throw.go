@@ -23,10 +23,13 @@ const (
 	SkipLosesNothing = "a skip loses and doubles no other command"
 	SkipGoesOn       = "a group goes on after a command has thrown"
 
-	throwKind, throwAndCrashKind = "commands throw", "commands throw while a node crashes"
+	throwKind, throwAndCrashKind    = "commands throw", "commands throw while a node crashes"
+	throwAndLeaveKind, lackDiskKind = "commands throw while the leader leaves", "machines lack disk"
 
 	commandSkipped = "a command is skipped"
 	haltResolved   = "a group that skips is halted, and resolved"
+	leaderLeft     = "a leader leaves commands that throw to the next"
+	skipRefused    = "a skip that could lose a write is refused"
 )
 
 const (
@@ -38,15 +41,18 @@ const (
 // ThrowKinds returns the steps that Throw looks for. They do nothing among the faults.
 func ThrowKinds() []world.Kind {
 	nothing := func(context.Context, *rand.Rand) {}
-	return []world.Kind{task(throwKind, 6, 1, 0, 0, nothing), task(throwAndCrashKind, 4, 1, 0, 0, nothing)}
+	return []world.Kind{
+		task(throwKind, 6, 1, 0, 0, nothing), task(throwAndCrashKind, 4, 1, 0, 0, nothing),
+		task(throwAndLeaveKind, 6, 1, 0, 0, nothing), task(lackDiskKind, 8, 1, 0, 0, nothing),
+	}
 }
 
 // Throw takes the plan's steps of those kinds, in a cluster that has come back. Clients send commands to a group
 // that skips, a third of which throw. If a node crashes meanwhile, the group may halt, and the operator resolves that.
 func (o *Operator) Throw() {
 	for _, s := range o.w.Plan.Steps {
-		if (s.Kind == throwKind || s.Kind == throwAndCrashKind) && len(o.nodes()) >= 3 {
-			t := &throwing{Operator: o, r: s.Rand(), crashes: s.Kind == throwAndCrashKind}
+		if slices.Contains([]string{throwKind, throwAndCrashKind, throwAndLeaveKind, lackDiskKind}, s.Kind) && len(o.nodes()) >= 3 {
+			t := &throwing{Operator: o, r: s.Rand(), kind: s.Kind, disturbed: s.Kind != throwKind}
 			t.cl = o.client(t.r)
 			t.group = t.cl.Group(world.BrittleGroup)
 			if t.create() {
@@ -64,11 +70,12 @@ func (o *Operator) Throw() {
 // throwing is one such step.
 type throwing struct {
 	*Operator
-	r       *rand.Rand
-	crashes bool
-	cl      *client.Client
-	group   *client.Group
-	before  *pb.GroupStatusResponse
+	r         *rand.Rand
+	kind      string
+	disturbed bool // commands may fail, and the term may end
+	cl        *client.Client
+	group     *client.Group
+	before    *pb.GroupStatusResponse
 
 	mu           sync.Mutex
 	acknowledged []int
@@ -90,13 +97,21 @@ func (t *throwing) create() bool {
 }
 
 func (t *throwing) play() {
+	switch t.kind {
+	case throwAndLeaveKind:
+		if !t.leaveUndecided() {
+			return
+		}
+	case lackDiskKind:
+		t.lackDisk()
+	}
 	defer notify.Go(context.Background(), t.resolveHalts)()
 	var all sync.WaitGroup
 	for i := range senders {
 		r := rand.New(rand.NewPCG(t.r.Uint64(), 0))
 		all.Go(func() { t.send(r, 1+i*commandsEach) })
 	}
-	if t.crashes {
+	if t.kind == throwAndCrashKind {
 		defer t.w.Steps.Begin()()
 		time.Sleep(plan.Between(t.r, 0, time.Second))
 		c := t.w.Computer(plan.OneOf(t.r, voters(t.before)...).GetName())
@@ -125,10 +140,10 @@ func (t *throwing) send(r *rand.Rand, first int) {
 			t.w.Count(commandSkipped)
 		case errors.Is(err, client.ErrSkipped):
 			t.w.Fail(SkipLosesNothing, "the command %d, which does not throw, was skipped", n)
-		case !t.crashes:
+		case !t.disturbed:
 			t.w.Fail(SkipGoesOn, "without any fault, the command %d has failed: %v", n, err)
 		}
-		if _, err := t.read(ctx, t.group, plan.OneOf(r, client.Linearizable, client.Stale)); err != nil && !t.crashes {
+		if _, err := t.read(ctx, t.group, plan.OneOf(r, client.Linearizable, client.Stale)); err != nil && !t.disturbed {
 			t.w.Fail(SkipGoesOn, "without any fault, a read has failed: %v", err)
 		}
 	}
@@ -165,7 +180,7 @@ func (t *throwing) checkReplica(c *world.Computer) {
 		got, _ := t.read(ctx, there.Group(world.BrittleGroup), client.Stale)
 		s, _ := c.Replica(world.BrittleGroup)
 		if err == nil && slices.Equal(got, want) && s.Machine.State == "running" && s.Machine.Backlog == 0 {
-			if !t.crashes && (s.Machine.Restarts > len(s.Skipped) || uint64(s.Term) != t.before.GetTerm()) {
+			if !t.disturbed && (s.Machine.Restarts > len(s.Skipped) || uint64(s.Term) != t.before.GetTerm()) {
 				t.w.Fail(SkipGoesOn, "%d skips have cost %s %d restarts, and the terms %d to %d", len(s.Skipped), c.Name, s.Machine.Restarts, t.before.GetTerm(), s.Term)
 			}
 			return
@@ -183,8 +198,8 @@ func (t *throwing) resolveHalts(ctx context.Context) {
 		s, _ := status(ctx, t.cl, world.BrittleGroup)
 		if m := leaderOf(s).GetMachine(); m.GetState() == "halted" {
 			at := m.GetHalted().GetNumber()
-			if !t.crashes {
-				t.w.Fail(SkipGoesOn, "without any fault, the group is halted at command %d: %s", at, m.GetHalted().GetCause())
+			if t.kind != throwAndCrashKind {
+				t.w.Fail(SkipGoesOn, "although no node has crashed, the group is halted at command %d: %s", at, m.GetHalted().GetCause())
 			}
 			t.w.Say("operator", "diarchy group resolve %s --at %d --skip", world.BrittleGroup, at)
 			t.count(haltResolved, t.group.Skip(ctx, at))

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -82,6 +83,13 @@ func (w *World) machine(p *Process, group, name string) (fsm.Factory, error) {
 	}
 	return func(context.Context) (fsm.Machine, error) {
 		m := NewBrittle(time.Millisecond)
+		handle := m.Handle
+		m.Handle = func(e fsm.Entry, n int) (int, error) {
+			if p.Computer.BrittleLacksDisk.Load() {
+				panic(syscall.ENOSPC)
+			}
+			return handle(e, n)
+		}
 		if w.SpoilBrittle != nil {
 			w.SpoilBrittle(m)
 		}

@@ -29,6 +29,8 @@ type Computer struct {
 	Clock *Clock
 	// WasShort is set before a step takes the room of its memory or its disk.
 	WasShort atomic.Bool
+	// BrittleLacksDisk makes every command crash its machines of BrittleGroup, as a full disk does.
+	BrittleLacksDisk atomic.Bool
 	// PluginLag is the time.Duration that steps add to each batch of its plugins.
 	PluginLag atomic.Int64
 	Patient   PatientFile
