@@ -16,8 +16,9 @@ import * as z from "zod";
 
 import * as pb from "../src/gen/fsm_pb.js";
 import { Service } from "../src/plugin/service.js";
+import { copyWhenAsked } from "../src/plugin/sql/checkpoints.js";
 import { readRow } from "../src/plugin/sql/format.js";
-import { supportsSql } from "../src/plugin/sql/native.js";
+import { connect, sqlite, supportsSql, type NativeStatement } from "../src/plugin/sql/native.js";
 import { statementsOf } from "../src/plugin/sql/rules.js";
 import Seats from "./seats/machine.js";
 
@@ -48,6 +49,40 @@ function opened(t: TestContext, kind: new () => Machine = Table): Service {
 
 test("an older Node is told what it lacks", { skip: supportsSql() }, () => {
   assert.throws(() => new Table(), /: a SqlMachine needs Node 24\.16 or later \(not 25\), but .* is Node \d/);
+});
+
+// A commit lands just before each checkpoint. The first finds a WAL that is all copied, and so starts it anew.
+test("no checkpoint copies from a WAL that has started anew under it", needsSql, (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "wal-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const path = join(dir, "state.db");
+  const writer = connect(path);
+  writer.exec("pragma journal_mode = wal; pragma wal_autocheckpoint = 0; create table diarchy_size (v); pragma wal_checkpoint");
+  const salt = () => readFileSync(`${path}-wal`).toString("hex", 16, 24);
+  const seen: { startedAnew: boolean; copied: boolean }[] = [];
+
+  class Overtaken extends sqlite().DatabaseSync {
+    override prepare(sql: string): NativeStatement {
+      const get = () => {
+        const before = salt();
+        writer.exec(`insert into diarchy_size values (zeroblob(${seen.length > 0 ? 0 : 3_000_000}))`);
+        const row = super.prepare(sql).get();
+        seen.push({ startedAnew: salt() !== before, copied: Number(row?.[2]) > 0 });
+        return row;
+      };
+      return Object.assign(super.prepare(sql), { get });
+    }
+  }
+  const parentPort = { on: (_: string, ask: () => void) => ask(), postMessage: () => {} };
+  const modules: Record<string, unknown> = {
+    "node:fs": process.getBuiltinModule("node:fs"),
+    "node:sqlite": { DatabaseSync: Overtaken },
+    "node:worker_threads": { workerData: path, parentPort },
+  };
+  t.mock.method(process, "getBuiltinModule", (name: string) => modules[name]);
+  copyWhenAsked();
+  const later = { startedAnew: false, copied: true };
+  assert.deepEqual(seen, [{ startedAnew: true, copied: false }, later, later]);
 });
 
 test("the versions of Node", () => {

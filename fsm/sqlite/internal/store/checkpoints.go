@@ -26,6 +26,9 @@ const (
 // checkpoints keep the WAL short, out of the commands' way. SQLite would checkpoint in a commit, which takes
 // seconds after a long read. Here a goroutine copies and syncs until little is left. The writer does that rest
 // between two batches, because the WAL starts anew only if a write finds all of it copied.
+//
+// The WAL may start anew while the goroutine's checkpoint begins. That needs SQLite 3.51.3 or later, which is part of
+// the program: earlier versions then lose commits ("the WAL-reset bug" in its wal.html).
 type checkpoints struct {
 	dir     *conn.Dir
 	file    string

@@ -2,6 +2,11 @@
 //
 // SQLite would checkpoint in a commit, which takes seconds after a long read. Here a thread copies and syncs, until little is
 // left. The writer does that rest between two batches, because the WAL starts anew only if a write finds all of it copied.
+//
+// Before 3.51.3, SQLite loses commits if the WAL starts anew while a checkpoint begins: the checkpoint then counts frames of the
+// new WAL as copied ("the WAL-reset bug" in its wal.html). A build of Node may use the system's SQLite. So the thread checkpoints
+// only while it has a read open on another connection. If that read uses the WAL, the WAL cannot start anew. If it does not, the
+// checkpoint may copy nothing. No write waits for a read, and the writer's own checkpoint has no commit beside it.
 
 import { statSync } from "node:fs";
 import { Worker } from "node:worker_threads";
@@ -54,7 +59,7 @@ export class Checkpoints {
 }
 
 /** The thread. Its file stays open as long as it runs, because closing it drops the process's locks on the database. */
-function copyWhenAsked(): void {
+export function copyWhenAsked(): void {
   const REST_PAGES = 500n;
   const ROUNDS_MAX = 8; // if writes are faster than the disk, the writer has to wait at some point
   const READER_WAIT_MS = 100;
@@ -65,16 +70,19 @@ function copyWhenAsked(): void {
   const path = threads.workerData as string;
   const file = openSync(path, "r+");
   const db = new DatabaseSync(path, { timeout: 5000, readBigInts: true, returnArrays: true });
+  const reader = new DatabaseSync(path, { readOnly: true, timeout: 5000, readBigInts: true, returnArrays: true });
   const checkpoint = db.prepare("pragma wal_checkpoint(passive)");
   const never = new Int32Array(new SharedArrayBuffer(4));
   threads.parentPort?.on("message", () => {
     for (let rounds = 0, before = 0n; rounds < ROUNDS_MAX;) {
+      reader.exec("begin; select 1 from diarchy_size");
       const [busy, pages, copied] = checkpoint.get() as [bigint, bigint, bigint];
+      reader.exec("commit");
       fsyncSync(file); // SQLite leaves that to the checkpoint that reaches the end
-      if (busy || copied < pages) Atomics.wait(never, 0, 0, READER_WAIT_MS);
-      else if (copied - before <= REST_PAGES) break;
-      else rounds++;
-      before = copied;
+      if (copied - before > REST_PAGES) rounds++;
+      else if (!busy && pages - copied <= REST_PAGES) break;
+      else Atomics.wait(never, 0, 0, READER_WAIT_MS); // a reader needs the old pages
+      if (copied > before) before = copied;
     }
     threads.parentPort?.postMessage(null);
   });

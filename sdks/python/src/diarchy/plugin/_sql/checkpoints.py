@@ -2,10 +2,16 @@
 
 SQLite would checkpoint in a commit, which takes seconds after a long read. Here a thread copies and syncs, until little is
 left. The writer does that rest between two batches, because the WAL starts anew only if a write finds all of it copied.
+
+Before 3.51.3, SQLite loses commits if the WAL starts anew while a checkpoint begins: the checkpoint then counts frames of the
+new WAL as copied ("the WAL-reset bug" in its wal.html). So the thread checkpoints only while it has a read open on another
+connection. If that read uses the WAL, the WAL cannot start anew. If it does not, the checkpoint may copy nothing. No write
+waits for a read, and the writer's own checkpoint has no commit beside it.
 """
 
 import contextlib
 import os
+import sqlite3
 import threading
 from pathlib import Path
 
@@ -42,18 +48,21 @@ class Checkpoints:
 
     def _catch_up(self) -> None:
         try:
-            with contextlib.closing(connect(self._path)) as db:
+            with (
+                contextlib.closing(connect(self._path)) as db,
+                contextlib.closing(connect(self._path, read_only=True)) as reader,
+            ):
                 rounds = before = 0
                 while rounds < _ROUNDS_MAX and not self._stopped.is_set():
-                    busy, pages, copied = db.execute("pragma wal_checkpoint(passive)").fetchone()
+                    busy, pages, copied = _checkpoint(db, reader)
                     os.fsync(self._file)  # SQLite leaves that to the checkpoint that reaches the end
-                    if busy or copied < pages:
-                        self._stopped.wait(_READER_WAIT)
-                    elif copied - before <= _REST_PAGES:
-                        return
-                    else:
+                    if copied - before > _REST_PAGES:
                         rounds += 1
-                    before = copied
+                    elif not busy and pages - copied <= _REST_PAGES:
+                        return
+                    else:  # a reader needs the old pages
+                        self._stopped.wait(_READER_WAIT)
+                    before = max(before, copied)
         except Exception as error:
             self._error = error
 
@@ -65,3 +74,12 @@ class Checkpoints:
     def close(self) -> None:
         """After the connections."""
         os.close(self._file)
+
+
+def _checkpoint(db: sqlite3.Connection, reader: sqlite3.Connection) -> tuple[int, int, int]:
+    """Returns whether it has met a lock, how many pages the WAL has, and how many of them are copied."""
+    reader.execute("begin")
+    reader.execute("select 1 from diarchy_size").fetchall()
+    busy, pages, copied = db.execute("pragma wal_checkpoint(passive)").fetchone()
+    reader.execute("commit")
+    return busy, pages, copied
