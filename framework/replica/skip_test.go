@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -76,7 +77,7 @@ func (m *brittle) handle(e fsm.Entry, word string) (string, error) {
 	case "boom", m.all.allergy.Load():
 		panic("no such seat")
 	case "disk":
-		panic(&fs.PathError{Op: "write", Path: "db", Err: fs.ErrPermission})
+		panic(&fs.PathError{Op: "write", Path: "db", Err: syscall.EACCES})
 	case "timer":
 		m.timers.Set("t", e.Time, 0)
 	case "wait":

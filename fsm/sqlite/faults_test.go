@@ -29,7 +29,7 @@ func TestFaultsAreNotTheCommands(t *testing.T) {
 			_, _ = tx.Exec(greedy)
 			return "fine", nil
 		}},
-		"it returns an error of the system": {fsm.ByDisk, func(*sqlite.Tx) (any, error) { return os.ReadFile(t.TempDir()) }},
+		"it returns an error of the system": {fsm.ByDisk, func(*sqlite.Tx) (any, error) { return os.ReadFile(t.TempDir() + "/x") }},
 		"it says that the machine is lost":  {0, func(*sqlite.Tx) (any, error) { panic(fsm.ErrLost) }},
 	} {
 		dir := t.TempDir()

@@ -49,7 +49,7 @@ type Config[C, R any] struct {
 
 	// Handle executes one command. With [fsm.ErrLater], which [Calls.Wait] returns, its changes stay and its
 	// sender waits. Any other error undoes it, and is the sender's answer. So its text must be equal on
-	// every replica. An error that wraps [fsm.ErrLost], or one of the operating system, loses the machine.
+	// every replica. An error that wraps [fsm.ErrLost], or a failure of the operating system, loses the machine.
 	Handle func(tx *Tx, command C) (R, error)
 
 	// Decode decodes a command. nil means [fsm.StrictJSON].

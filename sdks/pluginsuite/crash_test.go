@@ -25,6 +25,7 @@ func (l language) saysWhatHasThrown(t *testing.T, text string) {
 		"fine exception fine": {Source: fsm.InCommand, Cause: fsm.ByException, Command: 2},
 		"memory":              {Source: fsm.InCommand, Cause: fsm.ByMemory, Command: 1},
 		"disk":                {Source: fsm.InCommand, Cause: fsm.ByDisk, Command: 1},
+		"argument":            {Source: fsm.InCommand, Cause: fsm.ByException, Command: 1},
 		"import":              {Source: fsm.InCommand, Cause: fsm.ByImport, Command: 1},
 		"timer fine":          {Source: fsm.InTimer, Cause: fsm.ByException, Command: 2},
 		"":                    {Source: fsm.InNotice, Cause: fsm.ByException},

@@ -36,6 +36,8 @@ import (
 //	{"refuse":TEXT}                         refuses
 //	{"throw":"error"}                       throws or panics, with a text that has "thrown" and differs between processes
 //	{"throw":"stack"}                       overflows the stack
+//	{"errno":N}                             throws an error that wraps one of the system; with 0, one of that type without a number
+//	{"refuse":TEXT,"because":[…]}           runs actions, catches their error, and refuses with that behind the refusal
 //
 // A timer says its key, and runs its actions. For each row of the table on_notice, a notice says the indexes of the calls that it
 // has withdrawn, and runs the row's actions.

@@ -55,6 +55,8 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"calls":                                   keepsCalls,
 	"quota":                                   enforcesTheQuota,
 	"a fault of the disk loses the machine":   isLostByItsDisk,
+	"whose fault a crash is":                  knowsWhoseFaultItIs,
+	"a counter of ids is no full disk":        keepsCountersFromRunningOut,
 	"an overflow of the stack loses it":       isLostByItsStack,
 	"the golden snapshot":                     restoresTheGoldenSnapshot,
 	"a snapshot is of its moment":             capturesAtOnce,

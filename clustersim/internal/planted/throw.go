@@ -4,6 +4,7 @@ import (
 	"context"
 	"io/fs"
 	"math/rand/v2"
+	"syscall"
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
@@ -41,7 +42,7 @@ func Throws() []world.Kind {
 		}),
 		handling("a command throws for lack of disk", func(_ *world.Brittle, n int) bool {
 			if n < 0 {
-				panic(&fs.PathError{Op: "write", Err: fs.ErrInvalid})
+				panic(&fs.PathError{Op: "write", Err: syscall.EIO})
 			}
 			return false
 		}),

@@ -5,11 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net"
 	"path"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -39,12 +38,13 @@ func crashOf(p any, m fsm.Machine, b fsm.Batch) *fsm.Crash {
 	return c
 }
 
-// CauseOf judges the value of a panic. Only fsm.ByException is the command's own.
+// CauseOf judges the value of a panic, by the rule that all languages share (docs/crashes.md). Only
+// fsm.ByException is the command's own.
 func CauseOf(p any) fsm.CrashCause {
 	switch err, _ := p.(error); {
 	case errors.Is(err, bytes.ErrTooLarge), errors.Is(err, syscall.ENOMEM):
 		return fsm.ByMemory
-	case wraps[*fs.PathError](err), wraps[syscall.Errno](err), wraps[*net.OpError](err):
+	case blamesSystem(err):
 		return fsm.ByDisk
 	case errors.Is(err, fsm.ErrLost): // the machine says that the command is not to blame
 		return 0
@@ -52,9 +52,23 @@ func CauseOf(p any) fsm.CrashCause {
 	return fsm.ByException
 }
 
-func wraps[E error](err error) bool {
-	_, ok := errors.AsType[E](err)
-	return ok
+// badArgument has the numbers with which the system says that it cannot use a value or a name, which may well have
+// come from a client. time.LoadLocation("Europe") returns EISDIR.
+var badArgument = []syscall.Errno{
+	syscall.EINVAL, syscall.EDOM, syscall.ERANGE, syscall.EOVERFLOW, syscall.EILSEQ, syscall.ENAMETOOLONG, syscall.EISDIR, syscall.ENOTDIR,
+}
+
+// blamesSystem reports whether an error wraps any other number. errors.As would find only the first.
+func blamesSystem(err error) bool {
+	switch e := err.(type) {
+	case syscall.Errno:
+		return e != 0 && !slices.Contains(badArgument, e)
+	case interface{ Unwrap() error }:
+		return blamesSystem(e.Unwrap())
+	case interface{ Unwrap() []error }:
+		return slices.ContainsFunc(e.Unwrap(), blamesSystem)
+	}
+	return false
 }
 
 // placeOfPanic returns ", in FUNCTION at FILE:LINE" for the first frame below the panic that is not the runtime's.

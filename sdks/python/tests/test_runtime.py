@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import ctypes
 import errno
+import gzip
 import re
 import socket
 import ssl
@@ -12,6 +14,7 @@ import unittest
 import uuid
 import zoneinfo
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 from unittest import mock
 
@@ -51,12 +54,23 @@ class BlameTest(unittest.TestCase):
     def cause(self, error):
         return _crash.crash(error, Crash.COMMAND, 1).cause
 
-    def test_a_denial_by_the_program_is_no_fault_of_the_node(self):
-        self.assertEqual(self.cause(PermissionError("not your seat")), Crash.EXCEPTION)
+    def test_the_number_counts_and_not_the_class(self):
+        for error in PermissionError("not your seat"), TimeoutError("the hold has expired"), OSError("two", "texts"):
+            self.assertEqual(self.cause(error), Crash.EXCEPTION, error)
         wrapping = PermissionError("no prices")
         wrapping.__cause__ = PermissionError(errno.EACCES, "Permission denied")
-        for error in wrapping, wrapping.__cause__, TimeoutError("timed out"), OSError("libm.so: cannot open shared object file"):
-            self.assertEqual(self.cause(error), Crash.DISK, error)
+        self.assertEqual(self.cause(wrapping), Crash.DISK)
+
+    def test_what_the_standard_library_raises(self):
+        for work, want in (
+            (lambda: datetime.fromtimestamp(1_800_000_000_000_000_000, UTC), Crash.EXCEPTION),
+            (lambda: gzip.decompress(b"no gzip"), Crash.EXCEPTION),
+            (lambda: ctypes.CDLL("libmissing.so"), Crash.IMPORT),
+        ):
+            try:
+                self.fail(work())
+            except (OSError, ValueError, OverflowError) as error:
+                self.assertEqual(self.cause(error), want, error)
 
     def test_an_unknown_zone_is_a_fault_of_the_node_only_if_it_has_none(self):
         def cause():

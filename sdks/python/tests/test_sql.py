@@ -1,15 +1,20 @@
 """What only Python has in SqlMachine. The suite in sdks/pluginsuite has what all languages share."""
 
 import contextlib
+import functools
 import sqlite3
 import subprocess
 import sys
+import tempfile
 import unittest
 from dataclasses import dataclass
 from datetime import timedelta
+from pathlib import Path
+from unittest import mock
 from uuid import UUID, uuid4
 
 from diarchy.plugin import NotDeterministic, Refused, SqlMachine, Timers, command
+from diarchy.plugin._sql import checkpoints
 from diarchy.plugin.testing import Replica
 
 
@@ -100,17 +105,6 @@ class SqlMachineTest(unittest.TestCase):
         self.assertRaises(ValueError, doing(lambda m: m.timers.set("k", timedelta(), 5), on_timer=on_timer).propose, {})
         self.assertRaisesRegex(TypeError, "on_timer", doing(lambda m: m.timers.set("k", timedelta())).propose, {})
 
-    def test_a_fault_behind_a_refusal_is_no_refusal(self):
-        def work(_):
-            try:
-                raise MemoryError
-            except MemoryError as error:
-                raise Refused("too large") from error
-
-        with self.assertRaises(Refused) as raised:
-            doing(work).send({})  # which returns after a refusal that is an answer
-        self.assertIsInstance(raised.exception.__cause__, MemoryError)
-
     def test_a_fault_in_executemany_stays_if_it_is_caught(self):
         def work(m):
             def parameters():
@@ -122,6 +116,30 @@ class SqlMachineTest(unittest.TestCase):
             return 1
 
         self.assertRaisesRegex(OSError, "the disk", doing(work).propose, {})
+
+    def test_no_checkpoint_copies_from_a_wal_that_has_started_anew_under_it(self):
+        """A commit lands just before each checkpoint. The first finds a WAL that is all copied, and so starts it anew."""
+        path = Path(self.enterContext(tempfile.TemporaryDirectory()), "state.db")
+        writer = self.enterContext(contextlib.closing(checkpoints.connect(path)))
+        writer.executescript("pragma journal_mode = wal; create table diarchy_size (v); pragma wal_checkpoint")
+        salt, seen = lambda: Path(f"{path}-wal").read_bytes()[16:24], []
+
+        class Overtaken(sqlite3.Connection):
+            def execute(self, sql):
+                if "wal_checkpoint" not in sql:
+                    return super().execute(sql)
+                before = salt()
+                writer.execute("insert into diarchy_size values (zeroblob(?))", (0 if seen else 3_000_000,))
+                row = super().execute(sql).fetchone()
+                seen.append((salt() != before, row[2] > 0))
+                return mock.Mock(fetchone=lambda: row)
+
+        keeper = checkpoints.Checkpoints(path, writer.execute)
+        self.addCleanup(keeper.close)
+        with mock.patch.object(checkpoints, "connect", functools.partial(checkpoints.connect, factory=Overtaken)):
+            keeper._catch_up()
+        self.assertIsNone(keeper._error)
+        self.assertEqual(seen, [(True, False), (False, True), (False, True)], "(has started anew, has copied)")
 
     def test_mistakes_in_the_class_show_at_the_start(self):
         @dataclass

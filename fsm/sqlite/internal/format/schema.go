@@ -30,6 +30,8 @@ var library = []string{
 const (
 	rowBytes     = 16
 	largestRowid = "the largest rowid is not allowed, because SQLite would choose the next ones at random"
+	counterMax   = "9223372036000000000"
+	counterEnds  = "ids above " + counterMax + " are not allowed with AUTOINCREMENT, because its counter would run out"
 )
 
 // Create makes the library's tables in an empty database.
@@ -150,8 +152,37 @@ func WatchSize(c *conn.Conn) error {
 		trigger("insert", "", refuse, "+"+after)
 		trigger("delete", "", "", "-"+before)
 		trigger("update", "when "+after+" <> "+before+" or "+isLargest, refuse, "+"+after+"-"+before)
+		if has, err := t.hasCounter(c); err != nil {
+			return err
+		} else if has {
+			fmt.Fprintf(&script, "create temp trigger diarchy_counter_%d %s;", number, t.counterTrigger(refuse))
+		}
 	}
 	return c.Script(script.String())
+}
+
+// hasCounter reports whether the table has AUTOINCREMENT.
+func (t table) hasCounter(c *conn.Conn) (has bool, err error) {
+	if t.rowid == "" {
+		return false, nil
+	}
+	err = c.Do(func(raw *sqlite3.Conn) (err error) {
+		_, _, _, _, has, err = raw.TableColumnMetadata("main", t.name, t.rowid)
+		return err
+	})
+	return has, err
+}
+
+// counterTrigger keeps the counter of AUTOINCREMENT from running out, which SQLite would report as a full disk.
+//
+// The counter also takes the ids of rows that are then ignored, and a trigger cannot see how far it has come within a
+// statement. Hence the wide margin. An id that SQLite has yet to choose is -1.
+func (t table) counterTrigger(first string) string {
+	name, rowid, text := "main."+quoted(t.name), quoted(t.rowid), strings.ReplaceAll(t.name, "'", "''")
+	isUsedUp := fmt.Sprintf("exists (select 1 from main.sqlite_sequence where name = '%s' and seq >= %s)", text, counterMax) +
+		fmt.Sprintf(" or exists (select 1 from %s t where t.%s >= %s)", name, rowid, counterMax)
+	when := fmt.Sprintf("new.%s > %s or new.%[1]s = -1 and (%[3]s)", rowid, counterMax, isUsedUp)
+	return fmt.Sprintf("before insert on %s when %s begin %s select raise(abort, '%s'); end", name, when, first, counterEnds)
 }
 
 // Settle checks what migrations have left, and counts its size anew.

@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log"
 	"os"
 	"runtime/debug"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -24,9 +26,10 @@ type actions []json.RawMessage
 type action struct {
 	First, Timer, Cancel, Wait, Count, Pop, Answer, With, Add, Emit, Refuse, Throw string
 
-	Try, Nested, Then actions
-	After, At         int64
-	Call, Caller      uint64
+	Try, Nested, Then, Because actions
+	Errno                      *syscall.Errno
+	After, At                  int64
+	Call, Caller               uint64
 }
 
 func main() {
@@ -167,7 +170,12 @@ func (p *player) act(a action) error {
 		tx.Calls(a.Add).Add(fsm.Call{Index: a.Call, Caller: a.Caller})
 	case a.Emit != "":
 		tx.Emit(a.Emit, p.words())
+	case a.Errno != nil && *a.Errno == 0:
+		panic(fmt.Errorf("no prices: %w", &fs.PathError{Op: "open", Err: fs.ErrNotExist})) // as an embed.FS says
+	case a.Errno != nil:
+		panic(fmt.Errorf("no prices: %w", &fs.PathError{Op: "open", Err: *a.Errno}))
 	case a.Refuse != "":
+		p.try(a.Because)
 		return errors.New(a.Refuse)
 	case a.Throw == "stack":
 		return p.act(a)

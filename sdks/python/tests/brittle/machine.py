@@ -21,9 +21,14 @@ class Brittle(Machine):
                 bytearray(1 << 60)
             case b"disk":
                 try:
-                    Path(__file__, "nothing").read_bytes()
+                    Path("/no such file").read_bytes()
                 except OSError as error:
                     raise RuntimeError("no prices") from error
+            case b"argument":
+                try:
+                    Path("/").read_bytes()
+                except OSError:
+                    raise KeyError("no such seat") from None
             case b"import":
                 importlib.import_module(data.decode() + "_that_is_missing")
             case b"timer":

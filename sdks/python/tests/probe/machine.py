@@ -58,6 +58,13 @@ class Probe(SqlMachine):
                     self.calls(queue).add(Call(call, caller))
                 case {"emit": topic}:
                     self.emit(topic, " ".join(said).encode())
+                case {"errno": number}:
+                    raise RuntimeError("no prices") from (OSError(number, "no file") if number else OSError("no file"))
+                case {"refuse": text, "because": inner}:
+                    try:
+                        self.run(inner, said)
+                    except Exception as error:
+                        raise Refused(text) from error
                 case {"refuse": text}:
                     raise Refused(text)
                 case {"throw": "stack"}:

@@ -1,9 +1,14 @@
-// Says what kind of error has ended a batch. A group skips a command only for an ordinary one.
+// Says whose fault an error is, by the rule that all languages share (docs/crashes.md).
+
+import { constants } from "node:os";
 
 import { create } from "@bufbuild/protobuf";
 
+import { Refused } from "../errors.js";
 import * as pb from "../gen/fsm_pb.js";
 
+// The system says with these that it cannot use a value or a name, which may well have come from a client.
+const BAD_ARGUMENT = ["EINVAL", "EDOM", "ERANGE", "EOVERFLOW", "EILSEQ", "ENAMETOOLONG", "EISDIR", "ENOTDIR"] as const;
 const SQLITE_NOMEM = 7;
 const SQLITE_DISK = [3, 5, 8, 10, 11, 13, 14, 15, 26]; // PERM, BUSY, READONLY, IOERR, CORRUPT, FULL, CANTOPEN, PROTOCOL, NOTADB
 const TEXT_MAX = 4096;
@@ -16,8 +21,17 @@ export function crash(error: unknown, source: pb.Crash_Source, command: number):
 
 /** Whether every replica gets it. The depth at which a stack overflows differs between processes. */
 export function isOrdinary(error: unknown): boolean {
-  const isOverflow = error instanceof RangeError && error.message.includes("call stack size");
-  return !isOverflow && causeOf(error) === pb.Crash_Cause.EXCEPTION;
+  return !isOverflow(error) && causeOf(error) === pb.Crash_Cause.EXCEPTION;
+}
+
+export function isOverflow(error: unknown): boolean {
+  return error instanceof RangeError && error.message.includes("call stack size");
+}
+
+/** The operating system's number, which Node negates, or 0 for any other error. Those of zlib have an errno too. */
+function systemNumber(error: Error): number {
+  const { errno, syscall } = error as { errno?: unknown; syscall?: unknown };
+  return syscall !== undefined && typeof errno === "number" ? Math.abs(errno) : 0;
 }
 
 /** SQLite's primary result code, or 0 for any other error. */
@@ -26,17 +40,19 @@ export function sqliteCode(error: unknown): number {
   return code === "ERR_SQLITE_ERROR" && typeof errcode === "number" ? errcode & 0xff : 0;
 }
 
-/** Looks at the errors behind it too, because libraries wrap them in their own. */
+/** Looks at the errors behind it too, because libraries wrap them in their own. But a refusal is the author's decision. */
 function causeOf(error: unknown): pb.Crash_Cause {
   const behind = [error];
   for (let i = 0; i < behind.length && i < CAUSES_MAX; i++) {
     const each = behind[i];
-    if (!(each instanceof Error)) continue;
-    const { code, syscall } = each as { code?: unknown; syscall?: unknown };
-    const sqlite = sqliteCode(each);
+    if (!(each instanceof Error) || each instanceof Refused) continue;
+    const { code } = each as { code?: unknown };
+    const [number, sqlite] = [systemNumber(each), sqliteCode(each)];
     const allocation = each instanceof RangeError && /allocation failed|could not allocate/i.test(each.message);
-    if (allocation || code === "ERR_MEMORY_ALLOCATION_FAILED" || sqlite === SQLITE_NOMEM) return pb.Crash_Cause.MEMORY;
-    if (syscall !== undefined || SQLITE_DISK.includes(sqlite)) return pb.Crash_Cause.DISK;
+    if (allocation || code === "ERR_MEMORY_ALLOCATION_FAILED") return pb.Crash_Cause.MEMORY;
+    if (number === constants.errno.ENOMEM || sqlite === SQLITE_NOMEM) return pb.Crash_Cause.MEMORY;
+    const isBadArgument = BAD_ARGUMENT.some((name) => constants.errno[name] === number);
+    if ((number !== 0 && !isBadArgument) || SQLITE_DISK.includes(sqlite)) return pb.Crash_Cause.DISK;
     if (typeof code === "string" && /MODULE|^ERR_(DLOPEN|REQUIRE|PACKAGE)_/.test(code)) return pb.Crash_Cause.IMPORT;
     behind.push(each.cause, ...(each instanceof AggregateError ? (each.errors as unknown[]).slice(0, CAUSES_MAX) : []));
   }

@@ -2,7 +2,6 @@
 
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { join } from "node:path";
 
 import { Machine, Timers } from "diarchy/plugin";
 
@@ -22,9 +21,15 @@ export default class Brittle extends Machine {
         return new ArrayBuffer(2 ** 52).byteLength;
       case "disk":
         try {
-          return readFileSync(join(process.execPath, "nothing"));
+          return readFileSync("/no such file");
         } catch (cause) {
           throw new Error("no prices", { cause });
+        }
+      case "argument":
+        try {
+          return readFileSync("/");
+        } catch (cause) {
+          throw new TypeError("no such seat", { cause });
         }
       case "import":
         return createRequire(process.execPath)("./module-that-is-missing");

@@ -18,7 +18,8 @@ type Action =
   | { answer: string; with: string }
   | { add: string; call: number; caller: number }
   | { emit: string }
-  | { refuse: string }
+  | { errno: number }
+  | { refuse: string; because?: Action[] }
   | { throw: string };
 
 const { PROBE_MIGRATIONS = "[]", PROBE_VERSION = "1", PROBE_IMPORTS } = process.env;
@@ -79,8 +80,17 @@ export default class Probe extends SqlMachine<unknown> {
     else if ("answer" in action) this.answer(oldest(action.answer), Buffer.from(action.with));
     else if ("add" in action) this.calls(action.add).add({ index: action.call, caller: action.caller });
     else if ("emit" in action) this.emit(action.emit, Buffer.from(said.join(" ")));
-    else if ("refuse" in action) throw new Refused(action.refuse);
-    else if (action.throw === "stack") this.act(action, said);
+    else if ("errno" in action) {
+      const cause = Object.assign(new Error("no file"), { syscall: "open", errno: action.errno ? -action.errno : undefined });
+      throw new Error("no prices", { cause });
+    } else if ("refuse" in action) {
+      try {
+        this.run(action.because ?? [], said);
+      } catch (cause) {
+        throw Object.assign(new Refused(action.refuse), { cause });
+      }
+      throw new Refused(action.refuse);
+    } else if (action.throw === "stack") this.act(action, said);
     else throw new TypeError(`thrown in ${process.pid}`);
   }
 }

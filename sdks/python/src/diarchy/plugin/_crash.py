@@ -1,11 +1,17 @@
-"""Says what kind of exception has ended a batch. A group skips a command only for an ordinary one."""
+"""Says whose fault an exception is, by the rule that all languages share (docs/crashes.md)."""
 
+import errno
 import sys
 import traceback
 from typing import Any
 
+from .._errors import Refused
 from .._pb import fsm_pb2 as pb
 
+# The system says with these that it cannot use a value or a name, which may well have come from a client.
+_BAD_ARGUMENT = frozenset(
+    {errno.EINVAL, errno.EDOM, errno.ERANGE, errno.EOVERFLOW, errno.EILSEQ, errno.ENAMETOOLONG, errno.EISDIR, errno.ENOTDIR}
+)
 _SQLITE_NOMEM = 7
 _SQLITE_DISK = frozenset(
     {3, 5, 8, 10, 11, 13, 14, 15, 26}
@@ -24,29 +30,31 @@ def is_ordinary(error: Exception) -> bool:
 
 
 def _cause(error: BaseException) -> Any:
-    """Looks at the exceptions behind it too, because libraries wrap them in their own."""
+    """Looks at the exceptions behind it too, because libraries wrap them in their own. But a refusal is the author's decision."""
     behind: list[BaseException | None] = [error]
     seen: set[int] = set()
     while behind:
         each = behind.pop()
-        if each is None or id(each) in seen or _is_unknown_zone(each):
+        if each is None or id(each) in seen or isinstance(each, Refused) or _is_unknown_zone(each):
             continue
         seen.add(id(each))
         code = getattr(each, "sqlite_errorcode", None)
         sqlite = code & 0xFF if isinstance(code, int) else 0
-        if isinstance(each, MemoryError) or sqlite == _SQLITE_NOMEM:
+        number = each.errno if isinstance(each, OSError) and isinstance(each.errno, int) else 0
+        if isinstance(each, MemoryError) or number == errno.ENOMEM or sqlite == _SQLITE_NOMEM:
             return pb.Crash.MEMORY
-        if (isinstance(each, OSError) and not _is_own_denial(each)) or sqlite in _SQLITE_DISK:
+        if (number and number not in _BAD_ARGUMENT) or sqlite in _SQLITE_DISK:
             return pb.Crash.DISK
-        if isinstance(each, ImportError):
+        if isinstance(each, ImportError) or _is_missing_library(each):
             return pb.Crash.IMPORT
         behind += [each.__cause__, each.__context__, *(each.exceptions if isinstance(each, BaseExceptionGroup) else ())]
     return pb.Crash.EXCEPTION
 
 
-def _is_own_denial(error: OSError) -> bool:
-    """Programs raise PermissionError("not your seat") too. Other kinds of OSError can come from the system without an errno."""
-    return isinstance(error, PermissionError) and error.errno is None
+def _is_missing_library(error: BaseException) -> bool:
+    """ctypes reports a shared library that it cannot load as an OSError without a number."""
+    modules = [frame.f_globals.get("__name__") for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return isinstance(error, OSError) and modules[-1:] == ["ctypes"]
 
 
 def _is_unknown_zone(error: BaseException) -> bool:

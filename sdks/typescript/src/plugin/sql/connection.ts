@@ -1,6 +1,6 @@
 // A connection on which an author's statements run. It asks rules.ts, and remembers a fault even if the author catches it.
 
-import { isOrdinary } from "../crash.js";
+import { isOrdinary, isOverflow } from "../crash.js";
 import { collectGarbage } from "../memory.js";
 import { replaceFunctions } from "./functions.js";
 import { connect, sqlite, VALUE_BYTES_MAX, type NativeDatabase, type NativeStatement, type Run, type Value } from "./native.js";
@@ -113,7 +113,7 @@ export class Connection {
       this.own("release work");
       return result;
     } catch (error) {
-      if (!isOrdinary(error)) this.#fault ??= error as Error;
+      if (isOverflow(error)) this.#fault ??= error as Error; // the stack may have no room for the rollback
       this.closeCursors(outer);
       this.own("rollback to work");
       this.own("release work");

@@ -34,7 +34,7 @@ const ANYWHERE = [
 ] as const;
 
 /** SQL of the same length, without its comments, strings and quoted names. */
-function wordsOf(sql: string): string {
+export function wordsOf(sql: string): string {
   return sql.replace(QUOTED, (all, comment) => (comment ? " " : "?").repeat(all.length));
 }
 

@@ -2,6 +2,7 @@
 
 import { Refused } from "../../errors.js";
 import type { Run } from "./native.js";
+import { wordsOf } from "./rules.js";
 
 /** No part of the state. Its one row has the id 0. */
 export const HOST = "CREATE TABLE diarchy_host (id integer primary key, mark blob)";
@@ -17,6 +18,9 @@ export const LIBRARY = [
 
 export const ROWID_MAX = 2n ** 63n - 1n;
 export const LARGEST_ROWID = "the largest rowid is not allowed, because SQLite would choose the next ones at random";
+const COUNTER_MAX = 9_223_372_036_000_000_000n;
+const COUNTER_ENDS = `ids above ${COUNTER_MAX} are not allowed with AUTOINCREMENT, because its counter would run out`;
+const AUTOINCREMENT = /(?<![\w$\u0080-\uffff])autoincrement(?![\w$\u0080-\uffff])/i;
 
 const ROW_BYTES = 16;
 
@@ -100,5 +104,23 @@ export function watchSize(run: Run): void {
     create("insert", `begin ${check} ${add(now)} end`);
     create("delete", `begin ${add(`-${before}`)} end`);
     create("update", `when ${now} <> ${before} or ${isLargest} begin ${check} ${add(`${now} - ${before}`)} end`);
+    const definition = run<[string]>("select sql from sqlite_master where type = 'table' and name = ?", table.name)[0]?.[0];
+    if (AUTOINCREMENT.test(wordsOf(definition ?? "")))
+      run(`create temp trigger diarchy_counter_${number} ${counterTrigger(table, check)}`);
   }
+}
+
+/**
+ * Keeps the counter of AUTOINCREMENT from running out, which SQLite would report as a full disk.
+ *
+ * The counter also takes the ids of rows that are then ignored, and a trigger cannot see how far it has come within a
+ * statement. Hence the wide margin. An id that SQLite has yet to choose is -1.
+ */
+function counterTrigger(table: Table, first: string): string {
+  const [name, rowid, text] = [`main.${quoted(table.name)}`, table.order, table.name.replaceAll("'", "''")];
+  const isUsedUp =
+    `exists (select 1 from main.sqlite_sequence where name = '${text}' and seq >= ${COUNTER_MAX})` +
+    ` or exists (select 1 from ${name} t where t.${rowid} >= ${COUNTER_MAX})`;
+  const when = `new.${rowid} > ${COUNTER_MAX} or new.${rowid} = -1 and (${isUsedUp})`;
+  return `before insert on ${name} when ${when} begin ${first} select raise(abort, '${COUNTER_ENDS}'); end`;
 }

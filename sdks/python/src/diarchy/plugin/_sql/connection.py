@@ -1,5 +1,6 @@
 """The connection that an author gets: sqlite3's own, which asks rules.py, and remembers a fault even if the author catches it."""
 
+import errno
 import sqlite3
 import weakref
 from collections.abc import Callable, Iterable
@@ -125,7 +126,7 @@ class Guard:
         if not is_ordinary(error):
             self.fault = error
         elif self._in_transaction and not self.db.in_transaction:
-            self.fault = error = OSError(f"SQLite has ended the batch's transaction: {error}")
+            self.fault = error = OSError(errno.EIO, f"SQLite has ended the batch's transaction: {error}")
         elif forbidden:
             raise Forbidden(forbidden) from None
         raise error

@@ -47,8 +47,13 @@ def refusal_of_text(sql: str, access: Access) -> str:
     return "" if refusal is _SCHEMA and access is Access.MIGRATE else refusal
 
 
+def words_of(sql: str) -> str:
+    """In lower case, without comments, strings and quoted names."""
+    return _QUOTED.sub(lambda match: " " if match[1] else " ? ", sql).lower()
+
+
 def _judge(sql: str) -> str:
-    words = _QUOTED.sub(lambda match: " " if match[1] else " ? ", sql).lower()
+    words = words_of(sql)
     first = match[1] if (match := _FIRST_WORD.match(words)) else ""
     if first in ("begin", "commit", "end", "rollback", "savepoint", "release"):
         return TRANSACTIONS

@@ -1,8 +1,11 @@
 """The library's tables, the shape of all tables, and the size for the quota. Every language has the same."""
 
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
+
+from .rules import words_of
 
 Run = Callable[..., list[Any]]  # runs a statement of the library with its parameters, and returns the rows
 
@@ -19,6 +22,9 @@ LIBRARY = [
 
 ROWID_MAX = (1 << 63) - 1
 LARGEST_ROWID = "the largest rowid is not allowed, because SQLite would choose the next ones at random"
+_COUNTER_MAX = 9_223_372_036_000_000_000
+_COUNTER_ENDS = f"ids above {_COUNTER_MAX} are not allowed with AUTOINCREMENT, because its counter would run out"
+_AUTOINCREMENT = re.compile(r"(?<![\w$])autoincrement(?![\w$])")
 
 _NOT_COUNTED = ("diarchy_migrations", "diarchy_size")
 _ROW_BYTES = 16
@@ -98,3 +104,21 @@ def watch_size(run: Run) -> None:
             run(
                 f"create temp trigger diarchy_{event}_{number} after {event} on main.{quoted(table.name)} {when} begin {body} end"
             )
+        [(definition,)] = run("select sql from sqlite_master where type = 'table' and name = ?", (table.name,))
+        if _AUTOINCREMENT.search(words_of(definition)):
+            run(f"create temp trigger diarchy_counter_{number} {_counter_trigger(table, refuse)}")
+
+
+def _counter_trigger(table: Table, first: str) -> str:
+    """Keeps the counter of AUTOINCREMENT from running out, which SQLite would report as a full disk.
+
+    The counter also takes the ids of rows that are then ignored, and a trigger cannot see how far it has come within a
+    statement. Hence the wide margin. An id that SQLite has yet to choose is -1.
+    """
+    name, rowid, text = f"main.{quoted(table.name)}", quoted(table.rowid), table.name.replace("'", "''")
+    is_used_up = (
+        f"exists (select 1 from main.sqlite_sequence where name = '{text}' and seq >= {_COUNTER_MAX})"
+        f" or exists (select 1 from {name} t where t.{rowid} >= {_COUNTER_MAX})"
+    )
+    when = f"new.{rowid} > {_COUNTER_MAX} or new.{rowid} = -1 and ({is_used_up})"
+    return f"before insert on {name} when {when} begin {first} select raise(abort, '{_COUNTER_ENDS}'); end"
