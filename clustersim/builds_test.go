@@ -27,3 +27,13 @@ func TestOtherBuildsAreChecked(t *testing.T) {
 		})
 	}
 }
+
+func TestStatesOfOtherBuildsAreChecked(t *testing.T) {
+	mixed := func(engine string, steps ...plan.Step) plan.Plan {
+		p := smallPlan(engine, append(steps, plan.Step{Kind: operator.MixedBuildKind})...)
+		p.Length = time.Second
+		return p
+	}
+	expect(t, "", mixed("raft"))
+	expect(t, operator.OwnStateKept, mixed("vsr", plan.Step{Kind: "the checksum never changes", At: plan.BeforeStart}), planted.Builds()...)
+}

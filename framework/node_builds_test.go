@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,12 +21,17 @@ import (
 type notesBuild struct {
 	sha256, interpreter string
 	shouts              bool // it keeps and answers in capitals
+	quietly             bool // it answers as it was given all the same
+	capture             time.Duration
 }
 
 var (
 	firstBuild    = notesBuild{sha256: "aaaa", interpreter: "CPython 3.11"}
 	sameBuild     = notesBuild{sha256: "bbbb", interpreter: "CPython 3.11"}
 	shoutingBuild = notesBuild{sha256: "cccc", interpreter: "CPython 3.11", shouts: true}
+	// Nothing that replicas compare tells these apart, and their captures are long.
+	heavyBuild = notesBuild{sha256: "dddd", capture: time.Second}
+	slyBuild   = notesBuild{sha256: "eeee", capture: time.Second, shouts: true, quietly: true}
 )
 
 type builtNotes struct {
@@ -42,6 +48,7 @@ func (m *builtNotes) Open(ctx context.Context) (fsm.Opened, error) {
 }
 
 func (m *builtNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	given := b.Entries
 	b.Entries = slices.Clone(b.Entries)
 	for i, e := range b.Entries {
 		if m.build.shouts {
@@ -49,10 +56,18 @@ func (m *builtNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Resul
 		}
 	}
 	err := m.notes.Apply(ctx, b, results)
-	for i, e := range b.Entries {
+	if !m.build.quietly {
+		given = b.Entries
+	}
+	for i, e := range given {
 		results[i].Value = slices.Clone(e.Data)
 	}
 	return err
+}
+
+func (m *builtNotes) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
+	time.Sleep(m.build.capture)
+	return m.notes.Snapshot(ctx)
 }
 
 // buildsRig is a cluster whose group "notes" has executed and compared the commands a and b.
@@ -60,6 +75,7 @@ type buildsRig struct {
 	*rig
 	nodes []*rigNode
 	build notesBuild // of the next node that starts
+	short sync.Map   // has the names of nodes that are short of memory
 }
 
 func withBuilds(t *testing.T, nodes int, first notesBuild, check func(*testing.T, *buildsRig)) {
@@ -71,6 +87,13 @@ func withBuilds(t *testing.T, nodes int, first notesBuild, check func(*testing.T
 				r.tune = func(c *NodeConfig) {
 					build := r.build
 					c.Engines[name] = driver()
+					c.Memory = func() service.Room {
+						room := service.Room{Limit: "GOMEMLIMIT", Size: 8 << 30, Free: 8 << 30, Reserve: 1 << 30}
+						if _, is := r.short.Load(c.Name); is {
+							room.Free = 0
+						}
+						return room
+					}
 					c.Machines = func(string, string) (fsm.Factory, error) {
 						return func(context.Context) (fsm.Machine, error) { return &builtNotes{build: build}, nil }, nil
 					}
@@ -310,5 +333,69 @@ func TestBuildThatCannotBeComparedIsNoted(t *testing.T) {
 		r.expectProblems()
 		r.restart(sameBuild, 1)
 		r.expectProblems()
+	})
+}
+
+func (r *buildsRig) lead(i int) {
+	r.t.Helper()
+	n := r.nodes[i]
+	r.eventually(n.name+" leads", func() bool { return n.Transfer(r.ctx(time.Minute), "notes", n.name) == nil })
+	time.Sleep(3 * time.Second)
+}
+
+// expectOwnState restarts a node with heavyBuild, so that it shows what it has stored.
+func (r *buildsRig) expectOwnState(i int, want string) {
+	r.t.Helper()
+	if r.restart(heavyBuild, i); r.state(i) != want {
+		r.t.Errorf("%s has %q, expected %q", r.nodes[i].name, r.state(i), want)
+	}
+}
+
+func TestLeaderTakesNoStateOfAnotherBuild(t *testing.T) {
+	for name, then := range map[string]func(*buildsRig){
+		"the followers have a note":    func(*buildsRig) {},
+		"their note has been accepted": func(r *buildsRig) { r.accept(0) },
+		"they have the leader's build again, and a snapshot of the other": func(r *buildsRig) {
+			r.snapshot(1)
+			r.snapshot(2)
+			r.restart(heavyBuild, 1, 2)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBuilds(t, 3, heavyBuild, func(_ *testing.T, r *buildsRig) {
+				r.restart(slyBuild, 1, 2)
+				r.lead(0)
+				then(r)
+				r.lead(0)
+				_, err := r.nodes[0].TakeSnapshot(r.ctx(time.Minute), "notes")
+				r.must(err)
+				r.expectOwnState(0, "a b")
+			})
+		})
+	}
+}
+
+func TestLeaderWithAnotherBuildOverwritesNoState(t *testing.T) {
+	withBuilds(t, 3, heavyBuild, func(t *testing.T, r *buildsRig) {
+		r.restart(slyBuild, 1, 2)
+		r.lead(1)
+		if err := r.nodes[0].Rebuild(r.ctx(time.Minute), "notes", "n1"); AsError(err).Code != CodeConflict {
+			t.Errorf("a rebuild: %v", err)
+		}
+		aside := func() bool { s, _ := r.nodes[0].LocalStatus("notes"); return s.Machine.Aside }
+		r.short.Store("n1", true)
+		r.eventually("n1 stands aside", aside)
+		r.write("c")
+		_, err := r.nodes[1].TakeSnapshot(r.ctx(time.Minute), "notes")
+		r.must(err)
+		time.Sleep(time.Minute)
+		r.short.Clear()
+		r.eventually("n1 comes back", func() bool { return !aside() })
+		r.expectOwnState(0, "a b c")
+
+		r.lead(1)
+		r.accept(0)
+		r.must(r.nodes[0].Rebuild(r.ctx(time.Minute), "notes", "n1"))
+		r.expectOwnState(0, "A B C")
 	})
 }

@@ -17,6 +17,7 @@ func TestLenders(t *testing.T) {
 		{Node: "late log", Condition: service.Behind, Machine: running},
 		{Node: "quarantined", Condition: service.MachineDown, Snapshot: 100},
 		{Node: "unsavable", Condition: service.Fit, Machine: service.MachineStatus{SnapshotFailure: new(service.SnapshotFailure)}},
+		{Node: "changed", Condition: service.Fit, Machine: service.MachineStatus{Replay: new(service.Replay)}},
 		{Node: "fit", Condition: service.Fit, Applied: 99},
 		{Node: "capturing", Condition: service.Capturing, Applied: 90},
 		{Node: "has one", Condition: service.Fit, Applied: 98, Snapshot: 60},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -20,7 +21,11 @@ import (
 
 // Clients wait while their leader's machine captures its state. So a leader that needs a state, for a snapshot, a
 // backup or a trial, first lets a follower capture (lend.go). If that was quick, the leader captures too. Otherwise it
-// borrows the follower's state, provided that their digests agree. If no follower helps, it captures after all.
+// borrows the follower's state. If no follower helps, it captures after all.
+//
+// The borrowed state replaces the leader's own, which may be the last true copy. So their digests must agree. Those may
+// cover only answers, so the follower must also have the leader's build, and no finding of a replay (package lineage). What
+// the leader has heard of that may be old. So a loan names the lender's build, and a lender with a finding refuses.
 
 // terms say how a leader goes on if no follower delivers, and its captures are known to be long.
 type terms struct {
@@ -196,7 +201,7 @@ func (b *borrower) watch(ctx context.Context, id engine.NodeID, need health.Need
 		if r := v.judged(id); !v.Leads() {
 			end(engine.ErrNotLeader)
 		} else if !health.MayLend(&r, &v.Report, need) {
-			end(errors.New(health.Describe(&r)))
+			end(fmt.Errorf("it can no longer lend: %s", health.Describe(&r)))
 		}
 	}
 }
@@ -210,11 +215,14 @@ func (b *borrower) check(ctx context.Context, q LoanRequest, s *borrowedState) e
 		return err
 	}
 	_, _, _, history := b.progress.get()
+	own := b.group.Status().Machine
 	switch opened, active := b.state.openedAs(); {
 	case s.Position < q.After || s.History != history:
 		return errors.New("its state is too old")
 	case s.payload.Info.Active.Name != active || s.payload.Info.MachineName != opened.Name || s.payload.Info.MachineVersion != opened.Version:
 		return errors.New("its machine has another version")
+	case lineage.BuildsDiffer(&own, &service.MachineStatus{Machine: own.Machine, Build: s.Build}):
+		return errors.New("its machine has another build")
 	case !q.Handover && s.payload.Info.Number > 0 && (s.Point.Number < s.payload.Info.Number || !b.trail.Has(s.Epoch, s.Point)):
 		return errors.New("its digests do not agree with the leader's")
 	}

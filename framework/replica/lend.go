@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -39,6 +40,8 @@ type Loan struct {
 	// The state of a handover has none, because it is only tried.
 	Epoch engine.Position     `json:"epoch,omitempty"`
 	Point service.DigestPoint `json:"point,omitzero"`
+	// Build is that of the follower's machine. Earlier releases leave it out.
+	Build *service.Build `json:"build,omitempty"`
 }
 
 // Lend answers a leader's request. It writes the payload of a snapshot, unless the leader can as well capture itself.
@@ -51,6 +54,9 @@ func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan
 	if err := pass.check(); err != nil {
 		return loan, engine.ErrBusy.Because("%s", engine.AsError(err).Message) // ErrMachineDown would blame the capture
 	}
+	if err := l.checkPast(); err != nil {
+		return loan, err
+	}
 	w = statefile.Paced(ctx, w, g.cfg.Snapshots.BytesPerSec)
 	if q.Handover {
 		loan, err = l.handOver(ctx, w)
@@ -60,13 +66,24 @@ func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan
 	if err != nil {
 		return Loan{}, err
 	}
-	return loan, pass.check()
+	if isLong(loan.Capture) {
+		loan.Build = g.Status().Machine.Build
+	}
+	return loan, cmp.Or(pass.check(), l.checkPast())
 }
 
 // A lender answers one request.
 type lender struct {
 	*shared
 	LoanRequest
+}
+
+// checkPast refuses if a replay may have changed this replica's state.
+func (l lender) checkPast() error {
+	if c, _ := l.state.condition(); c.replay != nil {
+		return engine.ErrConflict.Because("this replica lends no state: %s", c.replay)
+	}
+	return nil
 }
 
 // reach waits until the machine has come as far as the leader's, and has begun the snapshot that may be due there.

@@ -364,6 +364,9 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	if p := s.opened.Process; p != nil && s.held != nil && s.held.serving {
 		m.PID, m.SHA256, m.Started, m.Interpreter = p.PID, p.SHA256, p.Started, p.Interpreter
 	}
+	if s.opened.Name != "" || s.opened.Process != nil {
+		m.Build = new(buildOf(&s.opened))
+	}
 	if s.lost != nil {
 		m.Lost, m.LostAt = s.lost.Error(), s.lostAt
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -34,6 +35,9 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 	case !member:
 		return engine.ErrNoSuchNode.Because("node %s is no member of this group", id)
 	}
+	if err := g.checkRebuild(ctx, id); err != nil {
+		return err
+	}
 	if _, err := g.proposer.control(ctx, append([]byte{byte(codec.ControlQuarantine)}, id...)); err != nil {
 		return err
 	}
@@ -42,6 +46,17 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 	}
 	_, err := g.proposer.control(ctx, append([]byte{byte(codec.ControlReadmit)}, id...))
 	return err
+}
+
+// checkRebuild keeps a leader whose replay has found something from overwriting a better state.
+func (g *Group) checkRebuild(ctx context.Context, id engine.NodeID) error {
+	own := g.Status().Machine
+	if own.Replay == nil {
+		return nil
+	}
+	g.AskPeers(ctx)
+	target, _ := g.cfg.peer(id)
+	return lineage.CheckRebuild(g.cfg.Identity.Name, &own, &target.Machine)
 }
 
 func allAreQuarantined(d *service.DigestReport, ms engine.Membership) bool {

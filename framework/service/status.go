@@ -187,6 +187,8 @@ type MachineStatus struct {
 	Started time.Time `json:"started,omitzero"`
 	// Interpreter is what runs the plugin, such as "CPython 3.11.2", if the plugin reports it.
 	Interpreter string `json:"interpreter,omitempty"`
+	// Build is that of the last machine that the replica has opened, even if none runs now. Earlier releases leave it out.
+	Build *Build `json:"build,omitempty"`
 	// Replay is set if the machine has changed or computes differently, until that is mended or accepted.
 	Replay *Replay `json:"replay,omitempty"`
 	// Lost says why the previous instance of the machine ended, and LostAt when.

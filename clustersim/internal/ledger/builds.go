@@ -23,8 +23,9 @@ func Telltale() []byte { return kv.Delete("telltale") }
 
 // installed is a node's build for a group.
 type installed struct {
-	build   Build
-	rewrote bool // its newest machine has given Telltale another result
+	build    Build
+	rewrote  bool // its newest machine has given Telltale another result
+	captures int  // of all its machines
 }
 
 // Install sets the build of a group's machines on a node, which must not run.
@@ -41,12 +42,20 @@ func (l *Ledger) HasRewritten(node, group string) bool {
 	return l.installedOn(node, group).rewrote
 }
 
+// Captures returns how many captures a group's machines on a node have ended since the last Install.
+func (l *Ledger) Captures(node, group string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.installedOn(node, group).captures
+}
+
 // installedOn is called with the ledger's mutex held.
 func (l *Ledger) installedOn(node, group string) *installed {
-	if i := l.builds[[2]string{node, group}]; i != nil {
-		return i
+	key := [2]string{node, group}
+	if l.builds[key] == nil {
+		l.builds[key] = &installed{build: FirstBuild}
 	}
-	return &installed{build: FirstBuild}
+	return l.builds[key]
 }
 
 // rewrite is called after the ledger has got a batch. The caller holds the ledger's mutex.

@@ -163,6 +163,7 @@ func (m *Machine) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	}
 	m.l.mu.Lock()
 	defer m.l.mu.Unlock()
+	m.installed.captures++
 	return m.spoil(ctx, snapshot{s, append(head(uint64(m.at.serial), len(sides)), sides...)})
 }
 

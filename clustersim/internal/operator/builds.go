@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
 )
@@ -20,9 +21,11 @@ import (
 const (
 	RewriteHidden = "a replica whose past was rewritten does not serve"
 	RebuildServes = "a build that computes the same serves"
+	OwnStateKept  = "a leader takes no state of another build"
 
 	FormerBuildTried = "the former build is put back"
 	AcceptTried      = "a rewritten past is accepted"
+	LoanTried        = "a leader needs a state among other builds"
 )
 
 // The kinds of steps that ChangeBuilds looks for.
@@ -30,14 +33,17 @@ const (
 	SameBuildKind  = "nodes get a build that computes the same"
 	WrongBuildKind = "a node gets a build that computes differently"
 	NewBuildKind   = "all nodes get a build that computes differently"
+	MixedBuildKind = "all followers get another build"
 )
+
+var buildKinds = []string{SameBuildKind, WrongBuildKind, NewBuildKind, MixedBuildKind}
 
 // replayedWithin is how long a node may take to start and to replay, in a cluster without faults.
 const replayedWithin = time.Minute
 
 // BuildKinds returns those kinds. They do nothing among the faults.
 func BuildKinds() (kinds []world.Kind) {
-	for _, name := range []string{SameBuildKind, WrongBuildKind, NewBuildKind} {
+	for _, name := range buildKinds {
 		kinds = append(kinds, task(name, 8, 1, 0, 0, func(context.Context, *rand.Rand) {}))
 	}
 	return kinds
@@ -47,9 +53,7 @@ func BuildKinds() (kinds []world.Kind) {
 // turn with another build of its machine, and the operator takes one of the ways out.
 func (o *Operator) ChangeBuilds() {
 	steps := o.w.Plan.Steps
-	i := slices.IndexFunc(steps, func(s plan.Step) bool {
-		return s.Kind == SameBuildKind || s.Kind == WrongBuildKind || s.Kind == NewBuildKind
-	})
+	i := slices.IndexFunc(steps, func(s plan.Step) bool { return slices.Contains(buildKinds, s.Kind) })
 	if i < 0 {
 		return
 	}
@@ -111,6 +115,10 @@ func (c *buildChange) run(kind string) {
 	switch kind {
 	case SameBuildKind:
 		c.restart(ledger.SameBuild, c.nodes...)
+	case MixedBuildKind:
+		c.restart(ledger.SameBuild, c.nodes[1:]...)
+		c.checkOwnState(c.nodes[0])
+		c.restart(ledger.SameBuild, c.nodes[0])
 	case WrongBuildKind:
 		c.w.Rebuild(c.group)
 		if len(c.restart(ledger.OtherBuild, c.nodes[0])) > 0 {
@@ -131,6 +139,32 @@ func (c *buildChange) run(kind string) {
 	c.retry("group accept", func(context.Context) error { return c.accept() }) // or its notes would stay
 	end()
 	c.Mend()
+}
+
+// checkOwnState lets the only node with the first build lead, and take a snapshot while captures are long.
+func (c *buildChange) checkOwnState(on *world.Computer) {
+	if own, _ := on.Replica(c.group); service.IsDeployed(own.Machine.Machine) {
+		return // its name says which build it is, and another checksum only means another system
+	}
+	c.retry("group transfer", func(ctx context.Context) error { return c.cl.Group(c.group).Transfer(ctx, on.Name) })
+	ctx, cancel := context.WithTimeout(context.Background(), replayedWithin)
+	defer cancel()
+	defer c.w.Ledger.LengthenCaptures(c.group, 2*health.LongCapture)()
+	_, node := on.Running()
+	if node == nil {
+		return
+	}
+	before := c.w.Ledger.Captures(on.Name, c.group)
+	_, err := node.Propose(ctx, c.group, service.Command{Data: ledger.Telltale()}) // no earlier capture will do
+	if err == nil {
+		_, err = node.TakeSnapshot(ctx, c.group)
+	}
+	if err != nil {
+		return
+	}
+	if c.w.Count(LoanTried); c.w.Ledger.Captures(on.Name, c.group) == before {
+		c.w.Fail(OwnStateKept, "%s has a new snapshot of %s, which its own machine has not captured", on.Name, c.group)
+	}
 }
 
 func (c *buildChange) accept() error {

@@ -48,6 +48,7 @@ func Counters() []string {
 	names = append(names, faults.Counters()...)
 	names = append(names, operator.Counters()...)
 	names = append(names, operator.DivergenceTried, operator.FormerBuildTried, operator.AcceptTried, operator.CapturesTried)
+	names = append(names, operator.LoanTried)
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, operator.RewindCounters()...)
 	names = append(names, operator.OverlapCounters()...)

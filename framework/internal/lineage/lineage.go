@@ -1,0 +1,59 @@
+// Package lineage decides whose state may replace whose, by the replicas' builds and by what their replays have found
+// (service.Replay). Its functions are pure.
+//
+// Equal digests of answers do not prove equal states. So after a replay by another build, the replica that was left
+// alone may have the last true copy, and no node must choose to overwrite that.
+package lineage
+
+import (
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// BuildsDiffer reports whether two replicas are known to run different builds of the same machine.
+func BuildsDiffer(a, b *service.MachineStatus) bool {
+	x, y := buildOf(a), buildOf(b)
+	if a.Machine != b.Machine || x == nil || y == nil {
+		return false
+	}
+	if a.Build == nil || b.Build == nil {
+		x.FilesSHA256, y.FilesSHA256 = "", ""
+	}
+	if service.IsDeployed(a.Machine) { // the name has the checksum of all its files, and each system runs another
+		x.SHA256, y.SHA256 = "", ""
+	}
+	return *x != *y
+}
+
+// buildOf returns a copy of a replica's build, or nil if it is unknown. Earlier releases tell most of it while a plugin serves.
+func buildOf(m *service.MachineStatus) *service.Build {
+	switch {
+	case m.Build != nil:
+		return new(*m.Build)
+	case m.SHA256 != "":
+		return &service.Build{Version: m.Version, SHA256: m.SHA256, Interpreter: m.Interpreter}
+	}
+	return nil
+}
+
+// VouchesFor reports whether one replica's state can stand for another's.
+func VouchesFor(from, to *service.MachineStatus) bool {
+	return from.Replay == nil && !BuildsDiffer(from, to)
+}
+
+// MayCopy reports whether a replica that stands aside may replace its state by its leader's. One with a finding of
+// its own has no better state to lose.
+func MayCopy(leader, own *service.MachineStatus) bool {
+	return own.Replay != nil || VouchesFor(leader, own)
+}
+
+// CheckRebuild refuses to give a replica without a finding the state of a leader whose past may have changed.
+func CheckRebuild(group string, leader, target *service.MachineStatus) error {
+	found := leader.Replay
+	if found == nil || target.Replay != nil || buildOf(target) == nil || !found.HasDiffered() && !BuildsDiffer(leader, target) {
+		return nil
+	}
+	return engine.ErrConflict.Because("that replica may have the last state that was acknowledged, and the leader's is in doubt: %s. "+
+		"Let a replica without such a finding lead, or declare the leader's state right with 'diarchy group accept %s'; nothing was changed",
+		found, group)
+}
