@@ -30,6 +30,7 @@ func TestWrongAdviceIsFound(t *testing.T) {
 		{ledger.Agree, plan.Step{Kind: "invariants are not checked", At: plan.BeforeStart}, atSecond(3, "stranger upgrades to the broken machine")},
 		{"a quota applies once it is set", plan.Step{Kind: "machines get another quota", At: plan.BeforeStart}, atSecond(3, "set a quota")},
 		{"only what was signed runs", plan.Step{Kind: "nodes allow a stranger's key", At: plan.BeforeStart}, atSecond(3, "forge a program")},
+		{"a removed key starts no group", plan.Step{Kind: "nodes keep a removed key", At: plan.BeforeStart}, atSecond(3, "remove a key")},
 		{"a group keeps its voters", atSecond(2, "stranger removes a voter"), atSecond(3, "take a snapshot")},
 	} {
 		t.Run(c.check, func(t *testing.T) {

@@ -64,6 +64,9 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 	if err := n.checkLevelOf(spec); err != nil {
 		return service.GroupInfo{}, n.router.clientError(err)
 	}
+	if err := n.depot.admitFirst(ctx, spec); err != nil {
+		return service.GroupInfo{}, err
+	}
 	return n.placeGroup(ctx, spec)
 }
 

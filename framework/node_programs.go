@@ -200,7 +200,7 @@ func (d *depot) offer(ctx context.Context, nodes []engine.NodeID, q *peerpb.Prog
 	for _, id := range nodes {
 		go func() {
 			if id == d.cfg.ID {
-				answers <- answer{id, d.try(ctx, q)}
+				answers <- answer{id, d.take(ctx, q, id)}
 				return
 			}
 			answers <- answer{id, d.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) error {
@@ -220,6 +220,21 @@ func (d *depot) offer(ctx context.Context, nodes []engine.NodeID, q *peerpb.Prog
 		}
 	}
 	return failures
+}
+
+// take answers an offer, which may be this node's own.
+func (d *depot) take(ctx context.Context, q *peerpb.ProgramRequest, from engine.NodeID) error {
+	ref := programs.Ref{Group: q.Group, Machine: q.Machine}
+	if q.Confirm {
+		_, _, err := d.checkKey(ctx, ref)
+		return err
+	}
+	if from != d.cfg.ID {
+		if err := d.fetch(ctx, ref, from); err != nil {
+			return err
+		}
+	}
+	return d.try(ctx, q)
 }
 
 // try starts, opens and ends a program, if the request says so.
@@ -248,18 +263,10 @@ func (d *depot) admit(ctx context.Context, group engine.UUID, machine string) er
 		return nil
 	case r == nil:
 		return engine.ErrStopped.Because("the replica has stopped")
-	case d.cfg.Deploy.Signers == nil:
-		return errNoDeploy
-	}
-	signers, err := d.cfg.Deploy.Signers()
-	if err != nil {
-		return engine.ErrDenied.Because("on node %s, the file of signers cannot be used: %s", d.cfg.Name, err)
 	}
 	ref := programs.Ref{Group: r.info().Name, Machine: machine}
-	h, err := d.allowedHead(ctx, ref, signers)
-	if errors.Is(err, engine.ErrDenied) {
-		return engine.ErrDenied.Because("on node %s, %s: if you trust this build, use 'diarchy deploy --sign-again'; nothing was changed", d.cfg.Name, err)
-	} else if err != nil {
+	h, signers, err := d.checkKey(ctx, ref)
+	if err != nil {
 		return err
 	}
 	runs := cmp.Or(r.runningMachine(), r.info().Machine)
@@ -267,6 +274,55 @@ func (d *depot) admit(ctx context.Context, group engine.UUID, machine string) er
 		return engine.ErrDenied.Because("group %s runs %s, and on node %s, %s; nothing was changed", ref.Group, runs, d.cfg.Name, err)
 	}
 	return nil
+}
+
+// admitFirst is admit for a group that is about to be created. Its program may have been sent long ago, so the nodes that
+// have taken it then are asked again. As in an upgrade, none may refuse, and a majority must answer.
+func (d *depot) admitFirst(ctx context.Context, spec service.GroupSpec) error {
+	v := d.views.Get()
+	p := v.State.Program(spec.Name, spec.Machine)
+	if p == nil || v.ByName[spec.Name] != nil {
+		return nil
+	}
+	nodes := slices.Clone(spec.Nodes)
+	if len(nodes) == 0 {
+		nodes = slices.Clone(d.gossip.Roster(v).Candidates())
+	}
+	nodes = slices.DeleteFunc(nodes, func(id engine.NodeID) bool { return !slices.Contains(p.On, id) })
+	if len(nodes) == 0 {
+		return engine.ErrInvalid.Because("group %q has no node that can run %s: 'diarchy deploy' sends it", spec.Name, spec.Machine)
+	}
+	ctx, cancel := context.WithTimeout(ctx, d.cfg.CallTimeout)
+	defer cancel()
+	failures := d.offer(ctx, nodes, &peerpb.ProgramRequest{Group: spec.Name, Machine: spec.Machine, Confirm: true})
+	confirmed := 0
+	for _, id := range nodes {
+		if err := failures[id]; errors.Is(err, engine.ErrDenied) {
+			return engine.ErrDenied.Because("group %q was not created: %s", spec.Name, engine.AsError(err).Message)
+		} else if err == nil {
+			confirmed++
+		}
+	}
+	if confirmed <= len(nodes)/2 {
+		return engine.ErrNoQuorum.Because("group %q was not created: only %d of %d nodes have confirmed the key of %s; "+
+			"see 'diarchy status', and retry", spec.Name, confirmed, len(nodes), spec.Machine)
+	}
+	return nil
+}
+
+// checkKey returns ErrDenied unless this node allows a program's key now. It also returns what it has read for that.
+func (d *depot) checkKey(ctx context.Context, ref programs.Ref) (h programs.Head, signers programs.Signers, err error) {
+	if d.cfg.Deploy.Signers == nil {
+		return h, nil, errNoDeploy
+	}
+	if signers, err = d.cfg.Deploy.Signers(); err != nil {
+		return h, nil, engine.ErrDenied.Because("on node %s, the file of signers cannot be used: %s", d.cfg.Name, err)
+	}
+	if h, err = d.allowedHead(ctx, ref, signers); errors.Is(err, engine.ErrDenied) {
+		err = engine.ErrDenied.Because("on node %s, %s: if you trust this build, use 'diarchy deploy --sign-again'; nothing was changed",
+			d.cfg.Name, err)
+	}
+	return h, signers, err
 }
 
 // allowedHead fetches a program unless this node has it with a signature that it allows.
@@ -288,10 +344,7 @@ func (d *depot) allowedHead(ctx context.Context, ref programs.Ref, signers progr
 func (s *peerService) TakeProgram(ctx context.Context, q *peerpb.ProgramRequest) (*peerpb.Empty, error) {
 	from, err := callerOf(ctx)
 	if err == nil {
-		err = s.depot.fetch(ctx, programs.Ref{Group: q.Group, Machine: q.Machine}, from)
-	}
-	if err == nil {
-		err = s.depot.try(ctx, q)
+		err = s.depot.take(ctx, q, from)
 	}
 	return &peerpb.Empty{}, peer.WireStatus(err)
 }

@@ -208,6 +208,38 @@ func TestEachTrialChecksTheKey(t *testing.T) {
 	})
 }
 
+func TestRemovedKeyStartsNoGroup(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		sent, err := r.put(ann, "notes", "first")
+		r.must(err)
+		create := func(nodes ...engine.NodeID) error {
+			_, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "notes", Machine: sent.Machine, Replicas: 1, Nodes: nodes})
+			return err
+		}
+		for _, n := range r.nodes { // the node that is asked, and each other
+			r.keys.Store(n.name, bob)
+			for _, err := range []error{create(), create(n.id)} {
+				if !errors.Is(err, engine.ErrDenied) || !strings.Contains(err.Error(), "on node "+n.name) {
+					t.Errorf("%s has removed the key: %v", n.name, err)
+				}
+			}
+			r.keys.Store(n.name, ann)
+		}
+		r.stop("n3")
+		if err := create(r.nodes[2].id); !errors.Is(err, ErrNoQuorum) {
+			t.Errorf("on a node that cannot be asked: %v", err)
+		}
+		r.keys.Store("n1", bob)
+		r.keys.Store("n2", bob)
+		_, err = r.put(bob, "notes", "first")
+		r.must(err)
+		r.must(create())
+		r.propose(r.nodes[0], "notes", "signed again")
+		r.keys.Store("n1", ann)
+		r.must(create()) // it exists, and has served
+	})
+}
+
 // tightDisk reports no free space while it is told to.
 type tightDisk struct {
 	storage.FS

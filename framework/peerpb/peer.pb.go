@@ -33,7 +33,10 @@ type ProgramRequest struct {
 	Group   string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
 	// In TakeProgram: also find out whether it starts.
-	Try           bool `protobuf:"varint,3,opt,name=try,proto3" json:"try,omitempty"`
+	Try bool `protobuf:"varint,3,opt,name=try,proto3" json:"try,omitempty"`
+	// In TakeProgram: the node has taken it before, and is asked whether it still allows its key. Earlier releases take it
+	// again, which checks that too.
+	Confirm       bool `protobuf:"varint,4,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -85,6 +88,13 @@ func (x *ProgramRequest) GetMachine() string {
 func (x *ProgramRequest) GetTry() bool {
 	if x != nil {
 		return x.Try
+	}
+	return false
+}
+
+func (x *ProgramRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
 	}
 	return false
 }
@@ -2840,11 +2850,12 @@ var File_framework_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1bframework/peerpb/peer.proto\x12\x0fdiarchy.peer.v1\"R\n" +
+	"\x1bframework/peerpb/peer.proto\x12\x0fdiarchy.peer.v1\"l\n" +
 	"\x0eProgramRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x10\n" +
-	"\x03try\x18\x03 \x01(\bR\x03try\"`\n" +
+	"\x03try\x18\x03 \x01(\bR\x03try\x12\x18\n" +
+	"\aconfirm\x18\x04 \x01(\bR\aconfirm\"`\n" +
 	"\bGreeting\x12\x19\n" +
 	"\bclock_ns\x18\x01 \x01(\x03R\aclockNs\x129\n" +
 	"\n" +

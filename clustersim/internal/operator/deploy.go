@@ -9,14 +9,19 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/internal/testkit/signed"
 )
 
 const (
-	deployed       = "a program is deployed"
-	forgeryRefused = "a forged program is refused"
+	deployed          = "a program is deployed"
+	forgeryRefused    = "a forged program is refused"
+	removedKeyRefused = "a removed key is refused"
+
+	// RemovedKeyStartsNothing is the check of removeKey.
+	RemovedKeyStartsNothing = "a removed key starts no group"
 )
 
 // Stranger is a key that no node allows.
@@ -67,5 +72,30 @@ func (o *Operator) forgeProgram(ctx context.Context, r *rand.Rand) {
 		if refused(o.run(ctx, r, c)) {
 			o.w.Count(forgeryRefused)
 		}
+	}
+}
+
+// removeKey sends a program for a group that does not exist, takes its key away, and then tries to create the group.
+func (o *Operator) removeKey(ctx context.Context, r *rand.Rand) {
+	const group = "guest"
+	if !o.w.GuestAllowed.CompareAndSwap(false, true) {
+		return
+	}
+	bundle, machine := world.Guest.Bundle(world.ProgramName, "1", world.Genuine)
+	err := o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Group(group).PutProgram(ctx, bytes.NewReader(bundle))
+		return err
+	}, "deploy %s --group %s --dry-run", machine, group))
+	if o.w.GuestAllowed.Store(false); err != nil {
+		return
+	}
+	err = o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.CreateGroup(ctx, &pb.GroupSpec{Name: group, Machine: machine, Replicas: 1})
+		return err
+	}, "group create %s --machine %s --replicas 1", group, machine))
+	if err == nil {
+		o.w.Fail(RemovedKeyStartsNothing, "%s was created with %s", group, machine)
+	} else if client.CodeOf(err) == pb.CodeDenied {
+		o.w.Count(removedKeyRefused)
 	}
 }

@@ -47,6 +47,9 @@ func Operator() []world.Kind {
 		{Kind: plan.Kind{Name: "nodes allow a stranger's key"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
 			w.Signers = operator.Stranger.Allowed("*")
 		}},
+		{Kind: plan.Kind{Name: "nodes keep a removed key"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+			w.Signers = append(w.Signers, world.Guest.Allowed("*")...)
+		}},
 		faultyMachine{lax: true}.kind("invariants are not checked"),
 		{Kind: plan.Kind{Name: "stranger upgrades to the broken machine"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
 			_, err := g.Upgrade(ctx, ledger.BrokenMachine)

@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +18,8 @@ const (
 	Deployer    = signed.Key("deployer")
 	ProgramName = "kv"
 	Genuine     = "genuine"
+	// Guest is a key that all nodes allow while World.GuestAllowed is set.
+	Guest = signed.Key("guest")
 
 	// OnlySignedRuns is the check that no other text runs.
 	OnlySignedRuns = "only what was signed runs"
@@ -26,8 +29,13 @@ const (
 func (p *Process) deployConfig() framework.DeployConfig {
 	w := p.Computer.w
 	return framework.DeployConfig{
-		Grace:   10 * time.Second,
-		Signers: func() (programs.Signers, error) { return w.Signers, nil },
+		Grace: 10 * time.Second,
+		Signers: func() (programs.Signers, error) {
+			if w.GuestAllowed.Load() {
+				return slices.Concat(w.Signers, Guest.Allowed(ProgramName)), nil
+			}
+			return w.Signers, nil
+		},
 		Start: func(ctx context.Context, group string, b programs.Bundle) (fsm.Machine, error) {
 			var text strings.Builder
 			if err := b.Extract(&text, programs.ThisSystem); err != nil {

@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
@@ -50,6 +51,8 @@ type World struct {
 	Machines func(p *Process, group, machine string) (fsm.Factory, error)
 	// Signers are those of all nodes. A planted fault may change them before a node starts.
 	Signers programs.Signers
+	// GuestAllowed adds the key Guest to them.
+	GuestAllowed atomic.Bool
 	// InSwitch is nil, or is set before a node starts. The operator calls it beside a switch of engines.
 	InSwitch SwitchFault
 
