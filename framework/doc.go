@@ -26,7 +26,7 @@
 //	datadir   the data directory, its records, and offline recovery
 //	room      memory and disk: who is short, and who can take a replica
 //	rollcall  whether this node's clock is right, and whether a group was recovered without it
-//	lineage   whose state may replace whose, after a change of builds
+//	donor     whose state may replace whose, after a change of builds
 //	helm      one replica's way through a switch of engines
 //
 // # What is here

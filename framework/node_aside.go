@@ -10,7 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/lineage"
+	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -183,7 +183,7 @@ func (a *aside) lookAfter(ctx context.Context, replicas []*asideReplica) {
 			r.size = from.Usage.Size
 		}
 		canCopy := leader.Leads() && health.Executes(from) && from.Era.ID == own.Status.Era.ID && from.Applied > own.Status.Snapshot
-		canCopy = canCopy && lineage.MayCopy(&from.Machine, &own.Status.Machine)
+		canCopy = canCopy && donor.MayCopy(&from.Machine, &own.Status.Machine)
 		switch {
 		case health.MustComeBack(r.cfg.ID, reports):
 			r.log.Warn("replica comes back, because no other voter has a machine", "group", r.info().Name)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/lineage"
+	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -31,7 +31,7 @@ type Need struct {
 
 // MayLend reports whether a judged replica is likely to deliver a state that its leader can take for its own.
 func MayLend(r *service.ReplicaStatus, leader *Report, n Need) bool {
-	if r.Node == leader.Status.Node || r.Machine.SnapshotFailure != nil || !lineage.VouchesFor(&r.Machine, &leader.Status.Machine) {
+	if r.Node == leader.Status.Node || r.Machine.SnapshotFailure != nil || !donor.VouchesFor(&r.Machine, &leader.Status.Machine) {
 		return false
 	}
 	if f := leader.Followers[r.Node]; r.Condition == service.Behind { // if its log is, it may be waiting for this very snapshot

@@ -11,7 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/lineage"
+	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -24,7 +24,7 @@ import (
 // borrows the follower's state. If no follower helps, it captures after all.
 //
 // The borrowed state replaces the leader's own, which may be the last true copy. So their digests must agree. Those may
-// cover only answers, so the follower must also have the leader's build, and no finding of a replay (package lineage). What
+// cover only answers, so the follower must also have the leader's build, and no finding of a replay (package donor). What
 // the leader has heard of that may be old. So a loan names the lender's build, and a lender with a finding refuses.
 
 // terms say how a leader goes on if no follower delivers, and its captures are known to be long.
@@ -221,7 +221,7 @@ func (b *borrower) check(ctx context.Context, q LoanRequest, s *borrowedState) e
 		return errors.New("its state is too old")
 	case s.payload.Info.Active.Name != active || s.payload.Info.MachineName != opened.Name || s.payload.Info.MachineVersion != opened.Version:
 		return errors.New("its machine has another version")
-	case lineage.BuildsDiffer(&own, &service.MachineStatus{Machine: own.Machine, Build: s.Build}):
+	case donor.BuildsDiffer(&own, &service.MachineStatus{Machine: own.Machine, Build: s.Build}):
 		return errors.New("its machine has another build")
 	case !q.Handover && s.payload.Info.Number > 0 && (s.Point.Number < s.payload.Info.Number || !b.trail.Has(s.Epoch, s.Point)):
 		return errors.New("its digests do not agree with the leader's")

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/lineage"
+	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -56,7 +56,7 @@ func (g *Group) checkRebuild(ctx context.Context, id engine.NodeID) error {
 	}
 	g.AskPeers(ctx)
 	target, _ := g.cfg.peer(id)
-	return lineage.CheckRebuild(g.cfg.Identity.Name, &own, &target.Machine)
+	return donor.CheckRebuild(g.cfg.Identity.Name, &own, &target.Machine)
 }
 
 func allAreQuarantined(d *service.DigestReport, ms engine.Membership) bool {

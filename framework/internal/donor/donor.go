@@ -1,9 +1,9 @@
-// Package lineage decides whose state may replace whose, by the replicas' builds and by what their replays have found
+// Package donor decides whose state may replace whose, by the replicas' builds and by what their replays have found
 // (service.Replay). Its functions are pure.
 //
 // Equal digests of answers do not prove equal states. So after a replay by another build, the replica that was left
 // alone may have the last true copy, and no node must choose to overwrite that.
-package lineage
+package donor
 
 import (
 	"github.com/diarchy/diarchy/framework/engine"
