@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -326,4 +327,32 @@ func TestGroupCreatedAgainWithASmallerWindow(t *testing.T) {
 		})
 	}
 	writing.Wait()
+}
+
+func TestACopyOfARunningNodeCloses(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	a := open(t, config(dir, "a", 2))
+	b := open(t, config(dir, "b", 2, a.Addr()))
+	original, clone := config(dir, "b", 2, a.Addr()), config(t.TempDir(), "b", 2, a.Addr())
+	eventually.True(t, "b has made a mark", func() bool {
+		stored, _ := os.ReadFile(filepath.Join(original.Dir, "lineage.json"))
+		return strings.Contains(string(stored), `"starts"`)
+	})
+	if err := errors.Join(b.Close(), os.CopyFS(clone.Dir, os.DirFS(original.Dir)), os.Chmod(clone.Dir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := diarchy.OpenGroup[string, int](within(t), open(t, original), diarchy.GroupSpec{Name: "tally", Machine: "tally"}); err != nil {
+		t.Fatal(err)
+	}
+	open(t, clone)
+	eventually.NoError(t, "the clone gives its directory up, which then does not open", func() error {
+		_, err := diarchy.Open(t.Context(), clone)
+		if err == nil {
+			t.Fatal("the clone has opened again")
+		} else if !strings.Contains(err.Error(), "is a copy") {
+			return err
+		}
+		return nil
+	})
 }

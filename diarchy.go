@@ -100,7 +100,7 @@ type Node struct {
 }
 
 // Open starts a node. It does not wait for other nodes, so a program can open several nodes one
-// after the other. ctx bounds only Open itself.
+// after the other. ctx bounds only Open itself. A node that turns out to be a copy of one that runs logs that, and closes.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	conf, err := c.member()
 	if err != nil {
@@ -110,12 +110,15 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.close = sync.OnceValue(n.shut)
 	n.closing, n.end = context.WithCancel(context.Background())
 	n.retrying, n.endRetries = context.WithCancel(context.Background())
+	failed, fail := context.WithCancelCause(context.Background())
+	conf.Node.Fail = fail
 	if n.member, err = member.Open(ctx, conf); err != nil {
 		return nil, fmt.Errorf("open node %q: %w", c.Name, err)
 	}
 	if err := n.member.Join(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open node %q: %w", c.Name, err), n.Close())
 	}
+	context.AfterFunc(failed, func() { _ = n.Close() }) // the program's own Close gets the same result
 	return n, nil
 }
 

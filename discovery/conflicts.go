@@ -33,6 +33,8 @@ type Conflict struct {
 	ID    engine.NodeID
 	Addr  string
 	Known string
+	// PeerAddr is the refused node's port for other nodes.
+	PeerAddr string
 	// Text explains the conflict and what to do.
 	Text        string
 	First, Last time.Time
@@ -79,7 +81,7 @@ func (c *conflicts) note(kind ConflictKind, r *record, known, text string, now t
 		}}
 		c.byKey[k] = e
 	}
-	e.Known, e.Text, e.Last = known, text, now
+	e.Known, e.PeerAddr, e.Text, e.Last = known, r.peerAddr(), text, now
 	e.Count++
 }
 

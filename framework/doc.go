@@ -23,6 +23,7 @@
 //	view      the catalogue as this node knows it
 //	gossip    which nodes are alive, gone or joining
 //	others    short calls to other nodes, and what they have answered
+//	lineage   whether the data directory is an old copy of the node's
 //	datadir   the data directory, its records, and offline recovery
 //	room      memory and disk: who is short, and who can take a replica
 //	rollcall  whether this node's clock is right, and whether a group was recovered without it
@@ -45,6 +46,7 @@
 //	how a quota is set                  node_quota.go
 //	how a group is told to skip         node_crash.go
 //	if a committed entry is lost        node_contradicted.go
+//	if the node is a copy               node_copy.go
 //	what needs no running node          node_offline.go
 //
 // Older programs use the names in alias_*.go and node_deprecated.go.

@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/helm"
+	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
 	"github.com/diarchy/diarchy/framework/internal/room"
@@ -80,6 +81,7 @@ type nodeEnv struct {
 	others   *others.Nodes    // short calls to other nodes, and their answers
 	room     *room.Watch      // which nodes are short of memory or disk
 	rollCall *rollcall.Caller // the cluster's time, and recoveries without this node
+	lineage  *lineage.Keeper  // whether the data directory is an old copy: node_copy.go
 }
 
 // newNode connects the parts of a node. It opens no file and starts nothing.
@@ -104,6 +106,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 		ID: c.ID, Tick: c.Tick, Now: c.Now, Views: env.views, Gossip: env.gossip, Peers: peers,
 		Cluster: env.identity.cluster, Hosted: replicas.groups, Changed: env.changed, Log: env.log,
 	})
+	env.lineage = newLineage(env, replicas)
 
 	n := &Node{nodeEnv: env, replicas: replicas, watcher: &watcher{nodeEnv: env}, creating: make(chan struct{}, 1)}
 	n.survey = &survey{nodeEnv: env, replicas: n.replicas}
@@ -167,12 +170,14 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 		loops.Go(func() { loop(running) })
 	}
 	n.stopReconciling = n.reconciler.start(running)
+	stopLineage := n.runLineage()
 	n.close = func(ctx context.Context) {
 		n.identity.close()
 		stopRunning()
 		n.stopReconciling()
 		loops.Wait()
 		n.replicas.close(ctx)
+		stopLineage(ctx)
 		stopServing()
 		server.Stop(ctx)
 		release()
@@ -187,6 +192,9 @@ func (n *Node) openDataDir() ([]datadir.Record, error) {
 		return nil, err
 	}
 	if err := n.identity.open(); err != nil {
+		return nil, err
+	}
+	if err := n.openLineage(); err != nil {
 		return nil, err
 	}
 	hosted := n.dir.LoadView(n.Cluster(), n.views)

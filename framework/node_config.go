@@ -87,6 +87,9 @@ type NodeConfig struct {
 	// drained, and must not block. If Leave is nil, the node keeps running, but no longer
 	// belongs to the cluster.
 	Leave func()
+	// Fail is called once if the node must not run on, because it is a copy of another that runs. It must not block.
+	// The node's replicas are closed by then or soon after, and the program should close the node. Fail may be nil.
+	Fail func(error)
 	// Zone names this node's rack or data centre: nodes in one zone can fail together. The
 	// replicas of a group are spread over zones.
 	Zone string
@@ -144,6 +147,9 @@ func (c *NodeConfig) withDefaults() error {
 	}
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.Fail == nil {
+		c.Fail = func(error) {}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -28,7 +28,7 @@ type nodeMetrics struct {
 	clock, diskFree, diskSize, logBytes, snapshotBytes, level series
 	survives, voters, votersWanted, groupProblem              series
 	memberCondition, memberCatchUp, diskSync, diskHangs       series
-	left, reserve, era, switching                             series
+	left, reserve, era, switching, copied                     series
 }
 
 type series struct {
@@ -79,6 +79,7 @@ func newNodeMetrics(replicas *replicaSet) *nodeMetrics {
 		diskSize: gauge("disk_size_bytes", "Size of the disk of the data directory."),
 		left:     gauge("room_bytes", "How much more memory or disk the node's groups may use; below 0 the node is short of it.", "resource"),
 		reserve:  gauge("room_reserve_bytes", "How much memory or disk the node keeps in reserve.", "resource"),
+		copied:   gauge("copy_conflict", "1 while the node counts as an old copy of itself, has lately met one, or cannot store the marks that tell them apart."),
 		level:    gauge("feature_level", "The cluster's feature level, as this node knows it."),
 	}
 	m.all = all
@@ -109,6 +110,7 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 	v, disk := m.views.Get(), m.room.DiskStatus()
 	send(m.diskSync, disk.Sync.Seconds())
 	send(m.diskHangs, oneIf(disk.Hangs > 0))
+	send(m.copied, oneIf(m.lineage.Status() != nil))
 	send(m.level, float64(v.State.FeatureLevel()))
 	for id, ahead := range m.others.Heard.Clocks() {
 		send(m.clock, ahead.Seconds(), v.NodeName(id))

@@ -31,6 +31,14 @@ func CheckDataDir(dir, name string) error {
 	return datadir.At(storage.OS, dir, nil).Check(name)
 }
 
+// AcceptDataDir makes a stopped node's data directory count as that node, although it is an old copy, such as an image
+// that was put back. All its replicas open again, and any other copy is refused from then on. The replicas have
+// forgotten what the node has acknowledged since the copy was made, so their groups may lose that. The file system is
+// that of NodeConfig.FS, and the result is the node's name.
+func AcceptDataDir(fsys storage.FS, dir string) (name string, err error) {
+	return datadir.At(fsys, dir, nil).Accept(time.Now())
+}
+
 // LocalReplica is a replica found in a data directory.
 type LocalReplica struct {
 	Group service.GroupInfo

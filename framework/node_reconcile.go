@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
+	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -44,6 +45,11 @@ func (rc *reconciler) run(ctx context.Context) {
 	var kept *view.View
 	for ctx.Err() == nil {
 		views, own, members := rc.views.Changed(), rc.changed.Wait(), rc.gossip.Changed()
+		copied := rc.lineage.Unsettled()
+		if copied && !rc.catalogue.renew(ctx) { // what the copy's own catalogue says may long be over
+			notify.Sleep(ctx, rc.cfg.Tick/4)
+			continue
+		}
 		v := rc.views.Get()
 		if err := rc.identity.prepareLevel(v.State.FeatureLevel()); err != nil {
 			rc.log.Error("no replica can start before the cluster's feature level is stored", "err", err)
@@ -60,6 +66,9 @@ func (rc *reconciler) run(ctx context.Context) {
 			}
 		}
 		rc.stopReplicas(ctx, v)
+		if copied {
+			rc.settleCopy(v)
+		}
 		rc.leftovers.sweep(ctx, v)
 		rc.initCatalogue(ctx, v)
 		rc.registration.register(ctx)
@@ -224,6 +233,8 @@ func (rc *reconciler) retire(ctx context.Context, r *hosted, record datadir.Reco
 	switch {
 	case engine.IsContradicted(why):
 		err = rc.dir.SetAside(record.Group, "contradicted", why) // unlike unfit data, this may be the only copy of a command
+	case errors.Is(why, lineage.ErrReplicaClosed):
+		err = rc.dir.SetAside(record.Group, "old-copy", why) // this too, if the copy has served
 	case why != nil:
 		err = rc.dir.SetAside(record.Group, "unfit", why)
 	default:

@@ -2,12 +2,14 @@ package framework
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -22,7 +24,8 @@ import (
 // Other failures are treated the same way, with two exceptions that stay closed until the
 // node restarts: a replica that has lost votes or entries it had confirmed
 // (engine.Status.Forgot), and a replica whose start panicked, because parts of it may
-// still run. A contradicted replica stays closed even then: see node_contradicted.go.
+// still run. A contradicted replica stays closed even then, and so does one of an old copy of the
+// data directory: see node_contradicted.go and node_copy.go.
 const (
 	reopenMax        = 30 * time.Second // the longest pause
 	reopenResetAfter = time.Minute      // if a replica has run this long before it fails, the pauses begin with the shortest again
@@ -51,7 +54,7 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 			r.closeFailed(g, err)
 			r.logGate.noteClosed()
 		}
-		if engine.IsContradicted(err) {
+		if needsOperator(err) {
 			r.stayClosed(err)
 			return
 		}
@@ -61,10 +64,19 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 	}
 }
 
+// needsOperator reports whether a failure keeps a replica closed until it is replaced or recovered.
+func needsOperator(failure error) bool {
+	return engine.IsContradicted(failure) || errors.Is(failure, lineage.ErrReplicaClosed)
+}
+
 // awaitFailure waits until the engine has failed and the replica can be opened again (CanReopen),
 // or until its logGate asks for that, and returns the cause. It returns nil once the replica is halted. Meanwhile the replica follows its
 // group's switches.
 func (r *hosted) awaitFailure(g *replica.Group) error {
+	refused, err := r.lineage.MayOpen(r.id)
+	if err != nil {
+		return err
+	}
 	told := false
 	ctx, cancel := context.WithCancel(r.ctx)
 	steering := r.helm.Steer(ctx, g)
@@ -94,6 +106,8 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 		select {
 		case <-changed:
 		case <-again:
+		case <-refused:
+			return lineage.ErrReplicaClosed
 		case <-r.logGate.restart:
 			if r.logGate.afterRestart.Load() != 0 && g.EngineStatus().Err == nil {
 				return errWayBack
@@ -171,7 +185,7 @@ func (r *hosted) awaitRetry(what string, why error) bool {
 	return notify.Sleep(r.life, pause)
 }
 
-// stayClosed waits until a contradicted replica is halted.
+// stayClosed waits until a replica that needs an operator is halted.
 func (r *hosted) stayClosed(why error) {
 	name := r.info().Name
 	r.log.Error("replica is not opened", "group", name, "err", failureText(name, why))
@@ -275,7 +289,7 @@ func (r *hosted) reportDown() health.Report {
 		return rep
 	}
 	s.Machine.State, s.Err = "stopped", failureText(r.record.Group.Name, r.err)
-	if !r.noRetry && !engine.IsContradicted(r.err) {
+	if !r.noRetry && !needsOperator(r.err) {
 		s.Retry = &service.Retry{Tries: r.tries, In: max(0, time.Until(r.nextTry)), InVain: engine.IsBeyondRepair(r.err)}
 	}
 	return rep

@@ -138,6 +138,9 @@ func (r *hosted) open(ctx context.Context) (*replica.Group, error) {
 }
 
 func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
+	if _, err := r.lineage.MayOpen(r.id); err != nil {
+		return nil, err
+	}
 	record := r.Record()
 	if record.Unreadable {
 		var err error

@@ -35,7 +35,7 @@ func (sv *survey) self() service.NodeInfo {
 		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade, Disk: sv.room.DiskStatus(),
 	}
 	info.Short, info.Engines = sv.room.Lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
-	info.ClockAhead = sv.rollCall.ClockAhead()
+	info.ClockAhead, info.Copy = sv.rollCall.ClockAhead(), sv.lineage.Status()
 	info.StandsAside, info.Deploy = !sv.dir.Volatile, sv.deploy.Load()
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)

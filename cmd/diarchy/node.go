@@ -9,8 +9,8 @@ import (
 )
 
 func nodeCommand(io stdio) *cobra.Command {
-	cmd := &cobra.Command{Use: "node", Short: "Take a node out of the cluster for good", Example: "  diarchy node drain n3"}
-	parent(cmd, nodeDrainCommand(io))
+	cmd := &cobra.Command{Use: "node", Short: "Take a node out of the cluster for good, or accept a copy of one", Example: "  diarchy node drain n3"}
+	parent(cmd, nodeDrainCommand(io), nodeAcceptCommand())
 	return targetFlags(cmd)
 }
 

@@ -248,6 +248,27 @@ func TestArchiveAlert_monitoring(t *testing.T) {
 	f.awaitAlert("ArchiveLags", `group="on-vsr"`)
 }
 
+// TestNodeCopiedAlert_monitoring takes a node's marks away, as an image from before its first one would.
+func TestNodeCopiedAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	cl := start(t, func(int) string { return groups }, "on-raft", "on-vsr")
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	eventually.True(t, "the first node has the marks of both others", func() bool {
+		stored, _ := os.ReadFile(filepath.Join(cl.Nodes[0].DataDir, "lineage.json"))
+		_, others, _ := strings.Cut(string(stored), `"others"`)
+		return strings.Count(others, `"count"`) == 2
+	})
+	n := cl.Nodes[2]
+	n.Process().Kill()
+	for _, name := range []string{"lineage.json", "lineage.json.copy"} {
+		f.do(os.Remove(filepath.Join(n.DataDir, name)))
+	}
+	f.do(n.Start())
+	f.awaitAlert("NodeCopied")
+}
+
 // TestPastRewrittenAlert_monitoring lets a lone machine that reads the clock execute its log again.
 func TestPastRewrittenAlert_monitoring(t *testing.T) {
 	if !*long {

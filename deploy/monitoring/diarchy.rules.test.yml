@@ -146,6 +146,15 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyCertificateExpires", alertstate="firing", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_copy_conflict{job="diarchy",instance="n1"}', values: '1+0x10'}
+      - {series: 'diarchy_copy_conflict{job="diarchy",instance="n2"}', values: '0+0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyNodeCopied", alertstate="firing", instance="n1", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_clock_ahead_seconds{job="diarchy",instance="n1",node="n2"}', values: '-0.4+0x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once

@@ -185,6 +185,14 @@ groups:
           summary: 'A certificate of {{ $labels.instance }} expires soon'
           description: 'The node''s certificate or its authority is valid for another {{ $value | humanizeDuration }}.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-certificate-expires
+      - alert: DiarchyNodeCopied
+        expr: 'diarchy_copy_conflict > 0'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} is a copy of a node, has met one, or cannot guard against one'
+          description: 'Usually a virtual machine was cloned, or put back to an image. ''diarchy status'' says which.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-copy-of-a-node
       - alert: DiarchyClocksApart
         expr: 'max by (job, node) (abs(diarchy_clock_ahead_seconds)) > 0.25'
         for: 5m

@@ -135,11 +135,13 @@ const (
 	// RefusedBusy: the node has too many connections, or does not accept them fast
 	// enough. A later try may succeed.
 	RefusedBusy
+	// RefusedCopy: one of the two nodes runs on an old copy of its data directory.
+	RefusedCopy
 )
 
 var refusalNames = [...]string{
 	"refused", "other version", "malformed hello", "identity", "other cluster", "other node", "same node id",
-	"no such listener here", "other incarnation", "too many connections",
+	"no such listener here", "other incarnation", "too many connections", "copy of a node",
 }
 
 func (c RefusalCode) String() string {

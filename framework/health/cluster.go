@@ -144,6 +144,7 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 	}
 	if a.Reached {
 		found = append(found, deployProblems(n.Name, a.Info.Deploy)...)
+		found = append(found, copyProblems(n.Name, &a.Info)...)
 	}
 	if n.Draining {
 		add("draining", "is being drained and gets no new replicas: if that was interrupted, repeat 'diarchy node drain %s', or end it with --cancel", n.Name)

@@ -227,6 +227,8 @@ func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
 	case len(e.Placed) <= 1: // no other replica has the data, and a replacement would be empty
 	case strings.Contains(r.Err, LostCommands):
 		mention(p, "; '%s' gives them up for a new copy from the others", replace)
+	case strings.Contains(r.Err, service.OldCopy):
+		mention(p, "; if the original of the node is gone for good, '%s' gives the replica the others' data", replace)
 	default:
 		advise(p, "; '%s' replaces it with a new copy from the others", replace)
 	}

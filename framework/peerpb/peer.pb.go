@@ -99,6 +99,50 @@ func (x *ProgramRequest) GetConfirm() bool {
 	return false
 }
 
+type Stamp struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Stamp) Reset() {
+	*x = Stamp{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Stamp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Stamp) ProtoMessage() {}
+
+func (x *Stamp) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Stamp.ProtoReflect.Descriptor instead.
+func (*Stamp) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Stamp) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 type Greeting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sender's own clock, in nanoseconds since 1970.
@@ -110,7 +154,7 @@ type Greeting struct {
 
 func (x *Greeting) Reset() {
 	*x = Greeting{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -122,7 +166,7 @@ func (x *Greeting) String() string {
 func (*Greeting) ProtoMessage() {}
 
 func (x *Greeting) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -135,7 +179,7 @@ func (x *Greeting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Greeting.ProtoReflect.Descriptor instead.
 func (*Greeting) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{1}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Greeting) GetClockNs() int64 {
@@ -163,7 +207,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -175,7 +219,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -188,7 +232,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Recovery) GetGroup() []byte {
@@ -214,7 +258,7 @@ type PrepareLevelRequest struct {
 
 func (x *PrepareLevelRequest) Reset() {
 	*x = PrepareLevelRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -226,7 +270,7 @@ func (x *PrepareLevelRequest) String() string {
 func (*PrepareLevelRequest) ProtoMessage() {}
 
 func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -239,7 +283,7 @@ func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareLevelRequest.ProtoReflect.Descriptor instead.
 func (*PrepareLevelRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PrepareLevelRequest) GetLevel() uint32 {
@@ -257,7 +301,7 @@ type Empty struct {
 
 func (x *Empty) Reset() {
 	*x = Empty{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -269,7 +313,7 @@ func (x *Empty) String() string {
 func (*Empty) ProtoMessage() {}
 
 func (x *Empty) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -282,7 +326,7 @@ func (x *Empty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Empty.ProtoReflect.Descriptor instead.
 func (*Empty) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 // Error is framework.Error; it travels as a detail of the gRPC status, and in
@@ -301,7 +345,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -313,7 +357,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -326,7 +370,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Error) GetCode() string {
@@ -380,7 +424,7 @@ type Ops struct {
 
 func (x *Ops) Reset() {
 	*x = Ops{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -392,7 +436,7 @@ func (x *Ops) String() string {
 func (*Ops) ProtoMessage() {}
 
 func (x *Ops) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -405,7 +449,7 @@ func (x *Ops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ops.ProtoReflect.Descriptor instead.
 func (*Ops) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Ops) GetOps() []*Op {
@@ -435,7 +479,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -447,7 +491,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -460,7 +504,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Op) GetRef() uint64 {
@@ -535,7 +579,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +591,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +604,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -587,7 +631,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -599,7 +643,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -612,7 +656,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Outcome) GetRef() uint64 {
@@ -691,7 +735,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -703,7 +747,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -716,7 +760,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *QueryRequest) GetGroup() []byte {
@@ -784,7 +828,7 @@ type QueryBatch struct {
 
 func (x *QueryBatch) Reset() {
 	*x = QueryBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -796,7 +840,7 @@ func (x *QueryBatch) String() string {
 func (*QueryBatch) ProtoMessage() {}
 
 func (x *QueryBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -809,7 +853,7 @@ func (x *QueryBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryBatch.ProtoReflect.Descriptor instead.
 func (*QueryBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *QueryBatch) GetQueries() []*QueryRequest {
@@ -828,7 +872,7 @@ type QueryReplies struct {
 
 func (x *QueryReplies) Reset() {
 	*x = QueryReplies{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +884,7 @@ func (x *QueryReplies) String() string {
 func (*QueryReplies) ProtoMessage() {}
 
 func (x *QueryReplies) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +897,7 @@ func (x *QueryReplies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReplies.ProtoReflect.Descriptor instead.
 func (*QueryReplies) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *QueryReplies) GetReplies() []*QueryReply {
@@ -879,7 +923,7 @@ type QueryReply struct {
 
 func (x *QueryReply) Reset() {
 	*x = QueryReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +935,7 @@ func (x *QueryReply) String() string {
 func (*QueryReply) ProtoMessage() {}
 
 func (x *QueryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +948,7 @@ func (x *QueryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReply.ProtoReflect.Descriptor instead.
 func (*QueryReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *QueryReply) GetValue() []byte {
@@ -972,7 +1016,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1028,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1041,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SessionRequest) GetGroup() []byte {
@@ -1063,7 +1107,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1119,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1132,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EventsRequest) GetGroup() []byte {
@@ -1136,7 +1180,7 @@ type EventsReply struct {
 
 func (x *EventsReply) Reset() {
 	*x = EventsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1192,7 @@ func (x *EventsReply) String() string {
 func (*EventsReply) ProtoMessage() {}
 
 func (x *EventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1205,7 @@ func (x *EventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsReply.ProtoReflect.Descriptor instead.
 func (*EventsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EventsReply) GetEvents() []*Event {
@@ -1191,7 +1235,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1247,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1260,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Event) GetTopic() []byte {
@@ -1269,7 +1313,7 @@ type CallsRequest struct {
 
 func (x *CallsRequest) Reset() {
 	*x = CallsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1325,7 @@ func (x *CallsRequest) String() string {
 func (*CallsRequest) ProtoMessage() {}
 
 func (x *CallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1338,7 @@ func (x *CallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsRequest.ProtoReflect.Descriptor instead.
 func (*CallsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CallsRequest) GetGroup() []byte {
@@ -1348,7 +1392,7 @@ type CallsReply struct {
 
 func (x *CallsReply) Reset() {
 	*x = CallsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1404,7 @@ func (x *CallsReply) String() string {
 func (*CallsReply) ProtoMessage() {}
 
 func (x *CallsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1417,7 @@ func (x *CallsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsReply.ProtoReflect.Descriptor instead.
 func (*CallsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CallsReply) GetEnds() []*CallEnd {
@@ -1398,7 +1442,7 @@ type CallEnd struct {
 
 func (x *CallEnd) Reset() {
 	*x = CallEnd{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1454,7 @@ func (x *CallEnd) String() string {
 func (*CallEnd) ProtoMessage() {}
 
 func (x *CallEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1467,7 @@ func (x *CallEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEnd.ProtoReflect.Descriptor instead.
 func (*CallEnd) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CallEnd) GetNumber() uint64 {
@@ -1478,7 +1522,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1534,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1547,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TailRequest) GetGroup() []byte {
@@ -1529,7 +1573,7 @@ type TailBatch struct {
 
 func (x *TailBatch) Reset() {
 	*x = TailBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +1585,7 @@ func (x *TailBatch) String() string {
 func (*TailBatch) ProtoMessage() {}
 
 func (x *TailBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +1598,7 @@ func (x *TailBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailBatch.ProtoReflect.Descriptor instead.
 func (*TailBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TailBatch) GetEntries() []*TailEntry {
@@ -1575,7 +1619,7 @@ type TailEntry struct {
 
 func (x *TailEntry) Reset() {
 	*x = TailEntry{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1631,7 @@ func (x *TailEntry) String() string {
 func (*TailEntry) ProtoMessage() {}
 
 func (x *TailEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1644,7 @@ func (x *TailEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEntry.ProtoReflect.Descriptor instead.
 func (*TailEntry) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TailEntry) GetNumber() uint64 {
@@ -1635,7 +1679,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1691,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1704,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *InspectRequest) GetGroup() []byte {
@@ -1687,7 +1731,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1699,7 +1743,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1712,7 +1756,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WaitRequest) GetGroup() []byte {
@@ -1738,7 +1782,7 @@ type WaitReply struct {
 
 func (x *WaitReply) Reset() {
 	*x = WaitReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1794,7 @@ func (x *WaitReply) String() string {
 func (*WaitReply) ProtoMessage() {}
 
 func (x *WaitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1807,7 @@ func (x *WaitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitReply.ProtoReflect.Descriptor instead.
 func (*WaitReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WaitReply) GetNumber() uint64 {
@@ -1783,7 +1827,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1839,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1852,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StatusRequest) GetGroups() [][]byte {
@@ -1829,7 +1873,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1885,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1898,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StatusReply) GetNode() []byte {
@@ -1883,7 +1927,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +1939,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +1952,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Replica) GetGroup() []byte {
@@ -1936,7 +1980,7 @@ type CatalogueRequest struct {
 
 func (x *CatalogueRequest) Reset() {
 	*x = CatalogueRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1948,7 +1992,7 @@ func (x *CatalogueRequest) String() string {
 func (*CatalogueRequest) ProtoMessage() {}
 
 func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1961,7 +2005,7 @@ func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueRequest.ProtoReflect.Descriptor instead.
 func (*CatalogueRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CatalogueRequest) GetIncarnation() uint32 {
@@ -1997,7 +2041,7 @@ type CatalogueReply struct {
 
 func (x *CatalogueReply) Reset() {
 	*x = CatalogueReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2053,7 @@ func (x *CatalogueReply) String() string {
 func (*CatalogueReply) ProtoMessage() {}
 
 func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2066,7 @@ func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReply.ProtoReflect.Descriptor instead.
 func (*CatalogueReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CatalogueReply) GetIncarnation() uint32 {
@@ -2060,7 +2104,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2072,7 +2116,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2085,7 +2129,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MemberRequest) GetGroup() []byte {
@@ -2143,7 +2187,7 @@ type MachineRequest struct {
 
 func (x *MachineRequest) Reset() {
 	*x = MachineRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2155,7 +2199,7 @@ func (x *MachineRequest) String() string {
 func (*MachineRequest) ProtoMessage() {}
 
 func (x *MachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2168,7 +2212,7 @@ func (x *MachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRequest.ProtoReflect.Descriptor instead.
 func (*MachineRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MachineRequest) GetGroup() []byte {
@@ -2230,7 +2274,7 @@ type MachineReply struct {
 
 func (x *MachineReply) Reset() {
 	*x = MachineReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2242,7 +2286,7 @@ func (x *MachineReply) String() string {
 func (*MachineReply) ProtoMessage() {}
 
 func (x *MachineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2255,7 +2299,7 @@ func (x *MachineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineReply.ProtoReflect.Descriptor instead.
 func (*MachineReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MachineReply) GetName() string {
@@ -2282,7 +2326,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2338,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2351,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RebuildRequest) GetGroup() []byte {
@@ -2333,7 +2377,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2389,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2402,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AcceptRequest) GetGroup() []byte {
@@ -2377,7 +2421,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2433,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2446,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -2426,7 +2470,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2482,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2495,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -2506,7 +2550,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2518,7 +2562,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2531,7 +2575,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -2558,7 +2602,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2570,7 +2614,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2583,7 +2627,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -2611,7 +2655,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2623,7 +2667,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2636,7 +2680,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -2666,7 +2710,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +2722,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +2735,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -2738,7 +2782,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +2794,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +2807,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -2811,7 +2855,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2823,7 +2867,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2836,7 +2880,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -2855,7 +2899,9 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x10\n" +
 	"\x03try\x18\x03 \x01(\bR\x03try\x12\x18\n" +
-	"\aconfirm\x18\x04 \x01(\bR\aconfirm\"`\n" +
+	"\aconfirm\x18\x04 \x01(\bR\aconfirm\"\x1b\n" +
+	"\x05Stamp\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"`\n" +
 	"\bGreeting\x12\x19\n" +
 	"\bclock_ns\x18\x01 \x01(\x03R\aclockNs\x129\n" +
 	"\n" +
@@ -3055,7 +3101,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xca\x11\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\x85\x12\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3089,7 +3135,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\aRestore\x12\x16.diarchy.peer.v1.Chunk\x1a\x1c.diarchy.peer.v1.ReportReply(\x01\x12L\n" +
 	"\fPrepareLevel\x12$.diarchy.peer.v1.PrepareLevelRequest\x1a\x16.diarchy.peer.v1.Empty\x128\n" +
 	"\x06Depart\x12\x16.diarchy.peer.v1.Empty\x1a\x16.diarchy.peer.v1.Empty\x12=\n" +
-	"\x05Greet\x12\x19.diarchy.peer.v1.Greeting\x1a\x19.diarchy.peer.v1.Greeting\x12D\n" +
+	"\x05Greet\x12\x19.diarchy.peer.v1.Greeting\x1a\x19.diarchy.peer.v1.Greeting\x129\n" +
+	"\aWitness\x12\x16.diarchy.peer.v1.Stamp\x1a\x16.diarchy.peer.v1.Stamp\x12D\n" +
 	"\aProgram\x12\x1f.diarchy.peer.v1.ProgramRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12F\n" +
 	"\vTakeProgram\x12\x1f.diarchy.peer.v1.ProgramRequest\x1a\x16.diarchy.peer.v1.EmptyB-Z+github.com/diarchy/diarchy/framework/peerpbb\x06proto3"
 
@@ -3105,132 +3152,135 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*ProgramRequest)(nil),      // 0: diarchy.peer.v1.ProgramRequest
-	(*Greeting)(nil),            // 1: diarchy.peer.v1.Greeting
-	(*Recovery)(nil),            // 2: diarchy.peer.v1.Recovery
-	(*PrepareLevelRequest)(nil), // 3: diarchy.peer.v1.PrepareLevelRequest
-	(*Empty)(nil),               // 4: diarchy.peer.v1.Empty
-	(*Error)(nil),               // 5: diarchy.peer.v1.Error
-	(*Ops)(nil),                 // 6: diarchy.peer.v1.Ops
-	(*Op)(nil),                  // 7: diarchy.peer.v1.Op
-	(*Outcomes)(nil),            // 8: diarchy.peer.v1.Outcomes
-	(*Outcome)(nil),             // 9: diarchy.peer.v1.Outcome
-	(*QueryRequest)(nil),        // 10: diarchy.peer.v1.QueryRequest
-	(*QueryBatch)(nil),          // 11: diarchy.peer.v1.QueryBatch
-	(*QueryReplies)(nil),        // 12: diarchy.peer.v1.QueryReplies
-	(*QueryReply)(nil),          // 13: diarchy.peer.v1.QueryReply
-	(*SessionRequest)(nil),      // 14: diarchy.peer.v1.SessionRequest
-	(*EventsRequest)(nil),       // 15: diarchy.peer.v1.EventsRequest
-	(*EventsReply)(nil),         // 16: diarchy.peer.v1.EventsReply
-	(*Event)(nil),               // 17: diarchy.peer.v1.Event
-	(*CallsRequest)(nil),        // 18: diarchy.peer.v1.CallsRequest
-	(*CallsReply)(nil),          // 19: diarchy.peer.v1.CallsReply
-	(*CallEnd)(nil),             // 20: diarchy.peer.v1.CallEnd
-	(*TailRequest)(nil),         // 21: diarchy.peer.v1.TailRequest
-	(*TailBatch)(nil),           // 22: diarchy.peer.v1.TailBatch
-	(*TailEntry)(nil),           // 23: diarchy.peer.v1.TailEntry
-	(*InspectRequest)(nil),      // 24: diarchy.peer.v1.InspectRequest
-	(*WaitRequest)(nil),         // 25: diarchy.peer.v1.WaitRequest
-	(*WaitReply)(nil),           // 26: diarchy.peer.v1.WaitReply
-	(*StatusRequest)(nil),       // 27: diarchy.peer.v1.StatusRequest
-	(*StatusReply)(nil),         // 28: diarchy.peer.v1.StatusReply
-	(*Replica)(nil),             // 29: diarchy.peer.v1.Replica
-	(*CatalogueRequest)(nil),    // 30: diarchy.peer.v1.CatalogueRequest
-	(*CatalogueReply)(nil),      // 31: diarchy.peer.v1.CatalogueReply
-	(*MemberRequest)(nil),       // 32: diarchy.peer.v1.MemberRequest
-	(*MachineRequest)(nil),      // 33: diarchy.peer.v1.MachineRequest
-	(*MachineReply)(nil),        // 34: diarchy.peer.v1.MachineReply
-	(*RebuildRequest)(nil),      // 35: diarchy.peer.v1.RebuildRequest
-	(*AcceptRequest)(nil),       // 36: diarchy.peer.v1.AcceptRequest
-	(*TakeStateRequest)(nil),    // 37: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 38: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 39: diarchy.peer.v1.PayloadRequest
-	(*StageRequest)(nil),        // 40: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 41: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 42: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 43: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 44: diarchy.peer.v1.ReportReply
+	(*Stamp)(nil),               // 1: diarchy.peer.v1.Stamp
+	(*Greeting)(nil),            // 2: diarchy.peer.v1.Greeting
+	(*Recovery)(nil),            // 3: diarchy.peer.v1.Recovery
+	(*PrepareLevelRequest)(nil), // 4: diarchy.peer.v1.PrepareLevelRequest
+	(*Empty)(nil),               // 5: diarchy.peer.v1.Empty
+	(*Error)(nil),               // 6: diarchy.peer.v1.Error
+	(*Ops)(nil),                 // 7: diarchy.peer.v1.Ops
+	(*Op)(nil),                  // 8: diarchy.peer.v1.Op
+	(*Outcomes)(nil),            // 9: diarchy.peer.v1.Outcomes
+	(*Outcome)(nil),             // 10: diarchy.peer.v1.Outcome
+	(*QueryRequest)(nil),        // 11: diarchy.peer.v1.QueryRequest
+	(*QueryBatch)(nil),          // 12: diarchy.peer.v1.QueryBatch
+	(*QueryReplies)(nil),        // 13: diarchy.peer.v1.QueryReplies
+	(*QueryReply)(nil),          // 14: diarchy.peer.v1.QueryReply
+	(*SessionRequest)(nil),      // 15: diarchy.peer.v1.SessionRequest
+	(*EventsRequest)(nil),       // 16: diarchy.peer.v1.EventsRequest
+	(*EventsReply)(nil),         // 17: diarchy.peer.v1.EventsReply
+	(*Event)(nil),               // 18: diarchy.peer.v1.Event
+	(*CallsRequest)(nil),        // 19: diarchy.peer.v1.CallsRequest
+	(*CallsReply)(nil),          // 20: diarchy.peer.v1.CallsReply
+	(*CallEnd)(nil),             // 21: diarchy.peer.v1.CallEnd
+	(*TailRequest)(nil),         // 22: diarchy.peer.v1.TailRequest
+	(*TailBatch)(nil),           // 23: diarchy.peer.v1.TailBatch
+	(*TailEntry)(nil),           // 24: diarchy.peer.v1.TailEntry
+	(*InspectRequest)(nil),      // 25: diarchy.peer.v1.InspectRequest
+	(*WaitRequest)(nil),         // 26: diarchy.peer.v1.WaitRequest
+	(*WaitReply)(nil),           // 27: diarchy.peer.v1.WaitReply
+	(*StatusRequest)(nil),       // 28: diarchy.peer.v1.StatusRequest
+	(*StatusReply)(nil),         // 29: diarchy.peer.v1.StatusReply
+	(*Replica)(nil),             // 30: diarchy.peer.v1.Replica
+	(*CatalogueRequest)(nil),    // 31: diarchy.peer.v1.CatalogueRequest
+	(*CatalogueReply)(nil),      // 32: diarchy.peer.v1.CatalogueReply
+	(*MemberRequest)(nil),       // 33: diarchy.peer.v1.MemberRequest
+	(*MachineRequest)(nil),      // 34: diarchy.peer.v1.MachineRequest
+	(*MachineReply)(nil),        // 35: diarchy.peer.v1.MachineReply
+	(*RebuildRequest)(nil),      // 36: diarchy.peer.v1.RebuildRequest
+	(*AcceptRequest)(nil),       // 37: diarchy.peer.v1.AcceptRequest
+	(*TakeStateRequest)(nil),    // 38: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 39: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 40: diarchy.peer.v1.PayloadRequest
+	(*StageRequest)(nil),        // 41: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 42: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 43: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 44: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 45: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
-	2,  // 0: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
-	7,  // 1: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
-	9,  // 2: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
-	5,  // 3: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
-	10, // 4: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
-	13, // 5: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
-	5,  // 6: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
-	17, // 7: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
-	20, // 8: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
-	23, // 9: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
-	29, // 10: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
-	6,  // 11: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
-	10, // 12: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
-	11, // 13: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
-	14, // 14: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
-	21, // 15: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
-	25, // 16: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
-	15, // 17: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
-	18, // 18: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
-	18, // 19: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
-	14, // 20: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
-	27, // 21: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
-	30, // 22: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
-	32, // 23: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
-	33, // 24: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
-	33, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	33, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	24, // 27: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
-	35, // 28: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	36, // 29: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	37, // 30: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	38, // 31: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	39, // 32: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	40, // 33: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	41, // 34: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	41, // 35: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	42, // 36: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	43, // 37: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	3,  // 38: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	4,  // 39: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	1,  // 40: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	0,  // 41: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 42: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	8,  // 43: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	13, // 44: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	12, // 45: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	4,  // 46: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	22, // 47: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	26, // 48: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	16, // 49: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	19, // 50: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	19, // 51: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	4,  // 52: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	28, // 53: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	31, // 54: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	4,  // 55: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	44, // 56: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	44, // 57: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	34, // 58: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	44, // 59: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	4,  // 60: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	4,  // 61: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	4,  // 62: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	4,  // 63: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	43, // 64: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	4,  // 65: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	43, // 66: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	43, // 67: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	43, // 68: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	44, // 69: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	4,  // 70: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	4,  // 71: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	1,  // 72: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	43, // 73: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	4,  // 74: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	43, // [43:75] is the sub-list for method output_type
-	11, // [11:43] is the sub-list for method input_type
+	3,  // 0: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
+	8,  // 1: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
+	10, // 2: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
+	6,  // 3: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
+	11, // 4: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
+	14, // 5: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
+	6,  // 6: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
+	18, // 7: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
+	21, // 8: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
+	24, // 9: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
+	30, // 10: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
+	7,  // 11: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
+	11, // 12: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
+	12, // 13: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
+	15, // 14: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
+	22, // 15: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
+	26, // 16: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
+	16, // 17: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
+	19, // 18: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
+	19, // 19: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
+	15, // 20: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
+	28, // 21: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
+	31, // 22: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
+	33, // 23: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
+	34, // 24: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
+	34, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	34, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
+	25, // 27: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
+	36, // 28: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	37, // 29: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
+	38, // 30: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	39, // 31: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	40, // 32: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	41, // 33: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	42, // 34: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	42, // 35: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	43, // 36: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	44, // 37: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	4,  // 38: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	5,  // 39: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	2,  // 40: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	1,  // 41: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	0,  // 42: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 43: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	9,  // 44: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	14, // 45: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	13, // 46: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	5,  // 47: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	23, // 48: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	27, // 49: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	17, // 50: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	20, // 51: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	20, // 52: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	5,  // 53: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	29, // 54: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	32, // 55: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	5,  // 56: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	45, // 57: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	45, // 58: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	35, // 59: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	45, // 60: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	5,  // 61: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	5,  // 62: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	5,  // 63: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	5,  // 64: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	44, // 65: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	5,  // 66: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	44, // 67: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	44, // 68: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	44, // 69: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	45, // 70: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	5,  // 71: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	5,  // 72: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	2,  // 73: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	1,  // 74: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	44, // 75: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	5,  // 76: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	44, // [44:77] is the sub-list for method output_type
+	11, // [11:44] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
 	11, // [11:11] is the sub-list for extension extendee
 	0,  // [0:11] is the sub-list for field type_name
@@ -3247,7 +3297,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -55,6 +55,7 @@ const (
 	Peer_PrepareLevel_FullMethodName = "/diarchy.peer.v1.Peer/PrepareLevel"
 	Peer_Depart_FullMethodName       = "/diarchy.peer.v1.Peer/Depart"
 	Peer_Greet_FullMethodName        = "/diarchy.peer.v1.Peer/Greet"
+	Peer_Witness_FullMethodName      = "/diarchy.peer.v1.Peer/Witness"
 	Peer_Program_FullMethodName      = "/diarchy.peer.v1.Peer/Program"
 	Peer_TakeProgram_FullMethodName  = "/diarchy.peer.v1.Peer/TakeProgram"
 )
@@ -132,6 +133,9 @@ type PeerClient interface {
 	// Greet lets two nodes compare their clocks, and the recoveries that they
 	// know of. Older releases do not have this method.
 	Greet(ctx context.Context, in *Greeting, opts ...grpc.CallOption) (*Greeting, error)
+	// Witness gives a node the caller's newest mark. The stamps are those of the
+	// handshake, by which nodes notice a copy of a data directory.
+	Witness(ctx context.Context, in *Stamp, opts ...grpc.CallOption) (*Stamp, error)
 	// Program streams this node's bundle of a deployed program.
 	Program(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
@@ -500,6 +504,16 @@ func (c *peerClient) Greet(ctx context.Context, in *Greeting, opts ...grpc.CallO
 	return out, nil
 }
 
+func (c *peerClient) Witness(ctx context.Context, in *Stamp, opts ...grpc.CallOption) (*Stamp, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Stamp)
+	err := c.cc.Invoke(ctx, Peer_Witness_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) Program(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[8], Peer_Program_FullMethodName, cOpts...)
@@ -602,6 +616,9 @@ type PeerServer interface {
 	// Greet lets two nodes compare their clocks, and the recoveries that they
 	// know of. Older releases do not have this method.
 	Greet(context.Context, *Greeting) (*Greeting, error)
+	// Witness gives a node the caller's newest mark. The stamps are those of the
+	// handshake, by which nodes notice a copy of a data directory.
+	Witness(context.Context, *Stamp) (*Stamp, error)
 	// Program streams this node's bundle of a deployed program.
 	Program(*ProgramRequest, grpc.ServerStreamingServer[Chunk]) error
 	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
@@ -705,6 +722,9 @@ func (UnimplementedPeerServer) Depart(context.Context, *Empty) (*Empty, error) {
 }
 func (UnimplementedPeerServer) Greet(context.Context, *Greeting) (*Greeting, error) {
 	return nil, status.Error(codes.Unimplemented, "method Greet not implemented")
+}
+func (UnimplementedPeerServer) Witness(context.Context, *Stamp) (*Stamp, error) {
+	return nil, status.Error(codes.Unimplemented, "method Witness not implemented")
 }
 func (UnimplementedPeerServer) Program(*ProgramRequest, grpc.ServerStreamingServer[Chunk]) error {
 	return status.Error(codes.Unimplemented, "method Program not implemented")
@@ -1205,6 +1225,24 @@ func _Peer_Greet_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Witness_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Stamp)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Witness(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Witness_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Witness(ctx, req.(*Stamp))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_Program_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ProgramRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -1328,6 +1366,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Greet",
 			Handler:    _Peer_Greet_Handler,
+		},
+		{
+			MethodName: "Witness",
+			Handler:    _Peer_Witness_Handler,
 		},
 		{
 			MethodName: "TakeProgram",

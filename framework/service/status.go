@@ -256,6 +256,8 @@ type NodeInfo struct {
 	// ClockAhead is how far the node's clock is ahead of the cluster's time. It is 0 unless the clock is so
 	// far off that the node does not use it.
 	ClockAhead time.Duration `json:"clock_ahead,omitempty"`
+	// Copy is nil unless the node is a copy of another, has lately met one, or would not notice one.
+	Copy *CopyStatus `json:"copy,omitempty"`
 	// StandsAside is true if its followers close their machines in a shortage of memory. Those of earlier
 	// releases do not, nor those of a node without a data directory.
 	StandsAside bool `json:"stands_aside,omitempty"`
@@ -263,6 +265,21 @@ type NodeInfo struct {
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.
 	Files OpenFiles `json:"files,omitzero"`
+}
+
+// OldCopy is part of the error of a replica that stays closed because of its node's CopyStatus.
+const OldCopy = "an old copy of its data directory"
+
+// CopyStatus is what a node knows of copies of its data directory, such as a cloned virtual machine.
+type CopyStatus struct {
+	// Proof says why the node counts as a copy. It is empty once no replica is closed for that.
+	Proof string `json:"proof,omitempty"`
+	// Refused: no operator has chosen this directory yet, so the node takes part in no group.
+	Refused bool `json:"refused,omitempty"`
+	// Conflicts are those of the last minutes in which the node did not count as the copy. Each continues "node NAME".
+	Conflicts []string `json:"conflicts,omitempty"`
+	// Unsaved says why the node has long been unable to store its marks, by which a copy is noticed.
+	Unsaved string `json:"unsaved,omitempty"`
 }
 
 // OpenFiles describes the file descriptors of a node's process.

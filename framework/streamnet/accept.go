@@ -111,6 +111,12 @@ func (s *Net) welcome(raw net.Conn, id uint64) error {
 			return os.ErrDeadlineExceeded
 		}
 	}
+	if no == nil && h.from == s.c.Self {
+		return s.welcomeTwin(conn, raw, h)
+	}
+	if no == nil {
+		no = s.checkStamp(h, raw)
+	}
 	if no == nil {
 		var l *peerListener
 		var c *streamConn
@@ -149,13 +155,13 @@ func isWithoutTLS(err error) bool {
 }
 
 func (s *Net) checkHello(f frame, over *tls.Conn) (hello, *refusal) {
-	if f.version != handshakeVersion {
-		return hello{}, refuse(engine.RefusedVersion, "this node speaks version %d of the peer protocol, the caller version %d", handshakeVersion, f.version)
+	if !f.isKnown() {
+		return hello{}, refuse(engine.RefusedVersion, "this node speaks the peer protocol up to version %d, the caller version %d", stampedVersion, f.version)
 	}
 	if f.kind != frameHello {
 		return hello{}, refuse(engine.RefusedMalformed, "a frame of kind %d", f.kind)
 	}
-	h, err := decodeHello(f.body)
+	h, err := decodeHello(f)
 	if err != nil {
 		return hello{}, refuse(engine.RefusedMalformed, "%s", err)
 	}
@@ -167,7 +173,7 @@ func (s *Net) checkHello(f frame, over *tls.Conn) (hello, *refusal) {
 	if no := sameCluster(h.plane, s.c.Cluster(), h.cluster); no != nil {
 		return h, no
 	}
-	if h.from == s.c.Self {
+	if h.from == s.c.Self && !s.asksForTwin(h) {
 		return h, refuse(engine.RefusedSameID, "node %q and this one (%q) both have the id %s: one of them runs on a copy of the other's data directory and needs a new, empty one",
 			h.name, s.c.Name, h.from)
 	}
@@ -234,14 +240,21 @@ func (s *Net) sendWelcome(l *peerListener, c *streamConn, g *guard, h hello) err
 }
 
 func (s *Net) answer(c *streamConn, g *guard, h hello) error {
-	mine := hello{
-		plane: h.plane, cluster: s.c.Cluster(), group: h.group, incarnation: h.incarnation,
-		from: s.c.Self, to: h.from, name: s.c.Name,
-	}
-	if _, err := c.Conn.Write(mine.encode(frameWelcome)); err != nil {
+	if _, err := c.Conn.Write(s.welcomeFor(h)); err != nil {
 		return err
 	}
 	return g.lift()
+}
+
+func (s *Net) welcomeFor(h hello) []byte {
+	mine := hello{
+		plane: h.plane, cluster: s.c.Cluster(), group: h.group, incarnation: h.incarnation,
+		from: s.c.Self, to: h.from, name: s.c.Name, stamped: h.stamped,
+	}
+	if h.stamped {
+		mine.stamp = s.stampFor(h.from)
+	}
+	return mine.encode(frameWelcome)
 }
 
 type tlsError struct{ err error }

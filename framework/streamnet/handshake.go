@@ -26,12 +26,14 @@ import (
 // hello:   plane u8, cluster 16 bytes, group 16 bytes, incarnation u32, from, to, name
 // refusal: code u8, text
 //
-// Integers are big endian; "from", "to" and "name" are each a length u8 and bytes. The
+// Integers are big endian; "from", "to" and "name" are each a length u8 and bytes. In version 2 the
+// rest of a hello is the stamp of a Vetter, and a welcome has the version of its hello. The
 // frame and the refusal are the same in all versions, so that a node can read why a node
 // with another version refuses it.
 const (
 	handshakeMagic    = "DRCY"
 	handshakeVersion  = 1
+	stampedVersion    = 2
 	frameHeaderBytes  = 12
 	frameBodyBytesMax = 1024
 	helloFixedBytes   = 1 + 16 + 16 + 4
@@ -69,6 +71,8 @@ type hello struct {
 	incarnation uint32
 	from, to    engine.NodeID
 	name        string
+	stamped     bool // it has version 2
+	stamp       string
 }
 
 // errNotOurs: the bytes do not begin with the frame's magic.
@@ -78,7 +82,7 @@ var errNotOurs = errors.New("not the peer protocol")
 var errDamaged = errors.New("damaged handshake")
 
 // frame is a received frame whose body is not decoded yet. A refusal is decoded whatever its
-// version. A hello or welcome is decoded only if it has this program's version.
+// version. A hello or welcome is decoded only if this program knows its version.
 type frame struct {
 	version, kind uint8
 	body          []byte
@@ -122,13 +126,15 @@ func guessProtocol(head []byte) string {
 	return ""
 }
 
-func encodeFrame(kind uint8, body []byte) []byte {
-	out := make([]byte, 0, frameHeaderBytes+len(body))
+func encodeFrame(kind uint8, body []byte) []byte { return frame{handshakeVersion, kind, body}.encode() }
+
+func (f frame) encode() []byte {
+	out := make([]byte, 0, frameHeaderBytes+len(f.body))
 	out = append(out, handshakeMagic...)
-	out = append(out, handshakeVersion, kind)
-	out = binary.BigEndian.AppendUint16(out, uint16(len(body)))
-	out = binary.BigEndian.AppendUint32(out, crc32.Checksum(body, castagnoli))
-	return append(out, body...)
+	out = append(out, f.version, f.kind)
+	out = binary.BigEndian.AppendUint16(out, uint16(len(f.body)))
+	out = binary.BigEndian.AppendUint32(out, crc32.Checksum(f.body, castagnoli))
+	return append(out, f.body...)
 }
 
 func (h hello) encode(kind uint8) []byte {
@@ -139,6 +145,9 @@ func (h hello) encode(kind uint8) []byte {
 	b = binary.BigEndian.AppendUint32(b, h.incarnation)
 	for _, s := range []string{string(h.from), string(h.to), h.name} {
 		b = append(append(b, byte(len(s))), s...)
+	}
+	if h.stamped {
+		return frame{stampedVersion, kind, append(b, h.stamp...)}.encode()
 	}
 	return encodeFrame(kind, b)
 }
@@ -151,7 +160,11 @@ func (r *refusal) encode() []byte {
 	return encodeFrame(frameRefusal, append([]byte{byte(r.code)}, text...))
 }
 
-func decodeHello(b []byte) (h hello, err error) {
+// isKnown reports whether this program can decode a hello or welcome of the frame's version.
+func (f frame) isKnown() bool { return f.version == handshakeVersion || f.version == stampedVersion }
+
+func decodeHello(f frame) (h hello, err error) {
+	b := f.body
 	if len(b) < helloFixedBytes {
 		return h, fmt.Errorf("%w: a hello of %d bytes", errDamaged, len(b))
 	}
@@ -171,7 +184,9 @@ func decodeHello(b []byte) (h hello, err error) {
 			return hello{}, fmt.Errorf("%w: a name is not plain text", errDamaged)
 		}
 	}
-	if len(rest) > 0 {
+	if h.stamped = f.version == stampedVersion; h.stamped {
+		h.stamp = string(rest)
+	} else if len(rest) > 0 {
 		return hello{}, fmt.Errorf("%w: %d bytes too many", errDamaged, len(rest))
 	}
 	h.from, h.to, h.name = engine.NodeID(fields[0]), engine.NodeID(fields[1]), fields[2]

@@ -23,7 +23,7 @@ func TestHelloRoundTrip(t *testing.T) {
 	if err != nil || f.kind != frameHello || f.version != handshakeVersion {
 		t.Fatalf("%+v, %v", f, err)
 	}
-	if got, err := decodeHello(f.body); err != nil || got != want {
+	if got, err := decodeHello(f); err != nil || got != want {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	if rest, _ := io.ReadAll(r); string(rest) != "more" {
@@ -109,7 +109,7 @@ func TestInvalidHellos(t *testing.T) {
 		"no text":      with(func(h *hello) { h.name = "\xff" }),
 		"escape codes": with(func(h *hello) { h.to = "\x1b[31m" }),
 	} {
-		if h, err := decodeHello(b); !errors.Is(err, errDamaged) {
+		if h, err := decodeHello(frame{handshakeVersion, frameHello, b}); !errors.Is(err, errDamaged) {
 			t.Errorf("%s: %+v, %v", name, h, err)
 		}
 	}
@@ -140,7 +140,7 @@ func FuzzHandshake(f *testing.F) {
 		if err != nil {
 			// A body with a wrong checksum must also be decoded without a panic.
 			if len(in) > frameHeaderBytes {
-				_, _ = decodeHello(in[frameHeaderBytes:])
+				_, _ = decodeHello(frame{in[4], frameHello, in[frameHeaderBytes:]})
 				_, _ = decodeRefusal(in[frameHeaderBytes:])
 			}
 			return
@@ -149,7 +149,7 @@ func FuzzHandshake(f *testing.F) {
 		if crc32.Checksum(fr.body, castagnoli) != binary.BigEndian.Uint32(used[8:]) || len(fr.body) > frameBodyBytesMax {
 			t.Fatal("a frame that should not pass")
 		}
-		if h, err := decodeHello(fr.body); err == nil {
+		if h, err := decodeHello(fr); err == nil {
 			if again := h.encode(fr.kind); !bytes.Equal(again[frameHeaderBytes:], fr.body) {
 				t.Fatalf("%q is read as %+v and written as %q", fr.body, h, again)
 			}

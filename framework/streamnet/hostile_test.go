@@ -180,14 +180,14 @@ func TestHandshakeWithAnotherVersion(t *testing.T) {
 			defer out.Close()
 			p := make([]byte, 2048)
 			n, _ := in.Read(p)
-			p[4] = 2
+			p[4] = 3
 			_, _ = out.Write(p[:n])
 			_, _ = io.Copy(in, out)
 		}()
 		w.set("b", "relay:1")
 		_, err = a.Dial(context.Background(), "b", engine.PlaneRaft, someGroup)
 		wantRefused(t, err, "b", engine.RefusedVersion)
-		if !strings.Contains(err.Error(), "version 1") || !strings.Contains(err.Error(), "version 2") {
+		if !strings.Contains(err.Error(), "version 2") || !strings.Contains(err.Error(), "version 3") {
 			t.Errorf("%v does not name both versions", err)
 		}
 	})

@@ -59,7 +59,7 @@ const acceptQueueMax = 64
 
 // Net implements engine.Streams with a listener and a dial function. This file opens and closes
 // the Net, and dials other nodes. accept.go accepts connections, conn.go has the type of a
-// connection, and handshake.go has the messages of the handshake.
+// connection, and handshake.go has the messages of the handshake. stamps.go adds a Vetter to it.
 //
 // Invariants, under mu: the field "inbound" is the number of accepted connections in
 // "conns". A listener's field "held" is the number of its connections that Accept has not
@@ -74,6 +74,7 @@ type Net struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	sent    atomic.Uint64 // bytes sent
+	vetter  atomic.Pointer[Vetter]
 
 	mu        sync.Mutex
 	closed    bool
@@ -340,6 +341,9 @@ func (s *Net) exchange(raw net.Conn, to engine.NodeID, plane engine.Plane, group
 		plane: plane, cluster: s.c.Cluster(), group: group.ID, incarnation: group.Incarnation,
 		from: s.c.Self, to: to, name: s.c.Name,
 	}
+	if v := s.vetter.Load(); v != nil && ((*v).Active() || to == s.c.Self) {
+		mine.stamped, mine.stamp = true, s.stampFor(to)
+	}
 	if _, err := conn.Write(mine.encode(frameHello)); err != nil {
 		return nil, fmt.Errorf("send the handshake: %w", err)
 	}
@@ -347,7 +351,11 @@ func (s *Net) exchange(raw net.Conn, to engine.NodeID, plane engine.Plane, group
 	if err != nil {
 		return nil, err
 	}
-	if no := mine.contradicts(theirs, certified); no != nil {
+	no := mine.contradicts(theirs, certified)
+	if no == nil && mine.stamped {
+		no = s.checkStamp(theirs, raw)
+	}
+	if no != nil {
 		return nil, &engine.RefusedError{To: to, Code: no.code, Reason: no.reason()}
 	}
 	return s.newConn(conn, raw, to, theirs.name, false), nil
@@ -366,10 +374,10 @@ func readAnswer(conn net.Conn, to engine.NodeID) (hello, error) {
 			return hello{}, err
 		}
 		return hello{}, &engine.RefusedError{To: to, Code: no.code, Reason: no.reason()}
-	case f.version != handshakeVersion || f.kind != frameWelcome:
+	case !f.isKnown() || f.kind != frameWelcome:
 		return hello{}, fmt.Errorf("%w: an answer of kind %d, version %d", errDamaged, f.kind, f.version)
 	}
-	return decodeHello(f.body)
+	return decodeHello(f)
 }
 
 // contradicts returns a refusal if the welcome w does not fit the hello h.

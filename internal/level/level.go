@@ -97,6 +97,8 @@ const (
 	TriedOn = 6
 	// HandoverNotes: a leader of a group that skips writes to the log which commands it has left unanswered.
 	HandoverNotes = 6
+	// Lineage: nodes show each other their pasts, in handshakes and calls, and so notice a copy of a data directory.
+	Lineage = 6
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -24,6 +24,7 @@ import (
 const (
 	dirFormat        = 1
 	nodeFile         = "node.json"
+	lineageFile      = "lineage.json"
 	catalogueFile    = "catalogue.json"
 	groupsDir        = "groups"
 	groupFile        = "group.json"

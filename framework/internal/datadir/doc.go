@@ -7,6 +7,7 @@
 //	lock                    held while a process uses the directory; has its pid
 //	probe                   written every few seconds, to time the disk
 //	node.json               Node
+//	lineage.json            lineage.Record: by which a copy of this directory is noticed
 //	catalogue.json          the newest catalogue seen: the node finds its groups and
 //	                        peers in it while the system group is down
 //	programs/               deployed programs: programs.Store
@@ -16,14 +17,14 @@
 //	groups/UUID/contradicted.json
 //	                        Contradiction, only if the replica must stay closed
 //	groups/UUID.deleted     a replica while it is being deleted
-//	groups/UUID.REASON      a replica that was set aside: unreadable, incarnation-N, contradicted, unfit
+//	groups/UUID.REASON      a replica that was set aside: unreadable, incarnation-N, contradicted, old-copy, unfit
 //	groups/UUID.recovering, groups/UUID.before-recovery-TIME
 //	                        a recovery's copy of a replica, and the original
 //
 // Invariants:
 //   - each JSON file is replaced atomically: written under another name, synced, renamed, and the
 //     directory synced;
-//   - node.json and group.json are indispensable, so each has a copy beside it that is never older,
+//   - node.json, lineage.json and group.json are indispensable, so each has a copy beside it that is never older,
 //     and that is used when the file is damaged (copies.go);
 //   - a replica that has run never starts empty, because it no longer knows how it has voted;
 //   - only a recovery takes a record's eras back, and they go on describing the data beside it (eras.go);

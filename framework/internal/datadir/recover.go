@@ -57,6 +57,9 @@ func Recover(ctx context.Context, c RecoverConfig) error {
 	if err == nil {
 		err = r.run(ctx)
 	}
+	if err == nil && c.mayChange() {
+		err = dir.noteRecovered(r.record.Group.ID, c.Now())
+	}
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}

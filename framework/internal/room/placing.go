@@ -31,6 +31,9 @@ func filesReserve(limit int) int { return max(64, limit/4) }
 
 // ForReplica returns nil if a node can take one more replica of a group, or reports no limit.
 func ForReplica(info service.NodeInfo, g service.GroupSpec) error {
+	if c := info.Copy; c != nil && c.Refused {
+		return engine.ErrConflict.Because("group %q gets no new replica on node %s, which runs on %s: see 'diarchy status'", g.Name, info.Name, service.OldCopy)
+	}
 	for _, r := range info.Short {
 		if r.Resource == service.Memory { // a replica there could not run its machine
 			return engine.ErrNoRoom.Because("group %q gets no new replica where %s", g.Name, health.DescribeShortage(info.Name, r))

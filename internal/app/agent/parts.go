@@ -95,7 +95,7 @@ func (a *Agent) openMember(ctx context.Context) error {
 	conf := member.Config{
 		Node: framework.NodeConfig{
 			Name: c.Name, DataDir: c.DataDir, Engines: a.program.Engines, Machines: a.machine, Deploy: a.deployConfig(),
-			ManualUpgrade: c.ManualUpgrade, Leave: a.askToLeave, Zone: c.Zone, ReplaceAfter: c.ReplaceAfter, BalanceLeaders: c.BalanceLeaders,
+			ManualUpgrade: c.ManualUpgrade, Leave: a.askToLeave, Fail: a.end, Zone: c.Zone, ReplaceAfter: c.ReplaceAfter, BalanceLeaders: c.BalanceLeaders,
 			PeerAddr: c.Peer.Advertise, ClientAddr: c.Client.Advertise, GossipAddr: c.Gossip.Advertise,
 			Heartbeat: c.Timing.Heartbeat, Election: c.Timing.Election,
 			StallAfter: c.Timing.StallAfter, MachineStallAfter: c.Timing.MachineStallAfter,

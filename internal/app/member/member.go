@@ -2,7 +2,8 @@
 // framework's node, gossip, and the bootstrap that forms the cluster. The agent and the
 // module's root package use it. The package serves no clients and contains no engine. Read
 // this file first. gossip.go passes the members of the gossip pool to the node. secrets.go
-// reports the node's keys and certificates. moves.go follows nodes to new addresses.
+// reports the node's keys and certificates. moves.go follows nodes to new addresses. twins.go
+// looks for another process with this node's id.
 package member
 
 import (
@@ -68,8 +69,8 @@ type Member struct {
 	boot atomic.Pointer[discovery.Bootstrapper]
 	// expiry has the metrics for the expiry of the certificates.
 	expiry []prometheus.Collector
-	// stopMoves ends followMoves, and waits for it. It is set before the pool is.
-	stopMoves func()
+	// These end followMoves and followTwins, and wait for them. They are set before the pool is.
+	stopMoves, stopTwins func()
 }
 
 // Open starts the node and its replicas. The node finds no other nodes before Join.
@@ -154,6 +155,7 @@ func (m *Member) Join() error {
 		return fmt.Errorf("gossip: %w", err)
 	}
 	m.stopMoves = notify.Go(context.Background(), func(ctx context.Context) { m.followMoves(ctx, pool) })
+	m.stopTwins = notify.Go(context.Background(), func(ctx context.Context) { m.followTwins(ctx, pool) })
 	m.gossip.set(pool)
 	boot, err := discovery.StartBootstrap(discovery.BootstrapConfig{
 		Pool: pool, ID: n.ID, Dir: n.DataDir, FS: n.FS, Expect: m.c.Expect, Cluster: g.Cluster, ForceNew: m.c.ForceNew,
@@ -229,6 +231,7 @@ func (m *Member) leave(ctx context.Context) error {
 		return nil
 	}
 	m.stopMoves()
+	m.stopTwins()
 	ctx, cancel := context.WithTimeout(ctx, leaveWithin)
 	defer cancel()
 	if err := pool.Leave(ctx); err != nil && m.c.Node.Logger != nil {

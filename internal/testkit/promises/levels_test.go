@@ -89,6 +89,7 @@ func sharedFormats(t *testing.T) (out []string) {
 		{"kv command", "fsm/kv/command.go", "OpLock"},
 		{"durable machine format", "framework/replica/internal/codec/host.go", "hostFormat"},
 		{"handshake version", "framework/streamnet/handshake.go", "handshakeVersion"},
+		{"handshake version", "framework/streamnet/handshake.go", "stampedVersion"},
 		{"shared heartbeat version", "raftengine/internal/idle/heartbeat.go", "heartbeatVersion"},
 		{"VSR encoding version", "vsrengine/wire/encoder.go", "Version"},
 		{"journal version", "storage/journal/layout.go", "Version"},
