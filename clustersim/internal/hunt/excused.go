@@ -30,6 +30,7 @@ var excuses = map[string]string{
 	"a follower stops at the reserve of its disk":                     slow,
 	"a replica comes back when the state fits its disk":               slow,
 	"a group goes on after a command has thrown":                      slow,
+	"of two twins, the copy ends":                                     slow,
 	"a moved replica leaves a disk that is short":                     slow,
 
 	`"ready" serves`:     advice,

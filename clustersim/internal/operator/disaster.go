@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -51,10 +51,12 @@ func (o *Operator) sufferDisaster() {
 	o.Mend()
 }
 
-// replaceDisks does what the error of a node says that has lost both copies of node.json.
+var lostIdentity = regexp.MustCompile(`(node|lineage)\.json`)
+
+// replaceDisks does what the error of a node says that has lost both copies of node.json or lineage.json.
 func (o *Operator) replaceDisks() {
 	for _, c := range o.nodes() {
-		if err := c.Failure(); err != nil && !c.Disk.Intact() && strings.Contains(err.Error(), "node.json") {
+		if err := c.Failure(); err != nil && !c.Disk.Intact() && lostIdentity.MatchString(err.Error()) {
 			o.w.Say("operator", "gives %s an empty disk", c.Name)
 			o.w.Count(nodeRefused)
 			release := c.Hold()

@@ -46,6 +46,8 @@ func (o *Operator) Kinds() []world.Kind {
 		task("lost quorum whose names are reused", 12, 1, 0, 0, o.loseQuorum(namesReused)),
 		task("lost quorum after a switch", 12, 1, 0, 0, o.loseQuorum(afterASwitch)),
 		task("lost cluster", 25, 1, 0, 0, o.afterwards(o.loseCluster)),
+		task(CloneKind, 15, 1, 0, 0, o.afterwards(o.cloneNode)),
+		task(ImageKind, 15, 1, 0, 0, o.afterwards(o.putImageBack)),
 		task("outgrown disk", 15, 1, 0, 0, o.afterwards(o.outgrowDisk)),
 	}
 }
@@ -70,7 +72,7 @@ func Counters() []string {
 		logAside, logBack, diskIsFree, commandSkipped, haltResolved, leaderLeft, skipRefused, callOutlived, answerMissed,
 		groupSaved, groupRestored, restoreUncertain, clusterRestored, groupReplayed,
 		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, FormerReturn, memoryCreated, memoryLost,
-		nameReused, switchMissed, survivorStarted,
+		nameReused, switchMissed, survivorStarted, twinEnded, copyTried, imageReplaced,
 		switchBegun, switchFinished, switchRefused, switchCalledOff, switchTooLate, switchSeen,
 	}
 }

@@ -12,12 +12,15 @@ import (
 const (
 	CalledDamaged = "no intact disk is called damaged"
 	StopsForCause = "no replica stops without a cause"
+	CalledACopy   = "no crash looks like a copy"
 )
 
 var (
 	// damage matches the ways to say that the node's own disk has lost something.
 	damage = regexp.MustCompile(`(record|snapshot|log|log store|\.json) is damaged|damaged (on this disk|entr|file is)|are damaged|an entry cannot be read|` +
 		`damaged: |(/\S+ is gone)|is missing from|disk was (wiped|rolled back)|or was wiped|as wiped|is an old copy|copy of this replica's disk`)
+	// copied matches the ways to say that the node's own data directory is a copy.
+	copied = regexp.MustCompile(`its replicas stay closed|this data directory is a copy|each seen a state of the other`)
 	// quotation matches a line that may pass on what another node has said.
 	quotation = regexp.MustCompile(` (member|peer|replica)=|fetch from |the new replica \S+ has stopped`)
 	// contradiction matches a replica that has a committed entry that its leader lacks.
@@ -39,6 +42,8 @@ func (c *Computer) Judge(text string) {
 		// The next one from another node ends this.
 	case misbehaviour.MatchString(text), contradiction.MatchString(text) && !slices.ContainsFunc(w.Computers, harmed):
 		w.Fail(StopsForCause, "%s says: %s", c.Name, text)
+	case !harmed(c) && copied.MatchString(text):
+		w.Fail(CalledACopy, "%s says: %s", c.Name, text)
 	case quotation.MatchString(text) && slices.ContainsFunc(w.Computers, harmed):
 	case !harmed(c) && damage.MatchString(text):
 		w.Fail(CalledDamaged, "%s says: %s", c.Name, text)
