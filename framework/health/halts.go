@@ -9,42 +9,45 @@ import (
 )
 
 // SkipRisk returns why a client may have been told of the command at which a group is halted, or "" if the members
-// prove that none was. It gets all members, of which none serves a state with the command. The second result is true
-// if the risk may be gone once the members have come to the command.
+// prove that none was. It gets all members. The second result is true if the risk may be gone once they have all
+// come to the command.
 //
-// Only a leader answers, but any member may have led. One that is silent proves nothing. One that has restarted has
-// forgotten what it answered, so the proof is either of these:
-//
-//   - The member that has proposed the command says that it has not answered it.
-//   - The command crashes every member's machine, and none blames its node. Then it has always done so.
+// Only a leader answers, but any member may have led. One that is silent proves nothing, and one that has restarted
+// has forgotten what it answered. If the crash blames no node, it would have happened anywhere and at any time. Then
+// it is enough that the command's proposer has not answered it, or that all members are halted at it. If the crash
+// blames a node, another may have executed the command, or the same one earlier. Then both are needed, and no member
+// may have forgotten.
 func SkipRisk(at *service.HaltedCommand, members []service.ReplicaStatus) (why string, mayPass bool) {
-	unanswered := false
-	for _, m := range members {
+	var unanswered, blamesNode bool
+	var elsewhere, restarted *service.ReplicaStatus
+	for i, m := range members {
 		switch h := m.Machine.Halted; {
 		case !m.Reachable:
 			return fmt.Sprintf("node %s does not answer, and may have executed it", m.Name), false
 		case at.PassedBy(m):
 			return fmt.Sprintf("an earlier machine of node %s has executed it", m.Name), false
-		case isHaltedAt(at, m) && h.ByNewBuild:
+		case h == nil || h.Position != at.Position:
+			elsewhere = &members[i]
+		case h.ByNewBuild:
 			return fmt.Sprintf("the former build on node %s may have executed it", m.Name), false
-		case isHaltedAt(at, m):
-			unanswered = unanswered || h.Unanswered
+		default:
+			unanswered, blamesNode = unanswered || h.Unanswered, blamesNode || h.NodeFault != ""
+			if h.InReplay {
+				restarted = &members[i]
+			}
 		}
 	}
-	if unanswered {
+	switch {
+	case !blamesNode && (unanswered || elsewhere == nil):
 		return "", false
-	}
-	if i := slices.IndexFunc(members, func(m service.ReplicaStatus) bool { return !isHaltedAt(at, m) }); i >= 0 {
-		return fmt.Sprintf("the machine of node %s has not come to it, and may have executed it before a restart", members[i].Name), true
-	}
-	if slices.ContainsFunc(members, func(m service.ReplicaStatus) bool { return m.Machine.Halted.NodeFault != "" }) {
-		return "the leader that took it has restarted or left, and may have executed it while its node was sound", false
+	case elsewhere != nil:
+		return fmt.Sprintf("the machine of node %s has not come to it, and may have executed it before a restart", elsewhere.Name), true
+	case restarted != nil:
+		return fmt.Sprintf("node %s may have executed it before a restart, while that node was sound", restarted.Name), false
+	case !unanswered:
+		return "the leader that took it is no longer a member, or does not say whether it has answered it", false
 	}
 	return "", false
-}
-
-func isHaltedAt(at *service.HaltedCommand, m service.ReplicaStatus) bool {
-	return m.Machine.Halted != nil && m.Machine.Halted.Position == at.Position
 }
 
 // checkHalted says what to do about a command that crashes the machines of a group.

@@ -8,7 +8,7 @@ import (
 )
 
 // haltedMember makes a member from letters: it is halted (h), has proposed the command (p), blames its disk (d), has
-// a new build (n), has executed the command (x), or is silent (-).
+// a new build (n), met the command in a replay (r), has executed it (x), or is silent (-).
 func haltedMember(letters string) service.ReplicaStatus {
 	has := func(letter string) bool { return strings.Contains(letters, letter) }
 	s := service.ReplicaStatus{Name: "n2", Reachable: !has("-"), Machine: service.MachineStatus{State: "replaying"}}
@@ -17,7 +17,7 @@ func haltedMember(letters string) service.ReplicaStatus {
 	}
 	if has("h") {
 		s.Machine.State = "halted"
-		s.Machine.Halted = &service.HaltedCommand{Position: 9, Number: 7, Unanswered: has("p"), ByNewBuild: has("n")}
+		s.Machine.Halted = &service.HaltedCommand{Position: 9, Number: 7, Unanswered: has("p"), ByNewBuild: has("n"), InReplay: has("r")}
 	}
 	if has("d") {
 		s.Machine.Halted.NodeFault = "disk"
@@ -27,24 +27,27 @@ func haltedMember(letters string) service.ReplicaStatus {
 
 func TestSkipRisk(t *testing.T) {
 	for picture, want := range map[string]string{
-		"hp h h":    "",
-		"h h h":     "",
-		"hp . .":    "",
-		"hdp hd hd": "",
-		"hp h -":    "does not answer",
-		"h h -":     "does not answer",
-		"h h .":     "has not come to it",
-		"hd hd hd":  "has restarted or left",
-		"h hd":      "has restarted or left",
-		"hx h h":    "an earlier machine",
-		"hp hn h":   "the former build",
+		"hp h h":     "",
+		"h h h":      "",
+		"hp . .":     "",
+		"hdp hd hd":  "",
+		"hp h -":     "does not answer",
+		"h h -":      "does not answer",
+		"h h .":      "has not come to it",
+		"hr hr hr":   "",
+		"hd hd":      "no longer a member",
+		"h hd":       "no longer a member",
+		"hdp hd .":   "has not come to it", // it may have led next, and answered a retry
+		"hdp hd hdr": "before a restart",
+		"hx h h":     "an earlier machine",
+		"hp hn h":    "the former build",
 	} {
 		var members []service.ReplicaStatus
 		for letters := range strings.FieldsSeq(picture) {
 			members = append(members, haltedMember(letters))
 		}
 		got, mayPass := SkipRisk(members[0].Machine.Halted, members)
-		if (got == "") != (want == "") || !strings.Contains(got, want) || mayPass != (picture == "h h .") {
+		if (got == "") != (want == "") || !strings.Contains(got, want) || mayPass != (want == "has not come to it") {
 			t.Errorf("%s: %q, %v; want %q", picture, got, mayPass, want)
 		}
 	}

@@ -167,17 +167,17 @@ func (a *applier) noteDeath(to engine.Position, cause error, notices ...fsm.Noti
 	}
 }
 
-// isUnanswered returns the service.HaltedCommand.Unanswered for the entry at a position.
-func (a *applier) isUnanswered(at engine.Position) bool {
+// pastOf returns the fields Unanswered and InReplay of a service.HaltedCommand, for the entry at a position.
+func (a *applier) pastOf(at engine.Position) (unanswered, inReplay bool) {
 	if h := a.halted.Load(); h != nil && h.Position == at { // this may be from before a restart
-		return h.Unanswered
+		return h.Unanswered, h.InReplay
 	}
 	var h codec.Header
 	_, _ = a.stored.scan(at, func(e *engine.Entry) bool { // without the entry, nothing is claimed
 		_, _ = codec.DecodeEntry(e.Data, &h)
 		return false
 	})
-	return h.Origin == a.origin && a.answeredTo() < at
+	return h.Origin == a.origin && a.answeredTo() < at, at <= a.audit.endAtOpen
 }
 
 // haltAt halts the machine before a command and saves the command for inspection. Unless the node
@@ -188,7 +188,8 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 		Incarnation:   a.cfg.Identity.Incarnation, Machine: a.opened.Version, Since: time.Now(),
 		Tried: a.poison.Decisions()[at].Decided, Notices: notices,
 	}
-	h.NodeFault, h.Unanswered = a.nodeFault(cause), a.isUnanswered(at)
+	h.NodeFault = a.nodeFault(cause)
+	h.Unanswered, h.InReplay = a.pastOf(at)
 	if a.audit.OnProbation() {
 		h.Newcomer = new(buildOf(&a.opened))
 		h.ByNewBuild = h.Tried == 0 && a.audit.Holds() && at <= a.audit.endAtOpen

@@ -103,7 +103,7 @@ func TestNoRetryCrossesADecision(t *testing.T) {
 					if waits == "for a member" {
 						time.Sleep(3 * retryPauseMin)
 					}
-					return running(1), true
+					return r.g.Status(), true
 				}
 			})
 			r.dieOnThird(0, nil)
@@ -218,7 +218,8 @@ func TestSkipOfWhatTheLeaderHasAcknowledgedIsRefused(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			err := r.g.Resolve(t.Context(), service.Resolution{At: 3, Skip: true})
-			if !strings.Contains(fmt.Sprint(err), "command 3 may have been acknowledged") {
+			says := map[bool]string{false: "an earlier machine", true: "node self may have executed it before a restart"}[restart]
+			if !strings.Contains(fmt.Sprint(err), "command 3 may have been acknowledged: "+says) {
 				t.Errorf("restart=%v: %v", restart, err)
 			}
 		})

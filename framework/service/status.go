@@ -154,6 +154,8 @@ type HaltedCommand struct {
 	NodeFault string `json:"node_fault,omitempty"`
 	// Unanswered is true if this replica has proposed the command, and has told nobody of its effect.
 	Unanswered bool `json:"unanswered,omitempty"`
+	// InReplay is true if the command was in the replica's log when the replica started, and the halt came after that.
+	InReplay bool `json:"in_replay,omitempty"`
 }
 
 // What names the command: "command 7", or "the tick before command 7".
