@@ -65,13 +65,13 @@ func (s *shared) leave(ctx context.Context) (stay func()) {
 	}
 	s.pending.failAll(engine.ErrMaybe.Because("the leader hands over before it has executed the command: it may have happened, or may yet"))
 	if answered, last := s.answeredTo(), s.consensus.status().Last; answered < last && !s.commitNote(ctx, answered, last) {
-		s.log.Warn("the next leader may not learn which commands are unanswered: if one of them throws, the group halts")
+		s.log.Info("the handover note was not committed: the next leader may be unable to skip what is left in the log")
 	}
 	return stay
 }
 
 // commitNote proposes a note, which will follow the position "last". It reports whether the note was committed
-// before ctx ended. It looks into the log, because the applier may be busy for long.
+// before ctx or the term ended. It looks into the log, because the applier may be busy for long.
 func (s *shared) commitNote(ctx context.Context, answered, last engine.Position) (committed bool) {
 	_, _, groupTime, _ := s.progress.get()
 	s.proposeUnawaited(poison.HandoverNote(answered), groupTime)
@@ -82,7 +82,7 @@ func (s *shared) commitNote(ctx context.Context, answered, last engine.Position)
 			committed = kind == codec.ControlHandoverNote
 			return !committed
 		})
-		if committed || err != nil || !notify.Sleep(ctx, notePollEvery) {
+		if committed || err != nil || s.consensus.mustLead() != nil || !notify.Sleep(ctx, notePollEvery) {
 			return committed
 		}
 	}
