@@ -41,8 +41,8 @@ func OverlapKinds(o *Operator) []world.Kind {
 // OverlapCounters returns the names of what these steps count.
 func OverlapCounters() []string { return []string{overlapRestores, overlapUpgrades} }
 
-// Overlap takes the plan's step of that kind once more, in a cluster that has come back. Now the new version cannot load
-// the backup, although it can load the group's state. Whichever command wins, the group must go on.
+// Overlap takes the plan's step of that kind once more, in a cluster that has come back. If the upgrade begins first, its
+// version cannot load the backup, although it can load the group's state. Whichever command wins, the group must go on.
 func (o *Operator) Overlap() {
 	i := slices.IndexFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == OverlapKind })
 	if i < 0 {
@@ -66,8 +66,12 @@ func (o *Operator) Overlap() {
 		return
 	}
 	end := o.w.Steps.Begin()
-	stop := o.w.Ledger.ChangeLoading(ledger.Loading{Group: v.group, Machine: v.machine, Refuses: o.w.Ledger.At(v.saved.history, v.saved.number)})
-	v.run(ctx, step.Seed%2 == 0) // tests choose the case with the seed
+	loading, upgradeFirst := ledger.Loading{Group: v.group, Machine: v.machine}, step.Seed%2 == 0 // tests choose the case with the seed
+	if upgradeFirst {
+		loading.Refuses = o.w.Ledger.At(v.saved.history, v.saved.number)
+	}
+	stop := o.w.Ledger.ChangeLoading(loading)
+	v.run(ctx, upgradeFirst)
 	if err := write(context.Background(), cl, s.GetInfo(), outage+4*v.takes); err != nil {
 		o.w.Fail(TriedIsExecuted, "%s takes no write after a restore and an upgrade: %v", v.group, err)
 	}
@@ -96,7 +100,7 @@ type overlap struct {
 	saved moment
 	// These are set by the commands that succeed.
 	restored *moment
-	upgraded bool
+	upgraded *pb.UpgradeResponse
 }
 
 // newOverlap saves the group. It returns nil if that fails.
@@ -131,9 +135,9 @@ func (v *overlap) run(ctx context.Context, upgradeFirst bool) {
 		_ = v.Operator.run(ctx, v.r, second)
 	}
 	running.Wait()
-	if v.restored != nil && !v.upgraded {
+	if v.restored != nil && v.upgraded == nil {
 		v.w.Count(overlapRestores)
-	} else if v.restored == nil && v.upgraded {
+	} else if v.restored == nil && v.upgraded != nil {
 		v.w.Count(overlapUpgrades)
 	}
 }
@@ -151,17 +155,16 @@ func (v *overlap) restore() command {
 }
 
 func (v *overlap) upgrade() command {
-	return commandf(func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.Group(v.group).Upgrade(ctx, v.machine)
-		v.upgraded = err == nil
+	return commandf(func(ctx context.Context, cl *client.Client) (err error) {
+		v.upgraded, err = cl.Group(v.group).Upgrade(ctx, v.machine)
 		return err
 	}, "group upgrade %s to %s", v.group, v.machine)
 }
 
-// checkTrials gets the loads of the new version. If both commands have succeeded, the restore was first. Then some
-// node must have loaded the restored history twice: in a trial, and at the switch.
+// checkTrials gets the loads of the new version. If that has taken over after the restore, some
+// node must have given it the restored history twice: in a trial, and at the switch.
 func (v *overlap) checkTrials(loads []ledger.Load) {
-	if v.restored == nil || !v.upgraded {
+	if v.restored == nil || v.upgraded.GetNumber() < v.restored.number {
 		return
 	}
 	since := map[string]int{}
