@@ -289,3 +289,60 @@ func TestUpgradeDoesNotBelieveAReplay(t *testing.T) {
 		}
 	})
 }
+
+func (g *hookedGroup) awaitHaltAtRestore() (number uint64) {
+	g.t.Helper()
+	for _, n := range append(g.followers, g.leader) {
+		g.eventually(n.name+" is halted at the restore", func() bool {
+			m := g.status(n).Machine
+			if m.State == "halted" && m.Halted.Restore {
+				number = m.Halted.Number
+			}
+			return m.State == "halted" && m.Halted.Restore
+		})
+	}
+	return number
+}
+
+func failLoads(_ context.Context, c hookedCall) error {
+	if c.loadsAfterTrial() {
+		return errors.New("only a trial can load it")
+	}
+	return nil
+}
+
+func TestRestoreThatCannotBeLoadedIsCalledOff(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		backup, history := g.backUp(), g.status(g.leader).History
+		g.on(failLoads)
+		if err := g.restore(g.leader, backup); HappenedOf(err) != Maybe {
+			t.Fatalf("the restore: %v", err)
+		}
+		at := g.awaitHaltAtRestore()
+		g.eventually("the status names the way out", func() bool {
+			s, _ := g.leader.GroupStatus(g.ctx(time.Second), "notes")
+			return strings.Contains(strings.Join(s.Problems, "\n"), "'diarchy group resolve notes --at 3 --skip' calls the restore off")
+		})
+		g.refusesSnapshots.Store(true) // so that a restart replays the restore
+		g.must(g.followers[0].Resolve(g.ctx(time.Minute), "notes", service.Resolution{At: at, Skip: true}))
+		if got := g.propose(g.leader, "notes", "on").Token; got.History != history || got.Number != 3 {
+			t.Errorf("the next command is %+v", got)
+		}
+		g.on(nil) // the replay could load it now
+		g.stop(g.followers[0].name)
+		g.followers[0] = g.start(g.followers[0].name)
+		g.allHave("saved later on")
+	})
+}
+
+func TestRestoreThatCannotBeLoadedIsTriedAgain(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		backup := g.backUp()
+		g.on(failLoads)
+		_ = g.restore(g.leader, backup)
+		g.awaitHaltAtRestore()
+		time.Sleep(10 * time.Second) // some tries fail
+		g.on(nil)
+		g.allHave("saved")
+	})
+}

@@ -170,7 +170,7 @@ func haltedPB(h *service.HaltedCommand) *pb.HaltedCommand {
 	if h == nil {
 		return nil
 	}
-	return &pb.HaltedCommand{Number: h.Number, Tick: h.Tick, Bytes: h.Bytes, File: h.File, Cause: h.Cause}
+	return &pb.HaltedCommand{Number: h.Number, Tick: h.Tick, Restore: h.Restore, Bytes: h.Bytes, File: h.File, Cause: h.Cause}
 }
 
 func nodePB(n service.NodeInfo) *pb.NodeInfo {

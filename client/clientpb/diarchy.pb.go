@@ -3376,7 +3376,10 @@ type HaltedCommand struct {
 	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
 	// True if the machine crashes not on the command but on the clock tick before it.
 	// Then bytes and file are empty.
-	Tick          bool `protobuf:"varint,5,opt,name=tick,proto3" json:"tick,omitempty"`
+	Tick bool `protobuf:"varint,5,opt,name=tick,proto3" json:"tick,omitempty"`
+	// True if what comes before the command is a restore, whose backup the machine
+	// cannot load. Then tick is true too.
+	Restore       bool `protobuf:"varint,6,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3442,6 +3445,13 @@ func (x *HaltedCommand) GetCause() string {
 func (x *HaltedCommand) GetTick() bool {
 	if x != nil {
 		return x.Tick
+	}
+	return false
+}
+
+func (x *HaltedCommand) GetRestore() bool {
+	if x != nil {
+		return x.Restore
 	}
 	return false
 }
@@ -9071,13 +9081,14 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x14\n" +
 	"\x05tries\x18\x02 \x01(\x03R\x05tries\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\x03R\x05since\x12\x14\n" +
-	"\x05fatal\x18\x04 \x01(\bR\x05fatal\"{\n" +
+	"\x05fatal\x18\x04 \x01(\bR\x05fatal\"\x95\x01\n" +
 	"\rHaltedCommand\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
 	"\x04file\x18\x03 \x01(\tR\x04file\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x12\n" +
-	"\x04tick\x18\x05 \x01(\bR\x04tick\"\xa9\x05\n" +
+	"\x04tick\x18\x05 \x01(\bR\x04tick\x12\x18\n" +
+	"\arestore\x18\x06 \x01(\bR\arestore\"\xa9\x05\n" +
 	"\rReplicaStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +

@@ -61,10 +61,12 @@ func skippedText(numbers []uint64) string {
 	return "the group skipped these commands, which crashed its state machine: " + strings.Trim(fmt.Sprint(numbers), "[]")
 }
 
-// culpritText names what a group is halted at: the command with the number, or the tick before it.
+// culpritText names what a group is halted at: the command with the number, or the tick or restore before it.
 func culpritText(s *pb.GroupStatusResponse, number uint64) string {
 	for _, r := range s.GetReplicas() {
-		if h := r.GetMachine().GetHalted(); h.GetTick() && h.GetNumber() == number {
+		if h := r.GetMachine().GetHalted(); h.GetRestore() && h.GetNumber() == number {
+			return fmt.Sprintf("the restore before command %d, whose backup its state machine could not load", number)
+		} else if h.GetTick() && h.GetNumber() == number {
 			return fmt.Sprintf("the tick before command %d; if a timer has crashed its state machine, it halts again at the next tick", number)
 		}
 	}

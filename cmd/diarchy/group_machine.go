@@ -34,6 +34,8 @@ type haltedRow struct {
 	Bytes  int64  `json:"bytes"`
 	File   string `json:"file,omitempty"`
 	Cause  string `json:"cause"`
+
+	Restore bool `json:"restore,omitempty"` // what comes before the command is a restore
 }
 
 func machineRowOf(m *pb.MachineStatus) machineRow {
@@ -42,7 +44,7 @@ func machineRowOf(m *pb.MachineStatus) machineRow {
 		Backlog: m.GetBacklog(), Lost: m.GetLost(), LostAt: timeOf(m.GetLostAt()),
 	}
 	if h := m.GetHalted(); h != nil {
-		row.Halted = &haltedRow{h.GetNumber(), h.GetTick(), h.GetBytes(), h.GetFile(), h.GetCause()}
+		row.Halted = &haltedRow{h.GetNumber(), h.GetTick(), h.GetBytes(), h.GetFile(), h.GetCause(), h.GetRestore()}
 	}
 	if f := m.GetSnapshotFailure(); f != nil {
 		row.SnapshotFailure = &service.SnapshotFailure{Cause: f.GetCause(), Tries: int(f.GetTries()), Since: timeOf(f.GetSince()), Fatal: f.GetFatal()}

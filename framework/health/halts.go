@@ -85,6 +85,10 @@ func (e *examination) checkHalted() {
 	case passed:
 		e.add(service.Warning, "halted-on-some", "", "%s kills the machine on some replicas but not on others: "+
 			"look for a difference between their nodes (memory, versions), not at the command", at.What())
+	case at.Restore:
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine cannot load the backup of %s. "+
+			"The replicas try again by themselves", at.What()),
+			"; '%s' calls the restore off, and the group keeps the state that it had", resolve+" --skip")
 	case len(faults) > 0:
 		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, and %s", at.What(), blame),
 			". If the machine's own code causes the error, '%s' goes on with a mended version", mend)

@@ -66,8 +66,11 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		if refusal := a.checkRestore(r); refusal != nil {
-			return refusal, nil
+		if refusal = a.checkRestore(r); refusal == nil && a.skipTick {
+			refusal, err = a.skipRestore(at)
+		}
+		if refusal != nil || err != nil {
+			return refusal, err
 		}
 		return nil, a.restore(r.Hash, r.History, h.Time, at)
 	case codec.ControlUpgrade:

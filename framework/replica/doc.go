@@ -36,7 +36,7 @@
 //	statefile  snapshots, backups and exports    snapshots.go, backup.go, export.go; playback.go plays an export
 //	spool      entries for the continuous backup feed.go cuts an export into parts, join.go joins them; play_to_backup.go
 //	cadence    says when a snapshot is due       snapshots.go
-//	staging    payloads and temporary files      staging.go tries and fetches a backup, restore.go commits it
+//	staging    payloads and temporary files      staging.go tries and fetches a backup, restore.go commits it; restore_halt.go
 //	poison     finds a command that crashes      halt.go stops the machine before it, resolve.go decides; skip.go does without an operator
 //	digests    finds replicas that diverge       compare.go collects, quarantine.go acts; builds.go audits a replay
 //	turns      shares a node among heavy groups  consensus.go

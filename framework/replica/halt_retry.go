@@ -45,7 +45,7 @@ func (r *retries) plan(h *service.HaltedCommand) {
 		r.at, r.pause = h.Position, 0
 	}
 	r.trying, r.due = false, time.Time{}
-	if h.NodeFault != "" {
+	if h.NodeFault != "" || h.Restore {
 		r.pause = min(max(2*r.pause, retryPauseMin), retryPauseMax)
 		r.due = time.Now().Add(r.pause)
 	}
@@ -109,7 +109,7 @@ func (a *applier) retryIfDue() bool {
 	if s := a.consensus.status(); s.Role == engine.RoleLeader && s.Commit < s.Last || !a.retries.begin() {
 		return false
 	}
-	a.log.Info("the halted machine gets its command again, because the node was to blame", "at", a.halted.Load().What())
+	a.log.Info("the halted machine gets its command again, because the node may have been to blame", "at", a.halted.Load().What())
 	a.poison.Retry()
 	a.backoff = 0 // retries have their own pauses, in which a machine answers stale reads
 	return true

@@ -268,6 +268,8 @@ func (p *Playback) Next() (note string, err error) {
 		note = fmt.Sprintf("a backup is restored, and the numbers go on after %d", st.number)
 	case st.active != active:
 		note = "the group changes to machine " + st.active.Name
+	case a.poison.Decisions()[at].Restore:
+		note = "the group has skipped " + a.poison.Decisions()[at].What()
 	case slices.Contains(st.skippedAt, uint64(at)):
 		note = "the group has skipped " + service.CommandOrTick(number+1, st.number == number)
 	case st.number > number+1:

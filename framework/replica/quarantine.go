@@ -46,20 +46,20 @@ func (a *applier) compare(d *codec.Decoder, at engine.Position) error {
 	if ds.Blind || at <= a.machineStoredTo || ds.Quarantined(a.cfg.Self) {
 		return nil
 	}
-	state, err := a.stateDigest()
+	state, err := a.stateDigest(at)
 	if err == nil {
 		ds.AddPoint(a.st.number, state)
 	}
 	return err
 }
 
-// stateDigest returns the machine's own digest of its state, or nil if the machine has no
-// digest.
-func (a *applier) stateDigest() ([]byte, error) {
+// stateDigest returns the machine's own digest of its state for the entry at a position, or nil if the
+// machine has no digest.
+func (a *applier) stateDigest(at engine.Position) ([]byte, error) {
 	if !a.opened.Capabilities.Digest {
 		return nil, nil
 	}
-	a.state.begin(time.Now(), a.at+1)
+	a.state.begin(time.Now(), at)
 	b, err := a.machine.Digest(a.ctx)
 	a.state.end()
 	if err != nil && !errors.Is(err, fsm.ErrUnsupported) {

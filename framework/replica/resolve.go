@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
@@ -36,6 +37,10 @@ func (o *office) checkHalted() error {
 		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), to)
 	}
 	name, otherWay := o.cfg.Identity.Name, ""
+	if h.Restore {
+		return engine.ErrHalted.Because("group %q executes nothing: its machine cannot load the backup of a restore; "+
+			"see 'diarchy group status %[1]s'", name)
+	}
 	if h.NodeFault != "" {
 		return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s, and blames the %s of node %s. "+
 			"It goes on by itself once that is put right; see 'diarchy group status %[1]s'", name, h.What(), h.NodeFault, o.cfg.NameOf(o.cfg.Self))
@@ -77,7 +82,7 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 	if err != nil {
 		return err
 	}
-	d := poison.Decision{Number: r.At, Tick: h.Tick, At: h.Position, Overrules: h.Tried}
+	d := poison.Decision{Number: r.At, Tick: h.Tick, Restore: h.Restore && r.Skip, At: h.Position, Overrules: h.Tried}
 	if !r.Skip {
 		to, err := Trial{Machine: r.Upgrade, UpgradeOptions: service.UpgradeOptions{DropFields: fields}}.successor(g.a)
 		if err != nil {
@@ -113,6 +118,9 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 		return nil, engine.ErrConflict.Because("group %q is not halted at any command: there is nothing to resolve", name)
 	case h.Number != r.At:
 		return nil, engine.ErrConflict.Because("group %q is halted at %s, not at %d", name, h.What(), r.At)
+	case h.Restore && r.Skip && !g.a.allRead(level.SkipsRestores):
+		return nil, engine.ErrUnsupported.Because("skipping a restore needs feature level %d: see 'diarchy upgrade status'; nothing was changed",
+			level.SkipsRestores)
 	case h.Tried != 0 && r.Upgrade != "":
 		return nil, engine.ErrConflict.Because("group %q: the machine chosen to execute %s dies on it too: it can only be skipped now", name, h.What())
 	}
@@ -225,7 +233,7 @@ func (a *applier) switchMachine(d poison.Decision) error {
 // state. There is nothing to test if the machine is not halted at the command t.At.
 func (t Trial) tryHalted(ctx context.Context, s *shared, m fsm.Machine, w *statefile.PayloadWriter) error {
 	stop := s.halted.Load()
-	if stop == nil || stop.Number != t.At || w.Info.Number+1 != t.At {
+	if stop == nil || stop.Restore || stop.Number != t.At || w.Info.Number+1 != t.At {
 		return nil
 	}
 	entries, _, err := s.consensus.entries(stop.Position, 1)

@@ -94,11 +94,17 @@ func (g *Group) checkStagedLevel(hash [32]byte) error {
 
 // restore executes a committed restore (see doc.go). If this replica has not staged the
 // payload, it fetches the payload now. After an error, the applier starts a new machine,
-// which reaches the same entry again.
+// which reaches the same entry again, and may halt there (restore_halt.go).
 func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at engine.Position) error {
 	a.state.beginLoad(at)
 	defer a.state.end()
-	if err := a.restoreStaged(hash, history, clock, at); err != nil {
+	before := a.st
+	err := a.restoreStaged(hash, history, clock, at)
+	if err == nil {
+		err = a.checkNotSkipped(at)
+	}
+	if err != nil {
+		a.noteFailedRestore(before, at, err)
 		return fmt.Errorf("restore of payload %x: %w", hash[:4], err)
 	}
 	a.stateReplacedAt(at)
@@ -134,7 +140,7 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 	}
 	defer p.Close()
 	if err := a.checkMachineName(&p.Info); err != nil {
-		return err
+		return loadFailure{err}
 	}
 	if at > a.machineStoredTo { // otherwise a durable machine has stored the restored state already
 		a.closeMachine()
@@ -164,5 +170,8 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 	if a.st.level >= level.Callers && a.opened.Capabilities.Callers {
 		at-- // a durable machine has stored this entry only with the notice that follows
 	}
-	return a.restoreMachine(p, at)
+	if err := a.restoreMachine(p, at); err != nil {
+		return loadFailure{err}
+	}
+	return nil
 }

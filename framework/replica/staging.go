@@ -189,17 +189,24 @@ func (s *shared) openOrFetch(hash [32]byte) (*storage.Stream, error) {
 		from = append(from, m.ID)
 	}
 	var errs []error
+	isGone := true // no member has it, as opposed to none that answers
 	for i, id := range from {
 		if id == "" || id == s.cfg.Self || slices.Contains(from[:i], id) {
 			continue
 		}
 		if err := s.fetch(id, hash); err != nil {
+			_, damaged := errors.AsType[*codec.DamagedError](err)
+			isGone = isGone && (damaged || errors.Is(err, engine.ErrInvalid))
 			errs = append(errs, fmt.Errorf("fetch from %s: %w", id, err))
 			continue
 		}
 		return s.staged.Open(hash)
 	}
-	return nil, errors.Join(append(errs, errors.New("it is not staged here, and no other member could provide it"))...)
+	err = errors.Join(append(errs, errors.New("it is not staged here, and no other member could provide it"))...)
+	if isGone && len(es.Membership.Members) > 0 {
+		return nil, loadFailure{err}
+	}
+	return nil, err
 }
 
 func (s *shared) fetch(from engine.NodeID, hash [32]byte) error {

@@ -141,6 +141,9 @@ type HaltedCommand struct {
 	// Tick is true if the machine crashes not on the command itself, but on the tick before
 	// it, which tells the machine that time has passed. Bytes and File are then empty.
 	Tick bool `json:"tick,omitempty"`
+	// Restore is true if what comes before the command is a restore, whose backup the machine cannot load. Tick is
+	// true too. The replica tries again by itself.
+	Restore bool `json:"restore,omitempty"`
 	// Bytes is the command's length, and File the file with the node's copy of it.
 	Bytes int64  `json:"bytes"`
 	File  string `json:"file,omitempty"`
@@ -158,8 +161,13 @@ type HaltedCommand struct {
 	InReplay bool `json:"in_replay,omitempty"`
 }
 
-// What names the command: "command 7", or "the tick before command 7".
-func (h *HaltedCommand) What() string { return CommandOrTick(h.Number, h.Tick) }
+// What names the command: "command 7", "the tick before command 7", or "the restore before command 7".
+func (h *HaltedCommand) What() string {
+	if h.Restore {
+		return "the restore before " + CommandOrTick(h.Number, false)
+	}
+	return CommandOrTick(h.Number, h.Tick)
+}
 
 // MachineStatus is the state of a replica's machine.
 type MachineStatus struct {

@@ -95,6 +95,8 @@ const (
 
 	// TriedOn: the entries of restores and upgrades name the machine that they were tried on.
 	TriedOn = 6
+	// SkipsRestores: a decision in the log can skip a restore whose backup the machine cannot load.
+	SkipsRestores = 6
 	// HandoverNotes: a leader of a group that skips writes to the log which commands it has left unanswered.
 	HandoverNotes = 6
 	// Lineage: nodes show each other their pasts, in handshakes and calls, and so notice a copy of a data directory.

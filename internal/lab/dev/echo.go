@@ -20,6 +20,7 @@ type activity struct {
 		Halted *struct {
 			Number    uint64
 			Tick      bool
+			Restore   bool
 			NodeFault string `json:"node_fault"`
 		}
 	}
@@ -68,7 +69,9 @@ func (r *Run) haltText(group string, a *activity) string {
 		return ""
 	}
 	what := fmt.Sprintf("command %d: %.2000s", h.Number, a.Halt.Command.Data)
-	if h.Tick {
+	if h.Restore {
+		what = fmt.Sprint("the restore before command ", h.Number)
+	} else if h.Tick {
 		what = fmt.Sprint("the tick before command ", h.Number)
 	}
 	ways := fmt.Sprintf("mend the machine and save, or go on without it: %s group resolve %s --at %d --skip", r.Command, group, h.Number)

@@ -84,6 +84,7 @@ func sharedFormats(t *testing.T) (out []string) {
 		{"flag of a session's opening", "framework/replica/callers.go", "openExtended"},
 		{"terms of a successor", "framework/replica/internal/codec/successor.go", "termsMark"},
 		{"basis of a successor", "framework/replica/internal/codec/successor.go", "basisMark"},
+		{"subject of a decision", "framework/replica/internal/poison/guard.go", "aboutRestore"},
 		{"kv snapshot format", "fsm/kv/snapshot.go", "snapshotWithOwners"},
 		{"kv command", "fsm/kv/command.go", "OpPutInSession"},
 		{"kv command", "fsm/kv/command.go", "OpLock"},

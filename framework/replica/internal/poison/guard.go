@@ -263,6 +263,9 @@ type Decision struct {
 	// Such a decision is proposed only at level.Skips or higher.
 	Threw     bool
 	Exception string
+	// Restore: the entry at the position is a restore, and is skipped as a whole. Tick is true too. Such a decision
+	// is proposed only at level.SkipsRestores or higher.
+	Restore bool
 }
 
 // The first byte of a decision, after the control kind.
@@ -270,6 +273,7 @@ const (
 	aboutCommand = iota // the body ends with a codec.Successor
 	aboutTick           // likewise
 	aboutThrow          // the body ends with the exception
+	aboutRestore        // like aboutTick
 )
 
 // Body returns the control entry that proposes the decision.
@@ -277,6 +281,8 @@ func (d Decision) Body() []byte {
 	about := byte(aboutCommand)
 	if d.Threw {
 		about = aboutThrow
+	} else if d.Restore {
+		about = aboutRestore
 	} else if d.Tick {
 		about = aboutTick
 	}
@@ -298,6 +304,9 @@ func (d Decision) Successor() codec.Successor {
 func ReadDecision(d *codec.Decoder) Decision {
 	about := d.Byte()
 	s := Decision{Tick: about == aboutTick, Threw: about == aboutThrow, Number: d.Uvarint(), At: engine.Position(d.Uvarint()), Overrules: engine.Position(d.Uvarint())}
+	if about == aboutRestore {
+		s.Tick, s.Restore = true, true
+	}
 	if s.Threw {
 		s.Exception = string(d.Take(len(d.Rest)))
 		return s
@@ -307,8 +316,10 @@ func ReadDecision(d *codec.Decoder) Decision {
 	return s
 }
 
-// What names the command or tick.
-func (d Decision) What() string { return service.CommandOrTick(d.Number, d.Tick) }
+// What names the command, tick or restore.
+func (d Decision) What() string {
+	return (&service.HaltedCommand{Number: d.Number, Tick: d.Tick, Restore: d.Restore}).What()
+}
 
 func executedError(d Decision) error {
 	return fmt.Errorf("this replica has executed %s before the group decided otherwise; see 'diarchy group rebuild'", d.What())
