@@ -143,7 +143,15 @@ func replicaPB(r service.ReplicaStatus) *pb.ReplicaStatus {
 		History: uuidText(r.History), Time: unixNano(r.Time), Lag: r.Lag, LagAge: int64(r.LagAge),
 		Machine: machinePB(r.Machine), Condition: string(r.Condition), CatchUp: int64(r.CatchUp),
 		Warning: r.Warning, Error: r.Err, SnapshotProgress: r.SnapshotProgress, Skipped: r.Skipped, Era: eraPB(r.Era),
+		ArchiveLine: archiveLine(r.Archived),
 	}
+}
+
+func archiveLine(a *service.Archived) string {
+	if a == nil {
+		return ""
+	}
+	return a.Line
 }
 
 func machinePB(m service.MachineStatus) *pb.MachineStatus {

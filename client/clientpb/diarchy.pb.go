@@ -3487,7 +3487,9 @@ type ReplicaStatus struct {
 	Condition string `protobuf:"bytes,23,opt,name=condition,proto3" json:"condition,omitempty"`
 	CatchUp   int64  `protobuf:"varint,24,opt,name=catch_up,json=catchUp,proto3" json:"catch_up,omitempty"`
 	// Unset until the group first switches its engine.
-	Era           *ReplicaEra `protobuf:"bytes,25,opt,name=era,proto3" json:"era,omitempty"`
+	Era *ReplicaEra `protobuf:"bytes,25,opt,name=era,proto3" json:"era,omitempty"`
+	// The line of the continuous backup that a leader writes, once that can be restored. Not set by earlier releases.
+	ArchiveLine   string `protobuf:"bytes,26,opt,name=archive_line,json=archiveLine,proto3" json:"archive_line,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3695,6 +3697,13 @@ func (x *ReplicaStatus) GetEra() *ReplicaEra {
 		return x.Era
 	}
 	return nil
+}
+
+func (x *ReplicaStatus) GetArchiveLine() string {
+	if x != nil {
+		return x.ArchiveLine
+	}
+	return ""
 }
 
 type ListGroupsRequest struct {
@@ -9088,7 +9097,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04file\x18\x03 \x01(\tR\x04file\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x12\n" +
 	"\x04tick\x18\x05 \x01(\bR\x04tick\x12\x18\n" +
-	"\arestore\x18\x06 \x01(\bR\arestore\"\xa9\x05\n" +
+	"\arestore\x18\x06 \x01(\bR\arestore\"\xcc\x05\n" +
 	"\rReplicaStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -9115,7 +9124,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\askipped\x18\x16 \x03(\x04R\askipped\x12\x1c\n" +
 	"\tcondition\x18\x17 \x01(\tR\tcondition\x12\x19\n" +
 	"\bcatch_up\x18\x18 \x01(\x03R\acatchUp\x12(\n" +
-	"\x03era\x18\x19 \x01(\v2\x16.diarchy.v1.ReplicaEraR\x03era\"\x13\n" +
+	"\x03era\x18\x19 \x01(\v2\x16.diarchy.v1.ReplicaEraR\x03era\x12!\n" +
+	"\farchive_line\x18\x1a \x01(\tR\varchiveLine\"\x13\n" +
 	"\x11ListGroupsRequest\"C\n" +
 	"\x12ListGroupsResponse\x12-\n" +
 	"\x06groups\x18\x01 \x03(\v2\x15.diarchy.v1.GroupInfoR\x06groups\"@\n" +

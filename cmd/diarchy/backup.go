@@ -36,7 +36,8 @@ func backupCommand(io stdio) *cobra.Command {
 		Use: "backup", Short: "Save and restore whole clusters", Long: backupLong,
 		Example: "  diarchy backup save cluster.backup\n  diarchy backup restore cluster.backup",
 	}
-	parent(cmd, backupSaveCommand(io), backupListCommand(io), backupInspectCommand(io), backupVerifyCommand(io), backupRestoreCommand(io), backupSQLiteCommand())
+	parent(cmd, backupSaveCommand(io), backupListCommand(io), backupInspectCommand(io), backupVerifyCommand(io), backupRestoreCommand(io),
+		backupChooseCommand(), backupSQLiteCommand())
 	configFlag(cmd.PersistentFlags())
 	return targetFlags(cmd)
 }
@@ -392,6 +393,8 @@ func (way restoreWay) open(cmd *cobra.Command, args []string, keys []backup.Iden
 	continuous, files := true, false
 	if until, _ := cmd.Flags().GetString("until"); until == "" && cmd.Flags().Changed("until") { // as from a variable that is not set
 		return nil, nil, usagef("--until is empty: expected a time, a number, or latest")
+	} else if until == "" && !way.both && cmd.Flags().Changed("line") {
+		return nil, nil, usagef("--line needs --until")
 	} else if until == "" {
 		continuous, files = hasArchive(cmd.Context(), p)
 		if continuous && !way.both {

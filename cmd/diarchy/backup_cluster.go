@@ -56,6 +56,9 @@ func (c clusterClient) GroupStatus(ctx context.Context, group string) (service.G
 			Applied: engine.Position(r.GetApplied()), Last: engine.Position(r.GetLast()),
 			Machine: service.MachineStatus{Machine: r.GetMachine().GetRuns(), State: r.GetMachine().GetState(), Err: r.GetMachine().GetError()},
 		})
+		if line := r.GetArchiveLine(); line != "" {
+			out.Replicas[len(out.Replicas)-1].Archived = &service.Archived{Line: line}
+		}
 	}
 	return out, nil
 }

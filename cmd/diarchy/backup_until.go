@@ -21,6 +21,7 @@ import (
 
 func untilFlags(cmd *cobra.Command) {
 	cmd.Flags().String("until", "", "use the continuous backup, up to this time (2026-01-31T12:00:00Z), this command of one --group, or latest")
+	cmd.Flags().StringArray("line", nil, "take this line of a continuous backup that has forked; may be repeated for other groups")
 	clusterFlag(cmd)
 }
 
@@ -56,6 +57,10 @@ func momentOf(ctx context.Context, cmd *cobra.Command, p backupPlace, keys []bac
 	}
 	if err == nil && !found {
 		err = errNoArchive
+	}
+	if err == nil {
+		m.Wanted, _ = cmd.Flags().GetStringArray("line")
+		err = m.CheckWanted(ctx)
 	}
 	if err != nil {
 		return m, fmt.Errorf("%s: %w", p.location, err)
@@ -103,9 +108,13 @@ func printSpans(cmd *cobra.Command, spans []archive.Span) error {
 		if !s.To.IsZero() {
 			to = s.To.Truncate(unit).Format(time.RFC3339Nano)
 		}
-		rows = append(rows, []string{s.Group, from, to, fmt.Sprintf("%d to %d", s.FirstCommand, s.LastCommand), orDash(s.Then), s.Cluster.String()})
+		commands, line := fmt.Sprintf("%d to %d", s.FirstCommand, s.LastCommand), s.Line
+		if s.Left {
+			line += " (left)"
+		}
+		rows = append(rows, []string{s.Group, from, to, commands, orDash(s.Then), s.Cluster.String(), line})
 	}
-	return table(cmd, spans, []string{"GROUP", "FROM", "UNTIL", "COMMANDS", "THEN", "CLUSTER"}, rows)
+	return table(cmd, spans, []string{"GROUP", "FROM", "UNTIL", "COMMANDS", "THEN", "CLUSTER", "LINE"}, rows)
 }
 
 func archivedProgram(ctx context.Context, plan *archive.Plan, machine string) (programs.Bundle, error) {

@@ -269,6 +269,26 @@ func TestNodeCopiedAlert_monitoring(t *testing.T) {
 	f.awaitAlert("NodeCopied")
 }
 
+// TestArchiveFaultAlerts_monitoring puts a piece into the place that the group has not written.
+func TestArchiveFaultAlerts_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	place := t.TempDir()
+	block := fmt.Sprintf("backup {\n schedule = \"@yearly\"\n to = %q\n continuous = true\n}\n", place)
+	cl := start(t, func(int) string { return groups + block }, "on-raft", "on-vsr")
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	c := f.connect()
+	defer f.repeat(func(ctx context.Context) { _, _ = c.Group("on-vsr").Propose(ctx, []byte("any")) })()
+	var log []string
+	eventually.True(t, "the group has a piece", func() bool {
+		log, _ = filepath.Glob(place + "/continuous/*/groups/on-vsr_*/log")
+		return len(log) > 0
+	})
+	f.do(os.WriteFile(log[0]+"/00000000001000000000-1000000-1-0-0", nil, 0o600))
+	f.awaitAlert("ArchiveForked", `group="on-vsr"`)
+}
+
 // TestPastRewrittenAlert_monitoring lets a lone machine that reads the clock execute its log again.
 func TestPastRewrittenAlert_monitoring(t *testing.T) {
 	if !*long {

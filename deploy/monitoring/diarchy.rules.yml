@@ -233,6 +233,14 @@ groups:
           summary: 'The continuous backup of {{ $labels.group }} lags'
           description: 'The store lacks the commands of the last {{ $value | humanizeDuration }}. If the cluster is lost, they are too.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#the-continuous-backup-lags
+      - alert: DiarchyArchiveForked
+        expr: 'max by (job, group) (diarchy_archive_forked) > 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The continuous backup of {{ $labels.group }} has forked'
+          description: 'The store has two pasts of the group. No backup is deleted until one is chosen.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#the-continuous-backup-has-forked
       - alert: DiarchyQueueFull
         expr: 'rate(diarchy_proposals_refused_total[5m]) > 0'
         for: 10m

@@ -11,9 +11,18 @@ import (
 // archiveLagMax is also the threshold of the alert DiarchyArchiveLags.
 const archiveLagMax = time.Minute
 
-// checkArchive believes the leader if that keeps a continuous backup, and otherwise the followers. The text has no
-// figure, so that it is true of all groups that lag.
 func (e *examination) checkArchive(leader *Report) {
+	e.checkArchiveLag(leader)
+	if c := leader.Status.ArchiveCheck; c != nil && c.Forked {
+		p := e.add(service.Warning, "archive-forked", "", "the continuous backup has forked, as after a cluster was put back to an image, "+
+			"or a copy of it has written to the same place; no backup is deleted until a line is chosen")
+		p.Command = "diarchy backup list -c node.hcl"
+	}
+}
+
+// checkArchiveLag believes the leader if that keeps a continuous backup, and otherwise the followers. The text has no
+// figure, so that it is true of all groups that lag.
+func (e *examination) checkArchiveLag(leader *Report) {
 	lags := func(r service.ReplicaStatus) bool { return r.ArchiveLag != nil && r.ArchiveLag.For > archiveLagMax }
 	var why string
 	switch {

@@ -30,6 +30,8 @@ type Feed struct {
 	spool    *spool.Spool
 	archived atomic.Pointer[service.Archived]
 	behind   atomic.Pointer[Behind]
+	check    atomic.Pointer[service.ArchiveCheck]
+	reached  service.LogPoint // see Reach
 }
 
 // Behind says since when the store has lacked entries, and why. The zero value means that it lacks none.
@@ -65,10 +67,9 @@ func (g *Group) Identity() engine.GroupIdentity { return g.cfg.Identity }
 // Feed makes the replica keep what it applies from now on. It takes the place of an earlier one. The caller must
 // close it, which it may do after the replica is closed.
 func (g *Group) Feed(limits SpoolLimits) *Feed {
-	at, number, now, _ := g.a.progress.get()
-	f := &Feed{group: g, spool: spool.New(service.LogPoint{Position: at, Number: number, Time: now}, limits, func() (spool.File, error) {
-		return g.a.staged.Temp(staging.Spooled)
-	})}
+	f := &Feed{group: g}
+	f.reached = f.Applied()
+	f.spool = spool.New(f.reached, limits, func() (spool.File, error) { return g.a.staged.Temp(staging.Spooled) })
 	g.a.feed.Store(f)
 	return f
 }
@@ -102,6 +103,13 @@ func (f *Feed) Backlog(after engine.Position, bytes int) Backlog {
 // Drop lets go of the entries up to a position, which the store has.
 func (f *Feed) Drop(through engine.Position) { f.spool.Drop(through) }
 
+// Reach is Drop for a point of this replica's own past, after which the next piece begins. The point's time is 0 if the
+// caller knows only its position.
+func (f *Feed) Reach(p service.LogPoint) {
+	f.reached = p
+	f.Drop(p.Position)
+}
+
 // Publish puts into the replica's status how far the store has got. nil says nothing.
 func (f *Feed) Publish(a *service.Archived) { f.archived.Store(a) }
 
@@ -110,6 +118,17 @@ func (f *Feed) published() *service.Archived {
 		return nil
 	}
 	return f.archived.Load()
+}
+
+// PublishCheck sets ReplicaStatus.ArchiveCheck.
+func (f *Feed) PublishCheck(c *service.ArchiveCheck) { f.check.Store(c) }
+
+// Check returns what PublishCheck has set. It may be called at any time, and on nil.
+func (f *Feed) Check() *service.ArchiveCheck {
+	if f == nil {
+		return nil
+	}
+	return f.check.Load()
 }
 
 // PublishBehind sets what Lag reports. nil says nothing.
@@ -190,12 +209,16 @@ func (f *Feed) head(p *Part, first *statefile.Info) *statefile.ExportHead {
 
 // WritePiece writes the entries from a position to the end of a Backlog. The error may match ErrGap.
 func (f *Feed) WritePiece(ctx context.Context, after engine.Position, end service.LogPoint, w io.Writer) (Part, error) {
-	p := pieceWriter{exporter: exporter{shared: f.group.a}, Part: Part{After: after, End: end}, at: after, out: statefile.NewExportWriter(statefile.Within(ctx, w))}
+	p := pieceWriter{exporter: exporter{shared: f.group.a}, Part: Part{After: after, End: end}}
+	p.out = statefile.NewExportWriter(statefile.Within(ctx, w))
 	defer p.out.Close()
-	err := p.out.Begin(f.head(&p.Part, &statefile.Info{}), nil)
-	for run := (spool.Run{}); err == nil && p.at < end.Position; {
-		run = f.spool.Read(p.at, run)
-		err = cmp.Or(p.writeLog(ctx, min(run.After, end.Position)), p.writeRun(run))
+	var follows statefile.Info // a Joiner compares it with the end of the part before
+	if f.reached.Position == after {
+		follows.Number, follows.Time = f.reached.Number, f.reached.Time
+	}
+	err := p.out.Begin(f.head(&p.Part, &follows), nil)
+	if err == nil {
+		err = f.eachEntry(ctx, after, end.Position, p.write)
 	}
 	if _, compacted := errors.AsType[*engine.CompactedError](err); compacted || errors.Is(err, errRestoreIsGone) {
 		return p.Part, fmt.Errorf("%w: %w", ErrGap, err)
@@ -205,31 +228,32 @@ func (f *Feed) WritePiece(ctx context.Context, after engine.Position, end servic
 	return p.Part, p.out.End()
 }
 
-// A pieceWriter has written all entries up to the position "at".
-type pieceWriter struct {
-	exporter
-	Part
-	at  engine.Position
-	out *statefile.ExportWriter
-}
-
-// writeLog takes from the engine's log what the spool lacks.
-func (p *pieceWriter) writeLog(ctx context.Context, through engine.Position) error {
-	err := p.eachEntry(ctx, p.at, through, p.write)
-	p.at = max(p.at, through)
-	return err
-}
-
-func (p *pieceWriter) writeRun(run spool.Run) error {
-	for e := range run.Entries {
-		if p.at < e.Position && e.Position <= p.End.Position {
-			if err := p.write(e); err != nil {
-				return err
+// eachEntry passes the applied entries in (after, last] to a function. It takes from the engine's log what the spool lacks.
+func (f *Feed) eachEntry(ctx context.Context, after, last engine.Position, each func(*engine.Entry) error) error {
+	log := exporter{shared: f.group.a}
+	for run := (spool.Run{}); after < last; after = run.End {
+		if run = f.spool.Read(after, run); run.End <= after {
+			return log.eachEntry(ctx, after, last, each)
+		}
+		if err := log.eachEntry(ctx, after, min(run.After, last), each); err != nil {
+			return err
+		}
+		for e := range run.Entries {
+			if max(after, run.After) < e.Position && e.Position <= last {
+				if err := each(e); err != nil {
+					return err
+				}
 			}
 		}
 	}
-	p.at = run.End
 	return nil
+}
+
+// A pieceWriter notes in its Part what the entries are about.
+type pieceWriter struct {
+	exporter
+	Part
+	out *statefile.ExportWriter
 }
 
 func (p *pieceWriter) write(e *engine.Entry) error {

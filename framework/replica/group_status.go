@@ -39,7 +39,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 		Machine: g.a.state.status(g.cfg.MachineStallAfter), Warning: es.Warning, Impaired: es.Warning != "", Disk: g.disk(),
 		SnapshotProgress: g.a.snapshotBytes.Load(), Lag: -1, Digests: g.a.compared.Load(), Skipped: *g.a.skipped.Load(),
 		Leaderships: g.leaders.newest(), Level: int(g.a.level.Load()), Usage: g.Usage(), SkipsCrashes: g.cfg.SkipsCrashes(), LastSkip: g.a.lastSkip.Load(),
-		Archived: g.a.feed.Load().published(), ArchiveLag: g.a.feed.Load().Lag(),
+		Archived: g.a.feed.Load().published(), ArchiveLag: g.a.feed.Load().Lag(), ArchiveCheck: g.a.feed.Load().Check(),
 	}
 	if h := g.a.halted.Load(); h != nil {
 		s.Machine.Halted = &h.HaltedCommand

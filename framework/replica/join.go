@@ -1,11 +1,13 @@
 package replica
 
 import (
+	"errors"
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/replica/internal/timeline"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -18,7 +20,12 @@ type Joiner struct {
 	last  engine.Position
 	at    engine.Position
 	begun bool
+	// joint is the end of the parts so far.
+	joint service.LogPoint
 }
+
+// ErrOtherPast means that two parts are from copies of a group that have parted.
+var ErrOtherPast = errors.New("it continues another past of the group than the objects before it")
 
 // NewJoiner returns a joiner, which must be closed. The export is played up to a point. Of the pieces from there up
 // to the position "last", it gets only what a player looks ahead for.
@@ -28,6 +35,7 @@ func NewJoiner(w io.Writer, group engine.GroupIdentity, end service.LogPoint, la
 
 // Add reads a part to its end, and leaves out the entries that earlier parts have had. The caller must see to it that
 // none is missing. It returns a *DamagedError if the part is damaged, or is not the one that was described.
+// It returns ErrOtherPast if the part does not continue those before it.
 func (j *Joiner) Add(p Part, file io.Reader) error {
 	r, err := statefile.OpenExport(file)
 	if err != nil {
@@ -38,6 +46,9 @@ func (j *Joiner) Add(p Part, file io.Reader) error {
 	if h.GroupID != j.group.ID || h.Incarnation != j.group.Incarnation || h.First != p.After || h.Last != p.End.Position || h.Number != p.End.Number || h.Export.Time != p.End.Time {
 		return codec.Damaged("it is not the part that its name says")
 	}
+	// The overlap leads from where the part begins to the joint. A piece that is only read ahead may have none.
+	overlap := timeline.From(service.LogPoint{Position: h.First, Number: h.Export.AfterNumber, Time: h.Export.AfterTime})
+	joins := j.begun && h.First <= j.joint.Position && j.joint.Position <= h.Last
 	if !j.begun {
 		h.EndAt(j.end)
 		h.Last, j.at, j.begun = j.last, h.First, true
@@ -45,13 +56,24 @@ func (j *Joiner) Add(p Part, file io.Reader) error {
 	}
 	for err == nil {
 		var e engine.Entry
-		if e, err = r.Next(); err == io.EOF {
-			return nil
-		} else if err == nil && e.Position > j.at && (e.Position <= j.end.Position || isAhead(&e)) {
+		switch e, err = r.Next(); {
+		case err != nil:
+		case e.Position <= j.joint.Position:
+			overlap.Add(&e)
+		case e.Position > j.at && (e.Position <= j.end.Position || isAhead(&e)):
 			j.at, err = e.Position, j.out.Entry(&e, r.Payload())
 		}
 	}
-	return err
+	if err != io.EOF {
+		return err
+	}
+	if joins && overlap.Judge(j.joint) == timeline.Differs {
+		return ErrOtherPast
+	}
+	if p.End.Position > j.joint.Position {
+		j.joint = p.End
+	}
+	return nil
 }
 
 // End completes the export.

@@ -33,6 +33,17 @@ type Archived struct {
 	// End is the last position in the store. No entry lies between it and Through.
 	End     engine.Position `json:"end"`
 	Through engine.Position `json:"through"`
+	// Number and Time are the group's at End. Line names the line of the continuous backup. Earlier releases set none
+	// of these, and write only an incarnation's first line.
+	Number uint64 `json:"number,omitempty"`
+	Time   int64  `json:"time,omitempty"`
+	Line   string `json:"line,omitempty"`
+}
+
+// An ArchiveCheck is what a leader has found when it compared the continuous backup with its own past.
+type ArchiveCheck struct {
+	// Forked says that the store has another past of the group too, and that this one has not been chosen.
+	Forked bool `json:"forked,omitempty"`
 }
 
 // ArchiveLag says for how long the continuous backup has lacked entries of a replica.

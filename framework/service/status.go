@@ -109,6 +109,8 @@ type ReplicaStatus struct {
 	Archived *Archived `json:"archived,omitempty"`
 	// ArchiveLag is set on a leader that keeps a continuous backup, and on followers whose leader says nothing of it.
 	ArchiveLag *ArchiveLag `json:"archive_lag,omitempty"`
+	// ArchiveCheck is set on a leader that has read its continuous backup.
+	ArchiveCheck *ArchiveCheck `json:"archive_check,omitempty"`
 }
 
 // Retry describes a node's attempts to reopen a stopped replica.

@@ -101,6 +101,8 @@ const (
 	HandoverNotes = 6
 	// Lineage: nodes show each other their pasts, in handshakes and calls, and so notice a copy of a data directory.
 	Lineage = 6
+	// ArchiveForks: a leader that finds another past of its group in the continuous backup begins a second line there.
+	ArchiveForks = 6
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -18,9 +18,10 @@ func TestWhatStatesCost(t *testing.T) {
 			p := piece{after: now.end.Position, size: row.logPerDay * mib / piecesPerDay}
 			p.Position = p.after + 8
 			now.add(p)
+			now.trim()
 			if _, due := now.stateDue(usualPace); due {
-				stored, longest = stored+row.state, max(longest, now.pieces)
-				now.pieces, now.bytes = 0, 0
+				stored, longest = stored+row.state, max(longest, now.count)
+				now.count, now.bytes = 0, 0
 			}
 		}
 		if got := stored / days; got > row.statesPerDay || got < row.statesPerDay*9/10 || longest != row.piecesMax {

@@ -4,8 +4,8 @@
 // export, and a replica.Playback plays that. Nor does it know S3 or keys: package backup gives it a [Store].
 //
 // The nodes cannot decrypt what they have written, and share no memory of it. So the names say all that is needed to go
-// on, to choose and to delete. Objects never change, and each is true by itself: two writers at once only repeat each other.
+// on, to choose and to delete. Objects never change, and each is true by itself: two writers of one past only repeat each other.
 //
-// Read names.go first. writer.go, shipper.go and progress.go write, plan.go and join.go read, and upkeep.go lists,
-// checks and deletes.
+// Read names.go first, then lines.go. writer.go, course.go, shipper.go and progress.go write, plan.go and join.go read,
+// and upkeep.go lists, checks and deletes.
 package archive

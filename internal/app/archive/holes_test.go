@@ -59,6 +59,7 @@ func TestAHoleInTheCatalogueDoesNotHideAGroup(t *testing.T) {
 		}
 		before := len(pieces())
 		create("other")
+		create("last") // the leader would soon miss its last piece
 		r.store.Swap(pieces()[before], nil)
 		r.propose("a")
 		between := now()

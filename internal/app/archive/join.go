@@ -139,6 +139,9 @@ func read(key string, open opener, decode func(*watchedReader) error) error {
 		if err == nil {
 			return nil
 		}
+		if errors.Is(err, replica.ErrOtherPast) {
+			return fmt.Errorf("%s does not fit: %w", key, err)
+		}
 		if _, damaged := errors.AsType[*replica.DamagedError](err); !damaged && watched.err == nil {
 			return fmt.Errorf("%s is damaged, or of a later release: %w", key, err)
 		}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"strconv"
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -22,9 +21,10 @@ import (
 //	groups/LINE/states/END-NUMBER-TIME-PROGRAM-ANEW     a state
 //	groups/LINE/log/END-NUMBER-TIME-AFTER-DECIDES       a piece
 //	groups/LINE/programs/END-PROGRAM                    a deployed program, for an object that ends there
+//	groups/LINE~left-N, groups/LINE~kept-N              the N-th choice about a line (lines.go)
 //
-// A line is one incarnation of a group, NAME_ID_INCARNATION. Within it, a position always has the same entry. A restore
-// is such an entry, and has its backup with it. A recovery begins another line.
+// A line is one past of a group, NAME_ID_INCARNATION or NAME_ID_INCARNATION.FORK. Within it, a position always has the
+// same entry. A restore is such an entry, and has its backup with it. A recovery begins another line, and so does a fork.
 const (
 	root         = "continuous/"
 	progressKey  = "progress.json"
@@ -78,6 +78,8 @@ type Draft interface {
 type Archive struct {
 	Store   Store
 	Cluster engine.UUID
+	// Wanted has the tags of the lines that a Plan must take, for the groups that have one of them.
+	Wanted []string
 }
 
 // All returns the archives in a store.
@@ -87,7 +89,7 @@ func All(ctx context.Context, s Store) (all []Archive, _ error) {
 			return nil, err
 		}
 		if id, err := engine.ParseUUID(strings.TrimSuffix(o.Name, "/")); err == nil {
-			all = append(all, Archive{s, id})
+			all = append(all, Archive{Store: s, Cluster: id})
 		}
 	}
 	return all, nil
@@ -107,38 +109,6 @@ func (a Archive) put(ctx context.Context, secret bool, write func(io.Writer) (ke
 		return 0, err
 	}
 	return d.Commit(ctx, key)
-}
-
-// A Line is the log of one incarnation of a group.
-type Line struct {
-	Archive
-	engine.GroupIdentity
-}
-
-func lineName(g engine.GroupIdentity) string {
-	return fmt.Sprintf("%s_%s_%010d", g.Name, g.ID, g.Incarnation)
-}
-
-func (l Line) key(rest string) string {
-	return l.Archive.key(groupsDir + lineName(l.GroupIdentity) + "/" + rest)
-}
-
-// Lines returns all lines. Those of one group are together, the oldest first.
-func (a Archive) Lines(ctx context.Context) (lines []Line, _ error) {
-	for o, err := range a.Store.List(ctx, a.key(groupsDir), "") {
-		if err != nil {
-			return nil, err
-		}
-		if parts := strings.Split(strings.TrimSuffix(o.Name, "/"), "_"); len(parts) >= 3 {
-			n := len(parts) - 2
-			id, _ := engine.ParseUUID(parts[n])
-			incarnation, _ := strconv.ParseUint(parts[n+1], 10, 32)
-			if g := (engine.GroupIdentity{Name: strings.Join(parts[:n], "_"), ID: id, Incarnation: uint32(incarnation)}); lineName(g)+"/" == o.Name {
-				lines = append(lines, Line{a, g})
-			}
-		}
-	}
-	return lines, nil
 }
 
 // A state is the group's after a point.

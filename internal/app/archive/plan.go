@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -33,6 +34,8 @@ type Unreachable struct {
 	Why   error
 	// inHole: the line goes on after the point.
 	inHole bool
+	// tooEarly: the line begins after the point.
+	tooEarly bool
 }
 
 func (e *Unreachable) Unwrap() error { return e.Why }
@@ -55,16 +58,27 @@ func (a Archive) Plan(ctx context.Context, group engine.UUID, until service.Unti
 	if err != nil {
 		return nil, err
 	}
-	lines, err := a.Lines(ctx)
+	lines, err := a.linesOf(ctx, group)
 	if err != nil {
 		return nil, err
 	}
-	if lines = slices.DeleteFunc(lines, func(l Line) bool { return l.ID != group }); until == (service.Until{}) {
-		lines = lines[max(0, len(lines)-1):]
+	if wanted := where(lines, func(l Line) bool { return slices.Contains(a.Wanted, l.Tag()) }); len(wanted) > 0 {
+		lines = wanted
+	}
+	counted := where(lines, isKept)
+	if len(counted) == 0 {
+		counted = lines
+	}
+	ages, err := agesOf(ctx, counted, marks)
+	if err != nil {
+		return nil, err
+	}
+	if until == (service.Until{}) {
+		ages = ages[max(0, len(ages)-1):]
 	}
 	failure := &Unreachable{Why: errors.New("the continuous backup has nothing of this group")}
-	for _, l := range lines {
-		p, err := l.plan(ctx, until, marks[lineName(l.GroupIdentity)])
+	for _, age := range ages {
+		p, err := planAmong(ctx, where(lines, func(l Line) bool { return l.Incarnation == age.incarnation }), until, marks)
 		if err == nil && until == (service.Until{}) && marks == nil {
 			return nil, &Unreachable{Reach: &p.End, ToEnd: p, Why: errProgressDamaged}
 		}
@@ -85,6 +99,48 @@ func (a Archive) Plan(ctx context.Context, group engine.UUID, until service.Unti
 	return nil, failure
 }
 
+// planAmong gets the lines of one incarnation. Those that are left count only for a point before the others begin.
+func planAmong(ctx context.Context, lines []Line, until service.Until, marks progress) (plan *Plan, failure error) {
+	for _, tier := range [][]Line{where(lines, isKept), where(lines, Line.IsLeft)} {
+		var meant []Line
+		for _, l := range tier {
+			p, err := l.plan(ctx, until, marks[l.name()])
+			u, unreachable := errors.AsType[*Unreachable](err)
+			switch {
+			case err != nil && !unreachable:
+				return nil, err
+			case err == nil || !u.tooEarly:
+				meant, plan, failure = append(meant, l), p, err
+			case len(meant) == 0:
+				failure = err
+			}
+		}
+		if len(meant) > 1 {
+			return nil, ambiguous(ctx, meant, marks)
+		} else if len(meant) == 1 {
+			break
+		}
+	}
+	return plan, failure
+}
+
+// ErrAmbiguous means that a point could be one of several lines.
+var ErrAmbiguous = errors.New("the continuous backup has forked")
+
+func ambiguous(ctx context.Context, lines []Line, marks progress) error {
+	var each []string
+	for _, l := range lines {
+		t, err := l.readTip(ctx)
+		if err != nil {
+			return err
+		}
+		ran := timeOf(t.ran(marks[l.name()])).Format(time.RFC3339)
+		each = append(each, fmt.Sprintf("--line %s, which ends with %s and ran until %s", l.Tag(), t.last(), ran))
+	}
+	return fmt.Errorf("%w, and the point of group %s could be in several lines. Add %s. Or take those of a running cluster, with "+
+		"'diarchy backup choose'", ErrAmbiguous, lines[0].Name, strings.Join(each, "; or "))
+}
+
 // isPast reports whether the log up to a point has all that is wanted.
 func isPast(p service.LogPoint, until service.Until) bool {
 	return until.Number != nil && p.Number >= *until.Number || until.Time != 0 && p.Time > until.Time
@@ -98,7 +154,7 @@ func (l Line) plan(ctx context.Context, until service.Until, m mark) (*Plan, err
 	if len(states) == 0 {
 		return nil, &Unreachable{Why: errors.New("the continuous backup has no state of this group yet")}
 	}
-	err = &Unreachable{Why: fmt.Errorf("the continuous backup begins later, with the state after %s", states[0].LogPoint)}
+	err = &Unreachable{tooEarly: true, Why: fmt.Errorf("the continuous backup begins later, with the state after %s", states[0].LogPoint)}
 	for i, s := range slices.Backward(states) {
 		if !isPast(s.LogPoint, until) {
 			var p *Plan
@@ -169,8 +225,7 @@ func (a Archive) Last(ctx context.Context, name string) (id engine.UUID, last in
 		if err != nil {
 			return id, 0, err
 		}
-		m := marks[lineName(l.GroupIdentity)]
-		if ran := max(t.end.Time, m.asOf(m.End)); ran > last {
+		if ran := t.ran(marks[l.name()]); ran > last {
 			id, last = l.ID, ran
 		}
 	}
@@ -183,7 +238,7 @@ func (a Archive) Last(ctx context.Context, name string) (id engine.UUID, last in
 // ActiveAfter returns the groups that have an entry from after a time.
 func (a Archive) ActiveAfter(ctx context.Context, when int64) (groups []engine.GroupIdentity, _ error) {
 	lines, err := a.Lines(ctx)
-	for _, l := range lines {
+	for _, l := range where(lines, isKept) {
 		t, err := l.readTip(ctx)
 		if err != nil {
 			return nil, err

@@ -60,14 +60,15 @@ func (a Archive) readProgress(ctx context.Context) (progress, error) {
 
 // advance returns the mark after a look at the group that began at the given time. Every committed entry is on one of
 // any majority. So if none of those has anything that the leader has not shipped, the leader need not even still lead.
-func (m mark) advance(s *service.GroupStatus, began time.Time) mark {
+func (m mark) advance(l Line, s *service.GroupStatus, began time.Time) mark {
 	var shipped *service.Archived
 	for _, r := range s.Replicas {
-		if a := r.Archived; a != nil && a.Incarnation == s.Incarnation && (shipped == nil || a.Through > shipped.Through) {
+		a := r.Archived
+		if a != nil && a.Incarnation == l.Incarnation && l.tagged(a.Line).is(l) && (shipped == nil || a.Through > shipped.Through) {
 			shipped = a
 		}
 	}
-	if shipped == nil {
+	if shipped == nil || m.End > shipped.Through { // a copy of the group may have gone on with this line
 		return m
 	}
 	m.End = max(m.End, shipped.End)
@@ -120,7 +121,7 @@ func (w *Writer) writeProgress(ctx context.Context, a Archive, now time.Time) er
 	}
 	marks := progress{}
 	for _, l := range lines {
-		marks[lineName(l.GroupIdentity)] = before[lineName(l.GroupIdentity)]
+		marks[l.name()] = before[l.name()]
 	}
 	var mu sync.Mutex
 	var asking errgroup.Group
@@ -128,11 +129,12 @@ func (w *Writer) writeProgress(ctx context.Context, a Archive, now time.Time) er
 	for _, g := range groups {
 		asking.Go(func() error {
 			s, err := w.Node.GroupStatus(ctx, g.Name)
-			name := lineName(engine.GroupIdentity{Name: s.Name, ID: s.ID, Incarnation: s.Incarnation})
 			mu.Lock()
 			defer mu.Unlock()
-			if m, has := marks[name]; has && err == nil {
-				marks[name] = m.advance(&s, now)
+			for _, l := range lines {
+				if err == nil && l.ID == s.ID && l.Incarnation == s.Incarnation {
+					marks[l.name()] = marks[l.name()].advance(l, &s, now)
+				}
 			}
 			return nil // a group that does not answer keeps its mark
 		})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -132,13 +133,22 @@ func onEachEngine(t *testing.T, pace archive.Pace, test func(*testing.T, *rig)) 
 }
 
 func newRig(t *testing.T, store memstore.Store, pace archive.Pace) *rig {
+	r := openRig(t, store, pace, t.TempDir())
+	r.cluster.Form()
+	return r
+}
+
+// openRig starts the nodes whose directories are in the given one.
+func openRig(t *testing.T, store memstore.Store, pace archive.Pace, dir string) *rig {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 	t.Cleanup(cancel)
 	r := &rig{t: t, ctx: ctx, store: store, pace: pace, cluster: noderig.New(t)}
+	r.cluster.Dir = dir
 	r.signers.Store(new(deployer.Allowed("list*")))
 	for i := range 3 {
 		n := &node{Member: r.cluster.Serve(framework.NodeConfig{
-			Name: fmt.Sprint("n", i+1), Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
+			Name: fmt.Sprint("n", i+1), DataDir: filepath.Join(dir, fmt.Sprint("n", i+1)),
+			Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
 			Machines: func(_, machine string) (fsm.Factory, error) {
 				return func(context.Context) (fsm.Machine, error) {
 					return &list{version: machine[len(machine)-1:], rig: r}, nil
@@ -155,7 +165,6 @@ func newRig(t *testing.T, store memstore.Store, pace archive.Pace) *rig {
 		r.write(n, store)
 		t.Cleanup(func() { n.stop() })
 	}
-	r.cluster.Form()
 	return r
 }
 

@@ -15,64 +15,6 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
-// A tip is the end of a line, as its names tell it.
-type tip struct {
-	// The store has the log from "from" to "end" without a hole.
-	from engine.Position
-	end  service.LogPoint
-	// newest is the last state; nil if there is none.
-	newest *state
-	// These count the pieces after that state, and setBack says that the group's time goes back in them.
-	pieces, bytes int64
-	setBack       bool
-}
-
-// readTip goes back to the state before the newest, because that may have overtaken the pieces.
-func (l Line) readTip(ctx context.Context) (*tip, error) {
-	states, err := l.states(ctx)
-	if err != nil {
-		return nil, err
-	}
-	t := &tip{}
-	if n := len(states); n > 0 {
-		if t.newest, t.end = &states[n-1], states[n-1].LogPoint; n > 1 && !t.newest.anew {
-			t.end = states[n-2].LogPoint
-		}
-	}
-	runs := []run{{t.end.Position, t.end}}
-	for p, err := range l.pieces(ctx, t.end.Position) {
-		if err != nil {
-			return nil, err
-		}
-		runs = extend(runs, run{p.after, p.LogPoint})
-		t.add(p)
-	}
-	t.from = runs[len(runs)-1].after
-	return t, nil
-}
-
-func (t *tip) add(p piece) {
-	if t.newest != nil && p.Position > t.newest.Position {
-		t.pieces, t.bytes = t.pieces+1, t.bytes+p.size
-		t.setBack = t.setBack || p.Time < t.end.Time && p.after >= t.newest.Position
-	}
-	t.end = p.LogPoint
-}
-
-// isRooted reports whether the end can be restored.
-func (t *tip) isRooted() bool { return t.newest != nil && t.newest.Position >= t.from }
-
-// stateDue reports whether the line needs a state, and the oldest position that will do.
-func (t *tip) stateDue(pace Pace) (atLeast engine.Position, due bool) {
-	switch {
-	case !t.isRooted():
-		return t.from, true
-	case t.setBack: // a restore to a time would stop at the entries from the future
-		return t.end.Position, true
-	}
-	return (t.newest.Position+t.end.Position)/2 + 1, pace.outgrows(t.pieces, t.bytes, t.newest.size)
-}
-
 // A shipper serves one replica. While that leads, it ships the pieces, and beside them a state when one is due. While
 // it follows, it only lets go of what the leader has shipped. One goroutine uses it.
 type shipper struct {
@@ -85,10 +27,11 @@ type shipper struct {
 
 	// led is true from the first round as leader until the round after the last.
 	led bool
-	// tip is nil unless the replica has led since it was read at tipAt, from the place tipIn.
-	tip   *tip
-	tipAt time.Time
-	tipIn *place
+	// course is nil unless the replica has led since it was read.
+	course *course
+	// tag is that of the line which the group is known to write in a place, or "".
+	tag   string
+	place *place
 	// heard is what a follower knows. behind is zero if the store had everything at the last look.
 	heard  service.Archived
 	behind replica.Behind
@@ -142,45 +85,72 @@ func (s *shipper) run(ctx, last context.Context) {
 // isCrowded reports whether a whole piece is waiting. A follower gives the leader the time to ship it.
 func (s *shipper) isCrowded() bool {
 	after, enough := s.heard.End, 2*s.Pace.PieceBytes
-	if s.tip != nil {
-		after, enough = s.tip.end.Position, s.Pace.PieceBytes
+	if s.course != nil {
+		after, enough = s.course.end.Position, s.Pace.PieceBytes
 	}
 	return s.feed.Backlog(after, enough).Bytes >= enough
 }
 
 // round reports whether it has succeeded. A replica that has led ships once more: its successor may lack the entries.
 func (s *shipper) round(life, last context.Context, leads bool) bool {
+	began, a := time.Now(), s.admission.Load()
+	if a.place != s.place {
+		s.course, s.tag, s.heard, s.place = nil, "", service.Archived{}, a.place
+	}
 	if !leads && !s.led {
 		s.follow(life)
 		return true
 	}
-	began, a := time.Now(), s.admission.Load()
-	if a.place != s.tipIn {
-		s.tip, s.tipIn = nil, a.place
-	}
-	if s.behind.Since.IsZero() && (s.tip == nil || s.feed.Backlog(s.tip.end.Position, 0).Any) {
+	if s.behind.Since.IsZero() && (s.course == nil || s.feed.Backlog(s.course.end.Position, 0).Any) {
 		s.behind.Since = began
 	}
 	s.feed.PublishBehind(new(s.behind))
-	line, err := Line{a.Archive, s.group.Identity()}, a.refusal
+	err := a.refusal
 	if err == nil {
-		err = s.ship(last, line)
+		err = s.steer(last, a, leads)
+	}
+	if err == nil {
+		err = s.ship(last, s.course)
 	}
 	if err != nil {
-		if s.tip = nil; life.Err() == nil && (a.refusal == nil || began.Sub(s.behind.Since) >= s.Pace.Every) { // other nodes may still be starting
+		s.course = nil
+		// Other nodes may still be starting.
+		mayBeEarly := (a.refusal != nil || errors.Is(err, errNotCaughtUp)) && began.Sub(s.behind.Since) < s.Pace.Every
+		if life.Err() == nil && !mayBeEarly && !errors.Is(err, errDeposed) {
 			s.fail(err)
 		}
 	} else if leads {
-		s.beginState(life, line)
+		s.beginState(life, s.course)
 	}
 	if s.led = leads; leads {
 		s.feed.PublishBehind(new(s.behind))
 	} else {
-		s.tip, s.behind.Cause = nil, ""
+		s.course, s.behind.Cause = nil, ""
 		s.feed.Publish(nil)
 		s.feed.PublishBehind(nil)
+		s.feed.PublishCheck(nil)
 	}
 	return err == nil
+}
+
+// steer makes sure that the replica has a course, and that it still holds. One that no longer leads keeps its own: its
+// successor may have appended by now.
+func (s *shipper) steer(ctx context.Context, a *admission, leads bool) (err error) {
+	holds := s.course != nil
+	if holds && leads {
+		err = inTurn(ctx, s.pieceTurns, func() (err error) {
+			holds, err = s.course.holds(ctx, a.overview, s.feed.Backlog(s.course.end.Position, 0).Any, s.Pace)
+			return err
+		})
+	}
+	if err == nil && !holds {
+		s.course, err = s.findCourse(ctx, a, leads)
+	}
+	if c := s.course; err == nil {
+		forked := c.company.hasLeft(c.Line) || len(c.company.rivals(c.Line, s.feed.Applied().Number)) > 0
+		s.feed.PublishCheck(&service.ArchiveCheck{Forked: forked})
+	}
+	return err
 }
 
 // fail logs a failure, and keeps it for the replica's status.
@@ -195,8 +165,8 @@ func (s *shipper) follow(ctx context.Context) {
 	if !s.feed.Backlog(s.heard.Through, 0).Any || ctx.Err() != nil {
 		s.behind = replica.Behind{}
 	} else if a := s.feed.AskLeader(ctx); a != nil && a.Through > s.heard.Through {
-		s.heard, s.behind, s.young = *a, replica.Behind{}, false
-		s.feed.Drop(a.End)
+		s.heard, s.tag, s.behind, s.young = *a, a.Line, replica.Behind{}, false
+		s.feed.Reach(service.LogPoint{Position: a.End, Number: a.Number, Time: a.Time})
 	} else if s.behind.Since = cmp.Or(s.behind.Since, time.Now()); a == nil && s.group.EngineStatus().Leader != "" {
 		told = new(s.behind)
 	}
@@ -204,71 +174,53 @@ func (s *shipper) follow(ctx context.Context) {
 }
 
 // ship stores all that the replica had applied before the call.
-func (s *shipper) ship(ctx context.Context, l Line) error {
-	if s.tip == nil || time.Since(s.tipAt) > 60*s.Pace.minute() { // somebody may have deleted a part
-		if err := inTurn(ctx, s.pieceTurns, func() (err error) { s.tip, err = l.readTip(ctx); return err }); err != nil {
-			return err
-		}
-		if s.tipAt = time.Now(); s.tip.newest == nil && s.tip.end.Position == 0 && !s.young {
-			s.beginAnew()
-		}
-	}
-	t := s.tip
-	for goal, began := s.group.Status().Applied, time.Now(); ; {
-		s.feed.Drop(t.end.Position)
-		b := s.feed.Backlog(t.end.Position, s.Pace.PieceBytes)
-		if !b.Any || t.end.Position >= goal {
-			s.noteShipped(b, began)
+func (s *shipper) ship(ctx context.Context, c *course) error {
+	for goal, began := s.feed.Applied().Position, time.Now(); ; {
+		s.feed.Reach(c.end)
+		b := s.feed.Backlog(c.end.Position, s.Pace.PieceBytes)
+		if !b.Any || c.end.Position >= goal {
+			s.noteShipped(c, b, began)
 			return nil
 		}
-		err := inTurn(ctx, s.pieceTurns, func() error { return s.shipPiece(ctx, l, b.End) })
-		if before := t.end; errors.Is(err, replica.ErrGap) && s.beginAnew() {
-			s.Metrics.gaps.Add(1)
-			s.Logger.Error("the continuous backup has a gap, and begins again from a new state", "group", l.Name, "after", before.String(), "why", err)
+		err := inTurn(ctx, s.pieceTurns, func() error { return s.shipPiece(ctx, c, b.End) })
+		if errors.Is(err, replica.ErrGap) && s.group.EngineStatus().Snapshot > c.end.Position {
+			s.leaveGap(c, err)
 		} else if err != nil {
 			return err
 		}
 	}
 }
 
-// beginAnew goes on at the newest snapshot, and reports whether that is any further.
-func (s *shipper) beginAnew() bool {
-	at := s.group.EngineStatus().Snapshot
-	if at <= s.tip.end.Position {
-		return false
-	}
-	s.tip.from, s.tip.end = at, service.LogPoint{Position: at}
-	return true
-}
-
 // noteShipped gets what has come since a round began.
-func (s *shipper) noteShipped(rest replica.Backlog, began time.Time) {
-	if !s.tip.isRooted() {
+func (s *shipper) noteShipped(c *course, rest replica.Backlog, began time.Time) {
+	if !c.isRooted() {
 		s.behind.Since = cmp.Or(s.behind.Since, began)
 		return
 	}
 	if s.young = false; s.behind.Cause != "" && s.stateFailures == 0 {
-		s.Logger.Info("the continuous backup works again", "group", s.group.Identity().Name)
+		s.Logger.Info("the continuous backup works again", "group", c.Name)
 	}
-	s.heard = service.Archived{Incarnation: s.group.Identity().Incarnation, End: s.tip.end.Position, Through: s.tip.end.Position}
+	s.heard = service.Archived{
+		Incarnation: c.Incarnation, Line: s.tag, End: c.end.Position, Number: c.end.Number, Time: c.end.Time, Through: c.end.Position,
+	}
 	if s.behind = (replica.Behind{Since: began}); !rest.Any {
 		s.heard.Through, s.behind = max(s.heard.End, rest.End.Position), replica.Behind{}
 	}
 	s.feed.Publish(new(s.heard))
 }
 
-func (s *shipper) shipPiece(ctx context.Context, l Line, end service.LogPoint) (err error) {
-	p := piece{LogPoint: end, after: s.tip.end.Position}
-	p.size, err = l.put(ctx, true, func(w io.Writer) (string, error) {
+func (s *shipper) shipPiece(ctx context.Context, c *course, end service.LogPoint) (err error) {
+	p := piece{LogPoint: end, after: c.end.Position}
+	p.size, err = c.put(ctx, true, func(w io.Writer) (string, error) {
 		part, err := s.feed.WritePiece(ctx, p.after, end, w)
 		for i := 0; err == nil && i < len(part.Machines); i++ {
-			err = s.shipProgram(ctx, l, part.Machines[i], end.Position)
+			err = s.shipProgram(ctx, c.Line, part.Machines[i], end.Position)
 		}
 		p.decides = part.Decides
-		return l.key(logDir + p.name()), err
+		return c.key(logDir + p.name()), err
 	})
 	if err == nil {
-		s.tip.add(p)
+		c.add(p)
 	}
 	return err
 }
@@ -296,12 +248,12 @@ func (w *Writer) shipProgram(ctx context.Context, l Line, machine string, at eng
 }
 
 // beginState ships a state in the background, if one is due.
-func (s *shipper) beginState(ctx context.Context, l Line) {
-	atLeast, due := s.tip.stateDue(s.Pace)
+func (s *shipper) beginState(ctx context.Context, c *course) {
+	atLeast, due := c.stateDue(s.Pace)
 	if !due || s.stateEnded != nil || time.Now().Before(s.noStateBefore) {
 		return
 	}
-	ended, anew := make(chan error, 1), !s.tip.isRooted()
+	ended, l, anew := make(chan error, 1), c.Line, !c.isRooted()
 	s.stateEnded = ended
 	go func() { ended <- inTurn(ctx, s.stateTurn, func() error { return s.shipState(ctx, l, atLeast, anew) }) }()
 }
@@ -327,7 +279,7 @@ func (s *shipper) shipState(ctx context.Context, l Line, atLeast engine.Position
 
 // endState pauses after a failure, because each attempt writes the whole state.
 func (s *shipper) endState(err error) {
-	if s.stateEnded, s.tip = nil, nil; err == nil { // the next attempt waits until the store can be listed
+	if s.stateEnded, s.course = nil, nil; err == nil { // the next attempt waits until the store can be listed
 		s.stateFailures = 0
 		return
 	}

@@ -23,6 +23,9 @@ type Span struct {
 	Group       string      `json:"group"`
 	GroupID     engine.UUID `json:"group_id"`
 	Incarnation uint32      `json:"incarnation"`
+	// Line is the tag of the span's line, and Left says that another line was chosen in its place.
+	Line string `json:"line"`
+	Left bool   `json:"left,omitempty"`
 	// From is zero if the span begins with the creation of the group.
 	From         time.Time `json:"from,omitzero"`
 	To           time.Time `json:"to,omitzero"`
@@ -49,7 +52,7 @@ func (a Archive) Spans(ctx context.Context) (spans []Span, _ error) {
 	lines, err := a.Lines(ctx)
 	for i := 0; err == nil && i < len(lines); i++ {
 		var more []Span
-		more, err = lines[i].spans(ctx, marks[lineName(lines[i].GroupIdentity)])
+		more, err = lines[i].spans(ctx, marks[lines[i].name()])
 		spans = append(spans, more...)
 	}
 	return spans, err
@@ -88,7 +91,8 @@ func (l Line) spans(ctx context.Context, m mark) (spans []Span, _ error) {
 		}
 		if i >= 0 {
 			spans = append(spans, Span{
-				Cluster: l.Cluster, Group: l.Name, GroupID: l.ID, Incarnation: l.Incarnation, FirstCommand: states[i].Number, LastCommand: r.end.Number,
+				Cluster: l.Cluster, Group: l.Name, GroupID: l.ID, Incarnation: l.Incarnation, Line: l.Tag(), Left: l.IsLeft(),
+				FirstCommand: states[i].Number, LastCommand: r.end.Number,
 				From: timeOf(states[i].Time), To: timeOf(max(r.end.Time-1, m.asOf(r.end.Position), states[i].Time)),
 			})
 		}
@@ -107,7 +111,7 @@ func timeOf(t int64) time.Time {
 }
 
 // Check reads every object of the groups that have had a name, and returns their number. Pieces that are missing are a
-// fault, and a gap is none.
+// fault, and a gap is none. It passes over lines that are left, unless they are wanted.
 func (a Archive) Check(ctx context.Context, name string) (objects int, _ error) {
 	marks, err := a.readProgress(ctx)
 	if err != nil {
@@ -116,8 +120,8 @@ func (a Archive) Check(ctx context.Context, name string) (objects int, _ error) 
 		return 0, errProgressDamaged
 	}
 	lines, err := a.Lines(ctx)
-	for _, l := range slices.DeleteFunc(lines, func(l Line) bool { return l.Name != name }) {
-		spans, unlisted := l.spans(ctx, marks[lineName(l.GroupIdentity)])
+	for _, l := range where(lines, func(l Line) bool { return l.Name == name && (isKept(l) || slices.Contains(a.Wanted, l.Tag())) }) {
+		spans, unlisted := l.spans(ctx, marks[l.name()])
 		n, faults := l.check(ctx)
 		objects, err = objects+n, errors.Join(err, unlisted, faults)
 		for _, s := range spans {
@@ -175,7 +179,8 @@ func (l Line) check(ctx context.Context) (objects int, _ error) {
 	return objects, cmp.Or(ctx.Err(), errors.Join(faults...))
 }
 
-// Prune deletes what no restore to a time from the horizon on needs. The function returns the cluster's groups.
+// Prune deletes what no restore to a time from the horizon on needs. The function returns the cluster's groups. The
+// caller must ask MayDelete first.
 func (a Archive) Prune(ctx context.Context, horizon time.Time, groups func(context.Context) ([]service.GroupInfo, error)) error {
 	marks, err := a.readProgress(ctx)
 	if err != nil {
@@ -192,7 +197,7 @@ func (a Archive) Prune(ctx context.Context, horizon time.Time, groups func(conte
 	var failure error
 	for _, l := range lines {
 		ended := !slices.ContainsFunc(living, func(g service.GroupInfo) bool { return g.ID == l.ID && g.Incarnation <= l.Incarnation })
-		failure = cmp.Or(failure, l.prune(ctx, horizon.UnixNano(), ended && marks[lineName(l.GroupIdentity)].AsOf.Before(horizon)))
+		failure = cmp.Or(failure, l.prune(ctx, horizon.UnixNano(), (ended || l.IsLeft()) && marks[l.name()].AsOf.Before(horizon)))
 	}
 	return failure
 }
@@ -248,6 +253,9 @@ func (l Line) prune(ctx context.Context, horizon int64, ended bool) error {
 	}
 	for _, dir := range []string{statesDir, logDir, programsDir, ""} {
 		err = cmp.Or(err, l.Store.Remove(ctx, l.key(dir)))
+	}
+	for n := 1; err == nil && n <= l.choices; n++ {
+		err = l.Store.Remove(ctx, l.Archive.key(groupsDir+l.choice(n)))
 	}
 	return err
 }

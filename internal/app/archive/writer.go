@@ -92,6 +92,34 @@ type admission struct {
 	refusal error
 	place   *place
 	checked time.Time
+	// overview is nil until it has been read.
+	overview *overview
+}
+
+// An overview shows the leaders of idle groups that somebody else has written, without a request for each group.
+type overview struct {
+	lines map[engine.UUID][]Line
+	marks progress
+}
+
+func (a Archive) readOverview(ctx context.Context) (*overview, error) {
+	marks, err := a.readProgress(ctx)
+	if err != nil {
+		return nil, err
+	}
+	lines, err := a.Lines(ctx)
+	o := &overview{map[engine.UUID][]Line{}, marks}
+	for _, l := range lines {
+		o.lines[l.ID] = append(o.lines[l.ID], l)
+	}
+	return o, err
+}
+
+func (a *admission) marks() progress {
+	if a.overview == nil {
+		return nil
+	}
+	return a.overview.marks
 }
 
 // A place is one setting of the store. Another may have other objects.
@@ -150,12 +178,17 @@ func (w *Writer) renew(ctx context.Context, a admission, cluster engine.UUID) *a
 			a.refusal = err
 			return &a
 		}
-		a.Archive = Archive{store, cluster}
+		a.Archive = Archive{Store: store, Cluster: cluster}
 	}
 	if refusal, err := w.checkShared(ctx, a); errors.Is(err, ErrReplaced) { // nothing holds that the shippers know of it
 		return &admission{refusal: err, place: &place{a.place.open}}
 	} else if err == nil || a.refusal != nil { // a store that is away is still shared
 		a.refusal = cmp.Or(err, refusal)
+	}
+	if a.refusal == nil {
+		if o, err := a.readOverview(ctx); err == nil { // a store that is away is reported by those who write
+			a.overview = o
+		}
 	}
 	a.checked = time.Now()
 	return &a
@@ -225,7 +258,9 @@ type Metrics struct {
 }
 
 var (
-	lagMetric      = prometheus.NewDesc("diarchy_archive_lag_seconds", "For how long the continuous backup has lacked entries of a group that this node leads, or whose leader does not archive it.", []string{"group"}, nil)
+	lagMetric    = prometheus.NewDesc("diarchy_archive_lag_seconds", "For how long the continuous backup has lacked entries of a group that this node leads, or whose leader does not archive it.", []string{"group"}, nil)
+	forkedMetric = prometheus.NewDesc("diarchy_archive_forked",
+		"1 while the continuous backup of a group that this node leads has forked, and its line is not the chosen one.", []string{"group"}, nil)
 	failuresMetric = prometheus.NewDesc("diarchy_archive_failures_total", "Attempts of this node to write to the continuous backup that have failed.", nil, nil)
 	gapsMetric     = prometheus.NewDesc("diarchy_archive_gaps_total", "Times that this node had to leave a gap in the continuous backup of a group.", nil, nil)
 )
@@ -233,6 +268,7 @@ var (
 // Describe implements prometheus.Collector.
 func (m *Metrics) Describe(c chan<- *prometheus.Desc) {
 	c <- lagMetric
+	c <- forkedMetric
 	c <- failuresMetric
 	c <- gapsMetric
 }
@@ -241,14 +277,32 @@ func (m *Metrics) Describe(c chan<- *prometheus.Desc) {
 func (m *Metrics) Collect(c chan<- prometheus.Metric) {
 	c <- prometheus.MustNewConstMetric(failuresMetric, prometheus.CounterValue, float64(m.failures.Load()))
 	c <- prometheus.MustNewConstMetric(gapsMetric, prometheus.CounterValue, float64(m.gaps.Load()))
-	lags := map[string]time.Duration{} // a closed replica's shipper may still be there beside the next
+	type gauge struct {
+		desc  *prometheus.Desc
+		group string
+	}
+	gauges := map[gauge]float64{} // a closed replica's shipper may still be there beside the next
 	for key := range m.shippers.Range {
 		s := key.(*shipper)
-		if group, lag := s.group.Identity().Name, s.feed.Lag(); lag != nil {
-			lags[group] = max(lags[group], lag.For)
+		set := func(desc *prometheus.Desc, value float64) {
+			g := gauge{desc, s.group.Identity().Name}
+			gauges[g] = max(gauges[g], value)
+		}
+		if lag := s.feed.Lag(); lag != nil {
+			set(lagMetric, lag.For.Seconds())
+		}
+		if check := s.feed.Check(); check != nil {
+			set(forkedMetric, oneIf(check.Forked))
 		}
 	}
-	for group, lag := range lags {
-		c <- prometheus.MustNewConstMetric(lagMetric, prometheus.GaugeValue, lag.Seconds(), group)
+	for g, value := range gauges {
+		c <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, value, g.group)
 	}
+}
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
 }

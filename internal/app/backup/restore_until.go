@@ -328,7 +328,7 @@ func (r *rewinder) restoreGroup(ctx context.Context, g service.GroupInfo) Outcom
 		return failed(g.Name, err)
 	}
 	g.Machine = info.Played.Machine
-	return arrived(r.restore(ctx, g, r.file), &info)
+	return arrived(r.restore(ctx, g, r.file), plan, &info)
 }
 
 // restoreCatalogue first fetches the programs with which the missing groups are created. A failure there shows when its group is restored.
@@ -403,12 +403,15 @@ func agreement(p *service.PlayReport) string {
 }
 
 // arrived adds to a success where the play has arrived.
-func arrived(out Outcome, info *replica.BackupInfo) Outcome {
+func arrived(out Outcome, plan *archive.Plan, info *replica.BackupInfo) Outcome {
 	if out.Result != Restored && out.Result != Verified {
 		return out
 	}
 	out.Number, out.Played = info.Number, info.Played
 	said := []string{fmt.Sprint("up to ", service.LogPoint{Number: info.Number, Time: info.Played.Time}), agreement(info.Played), out.Why}
+	if plan.IsLeft() {
+		said[0] += fmt.Sprintf(" of the line %s, which was not chosen", plan.Tag())
+	}
 	if p := info.Played; p.Differs != 0 {
 		said[1] += fmt.Sprint(", and differ by command ", p.Differs)
 	} else if p.Agreed == 0 {
@@ -430,11 +433,11 @@ func (r *rewinder) verifyGroup(ctx context.Context, g service.GroupInfo) Outcome
 	if g.System {
 		return out // it has been played
 	}
-	_, info, err := r.play(ctx, g)
+	plan, info, err := r.play(ctx, g)
 	if err != nil {
 		return failed(g.Name, err)
 	}
-	return arrived(out, &info)
+	return arrived(out, plan, &info)
 }
 
 // Choose returns one of the archives in a store: the named cluster's, or else the only one with data. It returns false if there is none.
@@ -462,4 +465,19 @@ func Choose(ctx context.Context, s archive.Store, cluster string) (_ archive.Arc
 		return archive.Archive{}, true, fmt.Errorf("it has continuous backups of the clusters %s: choose one with --cluster; 'diarchy backup list' shows their times", strings.Join(ids, ", "))
 	}
 	return fitting[0], true, nil
+}
+
+// ArchiveOf returns the archive of a running cluster in a store.
+func ArchiveOf(ctx context.Context, s archive.Store, c Cluster) (archive.Archive, error) {
+	groups, err := c.Groups(ctx)
+	if err != nil {
+		return archive.Archive{}, err
+	}
+	all, err := archive.All(ctx, s)
+	for _, a := range all {
+		if slices.ContainsFunc(groups, func(g service.GroupInfo) bool { return g.ID == catalogue.SystemGroupID(a.Cluster) }) {
+			return a, nil
+		}
+	}
+	return archive.Archive{}, cmp.Or(err, errors.New("it has no continuous backup of this cluster"))
 }

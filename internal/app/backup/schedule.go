@@ -203,11 +203,18 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 
 // prune returns how many backups it has deleted. Its failure does not fail the backup.
 func (s *Schedule) prune(ctx context.Context, cluster string, now time.Time) int {
-	gone, err := watched(ctx, s, "delete old backups", func(ctx context.Context) ([]File, error) {
-		return Prune(ctx, s.store, cluster, s.Keep, now)
-	})
+	var gone []File
+	var err error
 	if s.Continuous != nil {
-		err = errors.Join(err, s.pruneArchive(ctx, cluster, now))
+		err = s.archive().MayDelete(ctx, s.Cluster)
+	}
+	if err == nil {
+		gone, err = watched(ctx, s, "delete old backups", func(ctx context.Context) ([]File, error) {
+			return Prune(ctx, s.store, cluster, s.Keep, now)
+		})
+		if s.Continuous != nil {
+			err = errors.Join(err, s.pruneArchive(ctx, cluster, now))
+		}
 	}
 	if err != nil && ctx.Err() == nil {
 		s.Metrics.pruneFailed()
@@ -216,10 +223,14 @@ func (s *Schedule) prune(ctx context.Context, cluster string, now time.Time) int
 	return len(gone)
 }
 
+func (s *Schedule) archive() archive.Archive {
+	return archive.Archive{Store: Objects{Store: s.store}, Cluster: s.Continuous()}
+}
+
 func (s *Schedule) pruneArchive(ctx context.Context, cluster string, now time.Time) error {
 	kept, err := listOf(ctx, s.store, cluster, now)
 	if horizon := s.Keep.horizon(kept, now); err == nil && !horizon.IsZero() {
-		return archive.Archive{Store: Objects{Store: s.store}, Cluster: s.Continuous()}.Prune(ctx, horizon, s.Cluster.Groups)
+		return s.archive().Prune(ctx, horizon, s.Cluster.Groups)
 	}
 	return err
 }

@@ -1,0 +1,105 @@
+package archive
+
+import (
+	"context"
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// A tip is the end of a line, as its names tell it.
+type tip struct {
+	// The store has the log from "from" to "end" without a hole.
+	from engine.Position
+	end  service.LogPoint
+	// newest is the last state; nil if there is none.
+	newest *state
+	// These count the pieces after that state, and setBack says that the group's time goes back in them.
+	count, bytes int64
+	setBack      bool
+	// recent has all pieces that end after the position recentAfter. These are at least the last, and those that it overlaps.
+	recent      []piece
+	recentAfter engine.Position
+}
+
+// readTip goes back to the state before the newest, because that may have overtaken the pieces.
+func (l Line) readTip(ctx context.Context) (*tip, error) {
+	states, err := l.states(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t := &tip{}
+	if n := len(states); n > 0 {
+		if t.newest, t.end = &states[n-1], states[n-1].LogPoint; n > 1 && !t.newest.anew {
+			t.end = states[n-2].LogPoint
+		}
+	}
+	t.recentAfter = t.end.Position
+	runs := []run{{t.end.Position, t.end}}
+	for p, err := range l.pieces(ctx, t.end.Position) {
+		if err != nil {
+			return nil, err
+		}
+		runs = extend(runs, run{p.after, p.LogPoint})
+		t.add(p)
+		t.trim()
+	}
+	t.from = runs[len(runs)-1].after
+	return t, nil
+}
+
+func (t *tip) add(p piece) {
+	if t.newest != nil && p.Position > t.newest.Position {
+		t.count, t.bytes = t.count+1, t.bytes+p.size
+		t.setBack = t.setBack || p.Time < t.end.Time && p.after >= t.newest.Position
+	}
+	t.end, t.recent = p.LogPoint, append(t.recent, p)
+}
+
+// trim shortens the field "recent".
+func (t *tip) trim() {
+	if n := len(t.recent); n > 0 {
+		t.recentAfter = max(t.recentAfter, t.recent[n-1].after)
+		t.recent = slices.DeleteFunc(t.recent, func(p piece) bool { return p.Position <= t.recentAfter })
+	}
+}
+
+// isCurrent reports whether the store has the recent pieces, and no others after them or among them.
+func (t *tip) isCurrent(ctx context.Context, l Line) (bool, error) {
+	seen := 0
+	for p, err := range l.pieces(ctx, t.recentAfter) {
+		if err != nil || seen == len(t.recent) || p.name() != t.recent[seen].name() {
+			return false, err
+		}
+		seen++
+	}
+	return seen == len(t.recent), nil
+}
+
+// last returns the furthest point that the line has: its end, or a state that has overtaken that.
+func (t *tip) last() service.LogPoint {
+	if t.newest != nil && t.newest.Position > t.end.Position {
+		return t.newest.LogPoint
+	}
+	return t.end
+}
+
+// ran returns the last time at which the group is known to have run on this line.
+func (t *tip) ran(m mark) int64 { return max(t.last().Time, m.asOf(m.End)) }
+
+func (t *tip) isEmpty() bool { return t.newest == nil && t.end.Position == 0 }
+
+// isRooted reports whether the end can be restored.
+func (t *tip) isRooted() bool { return t.newest != nil && t.newest.Position >= t.from }
+
+// stateDue reports whether the line needs a state, and the oldest position that will do.
+func (t *tip) stateDue(pace Pace) (atLeast engine.Position, due bool) {
+	switch {
+	case !t.isRooted():
+		return t.from, true
+	case t.setBack: // a restore to a time would stop at the entries from the future
+		return t.end.Position, true
+	}
+	return (t.newest.Position+t.end.Position)/2 + 1, pace.outgrows(t.count, t.bytes, t.newest.size)
+}
