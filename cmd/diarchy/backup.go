@@ -314,7 +314,8 @@ func backupVerifyCommand(stdio) *cobra.Command {
 			"cluster, to compare its state with the backup. No other group changes. The temporary\n" +
 			"groups are named backup-verify-… and have one replica.\n\n" +
 			"If the place has a continuous backup, also read all its objects, and let a node play each\n" +
-			"group to its end. With --until, only play the groups up to there.",
+			"group to its end, and restore the result in the same way. With --until, only play the\n" +
+			"groups up to there, and restore those states.",
 		Example: "  diarchy backup verify cluster.backup\n  diarchy backup verify -c /etc/diarchy/node.hcl --identity key.txt", Args: between(nil, []string{"FILE"}),
 	}
 	var o backup.RestoreOptions

@@ -269,7 +269,7 @@ func TestNodeCopiedAlert_monitoring(t *testing.T) {
 	f.awaitAlert("NodeCopied")
 }
 
-// TestArchiveFaultAlerts_monitoring puts a piece into the place that the group has not written.
+// TestArchiveFaultAlerts_monitoring deletes a group's pieces, and then adds one that the group has not written.
 func TestArchiveFaultAlerts_monitoring(t *testing.T) {
 	if !*long {
 		t.Skip("runs only with -long: make monitoring")
@@ -280,12 +280,16 @@ func TestArchiveFaultAlerts_monitoring(t *testing.T) {
 	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
 	c := f.connect()
 	defer f.repeat(func(ctx context.Context) { _, _ = c.Group("on-vsr").Propose(ctx, []byte("any")) })()
-	var log []string
-	eventually.True(t, "the group has a piece", func() bool {
-		log, _ = filepath.Glob(place + "/continuous/*/groups/on-vsr_*/log")
-		return len(log) > 0
+	var pieces []string
+	eventually.True(t, "the group has pieces", func() bool {
+		pieces, _ = filepath.Glob(place + "/continuous/*/groups/on-vsr_*/log/*")
+		return len(pieces) > 1
 	})
-	f.do(os.WriteFile(log[0]+"/00000000001000000000-1000000-1-0-0", nil, 0o600))
+	for _, piece := range pieces {
+		f.do(os.Remove(piece))
+	}
+	f.awaitAlert("ArchiveFaulty", `group="on-vsr"`)
+	f.do(os.WriteFile(filepath.Dir(pieces[0])+"/00000000001000000000-1000000-1-0-0", nil, 0o600))
 	f.awaitAlert("ArchiveForked", `group="on-vsr"`)
 }
 

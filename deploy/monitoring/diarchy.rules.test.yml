@@ -199,6 +199,15 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyArchiveLags", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_archive_faulty{job="diarchy",group="orders",instance="n1"}', values: '1+0x20'}
+      - {series: 'diarchy_archive_faulty{job="diarchy",group="stock",instance="n1"}', values: '0+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 3m} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyArchiveFaulty", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_archive_forked{job="diarchy",group="orders",instance="n1"}', values: '1+0x20'}
       - {series: 'diarchy_archive_forked{job="diarchy",group="stock",instance="n1"}', values: '0+0x20'}
     promql_expr_test:

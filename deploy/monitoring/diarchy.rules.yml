@@ -233,6 +233,14 @@ groups:
           summary: 'The continuous backup of {{ $labels.group }} lags'
           description: 'The store lacks the commands of the last {{ $value | humanizeDuration }}. If the cluster is lost, they are too.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#the-continuous-backup-lags
+      - alert: DiarchyArchiveFaulty
+        expr: 'max by (job, group) (diarchy_archive_faulty) > 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The continuous backup of {{ $labels.group }} is faulty'
+          description: 'Objects have vanished from the store, or states or the progress cannot be written.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#the-continuous-backup-is-faulty
       - alert: DiarchyArchiveForked
         expr: 'max by (job, group) (diarchy_archive_forked) > 0'
         for: 5m

@@ -13,7 +13,14 @@ const archiveLagMax = time.Minute
 
 func (e *examination) checkArchive(leader *Report) {
 	e.checkArchiveLag(leader)
-	if c := leader.Status.ArchiveCheck; c != nil && c.Forked {
+	c := leader.Status.ArchiveCheck
+	if c == nil {
+		return
+	}
+	if c.Fault != "" {
+		e.add(service.Warning, "archive-faulty", "", "the continuous backup is faulty: %s", c.Fault)
+	}
+	if c.Forked {
 		p := e.add(service.Warning, "archive-forked", "", "the continuous backup has forked, as after a cluster was put back to an image, "+
 			"or a copy of it has written to the same place; no backup is deleted until a line is chosen")
 		p.Command = "diarchy backup list -c node.hcl"

@@ -44,6 +44,8 @@ type Archived struct {
 type ArchiveCheck struct {
 	// Forked says that the store has another past of the group too, and that this one has not been chosen.
 	Forked bool `json:"forked,omitempty"`
+	// Fault says what else a restore would suffer from, although the store gets the newest entries.
+	Fault string `json:"fault,omitempty"`
 }
 
 // ArchiveLag says for how long the continuous backup has lacked entries of a replica.

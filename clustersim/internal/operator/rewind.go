@@ -118,6 +118,14 @@ func (w *rewind) Play(ctx context.Context, group string, export io.Reader, until
 	return nil
 }
 
+// playsOnly ends a verification after the play. The step restoreToACommand loads such states.
+type playsOnly struct{ *rewind }
+
+// CreateGroup implements backup.Cluster.
+func (playsOnly) CreateGroup(context.Context, service.GroupSpec) (service.GroupInfo, error) {
+	return service.GroupInfo{}, engine.ErrDenied.Because("the state has been played, and is not loaded")
+}
+
 // Rewind is called when the cluster has come back. Then the continuous backup must get all that was acknowledged.
 func (o *Operator) Rewind() {
 	if !o.w.Archives() {
@@ -138,7 +146,7 @@ func (o *Operator) Rewind() {
 				return
 			}
 			if w.process, w.Node = plan.OneOf(r, o.nodes()...).Running(); w.process != nil {
-				outcomes, err := backup.VerifyUntil(ctx, w, backup.Moment{Archive: w.moment().Archive}, backup.RestoreOptions{Only: []string{group}})
+				outcomes, err := backup.VerifyUntil(ctx, playsOnly{w}, backup.Moment{Archive: w.moment().Archive}, backup.RestoreOptions{Only: []string{group}})
 				said = fmt.Sprint(outcomes, err)
 			}
 		}

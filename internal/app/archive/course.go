@@ -39,7 +39,7 @@ const listingShare = 20
 
 // holds reports whether the course is still true.
 func (c *course) holds(ctx context.Context, o *overview, appends bool, pace Pace) (bool, error) {
-	if time.Since(c.readAt) > 60*pace.minute() { // somebody may have deleted a part
+	if time.Since(c.readAt) > pace.hour() { // somebody may have deleted a part
 		return false, nil
 	}
 	if o != c.overview && o != nil {
@@ -121,6 +121,12 @@ func (s *shipper) findCourse(ctx context.Context, a *admission, leads bool) (*co
 		}
 	}
 	c.Line, c.tip, s.tag = best.Line, best.tip, best.Tag()
+	if (s.heard.Line == "" || s.heard.Line == s.tag) && c.hasLost(s.heard, a.marks()[c.name()]) {
+		s.noteLoss(c.Line)
+	}
+	if err := s.mendProgram(ctx, c); err != nil {
+		return nil, err
+	}
 	switch {
 	case best.recall == replica.PastUnknown:
 		s.leaveGap(c, errors.New("the log no longer reaches back to its end"))
@@ -128,6 +134,20 @@ func (s *shipper) findCourse(ctx context.Context, a *admission, leads bool) (*co
 		s.beginAnew(c)
 	}
 	return c, nil
+}
+
+// mendProgram stores the group's program again, if the newest state needs it and it has vanished.
+func (s *shipper) mendProgram(ctx context.Context, c *course) error {
+	machine := s.group.Status().Machine.Machine
+	if c.newest == nil || c.newest.program == 0 || c.newest.program != programOf(machine) {
+		return nil
+	}
+	stored, err := c.programs(ctx)
+	if err != nil || slices.ContainsFunc(stored, func(p program) bool { return p.id == c.newest.program }) {
+		return err
+	}
+	s.noteLoss(c.Line)
+	return s.shipProgram(ctx, c.Line, machine, c.newest.Position)
 }
 
 // readCandidates returns at least one. The line that the replica knows as its own comes first. That may have no object yet.

@@ -91,19 +91,30 @@ func (m mark) advance(l Line, s *service.GroupStatus, began time.Time) mark {
 
 // recordProgress writes the progress each minute, while this node leads the system group.
 func (w *Writer) recordProgress(ctx context.Context) {
+	var failures streak
 	for pause := w.Pace.Every; notify.Sleep(ctx, pause); {
 		pause = w.Pace.Every
 		system, err := w.Node.LocalStatus(service.SystemGroup)
 		now, known := w.Node.Now()
-		if a := w.admission.Load(); err == nil && system.Role == engine.RoleLeader.String() && known && a.refusal == nil {
-			if err := w.writeProgress(ctx, a.Archive, now); err == nil {
-				pause = w.Pace.minute()
-			} else if ctx.Err() == nil {
-				w.complain(service.SystemGroup, fmt.Errorf("write %s: %w", progressKey, err))
-			}
+		a := w.admission.Load()
+		if err != nil || system.Role != engine.RoleLeader.String() || !known || a.refusal != nil {
+			failures = streak{}
+		} else if err = w.writeProgress(ctx, a.Archive, now); err == nil {
+			failures, pause = streak{}, w.Pace.minute()
+		} else if ctx.Err() == nil {
+			failures.add(err)
+			w.complain(service.SystemGroup, fmt.Errorf("write %s: %w", progressKey, err))
+		}
+		if failures.hasLasted(failureLasts) || errors.Is(err, errNotReplaced) && failures.hasLasted(0) {
+			w.markFault.Store(new(failures.cause))
+		} else {
+			w.markFault.Store(nil)
 		}
 	}
 }
+
+// errNotReplaced is no passing trouble: the store has just answered other requests.
+var errNotReplaced = errors.New("the place must let the nodes replace this object")
 
 // writeProgress keeps the marks of groups that have ended, for as long as their lines are there.
 func (w *Writer) writeProgress(ctx context.Context, a Archive, now time.Time) error {
@@ -141,5 +152,8 @@ func (w *Writer) writeProgress(ctx context.Context, a Archive, now time.Time) er
 	}
 	_ = asking.Wait()
 	_, err = a.put(ctx, false, func(to io.Writer) (string, error) { return a.key(progressKey), json.NewEncoder(to).Encode(marks) })
-	return err
+	if err != nil {
+		return fmt.Errorf("%w: %w", errNotReplaced, err)
+	}
+	return nil
 }

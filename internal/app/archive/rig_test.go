@@ -74,7 +74,9 @@ func (m *list) Snapshot(context.Context) (fsm.Snapshot, error) { return fsm.Snap
 func (m *list) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.items, err = fsm.RestoreJSON[[]string](r)
+	if m.items, err = fsm.RestoreJSON[[]string](r); len(m.items) > 0 && m.rig.cannotLoad.Load() {
+		return errors.New("it cannot load its own state")
+	}
 	return err
 }
 
@@ -91,6 +93,7 @@ type rig struct {
 
 	signers      atomic.Pointer[programs.Signers]
 	otherBuild   atomic.Bool
+	cannotLoad   atomic.Bool // a state that is not empty
 	longestBatch atomic.Int64
 }
 
@@ -294,12 +297,12 @@ func (r *rig) expectRefusal(until service.Until, words ...string) {
 	}
 }
 
-// expectProblem checks that the cluster's only problem is a lag with the given cause, or for "" that it has none.
+// expectProblem checks that the cluster's only problem, but for its progress, is a lag with the given cause, or for "" that it has none.
 func (r *rig) expectProblem(cause string) {
 	r.t.Helper()
 	h, err := r.node().ClusterHealth(r.ctx)
 	r.must(err)
-	p := h.Problems
+	p := slices.DeleteFunc(h.Problems, func(p service.Problem) bool { return cause != "" && p.Name == "archive-faulty" })
 	if cause == "" && len(p) > 0 || cause != "" && (h.Well || len(p) != 1 || p[0].Name != "archive-lags" || !strings.Contains(p[0].Text, cause)) {
 		r.t.Errorf("problems: %+v, expected the cause %q", p, cause)
 	}

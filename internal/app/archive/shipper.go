@@ -38,8 +38,10 @@ type shipper struct {
 
 	// stateEnded gets the result of the state that is being shipped; nil if there is none.
 	stateEnded    chan error
-	stateFailures int
+	stateFailures streak
 	noStateBefore time.Time
+	// lostAt is when the replica has last missed objects in the store.
+	lostAt time.Time
 }
 
 // run ends with the first context or the replica, after a last round within the second context.
@@ -148,14 +150,14 @@ func (s *shipper) steer(ctx context.Context, a *admission, leads bool) (err erro
 	}
 	if c := s.course; err == nil {
 		forked := c.company.hasLeft(c.Line) || len(c.company.rivals(c.Line, s.feed.Applied().Number)) > 0
-		s.feed.PublishCheck(&service.ArchiveCheck{Forked: forked})
+		s.feed.PublishCheck(&service.ArchiveCheck{Forked: forked, Fault: s.fault(c)})
 	}
 	return err
 }
 
 // fail logs a failure, and keeps it for the replica's status.
 func (s *shipper) fail(err error) {
-	s.behind.Cause = service.ValidText(fmt.Sprintf("%.500s", err))
+	s.behind.Cause = causeOf(err)
 	s.complain(s.group.Identity().Name, err)
 }
 
@@ -197,7 +199,7 @@ func (s *shipper) noteShipped(c *course, rest replica.Backlog, began time.Time) 
 		s.behind.Since = cmp.Or(s.behind.Since, began)
 		return
 	}
-	if s.young = false; s.behind.Cause != "" && s.stateFailures == 0 {
+	if s.young = false; s.behind.Cause != "" && s.stateFailures.count == 0 {
 		s.Logger.Info("the continuous backup works again", "group", c.Name)
 	}
 	s.heard = service.Archived{
@@ -250,6 +252,9 @@ func (w *Writer) shipProgram(ctx context.Context, l Line, machine string, at eng
 // beginState ships a state in the background, if one is due.
 func (s *shipper) beginState(ctx context.Context, c *course) {
 	atLeast, due := c.stateDue(s.Pace)
+	if !due {
+		s.stateFailures = streak{} // another leader may have added it
+	}
 	if !due || s.stateEnded != nil || time.Now().Before(s.noStateBefore) {
 		return
 	}
@@ -280,11 +285,17 @@ func (s *shipper) shipState(ctx context.Context, l Line, atLeast engine.Position
 // endState pauses after a failure, because each attempt writes the whole state.
 func (s *shipper) endState(err error) {
 	if s.stateEnded, s.course = nil, nil; err == nil { // the next attempt waits until the store can be listed
-		s.stateFailures = 0
+		s.stateFailures = streak{}
 		return
 	}
-	s.noStateBefore = time.Now().Add(s.Pace.Every / 2 << min(s.stateFailures, 7))
-	if s.stateFailures++; !errors.Is(err, context.Canceled) {
+	if errors.Is(err, engine.ErrUnsupported) && s.group.EngineStatus().Snapshot == 0 {
+		// The machine has no snapshots. That is no fault: its whole log follows the state of the new group.
+		s.noStateBefore, s.stateFailures = time.Now().Add(s.Pace.hour()), streak{}
+		return
+	}
+	s.noStateBefore = time.Now().Add(s.Pace.Every / 2 << min(s.stateFailures.count, 7))
+	s.stateFailures.add(err)
+	if !errors.Is(err, context.Canceled) {
 		s.fail(fmt.Errorf("add a state: %w", err))
 	}
 }

@@ -48,8 +48,9 @@ var usualPace = Pace{
 	Spool: replica.SpoolLimits{SegmentBytes: 4 << 20, Bytes: 1 << 30},
 }
 
-// minute is that at the usual pace.
+// minute and hour are those at the usual pace.
 func (p Pace) minute() time.Duration { return p.Every * 15 / 2 }
+func (p Pace) hour() time.Duration   { return 60 * p.minute() }
 
 // outgrows reports whether the pieces since a state call for another. Their bytes do so when they are as many as the
 // state's. Their number matters too, because each costs a restore two requests, and every listing a name. But small
@@ -84,6 +85,7 @@ type Writer struct {
 	pieceTurns chan struct{}
 	stateTurn  chan struct{} // only one, because each state takes its room on the disk
 	complained atomic.Pointer[time.Time]
+	markFault  atomic.Pointer[string] // why the progress cannot be recorded, if that has lasted
 }
 
 // An admission is the archive that the node may write to, or the reason why there is none.
@@ -261,6 +263,8 @@ var (
 	lagMetric    = prometheus.NewDesc("diarchy_archive_lag_seconds", "For how long the continuous backup has lacked entries of a group that this node leads, or whose leader does not archive it.", []string{"group"}, nil)
 	forkedMetric = prometheus.NewDesc("diarchy_archive_forked",
 		"1 while the continuous backup of a group that this node leads has forked, and its line is not the chosen one.", []string{"group"}, nil)
+	faultyMetric = prometheus.NewDesc("diarchy_archive_faulty",
+		"1 while the continuous backup of a group that this node leads has lost objects, or gets no states or no progress.", []string{"group"}, nil)
 	failuresMetric = prometheus.NewDesc("diarchy_archive_failures_total", "Attempts of this node to write to the continuous backup that have failed.", nil, nil)
 	gapsMetric     = prometheus.NewDesc("diarchy_archive_gaps_total", "Times that this node had to leave a gap in the continuous backup of a group.", nil, nil)
 )
@@ -269,6 +273,7 @@ var (
 func (m *Metrics) Describe(c chan<- *prometheus.Desc) {
 	c <- lagMetric
 	c <- forkedMetric
+	c <- faultyMetric
 	c <- failuresMetric
 	c <- gapsMetric
 }
@@ -293,6 +298,7 @@ func (m *Metrics) Collect(c chan<- prometheus.Metric) {
 		}
 		if check := s.feed.Check(); check != nil {
 			set(forkedMetric, oneIf(check.Forked))
+			set(faultyMetric, oneIf(check.Fault != ""))
 		}
 	}
 	for g, value := range gauges {

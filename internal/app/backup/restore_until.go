@@ -227,8 +227,8 @@ func RestoreUntil(ctx context.Context, c PlayingCluster, m Moment, o RestoreOpti
 	})
 }
 
-// VerifyUntil lets a node play each group up to a moment, and changes none. For the latest moment, it also reads every
-// object of the groups.
+// VerifyUntil lets a node play each group up to a moment, and loads the result as Verify does. For the latest moment, it
+// also reads every object of the groups.
 func VerifyUntil(ctx context.Context, c PlayingCluster, m Moment, o RestoreOptions) ([]Outcome, error) {
 	return withPast(ctx, c, m, o, (*rewinder).verifyGroup)
 }
@@ -321,9 +321,6 @@ func (r *rewinder) restoreGroup(ctx context.Context, g service.GroupInfo) Outcom
 	if u, ok := errors.AsType[*archive.Unreachable](err); ok && u.Reach != nil && r.past.hasLostName(ctx, g.ID, name) {
 		err = fmt.Errorf("%w. Another group has its name now, so only a time reaches it: --until %s", u.Why, service.Until{Time: max(u.Reach.Time-1, 1)})
 	}
-	if err == nil && service.IsDeployed(info.Played.Machine) { // the nodes may have deleted it during a long play
-		err = plan.WithProgram(ctx, info.Played.Machine, r.keeperFor(g.Name))
-	}
 	if err != nil {
 		return failed(g.Name, err)
 	}
@@ -391,6 +388,8 @@ func (r *rewinder) play(ctx context.Context, g service.GroupInfo) (plan *archive
 		err = fmt.Errorf("the play stops after command %d, at an entry from a clock that was ahead. The log goes on, with earlier times, at least up to %s: --until %d", info.Number, plan.Least, plan.Least.Number)
 	case info.Played.Differs != 0 && !r.AnyVersion:
 		err = fmt.Errorf("the results differ from the group's by command %d; %s. Give the nodes the build of that time, or accept the state with --any-version", info.Played.Differs, agreement(info.Played))
+	case service.IsDeployed(info.Played.Machine): // the nodes may have deleted it during a long play
+		err = plan.WithProgram(ctx, info.Played.Machine, r.keeperFor(g.Name))
 	}
 	return plan, info, err
 }
@@ -417,8 +416,12 @@ func arrived(out Outcome, plan *archive.Plan, info *replica.BackupInfo) Outcome 
 	} else if p.Agreed == 0 {
 		said[1] = "the log since the last state has no digests to compare"
 	}
-	out.Why = strings.TrimSuffix(strings.Join(said, "; "), "; ")
+	out.Why = joinSaid(said...)
 	return out
+}
+
+func joinSaid(parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), "; ")
 }
 
 func (r *rewinder) verifyGroup(ctx context.Context, g service.GroupInfo) Outcome {
@@ -437,7 +440,12 @@ func (r *rewinder) verifyGroup(ctx context.Context, g service.GroupInfo) Outcome
 	if err != nil {
 		return failed(g.Name, err)
 	}
-	return arrived(out, plan, &info)
+	g.Machine = info.Played.Machine
+	loaded := r.verify(ctx, g, r.file)
+	if loaded.Result == Verified {
+		loaded.Why = joinSaid(out.Why, loaded.Why)
+	}
+	return arrived(loaded, plan, &info)
 }
 
 // Choose returns one of the archives in a store: the named cluster's, or else the only one with data. It returns false if there is none.

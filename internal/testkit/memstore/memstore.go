@@ -30,6 +30,7 @@ type Store struct {
 
 type content struct {
 	away    atomic.Int32
+	refused atomic.Pointer[string]
 	mu      sync.Mutex
 	objects map[string][]byte
 }
@@ -44,6 +45,12 @@ func (s Store) While(reaches func() bool) Store { return Store{s.content, reache
 func (s Store) Leave() (comeBack func()) {
 	s.away.Add(1)
 	return sync.OnceFunc(func() { s.away.Add(-1) })
+}
+
+// Refuse makes commits fail for the keys that have a text in them, until the result is called.
+func (s Store) Refuse(with string) (allow func()) {
+	s.refused.Store(&with)
+	return func() { s.refused.Store(nil) }
 }
 
 // Keys returns those that have a text in them, sorted.
@@ -106,6 +113,9 @@ type draft struct {
 func (d *draft) Commit(ctx context.Context, key string) (int64, error) {
 	if err := d.store.travel(ctx); err != nil {
 		return 0, err
+	}
+	if with := d.store.refused.Load(); with != nil && strings.Contains(key, *with) {
+		return 0, errors.New("the store refuses this object")
 	}
 	d.store.Swap(key, append([]byte{}, d.Bytes()...))
 	return int64(d.Len()), d.store.travel(ctx)
