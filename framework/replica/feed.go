@@ -56,6 +56,9 @@ type Part struct {
 	Decides engine.Position
 	// Machines has the machine of a state, or those that a piece may change to.
 	Machines []string
+	// Replaces says that a piece has a restore, or an entry that accepts or rebuilds a replica's state. After those, the
+	// entries before no longer tell what the state is.
+	Replaces bool
 }
 
 // ErrGap means that a replica no longer has the entries that a piece needs.
@@ -201,9 +204,19 @@ func (f *Feed) WriteState(ctx context.Context, atLeast engine.Position, w io.Wri
 	return p, cmp.Or(out.End(), pass.check())
 }
 
+// Runs returns what executes the replica's log, or nil while no machine has caught up.
+func (f *Feed) Runs() *service.MachineBuild {
+	if f.group.a.state.phase() != phaseRunning {
+		return nil
+	}
+	opened, active := f.group.a.state.openedAs()
+	return &service.MachineBuild{Machine: cmp.Or(active, f.group.cfg.MachineName), Build: buildOf(&opened)}
+}
+
 func (f *Feed) head(p *Part, first *statefile.Info) *statefile.ExportHead {
 	h := (&exporter{shared: f.group.a}).describe(p.After, first)
 	h.EndAt(p.End)
+	h.Runs = f.Runs()
 	return h
 }
 
@@ -263,6 +276,8 @@ func (p *pieceWriter) write(e *engine.Entry) error {
 	case codec.ControlUpgrade:
 		d.Uvarint()
 		machine = d.Successor().Machine
+	case codec.ControlRestore, codec.ControlRestoreEmpty, codec.ControlReadmit:
+		p.Replaces = true
 	case codec.ControlUpgradeOutcome:
 		decides = engine.Position(d.Uint64())
 	case codec.ControlDecision:

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -21,8 +22,18 @@ type Joiner struct {
 	at    engine.Position
 	begun bool
 	// joint is the end of the parts so far.
-	joint service.LogPoint
+	joint    service.LogPoint
+	executed []Executed
 }
+
+// Executed says that a build has executed the commands after a number, at least one of them.
+type Executed struct {
+	service.MachineBuild
+	After uint64
+}
+
+// Executed returns the builds that the pieces name, each where it is first named. Those of earlier releases name none.
+func (j *Joiner) Executed() []Executed { return j.executed }
 
 // ErrOtherPast means that two parts are from copies of a group that have parted.
 var ErrOtherPast = errors.New("it continues another past of the group than the objects before it")
@@ -69,6 +80,10 @@ func (j *Joiner) Add(p Part, file io.Reader) error {
 	}
 	if joins && overlap.Judge(j.joint) == timeline.Differs {
 		return ErrOtherPast
+	}
+	isNew := h.Runs != nil && !slices.ContainsFunc(j.executed, func(e Executed) bool { return e.MachineBuild == *h.Runs })
+	if isNew && joins && p.End.Number > j.joint.Number {
+		j.executed = append(j.executed, Executed{*h.Runs, j.joint.Number})
 	}
 	if p.End.Position > j.joint.Position {
 		j.joint = p.End

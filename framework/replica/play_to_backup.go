@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
@@ -40,20 +41,24 @@ func PlayToBackup(ctx context.Context, c PlaybackConfig, export io.Reader, until
 		return err
 	}
 	defer p.Close()
-	if err := p.playTo(until); err != nil {
+	builds, err := p.playTo(until)
+	if err != nil {
 		return err
 	}
 	file.Remove()
 	st := &p.a.st
-	_, err = p.backup(backup, &service.PlayReport{Machine: cmp.Or(st.active.Name, p.a.cfg.MachineName), Time: st.time, Agreed: p.agreed, Differs: p.differs})
+	_, err = p.backup(backup, &service.PlayReport{
+		Machine: cmp.Or(st.active.Name, p.a.cfg.MachineName), Time: st.time, Builds: builds,
+		Agreed: p.agreed, Differs: p.differs, StateCompared: p.a.opened.Capabilities.Digest,
+	})
 	return err
 }
 
 // firstHalvings gives a machine 64 commands at first. A batch that it cannot finish in time would end the playback.
 const firstHalvings = 6
 
-// playTo goes on in batches. An error names the last point that was reached.
-func (p *Playback) playTo(until service.Until) error {
+// playTo goes on in batches, and returns the builds that have executed commands. An error names the last point that was reached.
+func (p *Playback) playTo(until service.Until) (builds []service.MachineBuild, _ error) {
 	a := p.a
 	a.pace.halvings = firstHalvings
 	for p.wants(until, 0) {
@@ -64,19 +69,23 @@ func (p *Playback) playTo(until service.Until) error {
 				err = errors.New("the group is upgraded there, and the log lacks the outcome")
 			}
 		} else if err = a.ctx.Err(); err == nil {
+			b := service.MachineBuild{Machine: cmp.Or(a.st.active.Name, a.cfg.MachineName), Build: buildOf(&a.opened)}
+			if !slices.Contains(builds, b) {
+				builds = append(builds, b)
+			}
 			err = p.nextCommands(func(taken int) bool { return taken < a.pace.limit() && p.wants(until, taken) })
 		}
 		if err != nil {
-			return fmt.Errorf("the log can be played up to %s, and fails after it: %w", reached, err)
+			return nil, fmt.Errorf("the log can be played up to %s, and fails after it: %w", reached, err)
 		}
 	}
 	switch {
 	case p.nextErr != nil && p.nextErr != io.EOF:
-		return p.nextErr
+		return nil, p.nextErr
 	case until.Number != nil && a.st.number != *until.Number:
-		return fmt.Errorf("the log has no command %d: the nearest is %d, and numbers jump at a restore or a recovery", *until.Number, a.st.number)
+		return nil, fmt.Errorf("the log has no command %d: the nearest is %d, and numbers jump at a restore or a recovery", *until.Number, a.st.number)
 	}
-	return nil
+	return builds, nil
 }
 
 // wants reports whether the next entry is to be played, if so many commands before it wait in a batch.

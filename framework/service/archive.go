@@ -126,4 +126,14 @@ type PlayReport struct {
 	// were not. Both are 0 if there is none.
 	Agreed  uint64 `json:"agreed,omitempty"`
 	Differs uint64 `json:"differs,omitempty"`
+	// StateCompared says that the digests cover the machine's state, and not only its answers.
+	StateCompared bool `json:"state_compared,omitempty"`
+	// Builds are those that the player has run, in their order. Earlier releases do not say.
+	Builds []MachineBuild `json:"builds,omitempty"`
+}
+
+// A MachineBuild is a machine, named as in GroupSpec, with the build that a node has for it.
+type MachineBuild struct {
+	Machine string `json:"machine"`
+	Build
 }

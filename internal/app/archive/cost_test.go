@@ -19,7 +19,7 @@ func TestWhatStatesCost(t *testing.T) {
 			p.Position = p.after + 8
 			now.add(p)
 			now.trim()
-			if _, due := now.stateDue(usualPace); due {
+			if _, due := now.stateDue(usualPace, 0); due {
 				stored, longest = stored+row.state, max(longest, now.count)
 				now.count, now.bytes = 0, 0
 			}

@@ -24,7 +24,7 @@ func (r *rig) image() (start func(memstore.Store) *rig) {
 	return func(store memstore.Store) *rig {
 		dir := r.t.TempDir()
 		r.must(os.CopyFS(dir, os.DirFS(r.cluster.Dir)))
-		started := openRig(r.t, store, r.pace, dir)
+		started := openRig(r.t, store, r.pace, dir, r.process.Load())
 		started.engine, started.copies = r.engine, r.copies
 		started.leader()
 		started.rest()

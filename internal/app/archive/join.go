@@ -56,6 +56,7 @@ func (p *Plan) Export(ctx context.Context, w io.Writer) error {
 			return p.unreachable(parts, i, err)
 		}
 	}
+	p.Executed = j.Executed()
 	return j.End()
 }
 

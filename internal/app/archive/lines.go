@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -291,11 +290,7 @@ func choose(ctx context.Context, c Cluster, lines []Line, marks progress, choice
 
 // turn leaves a line that is kept, and keeps one that is left.
 func (l Line) turn(ctx context.Context) error {
-	_, err := l.put(ctx, false, func(to io.Writer) (string, error) {
-		_, err := fmt.Fprintln(to, time.Now().UTC().Format(time.RFC3339))
-		return l.Archive.key(groupsDir + l.choice(l.choices+1)), err
-	})
-	return err
+	return l.putMark(ctx, l.Archive.key(groupsDir+l.choice(l.choices+1)))
 }
 
 // MayDelete returns an error while the cluster must delete no backup, because it may not be the real one. Then the

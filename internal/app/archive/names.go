@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"path"
+	"slices"
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -19,6 +21,7 @@ import (
 //	progress.json                                       how far each group is archived (progress.go)
 //	nodes/NODE                                          its id; shows that the nodes share the store
 //	groups/LINE/states/END-NUMBER-TIME-PROGRAM-ANEW     a state
+//	groups/LINE/states/END-due-BUILD                    a note that a state is due from there on
 //	groups/LINE/log/END-NUMBER-TIME-AFTER-DECIDES       a piece
 //	groups/LINE/programs/END-PROGRAM                    a deployed program, for an object that ends there
 //	groups/LINE~left-N, groups/LINE~kept-N              the N-th choice about a line (lines.go)
@@ -111,6 +114,15 @@ func (a Archive) put(ctx context.Context, secret bool, write func(io.Writer) (ke
 	return d.Commit(ctx, key)
 }
 
+// putMark stores an object whose name says everything.
+func (a Archive) putMark(ctx context.Context, key string) error {
+	_, err := a.put(ctx, false, func(to io.Writer) (string, error) {
+		_, err := fmt.Fprintln(to, path.Base(key)) // the library for S3 sends an empty object without a length, which some servers refuse
+		return key, err
+	})
+	return err
+}
+
 // A state is the group's after a point.
 type state struct {
 	service.LogPoint
@@ -133,6 +145,24 @@ type program struct {
 	id programID
 }
 
+// A note says that the states before a position make poor restores: there the group's state was replaced, or a new
+// build has taken over. It outlasts the leader that knows of this. Earlier releases ignore it.
+type note struct {
+	at engine.Position
+	// build executes the log from there on.
+	build buildID
+}
+
+// A buildID stands for the checksums of a plugin. It is 0 for a machine inside the node, and if the build is not known.
+type buildID uint32
+
+func buildIDOf(b service.Build) buildID {
+	if !b.IsPlugin() {
+		return 0
+	}
+	return buildID(digest(b.SHA256, "/", b.FilesSHA256))
+}
+
 // A programID stands for the name of a deployed machine. It is 0 for any other.
 type programID uint64
 
@@ -148,6 +178,7 @@ const (
 	stateForm   = positionForm + "-%d-%d-%x-%t"
 	pieceForm   = positionForm + "-%d-%d-%d-%d"
 	programForm = positionForm + "-%x"
+	noteForm    = positionForm + "-due-%x"
 )
 
 func (s state) name() string {
@@ -159,6 +190,8 @@ func (p piece) name() string {
 }
 
 func (p program) name() string { return fmt.Sprintf(programForm, p.at, p.id) }
+
+func (n note) name() string { return fmt.Sprintf(noteForm, n.at, n.build) }
 
 // scan reads a name of a form. The caller finds a wrong one by writing it again.
 func scan(name, form string, fields ...any) {
@@ -204,7 +237,28 @@ func collect[T any](seq iter.Seq2[T, error]) (all []T, _ error) {
 }
 
 func (l Line) states(ctx context.Context) ([]state, error) {
-	return collect(each(ctx, l, statesDir, "", parseState))
+	states, _, err := l.statesAndNotes(ctx)
+	return states, err
+}
+
+func (l Line) statesAndNotes(ctx context.Context) (states []state, notes []note, _ error) {
+	for o, err := range l.Store.List(ctx, l.key(statesDir), "") {
+		if err != nil {
+			return nil, nil, err
+		}
+		var n note
+		if s := parseState(o); s.name() == o.Name {
+			states = append(states, s)
+		} else if scan(o.Name, noteForm, &n.at, &n.build); n.name() == o.Name {
+			notes = append(notes, n)
+		}
+	}
+	return states, notes, nil
+}
+
+// lastNotes returns those with the highest position. Which of them was written last is not known.
+func lastNotes(notes []note) []note {
+	return slices.DeleteFunc(slices.Clone(notes), func(n note) bool { return n.at < notes[len(notes)-1].at })
 }
 
 func (l Line) programs(ctx context.Context) ([]program, error) {

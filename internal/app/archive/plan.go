@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -18,6 +19,8 @@ type Plan struct {
 	Line
 	// End is at or just after the point. Least is the last that the names show to be wanted, so a play must reach it.
 	End, Least service.LogPoint
+	// Executed has the builds that the pieces name. The method Export sets it.
+	Executed []replica.Executed
 
 	state  state
 	pieces []piece

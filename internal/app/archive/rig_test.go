@@ -46,7 +46,7 @@ type list struct {
 }
 
 func (m *list) Open(context.Context) (fsm.Opened, error) {
-	return fsm.Opened{Name: "list", Version: m.version}, nil
+	return fsm.Opened{Name: "list", Version: m.version, Process: m.rig.process.Load()}, nil
 }
 
 func (m *list) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) error {
@@ -92,6 +92,8 @@ type rig struct {
 	copies  int
 
 	signers      atomic.Pointer[programs.Signers]
+	process      atomic.Pointer[fsm.Process] // of the machines that start
+	removed      atomic.Pointer[string]      // a machine that the nodes lack
 	otherBuild   atomic.Bool
 	cannotLoad   atomic.Bool // a state that is not empty
 	longestBatch atomic.Int64
@@ -136,23 +138,27 @@ func onEachEngine(t *testing.T, pace archive.Pace, test func(*testing.T, *rig)) 
 }
 
 func newRig(t *testing.T, store memstore.Store, pace archive.Pace) *rig {
-	r := openRig(t, store, pace, t.TempDir())
+	r := openRig(t, store, pace, t.TempDir(), nil)
 	r.cluster.Form()
 	return r
 }
 
 // openRig starts the nodes whose directories are in the given one.
-func openRig(t *testing.T, store memstore.Store, pace archive.Pace, dir string) *rig {
+func openRig(t *testing.T, store memstore.Store, pace archive.Pace, dir string, process *fsm.Process) *rig {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 	t.Cleanup(cancel)
 	r := &rig{t: t, ctx: ctx, store: store, pace: pace, cluster: noderig.New(t)}
 	r.cluster.Dir = dir
+	r.process.Store(process)
 	r.signers.Store(new(deployer.Allowed("list*")))
 	for i := range 3 {
 		n := &node{Member: r.cluster.Serve(framework.NodeConfig{
 			Name: fmt.Sprint("n", i+1), DataDir: filepath.Join(dir, fmt.Sprint("n", i+1)),
 			Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
 			Machines: func(_, machine string) (fsm.Factory, error) {
+				if removed := r.removed.Load(); removed != nil && *removed == machine {
+					return nil, engine.ErrInvalid.Because("no such plugin")
+				}
 				return func(context.Context) (fsm.Machine, error) {
 					return &list{version: machine[len(machine)-1:], rig: r}, nil
 				}, nil
@@ -318,6 +324,10 @@ func (r *rig) spans() []archive.Span {
 // keys returns the objects of "g" in one of its folders.
 func (r *rig) keys(folder string) []string {
 	return slices.DeleteFunc(r.store.Keys("/groups/g_"), func(key string) bool { return !strings.Contains(key, "/"+folder+"/") })
+}
+
+func (r *rig) states() []string {
+	return slices.DeleteFunc(r.keys("states"), func(key string) bool { return strings.Contains(key, "-due-") })
 }
 
 // metric returns the highest value that a node has for a metric of "g", or of no group.

@@ -114,6 +114,9 @@ func (s *shipper) round(life, last context.Context, leads bool) bool {
 	if err == nil {
 		err = s.ship(last, s.course)
 	}
+	if err == nil && leads {
+		err = s.noteBuild(last, s.course)
+	}
 	if err != nil {
 		s.course = nil
 		// Other nodes may still be starting.
@@ -218,11 +221,39 @@ func (s *shipper) shipPiece(ctx context.Context, c *course, end service.LogPoint
 		for i := 0; err == nil && i < len(part.Machines); i++ {
 			err = s.shipProgram(ctx, c.Line, part.Machines[i], end.Position)
 		}
+		if err == nil && part.Replaces {
+			err = c.note(ctx, note{at: end.Position})
+		}
 		p.decides = part.Decides
 		return c.key(logDir + p.name()), err
 	})
 	if err == nil {
 		c.add(p)
+	}
+	return err
+}
+
+// noteBuild makes a state due if another build has taken over. A restore would execute the earlier commands with that.
+func (s *shipper) noteBuild(ctx context.Context, c *course) error {
+	runs := s.feed.Runs()
+	if runs == nil || c.hasBuild(buildIDOf(runs.Build)) {
+		return nil
+	}
+	n := note{max(c.end.Position, c.noted()), buildIDOf(runs.Build)}
+	if len(c.notes) == 0 && c.end.Number == 0 { // the group's first build
+		n.at = 0
+	}
+	return inTurn(ctx, s.pieceTurns, func() error { return c.note(ctx, n) })
+}
+
+// note stores a note, unless the line has it, or a later one.
+func (c *course) note(ctx context.Context, n note) error {
+	if n.at < c.noted() || slices.Contains(c.notes, n) {
+		return nil
+	}
+	err := c.putMark(ctx, c.key(statesDir+n.name()))
+	if err == nil {
+		c.notes = lastNotes(append(c.notes, n))
 	}
 	return err
 }
@@ -251,7 +282,7 @@ func (w *Writer) shipProgram(ctx context.Context, l Line, machine string, at eng
 
 // beginState ships a state in the background, if one is due.
 func (s *shipper) beginState(ctx context.Context, c *course) {
-	atLeast, due := c.stateDue(s.Pace)
+	atLeast, due := c.stateDue(s.Pace, s.group.Status().Machine.UpgradedAt)
 	if !due {
 		s.stateFailures = streak{} // another leader may have added it
 	}

@@ -18,6 +18,8 @@ type tip struct {
 	// These count the pieces after that state, and setBack says that the group's time goes back in them.
 	count, bytes int64
 	setBack      bool
+	// notes are the last (see lastNotes).
+	notes []note
 	// recent has all pieces that end after the position recentAfter. These are at least the last, and those that it overlaps.
 	recent      []piece
 	recentAfter engine.Position
@@ -25,11 +27,11 @@ type tip struct {
 
 // readTip goes back to the state before the newest, because that may have overtaken the pieces.
 func (l Line) readTip(ctx context.Context) (*tip, error) {
-	states, err := l.states(ctx)
+	states, notes, err := l.statesAndNotes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	t := &tip{}
+	t := &tip{notes: lastNotes(notes)}
 	if n := len(states); n > 0 {
 		if t.newest, t.end = &states[n-1], states[n-1].LogPoint; n > 1 && !t.newest.anew {
 			t.end = states[n-2].LogPoint
@@ -93,11 +95,27 @@ func (t *tip) isEmpty() bool { return t.newest == nil && t.end.Position == 0 }
 // isRooted reports whether the end can be restored.
 func (t *tip) isRooted() bool { return t.newest != nil && t.newest.Position >= t.from }
 
-// stateDue reports whether the line needs a state, and the oldest position that will do.
-func (t *tip) stateDue(pace Pace) (atLeast engine.Position, due bool) {
-	switch {
+// noted returns the position of the last note, or 0.
+func (t *tip) noted() engine.Position {
+	if len(t.notes) == 0 {
+		return 0
+	}
+	return t.notes[0].at
+}
+
+// hasBuild reports whether the notes know that a build executes the log.
+func (t *tip) hasBuild(id buildID) bool {
+	return id == 0 || slices.ContainsFunc(t.notes, func(n note) bool { return n.build == id })
+}
+
+// stateDue reports whether the line needs a state, and the oldest position that will do. It gets the position at which
+// the group has last changed its machine: the former one may soon be gone from the nodes.
+func (t *tip) stateDue(pace Pace, upgradedAt engine.Position) (atLeast engine.Position, due bool) {
+	switch renewed := max(upgradedAt, t.noted()); {
 	case !t.isRooted():
 		return t.from, true
+	case renewed > t.newest.Position:
+		return renewed, true
 	case t.setBack: // a restore to a time would stop at the entries from the future
 		return t.end.Position, true
 	}

@@ -67,7 +67,11 @@ func (l Line) spans(ctx context.Context, m mark) (spans []Span, _ error) {
 	later := states
 	addStates := func(upTo engine.Position) {
 		for ; len(later) > 0 && later[0].Position <= upTo; later = later[1:] {
-			runs = extend(runs, run{later[0].Position, later[0].LogPoint})
+			r := run{later[0].Position, later[0].LogPoint}
+			if n := len(runs); n > 0 && runs[n-1].end.Number == r.end.Number && runs[n-1].end.Time == r.end.Time {
+				r.after = min(r.after, runs[n-1].end.Position) // only positions of the engine lie between
+			}
+			runs = extend(runs, r)
 		}
 	}
 	for p, err := range l.pieces(ctx, states[0].Position) {
@@ -204,7 +208,7 @@ func (a Archive) Prune(ctx context.Context, horizon time.Time, groups func(conte
 
 // prune deletes the whole line if it has ended, and has nothing from the horizon on.
 func (l Line) prune(ctx context.Context, horizon int64, ended bool) error {
-	states, err := l.states(ctx)
+	states, notes, err := l.statesAndNotes(ctx)
 	if err != nil {
 		return err
 	}
@@ -240,6 +244,11 @@ func (l Line) prune(ctx context.Context, horizon int64, ended bool) error {
 	for _, p := range all {
 		if len(states) > 0 && p.at <= through && !slices.ContainsFunc(states[old:], func(s state) bool { return s.program == p.id }) || ended {
 			remove(programsDir + p.name())
+		}
+	}
+	for _, n := range notes {
+		if ended || n.at < min(through, notes[len(notes)-1].at) { // the last say which build runs
+			remove(statesDir + n.name())
 		}
 	}
 	for p, failure := range l.pieces(ctx, 0) {

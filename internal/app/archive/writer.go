@@ -209,11 +209,7 @@ func (w *Writer) checkShared(ctx context.Context, a admission) (refusal, _ error
 		if a.refusal == nil { // it has had the mark
 			return nil, ErrReplaced
 		}
-		_, err := a.put(ctx, false, func(to io.Writer) (string, error) {
-			_, err := fmt.Fprintln(to, self) // the library for S3 sends an empty object without a length, which some servers refuse
-			return a.key(nodesDir + string(self)), err
-		})
-		if err != nil {
+		if err := a.putMark(ctx, a.key(nodesDir+string(self))); err != nil {
 			return nil, err
 		}
 		marked[self] = true

@@ -394,11 +394,32 @@ func (r *rewinder) play(ctx context.Context, g service.GroupInfo) (plan *archive
 	return plan, info, err
 }
 
+// compared names what the digests of a play have covered.
+func compared(p *service.PlayReport) string {
+	if p.StateCompared {
+		return "digests"
+	}
+	return "answers"
+}
+
 func agreement(p *service.PlayReport) string {
 	if p.Agreed == 0 {
-		return "no digests have agreed"
+		return fmt.Sprintf("no %s have agreed", compared(p))
 	}
-	return fmt.Sprint("the digests agree up to command ", p.Agreed)
+	return fmt.Sprintf("the %s agree up to command %d", compared(p), p.Agreed)
+}
+
+// otherBuild says if a play has executed commands with another program than the group did, and is otherwise "".
+func otherBuild(plan *archive.Plan, info *replica.BackupInfo) string {
+	for _, was := range plan.Executed {
+		for _, now := range info.Played.Builds {
+			change := service.BuildChange{Was: was.Build, Now: now.Build}
+			if was.Machine == now.Machine && was.After < info.Number && change.IsNewProgram() {
+				return fmt.Sprintf("another build has executed the commands after %d, so the state may differ from the group's (%s)", was.After, change)
+			}
+		}
+	}
+	return ""
 }
 
 // arrived adds to a success where the play has arrived.
@@ -407,16 +428,16 @@ func arrived(out Outcome, plan *archive.Plan, info *replica.BackupInfo) Outcome 
 		return out
 	}
 	out.Number, out.Played = info.Number, info.Played
-	said := []string{fmt.Sprint("up to ", service.LogPoint{Number: info.Number, Time: info.Played.Time}), agreement(info.Played), out.Why}
+	point, digests := fmt.Sprint("up to ", service.LogPoint{Number: info.Number, Time: info.Played.Time}), agreement(info.Played)
 	if plan.IsLeft() {
-		said[0] += fmt.Sprintf(" of the line %s, which was not chosen", plan.Tag())
+		point += fmt.Sprintf(" of the line %s, which was not chosen", plan.Tag())
 	}
 	if p := info.Played; p.Differs != 0 {
-		said[1] += fmt.Sprint(", and differ by command ", p.Differs)
+		digests += fmt.Sprint(", and differ by command ", p.Differs)
 	} else if p.Agreed == 0 {
-		said[1] = "the log since the last state has no digests to compare"
+		digests = "the log since the last state has no digests to compare"
 	}
-	out.Why = joinSaid(said...)
+	out.Why = joinSaid(point, digests, otherBuild(plan, info), out.Why)
 	return out
 }
 

@@ -49,6 +49,8 @@ type ExportHead struct {
 	FirstQuota   int64          `json:"first_quota"`
 	CreatedLevel int            `json:"created_level"`
 	Limits       service.Limits `json:"limits"`
+	// Runs is set in the parts of a continuous backup: it is what their writer ran. Earlier releases ignore it.
+	Runs *service.MachineBuild `json:"runs,omitempty"`
 }
 
 // EndAt makes the export end at a point of which nothing else is known.
