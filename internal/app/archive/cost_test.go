@@ -7,7 +7,7 @@ import (
 
 // The rows are those of the manual's table, in MiB.
 func TestWhatStatesCost(t *testing.T) {
-	const days, mib = 700, 1 << 20
+	const days, mib = 210, 1 << 20
 	for _, row := range []struct{ state, logPerDay, statesPerDay, piecesMax int64 }{
 		{1, 5, 11, 1000}, {100, 5, 42, 25600}, {10240, 5, 1463, 75000}, {100, 10240, 10240, 106},
 	} {

@@ -19,7 +19,7 @@ func (r *rig) expectFault(want string) {
 	}
 }
 
-func TestStatusSaysThatObjectsHaveVanished(t *testing.T) {
+func TestStatusSaysThatObjectsHaveVanished_long(t *testing.T) {
 	pace := testPace
 	pace.Every /= 4 // an hour is long even in a bubble
 	for _, folder := range []string{"log", "states", "programs"} {

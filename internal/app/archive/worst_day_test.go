@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"strings"
 	"sync"
 	"testing"
@@ -279,5 +280,48 @@ func TestARestoreUnderATakenNameFails(t *testing.T) {
 				t.Fatalf("%+v, %v", out, err)
 			}
 		}
+	})
+}
+
+func TestARestoreToAnEarlierTimeLeavesRemovedTokensOut(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		grant := func(name string, token byte) {
+			rules := []service.AccessRule{{Right: "read", Groups: "g"}}
+			r.must(r.node().SetAccess(r.ctx, service.Grant{Name: name, Token: bytes.Repeat([]byte{token}, 32), Rules: rules}))
+		}
+		grant("kept", 1)
+		grant("leaked", 2)
+		grant("renewed", 3)
+		r.propose("a")
+		before := now()
+		r.rest()
+		r.must(r.node().RemoveAccess(r.ctx, "leaked"))
+		r.must(r.node().RemoveAccess(r.ctx, "renewed"))
+		grant("renewed", 4)
+		r.rest()
+		lost := r.archive()
+		r.image()
+
+		expect := func(said string, want int) {
+			t.Helper()
+			fresh := newRig(t, memstore.New(), testPace)
+			fresh.rest()
+			out, err := backup.RestoreUntil(r.ctx, fresh.node(), backup.Moment{Archive: lost, Until: before}, backup.RestoreOptions{TempDir: t.TempDir()})
+			r.must(err)
+			fresh.rest()
+			grants, _ := fresh.node().AccessRules()
+			if len(grants) != want || grants[0].Name != "kept" || !strings.Contains(out[0].Why, said) {
+				t.Errorf("%+v, %+v", grants, out)
+			}
+		}
+		expect("removed since: the access of leaked, renewed", 1)
+		for _, key := range r.store.Keys("/groups/system_") {
+			var position, number uint64
+			var time int64
+			if n, _ := fmt.Sscanf(path.Base(key), "%d-%d-%d", &position, &number, &time); n == 3 && time > before.Time+10e9 {
+				r.store.Swap(key, nil)
+			}
+		}
+		expect("may be back", 3)
 	})
 }

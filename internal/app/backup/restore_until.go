@@ -40,7 +40,10 @@ type Moment struct {
 type past struct {
 	Moment
 	groups []service.GroupInfo // the system group first
-	backup []byte
+	access []service.Grant
+	// The plan, played up to the field "played", gives the catalogue.
+	plan   *archive.Plan
+	played service.Until
 	// endsAt is the time of the catalogue's last entry if its archive may end before the moment, and otherwise 0.
 	endsAt int64
 }
@@ -85,18 +88,15 @@ func (m Moment) playCatalogue(ctx context.Context, until service.Until) (*past, 
 	if u, ok := errors.AsType[*archive.Unreachable](err); ok && u.ToEnd != nil {
 		plan, toEnd, err = u.ToEnd, true, nil
 	}
-	var backup bytes.Buffer
+	p := &past{Moment: m, plan: plan, played: until}
+	var backup []byte
 	if err == nil {
-		err = stream(ctx, plan, func(export io.Reader) error {
-			return replica.PlayToBackup(ctx, replica.PlaybackConfig{Machines: func(string) (fsm.Factory, error) {
-				return func(context.Context) (fsm.Machine, error) { return catalogue.New(nil), nil }, nil
-			}}, export, until, &backup)
-		})
+		backup, err = p.backup(ctx, nil)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the list of groups: %w", err)
 	}
-	_, state, err := replica.ReadBackup(bytes.NewReader(backup.Bytes()), catalogue.OpenedName, catalogue.SnapshotBytesMax)
+	_, state, err := replica.ReadBackup(bytes.NewReader(backup), catalogue.OpenedName, catalogue.SnapshotBytesMax)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (m Moment) playCatalogue(ctx context.Context, until service.Until) (*past, 
 	if err != nil {
 		return nil, err
 	}
-	p := &past{Moment: m, backup: backup.Bytes()}
+	p.access = c.Access
 	if toEnd {
 		p.endsAt = plan.End.Time
 	}
@@ -119,6 +119,17 @@ func (m Moment) playCatalogue(ctx context.Context, until service.Until) (*past, 
 		return nil, fmt.Errorf("the cluster did not exist at %s", until)
 	}
 	return p, nil
+}
+
+// backup returns one of the catalogue, without some grants.
+func (p *past) backup(ctx context.Context, leftOut []string) ([]byte, error) {
+	var backup bytes.Buffer
+	err := stream(ctx, p.plan, func(export io.Reader) error {
+		return replica.PlayToBackup(ctx, replica.PlaybackConfig{Machines: func(string) (fsm.Factory, error) {
+			return func(context.Context) (fsm.Machine, error) { return withoutGrants{catalogue.New(nil), leftOut}, nil }, nil
+		}}, export, p.played, &backup)
+	})
+	return backup.Bytes(), err
 }
 
 // unlisted returns a failure for each group that the catalogue lacks because its archive has lagged behind the group's.
@@ -338,10 +349,22 @@ func (r *rewinder) restoreCatalogue(ctx context.Context) Outcome {
 			}
 		}
 	}
-	if err = cmp.Or(err, refill(r.file, bytes.NewReader(r.past.backup))); err != nil {
+	if err != nil {
 		return failed(service.SystemGroup, err)
 	}
-	return r.restoreSystem(ctx, r.file)
+	removed, err := r.past.removedSince(ctx)
+	if err != nil {
+		return failed(service.SystemGroup, fmt.Errorf("find the tokens that were removed since: %w", err))
+	}
+	backup, err := r.past.backup(ctx, removed.names)
+	if err = cmp.Or(err, refill(r.file, bytes.NewReader(backup))); err != nil {
+		return failed(service.SystemGroup, err)
+	}
+	out := r.restoreSystem(ctx, r.file)
+	if out.Result == Restored {
+		out.Why = joinSaid(out.Why, removed.String())
+	}
+	return out
 }
 
 // keeperFor returns a function that makes a bundle the one that the method "deploy" sends for a group.
