@@ -16,7 +16,7 @@ import (
 // end is in its own past, and it checks that
 //
 //   - when it begins to lead, after any failure, and each hour, by reading the line's tip;
-//   - before it appends, by listing what follows its own last piece;
+//   - before it appends, by listing what follows its own last piece. That also shows the signpost of a copy that has forked;
 //   - while its group is idle, by the overview that its node reads each minute.
 //
 // Two copies of a group may still append at the same moment. The one whose piece ends first then sees the other's, and
@@ -217,9 +217,24 @@ func (s *shipper) fork(beside Line) (*candidate, error) {
 	}
 	l := Line{Archive: beside.Archive, GroupIdentity: beside.GroupIdentity}
 	l.fork = digest(beside.name(), s.Node.ID(), s.feed.Applied(), time.Now().UnixNano())
-	s.young, s.heard = false, service.Archived{}
+	s.young, s.heard, s.owesSignposts = false, service.Archived{}, true
 	s.Logger.Error("the continuous backup has another past of the group, so this one goes on in a new line", "group", l.Name, "line", l.Tag())
 	return &candidate{l, &tip{}, replica.PastOwn}, nil
+}
+
+// putSignposts tells whoever writes the other lines of a new one, as soon as that can be seen. Otherwise they would
+// learn of it only from their overview.
+func (s *shipper) putSignposts(ctx context.Context, c *course) error {
+	if !s.owesSignposts || !c.isRooted() {
+		return nil
+	}
+	s.owesSignposts = false // one attempt: a bucket may refuse a second
+	for _, l := range c.company.rivals(c.Line, c.end.Number) {
+		if err := l.putMark(ctx, l.key(logDir+signpost+c.Tag())); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // beginAnew goes on at the newest snapshot, and reports whether that is any further.

@@ -148,8 +148,8 @@ func TestAClusterThatIsPutBackBeginsAnotherLine(t *testing.T) {
 			}
 			r.expectForked(false)
 			r.must(r.archive().Prune(r.ctx, time.Now(), r.node().Groups))
-			if s := r.spans(); len(s) != 1 || s[0].Line != second || len(r.store.Keys("~")) > 1 {
-				t.Errorf("%+v, %q", s, r.store.Keys("~"))
+			if s := r.spans(); len(s) != 1 || s[0].Line != second || len(r.store.Keys("/groups/g_")) != len(r.store.Keys(second+"/")) {
+				t.Errorf("%+v, %q", s, r.store.Keys("/groups/g_"))
 			}
 			r.expect(latest, r.state("g"))
 		})
@@ -186,6 +186,22 @@ func TestACopyThatWritesToThePlaceIsNoticed(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The copy finds that the real cluster has gone on, and forks. The real one stays on its line.
+func TestALeaderLearnsOfAForkWithItsNextPiece(t *testing.T) {
+	pace := testPace
+	pace.Every = 8 * time.Second // so that no overview comes in between
+	onEachEngine(t, pace, func(t *testing.T, r *rig) {
+		start := r.image()
+		real := start(r.store)
+		real.propose("a")
+		time.Sleep(pace.Every)
+		start(r.store)
+		real.propose("b")
+		time.Sleep(pace.Every)
+		real.expectForked(true)
+	})
 }
 
 // Two copies have appended at the same moment, or were of a release that did not look.

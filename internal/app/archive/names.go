@@ -23,6 +23,7 @@ import (
 //	groups/LINE/states/END-NUMBER-TIME-PROGRAM-ANEW     a state
 //	groups/LINE/states/END-due-BUILD                    a note that a state is due from there on
 //	groups/LINE/log/END-NUMBER-TIME-AFTER-DECIDES       a piece
+//	groups/LINE/log/forked-TAG                          a signpost to a line that was begun beside this one
 //	groups/LINE/programs/END-PROGRAM                    a deployed program, for an object that ends there
 //	groups/LINE~left-N, groups/LINE~kept-N              the N-th choice about a line (lines.go)
 //
@@ -36,7 +37,8 @@ const (
 	statesDir    = "states/"
 	logDir       = "log/"
 	programsDir  = "programs/"
-	positionForm = "%020d" // so that names sort by position
+	signpost     = "forked-" // sorts after all pieces
+	positionForm = "%020d"   // so that names sort by position
 )
 
 // A Store has objects under keys like paths. It is safe for concurrent use.
@@ -267,7 +269,17 @@ func (l Line) programs(ctx context.Context) ([]program, error) {
 
 // pieces yields those that end after a position, in the order of their ends. They may overlap.
 func (l Line) pieces(ctx context.Context, after engine.Position) iter.Seq2[piece, error] {
-	return each(ctx, l, logDir, fmt.Sprintf(positionForm, after+1), parsePiece)
+	return l.piecesAndSignposts(ctx, after, new([]string))
+}
+
+// piecesAndSignposts is like pieces, and also collects the names of the signposts.
+func (l Line) piecesAndSignposts(ctx context.Context, after engine.Position, signposts *[]string) iter.Seq2[piece, error] {
+	return each(ctx, l, logDir, fmt.Sprintf(positionForm, after+1), func(o Object) piece {
+		if strings.HasPrefix(o.Name, signpost) {
+			*signposts = append(*signposts, o.Name)
+		}
+		return parsePiece(o)
+	})
 }
 
 // A run is a stretch of the log without a hole.

@@ -32,6 +32,8 @@ type shipper struct {
 	// tag is that of the line which the group is known to write in a place, or "".
 	tag   string
 	place *place
+	// owesSignposts says that this replica has begun that line, and has not called putSignposts since.
+	owesSignposts bool
 	// heard is what a follower knows. behind is zero if the store had everything at the last look.
 	heard  service.Archived
 	behind replica.Behind
@@ -115,7 +117,7 @@ func (s *shipper) round(life, last context.Context, leads bool) bool {
 		err = s.ship(last, s.course)
 	}
 	if err == nil && leads {
-		err = s.noteBuild(last, s.course)
+		err = errors.Join(s.noteBuild(last, s.course), s.putSignposts(last, s.course))
 	}
 	if err != nil {
 		s.course = nil

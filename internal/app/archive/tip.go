@@ -23,6 +23,7 @@ type tip struct {
 	// recent has all pieces that end after the position recentAfter. These are at least the last, and those that it overlaps.
 	recent      []piece
 	recentAfter engine.Position
+	signposts   []string
 }
 
 // readTip goes back to the state before the newest, because that may have overtaken the pieces.
@@ -39,7 +40,7 @@ func (l Line) readTip(ctx context.Context) (*tip, error) {
 	}
 	t.recentAfter = t.end.Position
 	runs := []run{{t.end.Position, t.end}}
-	for p, err := range l.pieces(ctx, t.end.Position) {
+	for p, err := range l.piecesAndSignposts(ctx, t.end.Position, &t.signposts) {
 		if err != nil {
 			return nil, err
 		}
@@ -67,16 +68,17 @@ func (t *tip) trim() {
 	}
 }
 
-// isCurrent reports whether the store has the recent pieces, and no others after them or among them.
+// isCurrent reports whether the store has the recent pieces, no others after them or among them, and no new signpost.
 func (t *tip) isCurrent(ctx context.Context, l Line) (bool, error) {
+	var signposts []string
 	seen := 0
-	for p, err := range l.pieces(ctx, t.recentAfter) {
+	for p, err := range l.piecesAndSignposts(ctx, t.recentAfter, &signposts) {
 		if err != nil || seen == len(t.recent) || p.name() != t.recent[seen].name() {
 			return false, err
 		}
 		seen++
 	}
-	return seen == len(t.recent), nil
+	return seen == len(t.recent) && slices.Equal(signposts, t.signposts), nil
 }
 
 // last returns the furthest point that the line has: its end, or a state that has overtaken that.

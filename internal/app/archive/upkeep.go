@@ -251,7 +251,8 @@ func (l Line) prune(ctx context.Context, horizon int64, ended bool) error {
 			remove(statesDir + n.name())
 		}
 	}
-	for p, failure := range l.pieces(ctx, 0) {
+	var signposts []string
+	for p, failure := range l.piecesAndSignposts(ctx, 0, &signposts) {
 		if err = cmp.Or(failure, ctx.Err()); err != nil || p.Position > through {
 			break
 		}
@@ -259,6 +260,9 @@ func (l Line) prune(ctx context.Context, horizon int64, ended bool) error {
 	}
 	if err := cmp.Or(removing.Wait(), err); err != nil || !ended {
 		return err
+	}
+	for _, name := range signposts {
+		err = cmp.Or(err, l.Store.Remove(ctx, l.key(logDir+name)))
 	}
 	for _, dir := range []string{statesDir, logDir, programsDir, ""} {
 		err = cmp.Or(err, l.Store.Remove(ctx, l.key(dir)))
