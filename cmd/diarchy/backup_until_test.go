@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -35,6 +36,7 @@ func TestRestoreUntilRefusesWrongArguments(t *testing.T) {
 		"--until 2027-01-05T14:31:00": "with its zone, such as 2026-01-31T12:00:00Z",
 		"--until=":                    "--until is empty",
 		"--as other":                  "--as needs --until",
+		"--line 3fa2c1d1":             "--line needs --until",
 		"--until latest":              "has no continuous backup",
 	} {
 		if out, code := diarchy(t, append([]string{"backup", "restore", place}, strings.Fields(args)...)...); code == 0 || !strings.Contains(out, want) {
@@ -215,4 +217,45 @@ func (s *continuousSite) checkLoss(l *load, g *client.Group, restored backup.Out
 		s.t.Error("that is too much")
 	}
 	l.verify(s.t, g)
+}
+
+func TestALineIsChosenAfterAFork_long(t *testing.T) {
+	t.Parallel()
+	place := t.TempDir()
+	s := &continuousSite{t: t, dir: t.TempDir(), blocks: fmt.Sprintf("backup {\n schedule = \"@yearly\"\n to = %q\n continuous = true\n}\n", place)}
+	s.start("real", "group \"orders\" {}\n")
+	put := func(value string) {
+		eventually.True(t, "the group takes a command", func() bool {
+			_, code := diarchy(t, "kv", "put", "-g", "orders", "--addr", s.address, "owner", value)
+			return code == 0
+		})
+	}
+	put("first")
+	s.awaitCommands(map[string]uint64{"orders": 1})
+	log, _ := filepath.Glob(place + "/continuous/*/groups/orders_*/log")
+	write(t, log[0]+"/00000000001000000000-1000000-1-0-0", "of a copy")
+	put("second")
+	var choices []archive.Choice
+	restore := []string{"backup", "restore", place, "--addr", s.address, "--group", "orders", "--until", "latest", "--as", "again"}
+	eventually.True(t, "the new line has a state", func() bool {
+		time.Sleep(time.Second) // each look is a process
+		states, _ := filepath.Glob(place + "/continuous/*/groups/orders_*.*/states/*")
+		return len(states) > 0
+	})
+	for args, want := range map[string]string{"": "could be in several lines. Add --line", "--line 0": "has no line"} {
+		if out, code := diarchy(t, append(restore, strings.Fields(args)...)...); code == 0 || !strings.Contains(out, want) {
+			t.Errorf("%s: exit code %d\n%s", args, code, out)
+		}
+	}
+	eventually.True(t, "the line is chosen", func() bool {
+		out, code := diarchy(t, "backup", "choose", place, "--addr", s.address, "-o", "json")
+		return code == 0 && json.Unmarshal([]byte(out), &choices) == nil
+	})
+	if len(choices) != 1 || !strings.Contains(must(t, "backup", "list", place), choices[0].Left[0]+" (left)") {
+		t.Errorf("%+v", choices)
+	}
+	must(t, restore...)
+	if got := must(t, "kv", "get", "-g", "again", "--addr", s.address, "owner"); !strings.Contains(got, "second") {
+		t.Errorf("the restored group has %q", got)
+	}
 }
