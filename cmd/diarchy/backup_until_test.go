@@ -223,7 +223,7 @@ func TestALineIsChosenAfterAFork_long(t *testing.T) {
 	t.Parallel()
 	place := t.TempDir()
 	s := &continuousSite{t: t, dir: t.TempDir(), blocks: fmt.Sprintf("backup {\n schedule = \"@yearly\"\n to = %q\n continuous = true\n}\n", place)}
-	s.start("real", "group \"orders\" {}\n")
+	s.start("real", ordersGroup("raft"))
 	put := func(value string) {
 		eventually.True(t, "the group takes a command", func() bool {
 			_, code := diarchy(t, "kv", "put", "-g", "orders", "--addr", s.address, "owner", value)

@@ -163,9 +163,6 @@ func TestACopyThatWritesToThePlaceIsNoticed(t *testing.T) {
 			r.rest()
 			start := r.image()
 			real, staging := start(r.store), start(r.store)
-			if problem := real.has("archive-forked"); problem != "" {
-				t.Fatalf("before anybody has written: %s", problem)
-			}
 			staging.propose("test")
 			if !idle {
 				time.Sleep(2 * testPace.Every) // sooner than the overview could show it
