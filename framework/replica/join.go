@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"io"
-	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -23,7 +22,7 @@ type Joiner struct {
 	begun bool
 	// joint is the end of the parts so far.
 	joint    service.LogPoint
-	executed []Executed
+	executed *Executed
 }
 
 // Executed says that a build has executed the commands after a number, at least one of them.
@@ -32,8 +31,9 @@ type Executed struct {
 	After uint64
 }
 
-// Executed returns the builds that the pieces name, each where it is first named. Those of earlier releases name none.
-func (j *Joiner) Executed() []Executed { return j.executed }
+// Executed returns the build that the part which was added last names. It is nil if that part has added no command, or
+// is of an earlier release.
+func (j *Joiner) Executed() *Executed { return j.executed }
 
 // ErrOtherPast means that two parts are from copies of a group that have parted.
 var ErrOtherPast = errors.New("it continues another past of the group than the objects before it")
@@ -81,9 +81,9 @@ func (j *Joiner) Add(p Part, file io.Reader) error {
 	if joins && overlap.Judge(j.joint) == timeline.Differs {
 		return ErrOtherPast
 	}
-	isNew := h.Runs != nil && !slices.ContainsFunc(j.executed, func(e Executed) bool { return e.MachineBuild == *h.Runs })
-	if isNew && joins && p.End.Number > j.joint.Number {
-		j.executed = append(j.executed, Executed{*h.Runs, j.joint.Number})
+	j.executed = nil
+	if h.Runs != nil && joins && p.End.Number > j.joint.Number {
+		j.executed = &Executed{*h.Runs, j.joint.Number}
 	}
 	if p.End.Position > j.joint.Position {
 		j.joint = p.End

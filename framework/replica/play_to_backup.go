@@ -48,7 +48,7 @@ func PlayToBackup(ctx context.Context, c PlaybackConfig, export io.Reader, until
 	file.Remove()
 	st := &p.a.st
 	_, err = p.backup(backup, &service.PlayReport{
-		Machine: cmp.Or(st.active.Name, p.a.cfg.MachineName), Time: st.time, Builds: builds,
+		Machine: cmp.Or(st.active.Name, p.a.cfg.MachineName), Time: st.time, Builds: &builds,
 		Agreed: p.agreed, Differs: p.differs, StateCompared: p.a.opened.Capabilities.Digest,
 	})
 	return err

@@ -128,8 +128,9 @@ type PlayReport struct {
 	Differs uint64 `json:"differs,omitempty"`
 	// StateCompared says that the digests cover the machine's state, and not only its answers.
 	StateCompared bool `json:"state_compared,omitempty"`
-	// Builds are those that the player has run, in their order. Earlier releases do not say.
-	Builds []MachineBuild `json:"builds,omitempty"`
+	// Builds are those that the player has run, in their order. Earlier releases do not say. The pointer keeps
+	// reports comparable.
+	Builds *[]MachineBuild `json:"builds,omitempty"`
 }
 
 // A MachineBuild is a machine, named as in GroupSpec, with the build that a node has for it.

@@ -43,6 +43,7 @@ func (p *Plan) Export(ctx context.Context, w io.Writer) error {
 	j := replica.NewJoiner(out, p.GroupIdentity, p.End, parts[len(parts)-1].End.Position)
 	defer j.Close()
 	var coming []opener
+	p.Executed = nil
 	for i := range parts {
 		for len(coming) < min(requestsAtOnce, len(parts)-i) {
 			coming = append(coming, p.prefetch(ctx, parts[i+len(coming)]))
@@ -55,8 +56,11 @@ func (p *Plan) Export(ctx context.Context, w io.Writer) error {
 		} else if err != nil {
 			return p.unreachable(parts, i, err)
 		}
+		e := j.Executed()
+		if e != nil && !slices.ContainsFunc(p.Executed, func(had replica.Executed) bool { return had.MachineBuild == e.MachineBuild }) {
+			p.Executed = append(p.Executed, *e)
+		}
 	}
-	p.Executed = j.Executed()
 	return j.End()
 }
 

@@ -19,7 +19,7 @@ type Plan struct {
 	Line
 	// End is at or just after the point. Least is the last that the names show to be wanted, so a play must reach it.
 	End, Least service.LogPoint
-	// Executed has the builds that the pieces name. The method Export sets it.
+	// Executed has the builds that the pieces name, each where it is first named. The method Export sets it.
 	Executed []replica.Executed
 
 	state  state

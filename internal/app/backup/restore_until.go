@@ -234,8 +234,11 @@ func agreement(p *service.PlayReport) string {
 
 // otherBuild says if a play has executed commands with another program than the group did, and is otherwise "".
 func otherBuild(plan *archive.Plan, info *replica.BackupInfo) string {
+	if info.Played.Builds == nil {
+		return ""
+	}
 	for _, was := range plan.Executed {
-		for _, now := range info.Played.Builds {
+		for _, now := range *info.Played.Builds {
 			change := service.BuildChange{Was: was.Build, Now: now.Build}
 			if was.Machine == now.Machine && was.After < info.Number && change.IsNewProgram() {
 				return fmt.Sprintf("another build has executed the commands after %d, so the state may differ from the group's (%s)", was.After, change)
