@@ -276,13 +276,16 @@ func (p *pieceWriter) write(e *engine.Entry) error {
 	case codec.ControlUpgrade:
 		d.Uvarint()
 		machine = d.Successor().Machine
-	case codec.ControlRestore, codec.ControlRestoreEmpty, codec.ControlReadmit:
+	case codec.ControlReadmit:
 		p.Replaces = true
 	case codec.ControlUpgradeOutcome:
 		decides = engine.Position(d.Uint64())
 	case codec.ControlDecision:
 		decision := poison.ReadDecision(&d)
 		decides, machine = decision.At, decision.Machine
+	}
+	if _, restores := codec.RestoredBy(e); restores {
+		p.Replaces = true
 	}
 	if decides != 0 && (p.Decides == 0 || decides < p.Decides) {
 		p.Decides = decides
