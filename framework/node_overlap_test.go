@@ -227,7 +227,8 @@ func TestRestoreDuringAnUpgrade(t *testing.T) {
 		upgraded := make(chan error, 1)
 		go func() { _, err := g.upgrade(g.leader, "builtin:notes2"); upgraded <- err }()
 		g.eventually("the upgrade is in the log", func() bool { return g.status(g.leader).Machine.Upgrade != nil })
-		if err := g.restore(g.followers[0], backup); HappenedOf(err) != No || !strings.Contains(err.Error(), "an upgrade has come in between") {
+		err := g.restore(g.followers[0], backup)
+		if err == nil || HappenedOf(err) != No || !strings.Contains(err.Error(), "an upgrade has come in between") {
 			t.Errorf("the restore: %v", err)
 		}
 		g.must(<-upgraded)

@@ -111,8 +111,8 @@ func (g Group) Replace(from, to engine.NodeID) (*catalogue.Move, error) {
 // StaysInPlace is the refusal to replace a voter that runs by a replica on the same node.
 func (g Group) StaysInPlace(id engine.NodeID) error {
 	return engine.ErrConflict.Because("the replica on %s runs and votes, so it keeps its data; nothing was changed. "+
-		"If an earlier command has put it there, nothing is left to do. 'diarchy group rebuild %s %[1]s' gives its machine the leader's state",
-		g.State.NameOf(id), g.Name)
+		"If an earlier command has put it there, nothing is left to do. "+
+		"'diarchy group rebuild %s %[1]s' gives its machine the leader's state", g.State.NameOf(id), g.Name)
 }
 
 func lacksOnlyItsMachine(r *service.ReplicaStatus) bool {

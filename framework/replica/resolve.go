@@ -119,8 +119,8 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 	case h.Number != r.At:
 		return nil, engine.ErrConflict.Because("group %q is halted at %s, not at %d", name, h.What(), r.At)
 	case h.Restore && r.Skip && !g.a.allRead(level.SkipsRestores):
-		return nil, engine.ErrUnsupported.Because("skipping a restore needs feature level %d: see 'diarchy upgrade status'; nothing was changed",
-			level.SkipsRestores)
+		return nil, engine.ErrUnsupported.Because("skipping a restore needs feature level %d: see 'diarchy upgrade status'; "+
+			"nothing was changed", level.SkipsRestores)
 	case h.Tried != 0 && r.Upgrade != "":
 		return nil, engine.ErrConflict.Because("group %q: the machine chosen to execute %s dies on it too: it can only be skipped now", name, h.What())
 	}

@@ -47,7 +47,7 @@ func (a *applier) skipRestore(at engine.Position) (refusal, err error) {
 	if a.isNew(at) {
 		a.log.Warn("restore skipped", "before", a.st.number+1)
 	}
-	return engine.ErrInvalid.Because("the machine could not load the backup, and the group has skipped the restore; nothing was restored"), nil
+	return engine.ErrInvalid.Because("the backup could not be loaded, and the group has skipped the restore; nothing was restored"), nil
 }
 
 var errRestoredAnyway = errors.New("this replica has loaded a backup whose restore the group has skipped")

@@ -80,8 +80,9 @@ func (s *sumShared) failRestores(err error) {
 }
 
 func TestUpgradeIsRefusedAfterAnotherChange(t *testing.T) {
+	archive := archiveOf(t, 1)
 	for words, between := range map[string]func(*spoiling) error{
-		"was restored":             func(s *spoiling) error { return s.restore(s.t.Context(), s.stagedFrom(archiveOf(s.t.(*testing.T), 1))) },
+		"was restored":             func(s *spoiling) error { return s.restore(s.t.Context(), s.stagedFrom(archive)) },
 		"changed to machine other": func(s *spoiling) error { return s.upgradeTo("other") },
 	} {
 		withSpoiling(t, staysIntact, func(t *testing.T, s *spoiling) {
@@ -140,10 +141,10 @@ func TestEarlierLevelsGetNoEntryThatNamesItsTrial(t *testing.T) {
 		s.must(err)
 		entries, _, err := s.g.Entries(1, 1<<20)
 		s.must(err)
-		found := 0
+		found, upgrade := 0, encodeUpgrade(codec.Successor{Machine: "mended"}, time.Second)
 		for i := range entries {
 			kind, _ := codec.ControlOf(&entries[i])
-			if kind == codec.ControlRestore || bytes.HasSuffix(entries[i].Data, encodeUpgrade(codec.Successor{Machine: "mended"}, time.Second)) {
+			if kind == codec.ControlRestore || bytes.HasSuffix(entries[i].Data, upgrade) {
 				found++
 			}
 		}

@@ -105,7 +105,8 @@ type overlap struct {
 
 // newOverlap saves the group. It returns nil if that fails.
 func (o *Operator) newOverlap(ctx context.Context, r *rand.Rand, s *pb.GroupStatusResponse) *overlap {
-	v := &overlap{Operator: o, r: r, group: nameOf(s), machine: ledger.NewMachine, takes: plan.Spread(r, 100*time.Millisecond, 2*time.Second)}
+	v := &overlap{Operator: o, r: r, group: nameOf(s), machine: ledger.NewMachine}
+	v.takes = plan.Spread(r, 100*time.Millisecond, 2*time.Second)
 	if ledger.VersionOf(s.GetInfo().GetSpec().GetMachine()) == ledger.VersionOf(v.machine) {
 		v.machine = ledger.OldMachine
 	}
