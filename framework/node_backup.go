@@ -99,7 +99,7 @@ func (n *Node) Restore(ctx context.Context, group string, r io.Reader, o service
 		return service.SnapshotReport{}, err
 	}
 	if t.info.System {
-		rep, err := n.restoreCatalogue(ctx, r)
+		rep, err := n.restoreCatalogue(ctx, r, o)
 		return rep, n.router.clientError(err)
 	}
 	id := t.info.ID

@@ -202,7 +202,7 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 	return replica.GroupConfig{
 		Cluster: r.identity.cluster(), Durability: info.Durability, Gone: r.gossip.Gone, Disk: r.room.DiskStatus, Shortages: shortages, MayGrow: mayGrow, SnapshotFits: snapshotFits,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
-		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap,
+		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap, RestoreFirst: info.RestoreFirst,
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.Get().State.FeatureLevel() },
 		Engine: driver, Era: info.Era, Switching: info.Switch != nil, MembersFrozen: func() bool { return r.info().Switch != nil }, EngineOptions: info.Options,
 		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,

@@ -33,7 +33,7 @@ type peerService struct {
 	registration     *registration
 	coordinator      *coordinator
 	depot            *depot
-	restoreCatalogue func(context.Context, io.Reader) (service.SnapshotReport, error)
+	restoreCatalogue func(context.Context, io.Reader, service.RestoreOptions) (service.SnapshotReport, error)
 }
 
 // catalogueWaitMax bounds how long one call for the catalogue may wait.

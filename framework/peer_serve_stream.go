@@ -160,7 +160,7 @@ func (s *peerService) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, pe
 	reply, err := replyWith(s, first.Group, func(g *replica.Group) (*peerpb.ReportReply, error) {
 		id, r := engine.UUID(first.Group), &peer.ChunkReader{Next: stream.Recv, Rest: first.Data}
 		if id == s.identity.systemID() { // only nodes of earlier releases forward this request
-			return reportReply(s.restoreCatalogue(stream.Context(), r))
+			return reportReply(s.restoreCatalogue(stream.Context(), r, service.RestoreOptions{}))
 		}
 		return reportReply(s.coordinator.restore(stream.Context(), id, g, r, service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion}))
 	})

@@ -2560,7 +2560,10 @@ type GroupSpec struct {
 	Quota int64 `protobuf:"varint,9,opt,name=quota,proto3" json:"quota,omitempty"`
 	// What the group does with a command that crashes its state machine: "halt", which is the
 	// default, or "skip". SetOnCrash changes it. Nodes of earlier releases ignore this field.
-	OnCrash       string `protobuf:"bytes,10,opt,name=on_crash,json=onCrash,proto3" json:"on_crash,omitempty"`
+	OnCrash string `protobuf:"bytes,10,opt,name=on_crash,json=onCrash,proto3" json:"on_crash,omitempty"`
+	// Only for CreateGroup: the group refuses commands (busy) until a backup is restored into it. A group in
+	// memory ignores this field, and so does a cluster below feature level 6.
+	ForRestore    bool `protobuf:"varint,11,opt,name=for_restore,json=forRestore,proto3" json:"for_restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2663,6 +2666,13 @@ func (x *GroupSpec) GetOnCrash() string {
 		return x.OnCrash
 	}
 	return ""
+}
+
+func (x *GroupSpec) GetForRestore() bool {
+	if x != nil {
+		return x.ForRestore
+	}
+	return false
 }
 
 type GroupInfo struct {
@@ -9004,7 +9014,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\bsessions\x18\x03 \x01(\x03R\bsessions\x12%\n" +
 	"\x0esession_window\x18\x04 \x01(\x03R\rsessionWindow\x120\n" +
 	"\x14session_result_bytes\x18\x05 \x01(\x03R\x12sessionResultBytes\x12'\n" +
-	"\x0fcompare_seconds\x18\x06 \x01(\x03R\x0ecompareSeconds\"\xfa\x02\n" +
+	"\x0fcompare_seconds\x18\x06 \x01(\x03R\x0ecompareSeconds\"\x9b\x03\n" +
 	"\tGroupSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06engine\x18\x02 \x01(\tR\x06engine\x12\x18\n" +
@@ -9018,7 +9028,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x06limits\x18\b \x01(\v2\x12.diarchy.v1.LimitsR\x06limits\x12\x14\n" +
 	"\x05quota\x18\t \x01(\x03R\x05quota\x12\x19\n" +
 	"\bon_crash\x18\n" +
-	" \x01(\tR\aonCrash\x1a:\n" +
+	" \x01(\tR\aonCrash\x12\x1f\n" +
+	"\vfor_restore\x18\v \x01(\bR\n" +
+	"forRestore\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x02\n" +

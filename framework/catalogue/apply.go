@@ -248,6 +248,8 @@ func (s *State) create(c Command) (any, error) {
 	if spec.OnCrash = spec.OnCrash.Stored(); s.FeatureLevel() < level.Skips {
 		spec.OnCrash = "" // likewise
 	}
+	restoreFirst := spec.ForRestore && s.FeatureLevel() >= level.RestoreFirst && spec.Durability != "memory"
+	spec.ForRestore = false // so that a copy of the settings makes an ordinary group
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}
@@ -275,6 +277,7 @@ func (s *State) create(c Command) (any, error) {
 		return nil, err
 	}
 	g := Group{GroupInfo: service.GroupInfo{GroupSpec: spec, ID: c.ID, Placed: placed, Level: s.Level}, Founders: slices.Clone(placed)}
+	g.RestoreFirst = restoreFirst
 	if s.FeatureLevel() >= level.CreatedNumbers {
 		g.Created = s.Number
 	}

@@ -42,3 +42,11 @@ func (e *examination) checkArchiveLag(leader *Report) {
 	}
 	e.add(service.Warning, "archive-lags", "", "the continuous backup lags by over a minute: %s", why)
 }
+
+// checkLoaded reports a group that a restore has created, and has not loaded. Its leader must have executed its log.
+func (e *examination) checkLoaded(leader *Report) {
+	if s := &leader.Status; e.group.RestoreFirst && leader.Leads() && s.Number == 0 && s.Applied >= s.Last {
+		p := e.add(service.Warning, "awaits-restore", "", "a restore has created the group, which refuses commands until its data is loaded")
+		mention(p, "; if that restore has failed, run it again, or give the group up with '%s'", e.command("destroy"))
+	}
+}

@@ -48,6 +48,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkSkips()
 	e.checkSnapshots()
 	e.checkArchive(leader)
+	e.checkLoaded(leader)
 	e.checkQuorum()
 	e.checkRoom(leader.NoRoom)
 	e.checkVoters()

@@ -66,6 +66,8 @@ type GroupConfig struct {
 	// returns the cluster's present level, which the group adopts. If ClusterLevel is nil,
 	// the group keeps its level.
 	CreatedLevel int
+	// RestoreFirst makes a leader refuse commands until the group has had a restore.
+	RestoreFirst bool
 	NodeLevel    int
 	ClusterLevel func() int
 	Streams      engine.Streams

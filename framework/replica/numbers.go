@@ -46,6 +46,21 @@ func (p *proposer) checkRenumbered() error {
 	return cmp.Or(p.consensus.mustLead(), error(errRenumbering))
 }
 
+var errNotLoaded = engine.ErrBusy.Because("a restore has created this group, and its leader has not loaded the data yet: " +
+	"retry, and if this lasts, run the restore again")
+
+// checkLoaded returns an error while a group that a restore has created is empty. A single command would make the
+// next attempt of a failed restore keep the group. The numbers jump at a restore, so they show that it has happened.
+func (p *proposer) checkLoaded() error {
+	if !p.cfg.RestoreFirst {
+		return nil
+	}
+	if _, number, _, _ := p.progress.get(); number > 0 {
+		return nil
+	}
+	return cmp.Or(p.consensus.mustLead(), error(errNotLoaded))
+}
+
 // renumber lets the leader of a recovered group take commands. After a failure, its next round
 // calls it again.
 func (l *leader) renumber(ctx context.Context) {

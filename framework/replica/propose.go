@@ -130,7 +130,7 @@ func (p *proposer) checkCommand(ctx context.Context, c *service.Command) error {
 	if p.quarantined.Load() {
 		return p.whyQuarantined()
 	}
-	if err := p.checkRenumbered(); err != nil {
+	if err := cmp.Or(p.checkRenumbered(), p.checkLoaded()); err != nil {
 		return err
 	}
 	if len(c.Data) > p.cfg.Limits.CommandBytes {

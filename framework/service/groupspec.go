@@ -189,6 +189,10 @@ type GroupSpec struct {
 	// OnCrash is what the group does with a command that crashes its machine; "" means Halt. It can be
 	// changed later: see CrashPolicies.
 	OnCrash OnCrash `json:"on_crash,omitempty"`
+	// ForRestore asks for a group that refuses commands until a backup is restored into it. It is never set in the
+	// settings of a group that exists: see GroupInfo.RestoreFirst. A group in memory ignores it, and so does a cluster
+	// below feature level 6.
+	ForRestore bool `json:"for_restore,omitempty"`
 }
 
 // Limits influence the results of commands, so all replicas of a group must use the same
@@ -236,6 +240,8 @@ type GroupInfo struct {
 	// is the quota that the group was created with.
 	QuotaAt    uint64 `json:"quota_at,omitempty"`
 	FirstQuota int64  `json:"first_quota,omitempty"`
+	// RestoreFirst says that the group was created with ForRestore. It stays set after the restore.
+	RestoreFirst bool `json:"restore_first,omitempty"`
 	// Eras is zero until the group first switches its engine.
 	Eras
 }

@@ -103,6 +103,8 @@ const (
 	Lineage = 6
 	// ArchiveForks: a leader that finds another past of its group in the continuous backup begins a second line there.
 	ArchiveForks = 6
+	// RestoreFirst: the catalogue says which groups a restore has created. These refuse commands until they are loaded.
+	RestoreFirst = 6
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -79,6 +79,7 @@ func (m *mending) look() error {
 		return errors.Join(fmt.Errorf("the status of the groups: %v", err), m.repeatUnfinished())
 	}
 	m.renewInMemory()
+	m.giveUpRestores()
 	if err := m.settleLostNode(); err != nil {
 		return err
 	}

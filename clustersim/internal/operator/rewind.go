@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -154,6 +156,16 @@ func (o *Operator) Rewind() {
 	if w.process != nil {
 		if spans, _ := w.moment().Spans(ctx); slices.ContainsFunc(spans, func(s archive.Span) bool { return s.Then == archive.Gap }) {
 			o.w.Count(archiveGap)
+		}
+	}
+}
+
+// giveUpRestores destroys the groups that an interrupted restore has created, and has not loaded.
+func (m *mending) giveUpRestores() {
+	for _, s := range m.seen {
+		if slices.ContainsFunc(s.GetHealth().GetProblems(), func(p *pb.Problem) bool { return p.GetName() == "awaits-restore" }) {
+			m.w.Ledger.Expect(ledger.Destroy, nameOf(s))
+			_ = m.attempt(destroy(nameOf(s)))
 		}
 	}
 }

@@ -325,3 +325,38 @@ func TestARestoreToAnEarlierTimeLeavesRemovedTokensOut(t *testing.T) {
 		expect("may be back", 3)
 	})
 }
+
+func TestAGroupThatARestoreCreatesRefusesCommandsUntilItIsLoaded(t *testing.T) {
+	for _, only := range [][]string{nil, {"g"}} { // the restore of the catalogue creates it, or its own
+		onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+			r.propose("a")
+			r.rest()
+			m := backup.Moment{Archive: r.archive()}
+			r.image()
+			fresh := newRig(t, memstore.New(), testPace)
+			fresh.rest()
+			restore := func(want string) {
+				t.Helper()
+				fresh.cannotLoad.Store(want == backup.Failed)
+				out, err := backup.RestoreUntil(r.ctx, fresh.node(), m, backup.RestoreOptions{Only: only, TempDir: t.TempDir()})
+				if err != nil || out[len(out)-1].Result != want {
+					t.Fatalf("%+v, %v; expected %s", out, err, want)
+				}
+				fresh.rest()
+			}
+			restore(backup.Failed)
+			ctx, cancel := context.WithTimeout(r.ctx, 5*time.Second)
+			defer cancel()
+			if _, err := fresh.node().Propose(ctx, "g", service.Command{Data: []byte("early")}); !errors.Is(err, engine.ErrBusy) {
+				t.Errorf("a command gets: %v", err)
+			}
+			if fresh.has("awaits-restore") == "" {
+				t.Error("the status does not say that the group is empty")
+			}
+			restore(backup.Restored)
+			if fresh.propose("b"); fresh.state("g") != "a@1 b@1" || fresh.has("awaits-restore") != "" {
+				t.Errorf("%q, %s", fresh.state("g"), fresh.has("awaits-restore"))
+			}
+		})
+	}
+}

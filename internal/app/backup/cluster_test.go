@@ -154,6 +154,7 @@ func (c *cluster) load(name string, r io.Reader) (service.SnapshotReport, error)
 }
 
 func (c *cluster) Restore(_ context.Context, name string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
+	o.OnlyEmpty = o.OnlyEmpty && name != service.SystemGroup // there it is about the groups that are created
 	if c.onRestore != nil && o.OnlyEmpty {
 		c.onRestore(name)
 	}

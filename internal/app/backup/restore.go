@@ -270,6 +270,7 @@ func (r *restorer) ensure(ctx context.Context, from string, spec service.GroupSp
 			return err
 		}
 		spec.Nodes = nil // these nodes may not exist in this cluster
+		spec.ForRestore = true
 		if _, err = r.CreateGroup(ctx, spec); err != nil && strings.HasPrefix(spec.Machine, "plugin:") {
 			err = fmt.Errorf("%w; if this node lacks the plugin, add it to the configuration of every node (docs/configuration.md, plugin) and restore again", err)
 		}
@@ -310,7 +311,7 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (number uint64
 // missing group.
 func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome {
 	r.deployMissing(ctx)
-	rep, err := r.load(ctx, service.SystemGroup, archive, false)
+	rep, err := r.load(ctx, service.SystemGroup, archive, true)
 	if err != nil {
 		return failed(service.SystemGroup, fmt.Errorf("the access rules are not restored yet: %w", err))
 	}

@@ -14,6 +14,7 @@ func Spec(m *pb.GroupSpec) service.GroupSpec {
 	spec := service.GroupSpec{
 		Name: m.GetName(), Engine: m.GetEngine(), Machine: m.GetMachine(), Replicas: int(m.GetReplicas()),
 		Durability: m.GetDurability(), Options: m.GetOptions(), Quota: m.GetQuota(), OnCrash: service.OnCrash(m.GetOnCrash()),
+		ForRestore: m.GetForRestore(),
 		Limits: service.Limits{
 			CommandBytes: int(l.GetCommandBytes()), ResultBytes: int(l.GetResultBytes()), Sessions: int(l.GetSessions()),
 			SessionWindow: int(l.GetSessionWindow()), SessionResultBytes: int(l.GetSessionResultBytes()),
@@ -31,7 +32,7 @@ func Message(s service.GroupSpec) *pb.GroupSpec {
 	l := s.Limits
 	m := &pb.GroupSpec{
 		Name: s.Name, Engine: s.Engine, Machine: s.Machine, Replicas: int64(s.Replicas), Durability: s.Durability, Options: s.Options, Quota: s.Quota,
-		OnCrash: string(s.OnCrash),
+		OnCrash: string(s.OnCrash), ForRestore: s.ForRestore,
 		Limits: &pb.Limits{
 			CommandBytes: int64(l.CommandBytes), ResultBytes: int64(l.ResultBytes), Sessions: int64(l.Sessions),
 			SessionWindow: int64(l.SessionWindow), SessionResultBytes: int64(l.SessionResultBytes), CompareSeconds: int64(l.CompareSeconds),
