@@ -21,11 +21,12 @@ import (
 
 func untilFlags(cmd *cobra.Command) {
 	cmd.Flags().String("until", "", "use the continuous backup, up to this time (2026-01-31T12:00:00Z), this command of one --group, or latest")
-	cmd.Flags().StringArray("line", nil, "take this line of a continuous backup that has forked; may be repeated for other groups")
-	clusterFlag(cmd)
+	placeFlags(cmd)
 }
 
-func clusterFlag(cmd *cobra.Command) {
+// placeFlags adds those that choose among the pasts in a place.
+func placeFlags(cmd *cobra.Command) {
+	cmd.Flags().StringArray("line", nil, "take this line of a continuous backup that has forked; may be repeated for other groups")
 	cmd.Flags().String("cluster", "", "the id of the cluster, if the place has backups of several")
 }
 

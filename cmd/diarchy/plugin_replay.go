@@ -80,7 +80,7 @@ func pluginReplayCommand() *cobra.Command {
 	fs.StringVar(&f.script, "save-script", "", "write the last step and the state before it to this file, as a test for fsmtest and 'plugin verify --script'")
 	fs.StringVar(&f.group, "group", "", "the group to replay from a continuous backup")
 	configFlag(fs)
-	clusterFlag(cmd)
+	placeFlags(cmd)
 	f.keysOf = identityFlag(cmd)
 	f.plugin.add(cmd)
 	f.debug.addTo(cmd)

@@ -218,7 +218,8 @@ func (s *shipper) fork(beside Line) (*candidate, error) {
 	l := Line{Archive: beside.Archive, GroupIdentity: beside.GroupIdentity}
 	l.fork = digest(beside.name(), s.Node.ID(), s.feed.Applied(), time.Now().UnixNano())
 	s.young, s.heard, s.owesSignposts = false, service.Archived{}, true
-	s.Logger.Error("the continuous backup has another past of the group, so this one goes on in a new line", "group", l.Name, "line", l.Tag())
+	s.Logger.Error("the continuous backup has another past of the group, so this one goes on in a new line",
+		"group", l.Name, "line", l.Tag())
 	return &candidate{l, &tip{}, replica.PastOwn}, nil
 }
 
@@ -255,5 +256,6 @@ func (s *shipper) leaveGap(c *course, why error) {
 		c.from = c.end.Position
 	}
 	s.Metrics.gaps.Add(1)
-	s.Logger.Error("the continuous backup has a gap, and begins again from a new state", "group", c.Name, "after", before.String(), "why", why)
+	s.Logger.Error("the continuous backup has a gap, and begins again from a new state",
+		"group", c.Name, "after", before.String(), "why", why)
 }

@@ -128,7 +128,7 @@ func (e *Unread) Error() string {
 	case errors.Is(e.Why, ErrLocked):
 		return fmt.Sprintf("%s: %v", e.Key, e.Why)
 	case errors.Is(e.Why, ErrCold):
-		return fmt.Sprintf("%s is in cold storage: let the store bring back the objects in the group's folder, and run the command again", e.Key)
+		return fmt.Sprintf("%s is in cold storage: let the store bring the group's folder back, and run the command again", e.Key)
 	}
 	return fmt.Sprintf("%s cannot be read now: %v. Nothing is known to be lost: run the command again when the store answers", e.Key, e.Why)
 }

@@ -266,7 +266,7 @@ func choose(ctx context.Context, c Cluster, lines []Line, marks progress, choice
 	leader := leaderOf(&s)
 	i := slices.IndexFunc(lines, func(l Line) bool { return leader.Archived != nil && l.Tag() == leader.Archived.Line })
 	if i < 0 {
-		return fmt.Errorf("no leader has a line of it that can be restored yet: see 'diarchy group status %s', and choose again", choice.Group)
+		return fmt.Errorf("its line cannot be restored yet: see 'diarchy group status %s', and choose again", choice.Group)
 	}
 	own := lines[i]
 	others, err := own.companyIn(ctx, lines, marks)

@@ -258,9 +258,11 @@ type Metrics struct {
 var (
 	lagMetric    = prometheus.NewDesc("diarchy_archive_lag_seconds", "For how long the continuous backup has lacked entries of a group that this node leads, or whose leader does not archive it.", []string{"group"}, nil)
 	forkedMetric = prometheus.NewDesc("diarchy_archive_forked",
-		"1 while the continuous backup of a group that this node leads has forked, and its line is not the chosen one.", []string{"group"}, nil)
+		"1 while the continuous backup of a group that this node leads has forked, and its line is not the chosen one.",
+		[]string{"group"}, nil)
 	faultyMetric = prometheus.NewDesc("diarchy_archive_faulty",
-		"1 while the continuous backup of a group that this node leads has lost objects, or gets no states or no progress.", []string{"group"}, nil)
+		"1 while the continuous backup of a group that this node leads has lost objects, or gets no states or no progress.",
+		[]string{"group"}, nil)
 	failuresMetric = prometheus.NewDesc("diarchy_archive_failures_total", "Attempts of this node to write to the continuous backup that have failed.", nil, nil)
 	gapsMetric     = prometheus.NewDesc("diarchy_archive_gaps_total", "Times that this node had to leave a gap in the continuous backup of a group.", nil, nil)
 )

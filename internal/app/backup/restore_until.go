@@ -241,7 +241,8 @@ func otherBuild(plan *archive.Plan, info *replica.BackupInfo) string {
 		for _, now := range *info.Played.Builds {
 			change := service.BuildChange{Was: was.Build, Now: now.Build}
 			if was.Machine == now.Machine && was.After < info.Number && change.IsNewProgram() {
-				return fmt.Sprintf("another build has executed the commands after %d, so the state may differ from the group's (%s)", was.After, change)
+				return fmt.Sprintf("another build has executed the commands after %d, so the state may differ from the group's (%s)",
+					was.After, change)
 			}
 		}
 	}
