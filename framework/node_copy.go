@@ -29,7 +29,7 @@ type vettedStreams interface {
 // newLineage returns the keeper of a node's past. It uses the replicas only once it runs.
 func newLineage(env nodeEnv, replicas *replicaSet) *lineage.Keeper {
 	return lineage.New(lineage.Config{
-		Tick: env.cfg.Tick, Now: env.cfg.Now, Log: env.log, Save: env.dir.WriteLineage, End: env.cfg.Fail,
+		Tick: env.cfg.Tick, Now: env.cfg.Now, Log: env.log, Save: env.dir.WriteLineage, End: env.cfg.Fail, Volatile: env.dir.Volatile,
 		Active:   func() bool { return env.identity.level() >= level.Lineage },
 		Progress: replicas.progress, Witnesses: replicas.witnesses,
 		NameOf: func(id engine.NodeID) string { return env.views.Get().NodeName(id) },
@@ -77,11 +77,8 @@ func (n *Node) runLineage() (stop func(context.Context)) {
 	}
 }
 
-// progress is lineage.Config.Progress. A node without a directory makes no marks, because it would lose them.
+// progress is lineage.Config.Progress.
 func (rs *replicaSet) progress() (sum uint64) {
-	if rs.dir.Volatile {
-		return 0
-	}
 	for _, r := range rs.all().byID {
 		if g := r.live.Load(); g != nil {
 			s := g.EngineStatus()

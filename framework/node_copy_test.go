@@ -2,6 +2,7 @@ package framework_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -10,10 +11,12 @@ import (
 
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // image copies the directory of a node, which is stopped for that, and lets its groups go on.
 func (r *rollRig) image(i int) (dir string) {
+	r.expectWell() // the node has started all its replicas
 	dir = r.t.TempDir() + "/image"
 	r.restart(i, func() {
 		if err := errors.Join(os.CopyFS(dir, os.DirFS(r.nodes[i].dir)), os.Chmod(dir, 0o700)); err != nil {
@@ -58,9 +61,11 @@ func (r *rollRig) expectWell() {
 func (r *rollRig) expectClosed(n *rigNode, groups ...string) {
 	r.t.Helper()
 	for _, group := range groups {
-		r.eventually("the replica of "+group+" is closed", func() bool {
-			s, _ := n.LocalStatus(group)
-			return strings.Contains(s.Err, service.OldCopy)
+		eventually.NoError(r.t, "the replica of "+group+" is closed", func() error {
+			if s, err := n.LocalStatus(group); !strings.Contains(s.Err, service.OldCopy) {
+				return fmt.Errorf("it is %s (%q, %v), and the node has %+v", s.Role, s.Err, err, n.Self().Copy)
+			}
+			return nil
 		})
 	}
 	problems := r.problems(n)

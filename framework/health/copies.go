@@ -12,14 +12,15 @@ func copyProblems(node string, info *service.NodeInfo) (found []service.Problem)
 	}
 	add := func(name, text string) {
 		found = append(found, service.Problem{
-			Name: name, Severity: service.Warning, Node: node, Text: "node " + node + " " + text + seeCopies, Command: "diarchy node accept --help",
+			Name: name, Severity: service.Warning, Node: node, Text: "node " + node + " " + text + seeCopies, Command: "diarchy members",
 		})
 	}
 	replace := groupCommand("replace", "GROUP", node, node)
 	switch {
 	case c.Refused:
 		add("old-copy", "runs on "+service.OldCopy+", such as an image that was put back: "+c.Proof+". Its replicas stay closed. "+
-			"If the original still exists, stop this one and start that. Otherwise '"+replace+"' gives each replica the others' data")
+			"If another directory has that state, start the node on that one. Otherwise '"+replace+"' gives each replica the others' data; "+
+			"a group that has lost its quorum needs 'diarchy group recover' or 'diarchy node accept'")
 	case c.Proof != "":
 		add("old-copy", "still has replicas from "+service.OldCopy+", which stay closed: '"+replace+"' gives each the others' data")
 	}
@@ -28,7 +29,6 @@ func copyProblems(node string, info *service.NodeInfo) (found []service.Problem)
 	}
 	if c.Unsaved != "" && len(info.Short) == 0 { // a full disk has its own problem
 		add("copy-unguarded", "cannot store the marks by which a copy of it is noticed: "+c.Unsaved)
-		found[len(found)-1].Command = "diarchy members"
 	}
 	return found
 }

@@ -229,7 +229,7 @@ func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
 	case strings.Contains(r.Err, LostCommands):
 		mention(p, "; '%s' gives them up for a new copy from the others", replace)
 	case strings.Contains(r.Err, service.OldCopy):
-		mention(p, "; if the original of the node is gone for good, '%s' gives the replica the others' data", replace)
+		mention(p, "; if no other directory has the node's later state, '%s' gives the replica the others' data", replace)
 	default:
 		advise(p, "; '%s' replaces it with a new copy from the others", replace)
 	}

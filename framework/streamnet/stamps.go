@@ -71,11 +71,11 @@ func (s *Net) asksForTwin(h hello) bool {
 	return h.stamped && h.to == s.c.Self && h.name == s.c.Name && s.vetter.Load() != nil
 }
 
-// welcomeTwin answers before it judges, because this node may then end.
+// welcomeTwin judges before it answers, so that the caller learns if this node has yielded.
 func (s *Net) welcomeTwin(conn, raw net.Conn, h hello) error {
+	s.checkStamp(h, raw)
 	if _, err := conn.Write(s.welcomeFor(h)); err != nil {
 		return err
 	}
-	s.checkStamp(h, raw)
 	return errRefused // nothing else is sent on this connection
 }

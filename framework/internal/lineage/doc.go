@@ -3,8 +3,8 @@
 // Consensus counts on a node never forgetting a vote or an entry. A virtual machine that is cloned, or put back
 // to an image, has the node's id and has forgotten both. Its own disk cannot tell, so the other nodes do:
 //
-//  1. While its replicas change, a node makes a new mark every tick: the random id of its start, and a count.
-//     It syncs the mark as part of its past, and only then shows that past to others.
+//  1. A node makes a new mark every tick while its replicas change, and more rarely otherwise: the random id of
+//     its start, and a count. It syncs the mark as part of its past, and only then shows that past to others.
 //  2. Each other node keeps the newest mark that it was shown, and shows it back, in every handshake.
 //  3. A node that is shown a mark which its own past lacks is a copy. It notes that on its disk, and its replicas
 //     stay closed until an operator has chosen this directory.
@@ -16,7 +16,7 @@
 // also stops a copy that runs an earlier release. But it notes nothing: what it was shown may have been sent by
 // a process that has ended since.
 //
-// Two processes that run with one id are twins. They show each other their stamps, and one of them ends.
+// Two processes that run with one id are twins. They show each other their stamps, and the one that is behind ends.
 //
 // The package knows no replica, file or connection. Read past.go first, then record.go, which has what an operator
 // can change. keeper.go judges what other nodes show, run.go makes the marks, and twins.go decides between twins.

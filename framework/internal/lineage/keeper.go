@@ -21,6 +21,8 @@ type Config struct {
 	Now  func() time.Time
 	// Save replaces the record on the disk, durably.
 	Save func(Record) error
+	// Volatile: the node has no disk. It makes no marks, because it would lose them.
+	Volatile bool
 	// Active reports whether the node has reached level.Lineage. Until then it makes no mark.
 	Active func() bool
 	// Progress returns a number that changes whenever a replica votes or stores an entry.
@@ -45,26 +47,25 @@ type Config struct {
 //   - record.Past changes only under the mutex "saving", and the maps and the Refusal of a record are replaced, never changed;
 //   - every channel that MayOpen has returned before a refusal is closed.
 type Keeper struct {
-	cfg     Config
-	start   uint64
-	refused chan struct{} // buffers one signal for Run
+	cfg   Config
+	start uint64
+	wake  chan struct{} // buffers one signal for Run
 
 	saving sync.Mutex
 	saved  Record
 
-	mu      sync.Mutex
-	began   time.Time
-	record  Record
-	closing chan struct{}            // closed and replaced at each refusal
-	told    map[engine.NodeID]uint64 // the count of this node that each other one has
-	calling map[engine.NodeID]bool   // a call of Tell is under way
+	mu        sync.Mutex
+	began     time.Time
+	record    Record
+	closing   chan struct{}            // closed and replaced at each refusal
+	witnessed Mark                     // the newest mark of this node that another is known to have, or else the newest at its start
+	told      map[engine.NodeID]uint64 // the count of this node that each other one has
+	calling   map[engine.NodeID]bool   // a call of Tell is under way
 	// unsaved is why the record could not be written since unsavedSince, or nil.
 	unsaved      error
 	unsavedSince time.Time
 	// conflicts has texts for service.CopyStatus, each with the time at which it was last true.
-	conflicts      map[string]time.Time
-	twinStamp      stamp
-	twinStampUntil time.Time
+	conflicts map[string]time.Time
 }
 
 // Limits of what other nodes can make a keeper remember.
@@ -83,7 +84,7 @@ var ErrReplicaClosed = errors.New("its node has it from " + service.OldCopy + ",
 // New returns a keeper without a record. Call Open before any other method.
 func New(c Config) *Keeper {
 	return &Keeper{
-		cfg: c, start: newStart(), refused: make(chan struct{}, 1), closing: make(chan struct{}),
+		cfg: c, start: newStart(), wake: make(chan struct{}, 1), closing: make(chan struct{}),
 		told: map[engine.NodeID]uint64{}, calling: map[engine.NodeID]bool{}, conflicts: map[string]time.Time{},
 	}
 }
@@ -93,6 +94,7 @@ func (k *Keeper) Open(stored Record) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.record, k.saved, k.began = stored, stored, k.cfg.Now()
+	k.witnessed = stored.Past.Newest()
 	return stored.CheckStart()
 }
 
@@ -101,7 +103,7 @@ func (k *Keeper) Active() bool { return k.cfg.Active() }
 
 // stamp needs the mutex "mu".
 func (k *Keeper) stamp(yours Mark) stamp {
-	return stamp{start: k.start, began: k.began.UnixNano(), refused: k.record.isRefused(), yours: yours, past: k.record.Past}
+	return stamp{start: k.start, began: k.began.UnixNano(), standing: k.record.standing(), yours: yours, past: k.record.Past}
 }
 
 // Show returns the stamp for another node.
@@ -131,7 +133,7 @@ func (k *Keeper) Check(from engine.NodeID, shown []byte) error {
 		return errors.New("each of the two nodes has seen a state of the other that it lacks")
 	case ownLacks:
 		k.refuse(Refusal{Proof: "node " + name + " has seen a later state of this node", Count: theirs.yours.Count})
-	case theyLack, theirs.refused:
+	case theyLack, theirs.standing != sound:
 		return errors.New("node " + name + " runs on " + service.OldCopy)
 	default:
 		k.keep(from, theirs)
@@ -148,6 +150,9 @@ func (k *Keeper) keep(from engine.NodeID, theirs stamp) {
 		return
 	}
 	k.told[from] = theirs.yours.Count
+	if theirs.yours.Count > k.witnessed.Count {
+		k.witnessed = theirs.yours
+	}
 	if newest := theirs.past.Newest(); newest.Count > k.record.Others[from].Count {
 		others := map[engine.NodeID]Mark{}
 		maps.Copy(others, k.record.Others)
@@ -170,7 +175,7 @@ func (k *Keeper) refuse(found Refusal) {
 		return
 	}
 	k.record.Refusal = &found
-	notify.Poke(k.refused)
+	notify.Poke(k.wake)
 }
 
 // noteConflict needs the mutex "mu".

@@ -35,7 +35,7 @@ func TestAPastHasItsOwnMarksAndNoneOfACopy(t *testing.T) {
 			}
 		}
 	}
-	full := stamp{start: 1, began: -2, refused: true, yours: Mark{3, 4}, past: p}
+	full := stamp{start: 1, began: -2, standing: refused, yours: Mark{3, 4}, past: p}
 	b := full.encode()
 	if got, err := decodeStamp(b); err != nil || !reflect.DeepEqual(got, full) || len(b) > 576 {
 		t.Errorf("a stamp of %d bytes is read as %v (%v)", len(b), got, err)
@@ -86,6 +86,8 @@ func TestReplicasOfACopyOpenOneByOne(t *testing.T) {
 	expect("the catalogue is back", false, old, replaced, later)
 	r = found
 	expect("the first record", true)
+	r = r.settled(Places{}, now)
+	expect("all have moved away", false, old, replaced, unknown, later)
 }
 
 func FuzzStamp(f *testing.F) {
@@ -252,19 +254,18 @@ func TestAStampThatIsOvertakenPasses(t *testing.T) {
 	})
 }
 
-func TestIdleAndLoneNodesWriteNothing(t *testing.T) {
+func TestIdleNodesWriteSeldomAndLoneOnesNever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := startProcess(t, "a", Record{}), startProcess(t, "b", Record{})
-		a.work(10)
+		a.work(2 * idleTicks)
 		if _, writes := a.image(); writes > 0 {
 			t.Errorf("a lone node has written %d times", writes)
 		}
 		a.work(3, b)
-		time.Sleep(3 * time.Second)
-		_, before := a.image()
-		time.Sleep(time.Hour)
-		if _, after := a.image(); before == 0 || after != before {
-			t.Errorf("an idle node has written %d times, and then %d", before, after)
+		before, _ := a.image()
+		time.Sleep(6 * idleTicks * time.Second)
+		if after, _ := a.image(); after.Past.Newest().Count != before.Past.Newest().Count+6 {
+			t.Errorf("an idle node has gone from %v to %v", before.Past, after.Past)
 		}
 	})
 }
@@ -281,7 +282,12 @@ func TestAStrayNodeOfAClonedClusterClosesNothing(t *testing.T) {
 		imageB, _ := b.image()
 		stray := startProcess(t, "b", imageB)
 		goOn(startProcess(t, "a", imageA), stray)
-		goOn(a, b)
+		time.Sleep(idleTicks * time.Second) // the real cluster takes no command
+		b.CheckTwin("there", stray.ShowTwin())
+		stray.CheckTwin("here", b.ShowTwin())
+		if b.isRefused() || stray.isRefused() || len(b.Status().Conflicts) != 1 {
+			t.Errorf("the real node has %+v, and its double %+v", b.Status(), stray.Status())
+		}
 		if own, others := meet(stray, a); own == nil || others == nil || a.isRefused() || len(a.Status().Conflicts) != 1 {
 			t.Errorf("the stray node says %v, and the real one %v, with %+v", own, others, a.Status())
 		}
@@ -305,7 +311,11 @@ func TestOfTwoTwinsOneEnds(t *testing.T) {
 			clone.work(9, stranger)
 			_, _ = meet(clone, witness)
 		}, cloneEnds: true},
-		"one goes on between their calls": {during: func(_, clone, witness, _ *process) { clone.work(2, witness) }, cloneEnds: true},
+		"one goes on between their calls": {during: func(_, clone, witness, _ *process) { clone.work(2, witness) }},
+		"one has marked after a pause": {before: func(original, clone, witness, _ *process) {
+			clone.work(2, witness)
+			original.work(2)
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -325,7 +335,7 @@ func TestOfTwoTwinsOneEnds(t *testing.T) {
 				}
 				original.CheckTwin("there", clone.ShowTwin())
 				clone.CheckTwin("here", original.ShowTwin())
-				original.CheckTwin("there", fromClone)
+				original.CheckTwin("there", fromClone) // these have been on their way
 				clone.CheckTwin("here", fromOriginal)
 
 				loser, winner := original, clone
@@ -333,10 +343,27 @@ func TestOfTwoTwinsOneEnds(t *testing.T) {
 					loser, winner = clone, original
 				}
 				noted, _ := loser.image()
-				if !loser.ended.Load() || winner.ended.Load() || noted.CheckStart() == nil || len(winner.Status().Conflicts) != 1 {
+				if !loser.ended.Load() || winner.ended.Load() || noted.CheckStart() == nil || len(winner.Status().Conflicts) == 0 {
 					t.Errorf("the original has ended: %v; the clone: %v; the loser has %+v", original.ended.Load(), clone.ended.Load(), noted.Refusal)
 				}
 			})
 		})
 	}
+}
+
+func TestTheOriginalOutlivesOneCloneAfterAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		original, witness := startProcess(t, "a", Record{}), startProcess(t, "b", Record{})
+		for round := range 3 {
+			original.work(2, witness)
+			image, _ := original.image()
+			original.work(2, witness)
+			clone := startProcess(t, "a", image)
+			original.CheckTwin("there", clone.ShowTwin())
+			clone.CheckTwin("here", original.ShowTwin())
+			if synctest.Wait(); original.ended.Load() || !clone.ended.Load() {
+				t.Fatalf("in round %d, the original has %+v, and the clone %+v", round, original.Status(), clone.Status())
+			}
+		}
+	})
 }

@@ -41,6 +41,16 @@ type Refusal struct {
 // isRefused reports whether the node takes part in no group.
 func (r Record) isRefused() bool { return r.Refusal != nil && !r.Refusal.Chosen }
 
+func (r Record) standing() standing {
+	switch {
+	case !r.isRefused():
+		return sound
+	case r.Refusal.Twin:
+		return ended
+	}
+	return refused
+}
+
 func (r Record) mayOpen(group engine.UUID) bool {
 	if r.Refusal == nil {
 		return true
@@ -51,11 +61,11 @@ func (r Record) mayOpen(group engine.UUID) bool {
 
 // CheckStart returns an error if the node must not start.
 func (r Record) CheckStart() error {
-	if !r.isRefused() || !r.Refusal.Twin {
+	if r.standing() != ended {
 		return nil
 	}
-	return engine.ErrConflict.Because("this data directory is a copy: %s. Give this node an empty directory and a name of its own. "+
-		"If the other one is lost for good, see \"A copy of a node\" in docs/troubleshooting.md", r.Refusal.Proof)
+	return engine.ErrConflict.Because("this data directory is a copy: %s. To add a node, give it another, empty directory and a name of its own. "+
+		"If this is the one that should run, see \"A copy of a node\" in docs/troubleshooting.md", r.Refusal.Proof)
 }
 
 // Accepted returns the record of a directory that an operator has chosen with all its replicas.
@@ -102,9 +112,10 @@ type Places struct {
 	Replacing bool
 }
 
-// settled returns the record after a look at the present catalogue.
+// settled returns the record after a look at the present catalogue. A node without replicas has forgotten no vote,
+// so it needs no operator.
 func (r Record) settled(p Places, now time.Time) Record {
-	if r.Refusal == nil || r.isRefused() && !p.Replacing {
+	if r.Refusal == nil || r.isRefused() && !p.Replacing && len(p.Groups) > 0 {
 		return r
 	}
 	replicas := map[engine.UUID]bool{}

@@ -10,6 +10,10 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 )
 
+// idleTicks is how often a node makes a mark while its replicas do not change. Without such marks, a quiet cluster would
+// look like an image of its own clone, and one stray node of that would close all its replicas.
+const idleTicks = 10
+
 // Run makes the marks, tells them to the witnesses, and keeps the disk up to date. When ctx ends it writes once more.
 func (k *Keeper) Run(ctx context.Context) {
 	tick := time.NewTicker(k.cfg.Tick)
@@ -17,16 +21,17 @@ func (k *Keeper) Run(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	var marked uint64 // the progress that the last mark covers
-	ended := false
+	markedAt, hasEnded := time.Now(), false
 	for ctx.Err() == nil {
 		select {
 		case <-tick.C:
-		case <-k.refused:
+		case <-k.wake:
 		case <-ctx.Done():
 		}
 		k.forgetGone()
 		progress := k.cfg.Progress()
-		marks := ctx.Err() == nil && progress != marked && k.mayMark()
+		due := progress != marked || time.Since(markedAt) >= idleTicks*k.cfg.Tick
+		marks := due && ctx.Err() == nil && k.mayMark()
 		err := k.save(func(r Record) Record {
 			if marks {
 				r.Past = r.Past.next(k.start)
@@ -34,11 +39,11 @@ func (k *Keeper) Run(ctx context.Context) {
 			return r
 		})
 		if err == nil && marks {
-			marked = progress
+			marked, markedAt = progress, time.Now()
 		}
 		k.noteSaved(err)
-		if err := k.current().CheckStart(); err != nil && !ended {
-			ended = true
+		if err := k.current().CheckStart(); err != nil && !hasEnded {
+			hasEnded = true
 			k.cfg.End(err)
 		}
 		for _, node := range k.toTell() {
@@ -66,7 +71,7 @@ func (k *Keeper) current() Record {
 // mayMark is false until another node has the newest mark. So a copy that reaches nobody cannot count past the
 // original, however long it runs and however often it starts. A node without others never writes.
 func (k *Keeper) mayMark() bool {
-	active := k.cfg.Active()
+	active := k.cfg.Active() && !k.cfg.Volatile
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	newest := k.record.Past.Newest().Count
@@ -137,6 +142,9 @@ func (k *Keeper) save(change func(Record) Record) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.record.Past = r.Past
+	if r.Past.Floor >= k.witnessed.Count && r.Past.Floor > 0 { // it has leapt, which no twin must make undone
+		k.witnessed = r.Past.Newest()
+	}
 	if k.record.Refusal == before.Refusal { // one that has come meanwhile stays
 		k.record.Refusal = r.Refusal
 	}

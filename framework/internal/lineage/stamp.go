@@ -6,14 +6,23 @@ import (
 )
 
 // A stamp is what one node shows another. Its bytes are big-endian integers of 64 bits: the fields in their order,
-// with 0 or 1 for "refused", and two integers for each mark.
+// with two for each mark.
 type stamp struct {
-	start   uint64 // of the sender's process
-	began   int64  // when that has started, in nanoseconds since 1970
-	refused bool   // the sender knows that it is a copy
-	yours   Mark   // the newest that the sender has of the receiver
-	past    Past
+	start    uint64 // of the sender's process
+	began    int64  // when that has started, in nanoseconds since 1970
+	standing standing
+	yours    Mark // the newest that the sender has of the receiver
+	past     Past
 }
+
+// standing is what a node knows of itself.
+type standing uint64
+
+const (
+	sound   standing = iota
+	refused          // it is a copy
+	ended            // it is a copy, and has yielded to a twin
+)
 
 const (
 	stampFixedWords = 6
@@ -23,11 +32,7 @@ const (
 var errStamp = errors.New("the node's past cannot be decoded")
 
 func (s stamp) encode() []byte {
-	var refused uint64
-	if s.refused {
-		refused = 1
-	}
-	words := []uint64{s.start, uint64(s.began), refused, s.yours.Start, s.yours.Count, s.past.Floor}
+	words := []uint64{s.start, uint64(s.began), uint64(s.standing), s.yours.Start, s.yours.Count, s.past.Floor}
 	for _, m := range s.past.Starts {
 		words = append(words, m.Start, m.Count)
 	}
@@ -48,7 +53,7 @@ func decodeStamp(b []byte) (stamp, error) {
 		return stamp{}, errStamp
 	}
 	word := func(i int) uint64 { return binary.BigEndian.Uint64(b[i*wordBytes:]) }
-	s := stamp{start: word(0), began: int64(word(1)), refused: word(2) != 0, yours: Mark{word(3), word(4)}, past: Past{Floor: word(5)}}
+	s := stamp{start: word(0), began: int64(word(1)), standing: standing(word(2)), yours: Mark{word(3), word(4)}, past: Past{Floor: word(5)}}
 	for i := stampFixedWords; i < len(b)/wordBytes; i += 2 {
 		s.past.Starts = append(s.past.Starts, Mark{word(i), word(i + 1)})
 	}

@@ -1,35 +1,36 @@
 package lineage
 
-import (
-	"cmp"
-	"time"
-)
-
-// outranks decides between twins. It is a total order, so of two stamps exactly one wins. A node that knows that it is
-// a copy loses. So does the one with fewer marks, which lacks one that the other has shown, or else the later start.
-func (s stamp) outranks(twin stamp) bool {
-	if s.refused != twin.refused {
-		return twin.refused
+// yieldsTo decides whether the node with this stamp ends for a twin. In the stamps of twins, "yours" is the sender's
+// own newest mark that another node has stored. A later one may be all that a process has done after a long pause.
+//
+// The twin's stamp may be seconds old, and yet never both yield. A mark that one lacks it lacks for ever, so only one
+// of the two can be behind the other, and one that has yielded makes no more marks and says so in its stamps.
+//
+// If each has a mark that the other lacks, neither yields: the number of marks does not tell a node from its
+// double in a cloned cluster. The other nodes know, and the one that they refuse yields then.
+func (s stamp) yieldsTo(twin stamp) bool {
+	lacks, twinLacks := !s.past.Has(twin.yours), !twin.past.Has(s.yours)
+	switch {
+	case twin.standing == ended:
+		return false
+	case s.standing != twin.standing:
+		return s.standing != sound
+	case lacks || twinLacks:
+		return !twinLacks
+	case s.began != twin.began:
+		return s.began > twin.began
 	}
-	return cmp.Or(cmp.Compare(s.past.Newest().Count, twin.past.Newest().Count), cmp.Compare(twin.began, s.began), cmp.Compare(s.start, twin.start)) > 0
+	return s.start > twin.start
 }
-
-// twinStampFor is longer than a handshake. Twins may call each other at the same time, and both must judge
-// the same two stamps in both calls. So a node keeps the one that it has shown to a twin for this long.
-const twinStampFor = 30 * time.Second
 
 // ShowTwin returns the stamp for a process that may have this node's id.
 func (k *Keeper) ShowTwin() []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if time.Now().After(k.twinStampUntil) {
-		k.twinStamp = k.stamp(Mark{})
-	}
-	k.twinStampUntil = time.Now().Add(twinStampFor)
-	return k.twinStamp.encode()
+	return k.stamp(k.witnessed).encode()
 }
 
-// CheckTwin takes the stamp of a process on a host that has answered to this node's id. Call it after ShowTwin.
+// CheckTwin takes the stamp of a process on a host that has answered to this node's id.
 func (k *Keeper) CheckTwin(host string, shown []byte) {
 	twin, err := decodeStamp(shown)
 	if err != nil || len(shown) == 0 || twin.start == k.start { // the last is this process, at another of its addresses
@@ -37,11 +38,13 @@ func (k *Keeper) CheckTwin(host string, shown []byte) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	switch own, count := k.twinStamp, twin.past.Newest().Count; {
-	case count == 0 && own.past.Newest().Count == 0: // below level.Lineage, nothing tells which one has served
-	case own.outranks(twin):
-		k.noteConflict("has met a copy of itself on " + host + ", which then had to end: delete that one's data directory")
+	switch own := k.stamp(k.witnessed); {
+	case twin.yours.Count == 0 && own.yours.Count == 0: // below level.Lineage, nothing tells which one has served
+	case own.yieldsTo(twin):
+		k.refuse(Refusal{Proof: "the node was already running on " + host, Twin: true, Count: twin.past.Newest().Count})
+	case twin.yieldsTo(own):
+		k.noteConflict("has met a copy of itself on " + host + ", which has ended and does not start again")
 	default:
-		k.refuse(Refusal{Proof: "the node was already running on " + host, Twin: true, Count: count})
+		k.noteConflict("has met a process with its id on " + host + ", and each has a state that the other lacks: stop the one that is a copy")
 	}
 }
