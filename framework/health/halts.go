@@ -13,12 +13,15 @@ import (
 // come to the command.
 //
 // Only a leader answers, but any member may have led. One that is silent proves nothing, and one that has restarted
-// has forgotten what it answered. If the crash blames no node, it would have happened anywhere and at any time. Then
-// it is enough that the command's proposer has not answered it, or that all members are halted at it. If the crash
-// blames a node, another may have executed the command, or the same one earlier. Then both are needed, and no member
-// may have forgotten.
+// has forgotten what it answered. What is enough depends on what the crash blames:
+//
+//	the command   it would have crashed anywhere and at any time: its proposer has not answered it, or all members are halted at it
+//	nothing       its proposer has not answered it
+//	a node        another may have executed it, or the same one earlier: both, and no member has forgotten
+//
+// A backup that does not load may always be the node's fault.
 func SkipRisk(at *service.HaltedCommand, members []service.ReplicaStatus) (why string, mayPass bool) {
-	var unanswered, blamesNode bool
+	var unanswered, unexplained, blamesNode bool
 	var elsewhere, restarted *service.ReplicaStatus
 	for i, m := range members {
 		switch h := m.Machine.Halted; {
@@ -31,14 +34,15 @@ func SkipRisk(at *service.HaltedCommand, members []service.ReplicaStatus) (why s
 		case h.ByNewBuild:
 			return fmt.Sprintf("the former build on node %s may have executed it", m.Name), false
 		default:
-			unanswered, blamesNode = unanswered || h.Unanswered, blamesNode || h.NodeFault != ""
+			unanswered, unexplained = unanswered || h.Unanswered, unexplained || h.Unexplained
+			blamesNode = blamesNode || h.NodeFault != "" || h.Restore
 			if h.InReplay {
 				restarted = &members[i]
 			}
 		}
 	}
 	switch {
-	case !blamesNode && (unanswered || elsewhere == nil):
+	case !blamesNode && (unanswered || elsewhere == nil && !unexplained):
 		return "", false
 	case elsewhere != nil:
 		return fmt.Sprintf("the machine of node %s has not come to it, and may have executed it before a restart", elsewhere.Name), true
@@ -85,6 +89,9 @@ func (e *examination) checkHalted() {
 	case passed:
 		e.add(service.Warning, "halted-on-some", "", "%s kills the machine on some replicas but not on others: "+
 			"look for a difference between their nodes (memory, versions), not at the command", at.What())
+	case at.Restore && risk != "" && !mayPass:
+		e.addInstead(isSymptom, "halted", "the group executes nothing: its machine cannot load the backup of %s. The replicas try again "+
+			"by themselves. The restore may have been acknowledged, because %s: bring every member back, and look at the machine's error", at.What(), risk)
 	case at.Restore:
 		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine cannot load the backup of %s. "+
 			"The replicas try again by themselves", at.What()),

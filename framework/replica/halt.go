@@ -188,7 +188,7 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 		Incarnation:   a.cfg.Identity.Incarnation, Machine: a.opened.Version, Since: time.Now(),
 		Tried: a.poison.Decisions()[at].Decided, Notices: notices,
 	}
-	h.NodeFault = a.nodeFault(cause)
+	h.NodeFault, h.Unexplained = a.nodeFault(cause), a.opened.Process != nil && a.crashCause(cause) != fsm.ByException
 	h.Unanswered, h.InReplay = a.pastOf(at)
 	if a.audit.OnProbation() {
 		h.Newcomer = new(buildOf(&a.opened))

@@ -115,15 +115,20 @@ func (a *applier) retryIfDue() bool {
 	return true
 }
 
-// nodeFault returns the service.HaltedCommand.NodeFault for the error of a call into the machine.
-func (a *applier) nodeFault(failure error) string {
-	var cause fsm.CrashCause
+// crashCause returns what the error of a call into the machine names as its cause, or nothing.
+func (a *applier) crashCause(failure error) (cause fsm.CrashCause) {
 	if crash, ok := errors.AsType[*fsm.Crash](failure); ok {
-		cause = crash.Cause
-	} else if a.opened.Process == nil { // a plugin's error is only a text, or that of its connection
+		return crash.Cause
+	}
+	if a.opened.Process == nil { // a plugin's error is only a text, or that of its connection
 		if c := portion.CauseOf(failure); c != fsm.ByException {
-			cause = c
+			return c
 		}
 	}
-	return poison.NodeFault(cause, a.cfg.shortOf(service.Disk)())
+	return cause
+}
+
+// nodeFault returns the service.HaltedCommand.NodeFault for the error of a call into the machine.
+func (a *applier) nodeFault(failure error) string {
+	return poison.NodeFault(a.crashCause(failure), a.cfg.shortOf(service.Disk)())
 }

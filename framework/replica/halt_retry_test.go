@@ -225,3 +225,21 @@ func TestSkipOfWhatTheLeaderHasAcknowledgedIsRefused(t *testing.T) {
 		})
 	}
 }
+
+// A plugin that is killed in a replay says nothing against the command, whereas an exception does.
+func TestSkipOfWhatAPluginIsKilledAtInAReplayIsRefused(t *testing.T) {
+	for death, refused := range map[error]bool{errors.New("killed"): true, &fsm.Crash{Cause: fsm.ByException}: false} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, nil)
+			r.reopen("a")
+			r.commitTogether(3, r.session(1))()
+			r.dieOnThird(always, death)
+			r.reopen("a")
+			time.Sleep(time.Minute)
+			err := r.g.Resolve(t.Context(), service.Resolution{At: 3, Skip: true})
+			if refused != strings.Contains(fmt.Sprint(err), "may have been acknowledged") || !refused && err != nil {
+				t.Errorf("%v: %v", death, err)
+			}
+		})
+	}
+}

@@ -169,6 +169,7 @@ func (l *leader) awaitSuccessor(ctx context.Context, to engine.NodeID) (engine.N
 		case <-ctx.Done():
 		}
 		if p := v.judged(to); to != "" {
+			p.Name = l.cfg.NameOf(to)
 			return "", engine.ErrNotCaughtUp.Because("only a replica that is fit gets the leadership, and %s", health.Describe(&p))
 		}
 		return "", engine.ErrNotCaughtUp.Because("no other voter is fit to lead: see 'diarchy group status %s'", l.cfg.Identity.Name)

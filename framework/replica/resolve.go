@@ -76,7 +76,7 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 	}
 	defer release()
 	h, err := g.CheckResolution(r)
-	if err == nil && r.Skip {
+	if err == nil && (r.Skip || h.Restore) { // another machine refuses a restore that was not tried on it
 		err = g.checkLoss(ctx, h, r)
 	}
 	if err != nil {
@@ -162,7 +162,7 @@ func (g *Group) checkLoss(ctx context.Context, h *halt, r service.Resolution) er
 			return nil
 		case !mayPass || time.Now().After(end) || !notify.Sleep(ctx, leadEvery):
 			return engine.ErrConflict.Because("%s may have been acknowledged: %s. A skip would lose that write, and later commands could get "+
-				"other results than their senders have. Bring every member back, or accept that and repeat with --i-accept-loss; nothing was changed",
+				"other results than their senders have. Bring every member back, or accept that with --skip --i-accept-loss; nothing was changed",
 				h.What(), risk)
 		}
 	}

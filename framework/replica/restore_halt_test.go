@@ -102,3 +102,25 @@ func TestMachineHasRestored(t *testing.T) {
 		}
 	}
 }
+
+// The restore was acknowledged, and its backup does not load after a restart. An upgrade would refuse the restore too.
+func TestAcknowledgedRestoreIsNotCalledOffUnasked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, atLevel(level.Max))
+		r.mustAdd(1, service.Session{})
+		hash := r.stagedFrom(archiveOf(t, 5))
+		_, unblock := r.shared.block("snapshot", false) // so that the restart has to load the backup again
+		r.must(r.restore(t.Context(), hash))
+		r.close()
+		unblock()
+		r.shared.failRestores(errors.New("out of memory"))
+		r.open()
+		r.awaitHaltAtRestore()
+		for _, decision := range []service.Resolution{{At: 2, Skip: true}, {At: 2, Upgrade: "other"}} {
+			r.expectRefusal(r.g.Resolve(t.Context(), decision), engine.ErrConflict, "may have been acknowledged")
+		}
+		if r.must(r.g.Resolve(t.Context(), service.Resolution{At: 2, Skip: true, AcceptLoss: true})); r.sum() != 1 {
+			t.Errorf("the sum is %d", r.sum())
+		}
+	})
+}

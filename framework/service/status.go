@@ -157,6 +157,8 @@ type HaltedCommand struct {
 	// NodeFault is what the crash blames on the node: "disk or operating system", "memory" or "libraries". The replica
 	// then tries the command again by itself. It is "" if the crash blames the command, or nothing.
 	NodeFault string `json:"node_fault,omitempty"`
+	// Unexplained is true if the crash has named no cause, as when the process was killed. It may not happen every time.
+	Unexplained bool `json:"unexplained,omitempty"`
 	// Unanswered is true if this replica has proposed the command, and has told nobody of its effect.
 	Unanswered bool `json:"unanswered,omitempty"`
 	// InReplay is true if the command was in the replica's log when the replica started, and the halt came after that.
