@@ -121,7 +121,11 @@ func (s *shipper) findCourse(ctx context.Context, a *admission, leads bool) (*co
 		}
 	}
 	c.Line, c.tip, s.tag = best.Line, best.tip, best.Tag()
-	if (s.heard.Line == "" || s.heard.Line == s.tag) && c.hasLost(s.heard, a.marks()[c.name()]) {
+	had := s.heard
+	if s.hearsay && c.isEmpty() { // that leader may have had another place. If not, the mark tells of the loss
+		had = service.Archived{}
+	}
+	if (had.Line == "" || had.Line == s.tag) && c.hasLost(had, a.marks()[c.name()]) {
 		s.noteLoss(c.Line)
 	}
 	if err := s.mendProgram(ctx, c); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/app/backup"
+	"github.com/diarchy/diarchy/internal/testkit/memstore"
 )
 
 // anHour is one at the tests' pace.
@@ -90,5 +91,40 @@ func TestAVerificationLoadsWhatItHasPlayed(t *testing.T) {
 				t.Errorf("%+v, %v; expected %s", out, err, want)
 			}
 		}
+	})
+}
+
+// The followers get the new place first, and hear how far the leader has come in the old one.
+func TestNothingVanishesWhenTheNodesMoveToAnotherPlace(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		r.store = memstore.New()
+		leader := r.leader()
+		var follower *node
+		for _, n := range r.nodes {
+			if n != leader {
+				n.stop()
+				r.write(n, r.store)
+				follower = n
+			}
+		}
+		r.propose("a")
+		r.rest()
+		r.must(r.node().Transfer(r.ctx, "g", follower.Info.Name))
+		r.rest()
+		r.expectFault("")
+	})
+}
+
+func TestBackupsAreDeletedFromAPlaceThatHasNoLine(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		r.store = memstore.New()
+		for _, n := range r.nodes {
+			n.stop()
+			n.cutOff.Store(true)
+			r.write(n, r.store)
+		}
+		r.propose("a")
+		r.rest()
+		r.must(r.archive().MayDelete(r.ctx, r.node()))
 	})
 }

@@ -308,7 +308,7 @@ func (a Archive) MayDelete(ctx context.Context, c Cluster) error {
 		switch check := leader.ArchiveCheck; {
 		case len(kept) > 1, check != nil && check.Forked:
 			return fmt.Errorf("the continuous backup of group %s has forked: see 'diarchy backup choose --help'", g.Name)
-		case check == nil && leader.ArchiveLag != nil && leader.Archived == nil:
+		case len(kept) > 0 && check == nil && leader.ArchiveLag != nil && leader.Archived == nil:
 			return fmt.Errorf("the leader of group %s has not compared the continuous backup with its own past yet", g.Name)
 		}
 	}

@@ -35,8 +35,9 @@ type shipper struct {
 	// owesSignposts says that this replica has begun that line, and has not called putSignposts since.
 	owesSignposts bool
 	// heard is what a follower knows. behind is zero if the store had everything at the last look.
-	heard  service.Archived
-	behind replica.Behind
+	heard   service.Archived
+	hearsay bool // "heard" is from another node
+	behind  replica.Behind
 
 	// stateEnded gets the result of the state that is being shipped; nil if there is none.
 	stateEnded    chan error
@@ -172,7 +173,8 @@ func (s *shipper) follow(ctx context.Context) {
 	if !s.feed.Backlog(s.heard.Through, 0).Any || ctx.Err() != nil {
 		s.behind = replica.Behind{}
 	} else if a := s.feed.AskLeader(ctx); a != nil && a.Through > s.heard.Through {
-		s.heard, s.tag, s.behind, s.young = *a, a.Line, replica.Behind{}, false
+		s.heard, s.hearsay = *a, true
+		s.tag, s.behind, s.young = a.Line, replica.Behind{}, false
 		s.feed.Reach(service.LogPoint{Position: a.End, Number: a.Number, Time: a.Time})
 	} else if s.behind.Since = cmp.Or(s.behind.Since, time.Now()); a == nil && s.group.EngineStatus().Leader != "" {
 		told = new(s.behind)
@@ -207,6 +209,7 @@ func (s *shipper) noteShipped(c *course, rest replica.Backlog, began time.Time) 
 	if s.young = false; s.behind.Cause != "" && s.stateFailures.count == 0 {
 		s.Logger.Info("the continuous backup works again", "group", c.Name)
 	}
+	s.hearsay = false
 	s.heard = service.Archived{
 		Incarnation: c.Incarnation, Line: s.tag, End: c.end.Position, Number: c.end.Number, Time: c.end.Time, Through: c.end.Position,
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -315,14 +316,47 @@ func TestARestoreToAnEarlierTimeLeavesRemovedTokensOut(t *testing.T) {
 			}
 		}
 		expect("removed since: the access of leaked, renewed", 1)
+		var later []string
 		for _, key := range r.store.Keys("/groups/system_") {
 			var position, number uint64
 			var time int64
 			if n, _ := fmt.Sscanf(path.Base(key), "%d-%d-%d", &position, &number, &time); n == 3 && time > before.Time+10e9 {
-				r.store.Swap(key, nil)
+				later = append(later, key)
 			}
 		}
+		lost.Store = withoutKey{r.store, later}
 		expect("may be back", 3)
+		lost.Store = r.store
+		for _, key := range later {
+			r.store.Swap(key, nil)
+		}
+		expect("may be back", 3)
+	})
+}
+
+// withoutKey is a store that cannot decrypt some objects.
+type withoutKey struct {
+	archive.Store
+	locked []string
+}
+
+func (s withoutKey) Open(ctx context.Context, key string) (io.ReadCloser, error) {
+	if slices.Contains(s.locked, key) {
+		return nil, archive.ErrLocked
+	}
+	return s.Store.Open(ctx, key)
+}
+
+func TestARestoreOfTheCatalogueAloneLeavesNoGroupWaiting(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		m := backup.Moment{Archive: r.archive()}
+		r.image()
+		fresh := newRig(t, memstore.New(), testPace)
+		fresh.rest()
+		_, err := backup.RestoreUntil(r.ctx, fresh.node(), m, backup.RestoreOptions{Only: []string{service.SystemGroup}, TempDir: t.TempDir()})
+		r.must(err)
+		fresh.rest()
+		fresh.propose("a")
 	})
 }
 

@@ -269,8 +269,8 @@ func (r *restorer) ensure(ctx context.Context, from string, spec service.GroupSp
 		if err := r.deploy(ctx, from, spec); err != nil {
 			return err
 		}
-		spec.Nodes = nil // these nodes may not exist in this cluster
-		spec.ForRestore = true
+		spec.Nodes = nil                        // these nodes may not exist in this cluster
+		spec.ForRestore = !IsScratch(spec.Name) // no client knows such a group, and it is no problem
 		if _, err = r.CreateGroup(ctx, spec); err != nil && strings.HasPrefix(spec.Machine, "plugin:") {
 			err = fmt.Errorf("%w; if this node lacks the plugin, add it to the configuration of every node (docs/configuration.md, plugin) and restore again", err)
 		}
@@ -311,7 +311,8 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (number uint64
 // missing group.
 func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome {
 	r.deployMissing(ctx)
-	rep, err := r.load(ctx, service.SystemGroup, archive, true)
+	// With this, the new groups refuse commands until they are loaded. A restore of only some would leave the others so.
+	rep, err := r.load(ctx, service.SystemGroup, archive, len(r.Only) == 0)
 	if err != nil {
 		return failed(service.SystemGroup, fmt.Errorf("the access rules are not restored yet: %w", err))
 	}

@@ -29,7 +29,7 @@ func (r removals) String() string {
 		names = "left out, because they were removed since: the access of " + strings.Join(r.names, ", ")
 	}
 	if r.incomplete {
-		doubt = "the later list of access rules is missing, so tokens that were removed since may be back: see 'diarchy access list'"
+		doubt = "the later list of access rules cannot be read, so tokens that were removed since may be back: see 'diarchy access list'"
 	}
 	return joinSaid(names, doubt)
 }
@@ -55,6 +55,10 @@ func (p *past) removedSince(ctx context.Context) (r removals, _ error) {
 				continue
 			}
 			end, err = line.playCatalogue(ctx, service.Until{Number: &u.Reach.Number})
+		}
+		if errors.Is(err, archive.ErrLocked) { // the key was changed since, and the restore itself does not need the new one
+			r.incomplete = true
+			continue
 		}
 		if err != nil {
 			return r, err
