@@ -65,9 +65,13 @@ func (j *Joiner) Add(p Part, file io.Reader) error {
 		h.Last, j.at, j.begun = j.last, h.First, true
 		err = j.out.Begin(&h, r.Payload())
 	}
+	pastJoint, runsAhead := false, false
 	for err == nil {
 		var e engine.Entry
-		switch e, err = r.Next(); {
+		if e, err = r.Next(); err == nil && e.Position > j.joint.Position && !pastJoint {
+			pastJoint, runsAhead = true, timeline.RunsAhead(j.joint, &e)
+		}
+		switch {
 		case err != nil:
 		case e.Position <= j.joint.Position:
 			overlap.Add(&e)
@@ -78,7 +82,7 @@ func (j *Joiner) Add(p Part, file io.Reader) error {
 	if err != io.EOF {
 		return err
 	}
-	if joins && overlap.Judge(j.joint) == timeline.Differs {
+	if joins && !runsAhead && overlap.Judge(j.joint) == timeline.Differs {
 		return ErrOtherPast
 	}
 	j.executed = nil

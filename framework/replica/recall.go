@@ -44,9 +44,37 @@ func (f *Feed) Applied() service.LogPoint {
 
 // Recalls compares a point with this replica's past. The entries after the position "hint" are likely to tell.
 func (f *Feed) Recalls(ctx context.Context, p service.LogPoint, hint engine.Position) (Recall, error) {
-	switch now := f.Applied(); {
-	case p.Position > now.Position, p.Number > now.Number:
+	now := f.Applied()
+	if p.Position > now.Position || p.Number > now.Number {
 		return PastForeign, nil
+	}
+	verdict, err := f.compare(ctx, p, now, hint)
+	if err == nil && verdict == PastForeign && f.aheadTo(ctx, p) != 0 {
+		return PastOwn, nil
+	}
+	return verdict, err
+}
+
+var errFirstEntry = errors.New("the first entry is enough")
+
+// aheadTo returns the position of the entry after a point, if the point has that entry's time, and else 0.
+func (f *Feed) aheadTo(ctx context.Context, p service.LogPoint) (at engine.Position) {
+	look := func(e *engine.Entry) bool {
+		if timeline.RunsAhead(p, e) {
+			at = e.Position
+		}
+		return false
+	}
+	err := f.eachEntry(ctx, p.Position, f.Applied().Position, func(e *engine.Entry) error { look(e); return errFirstEntry })
+	if err == nil { // the applier may still wait at that entry
+		_, _ = f.group.consensus.scan(p.Position+1, look) // without the entry, nothing speaks for the point
+	}
+	return at
+}
+
+// compare is Recalls for a point that is not beyond the present one.
+func (f *Feed) compare(ctx context.Context, p, now service.LogPoint, hint engine.Position) (Recall, error) {
+	switch {
 	case p.Position == now.Position:
 		return timeline.From(now).Judge(p), nil
 	case p.Position == f.reached.Position && f.reached.Time == 0: // the leader that has told of it knew no more
@@ -74,7 +102,11 @@ func (f *Feed) Recalls(ctx context.Context, p service.LogPoint, hint engine.Posi
 		if _, compacted := errors.AsType[*engine.CompactedError](err); compacted {
 			continue
 		}
-		if verdict := t.Judge(p); err != nil || verdict != PastUnknown {
+		verdict := t.Judge(p)
+		if err == nil && verdict == PastForeign && f.aheadTo(ctx, from) > p.Position { // this start is later than it says
+			continue
+		}
+		if err != nil || verdict != PastUnknown {
 			return verdict, err
 		}
 	}

@@ -5,7 +5,8 @@
 // position stands for the whole past up to there, as a hash would. Unlike a hash, every release has recorded it.
 //
 // The applier departs from that rule in two ways, which Add allows for: a notice adds a nanosecond, and a restore may
-// set the time back to its entry's, or forward to its backup's.
+// set the time back to its entry's, or forward to its backup's. And a snapshot may have the time of
+// the entry after it: see RunsAhead.
 package timeline
 
 import (
@@ -73,4 +74,13 @@ func (t *Timeline) Judge(p service.LogPoint) Verdict {
 		return Differs
 	}
 	return Unknown
+}
+
+// RunsAhead reports whether a point has the time of the entry that follows it. A snapshot does if it is taken while
+// the applier waits at a control entry, as for the outcome of an upgrade. Judge then finds it too late, although
+// that entry's clock proves it to be of the same past.
+func RunsAhead(p service.LogPoint, next *engine.Entry) bool {
+	var h codec.Header
+	_, err := codec.DecodeEntry(next.Data, &h)
+	return err == nil && next.Kind == engine.KindControl && max(p.Time-h.Time, h.Time-p.Time) <= tolerance
 }
