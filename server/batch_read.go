@@ -1,8 +1,6 @@
 package server
 
 import (
-	"context"
-
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -56,7 +54,7 @@ func (r *run) ask(queries []service.ReadQuery, index []int, sure bool) {
 		for i := range asked {
 			asked[i].AnswerBytes = each
 		}
-		r.b.s.reads.QueryAsync(r.ctx, r.group, asked, func(i int, a service.Answer, err error) {
+		r.b.s.opt.reader.QueryAsync(r.ctx, r.group, asked, func(i int, a service.Answer, err error) {
 			if !sure && r.b.s.needsMoreRoom(r.group, each, err) {
 				r.b.askAgain(repeat{r, started[i], asked[i]})
 			} else {
@@ -103,25 +101,4 @@ func (b *batches) repeatReads() {
 		b.again = b.again[len(index):]
 	}
 	b.again = nil
-}
-
-// asyncReader returns the service itself if it can run many queries at once. Otherwise it returns
-// a wrapper that runs each query in a goroutine of its own.
-func asyncReader(s service.Service) service.AsyncReader {
-	if r, ok := s.(service.AsyncReader); ok {
-		return r
-	}
-	return singleReads{s}
-}
-
-// singleReads runs each query in a goroutine of its own.
-type singleReads struct{ s service.Service }
-
-func (r singleReads) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(i int, a service.Answer, err error)) {
-	for i := range queries {
-		go func() {
-			a, err := r.s.Query(ctx, group, queries[i])
-			done(i, a, err)
-		}()
-	}
 }

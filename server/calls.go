@@ -25,12 +25,10 @@ const (
 	callGlance = time.Second
 )
 
-var errNoCallers = engine.ErrUnsupported.Because("this node serves neither sessions with a timeout nor answers that come later")
-
 // openSession opens a session for the sender.
 func (s *Server) openSession(ctx context.Context, who sender, group string, id service.SessionID, ordered bool, timeout time.Duration) error {
-	if _, ok := s.svc.(service.Callers); !ok && timeout != 0 {
-		return errNoCallers
+	if _, err := s.opt.callers.get(); err != nil && timeout != 0 {
+		return err
 	}
 	o := service.SessionOptions{Ordered: ordered, Owner: who.owner, Timeout: timeout}
 	if !s.callers.open {
@@ -40,9 +38,9 @@ func (s *Server) openSession(ctx context.Context, who sender, group string, id s
 }
 
 func (s *Server) keepAlive(ctx context.Context, who sender, group string, id service.SessionID) error {
-	svc, ok := s.svc.(service.Callers)
-	if !ok {
-		return errNoCallers
+	svc, err := s.opt.callers.get()
+	if err != nil {
+		return err
 	}
 	return svc.KeepAlive(ctx, group, id, who.owner)
 }
@@ -50,9 +48,9 @@ func (s *Server) keepAlive(ctx context.Context, who sender, group string, id ser
 // awaitCalls returns the calls that end within the given time. Without room to wait, it still returns those that
 // have ended: the requests that fill the room may all be waiting for what this client does with its answer.
 func (s *Server) awaitCalls(ctx context.Context, group string, c service.Calls, wait time.Duration) ([]service.CallEnd, error) {
-	svc, ok := s.svc.(service.Callers)
-	if !ok {
-		return nil, errNoCallers
+	svc, err := s.opt.callers.get()
+	if err != nil {
+		return nil, err
 	}
 	if len(c.Numbers) == 0 || len(c.Numbers) > service.CallsMax {
 		return nil, engine.ErrInvalid.Because("%d calls: expected 1 to %d in one request", len(c.Numbers), service.CallsMax)
@@ -65,7 +63,7 @@ func (s *Server) awaitCalls(ctx context.Context, group string, c service.Calls, 
 	var ends []service.CallEnd
 	t := tabOf(ctx)
 	c.Client = t.owner
-	err := t.park()
+	err = t.park()
 	if err == nil {
 		ends, err = await(cmp.Or(wait, usualWait))
 	}
@@ -86,9 +84,9 @@ func (s *Server) awaitCalls(ctx context.Context, group string, c service.Calls, 
 }
 
 func (s *Server) giveUp(ctx context.Context, group string, c service.Calls) (service.CallEnd, error) {
-	svc, ok := s.svc.(service.Callers)
-	if !ok {
-		return service.CallEnd{}, errNoCallers
+	svc, err := s.opt.callers.get()
+	if err != nil {
+		return service.CallEnd{}, err
 	}
 	end, err := svc.GiveUp(ctx, group, c)
 	if err != nil {

@@ -3,8 +3,8 @@
 // page, see package page). docs/http-api.md describes the API.
 //
 // The server makes no decisions about groups: every request becomes a call of
-// service.Service. The package imports no engine, plugin host, gossip library or
-// client. For gossip and plugins it uses the interfaces in config.go.
+// service.Service, or of an optional interface (adapters.go). The package imports no engine, plugin host,
+// gossip library or client. For gossip and plugins it uses the interfaces in config.go.
 //
 // Read config.go first, then server.go (the port and its limits), routes.go (routes and
 // the permissions they need), rpc.go (the gRPC service) and batch.go (the data path).

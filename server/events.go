@@ -18,9 +18,9 @@ import (
 // asks for a page only when the one before has been sent, so a client that does not read holds one page.
 // It ends when send fails, the client leaves or loses its rights, or the server stops.
 func (s *Server) followEvents(ctx context.Context, group string, q service.EventQuery, send func(service.EventPage) error) error {
-	source, ok := s.svc.(service.EventSource)
-	if !ok {
-		return engine.ErrUnsupported.Because("this node does not serve events")
+	source, err := s.opt.events.get()
+	if err != nil {
+		return err
 	}
 	if len(q.Topic) > fsm.TopicBytesMax {
 		return engine.ErrInvalid.Because("the topic has %d bytes, and no event's topic has more than %d", len(q.Topic), fsm.TopicBytesMax)

@@ -42,9 +42,9 @@ func (s *Server) readyz(q service.Question) func(http.ResponseWriter, *request) 
 }
 
 func (s *Server) getHealth(w http.ResponseWriter, r *request) error {
-	judge, ok := s.svc.(service.Health)
-	if !ok {
-		return engine.ErrUnsupported.Because("this service does not judge the health of its cluster")
+	judge, err := s.opt.health.get()
+	if err != nil {
+		return err
 	}
 	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return judge.ClusterHealth(ctx) })
 }
@@ -69,7 +69,7 @@ func (s *Server) unready(ctx context.Context, q service.Question) []string {
 		return []string{"the node is stopping"}
 	}
 	var out []string
-	if judge, ok := s.svc.(service.Health); ok {
+	if judge, err := s.opt.health.get(); err == nil {
 		ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 		defer cancel()
 		out = judge.Unready(ctx, q)

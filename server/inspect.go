@@ -24,13 +24,11 @@ const (
 // outputNeeds is the right to a plugin's output. No backup contains that, and it may quote the plugin's environment.
 var outputNeeds = need{admin, groupData}
 
-var errNoInspector = engine.ErrUnsupported.Because("this node cannot look into machines")
-
 func (s *Server) state(ctx context.Context, group string, q service.StateQuery) (service.State, error) {
-	inspector, ok := s.svc.(service.Inspector)
+	inspector, err := s.opt.inspector.get()
 	switch {
-	case !ok:
-		return service.State{}, errNoInspector
+	case err != nil:
+		return service.State{}, err
 	case len(q.Path) > statePathBytesMax:
 		return service.State{}, engine.ErrInvalid.Because("a path has at most %d bytes", statePathBytesMax)
 	}
@@ -48,10 +46,10 @@ func (s *Server) getState(w http.ResponseWriter, r *request) error {
 }
 
 func (s *Server) selection(ctx context.Context, group string, q service.SelectQuery) (service.Selection, error) {
-	selector, ok := s.svc.(service.Selector)
+	selector, err := s.opt.selector.get()
 	switch {
-	case !ok:
-		return service.Selection{}, errNoInspector
+	case err != nil:
+		return service.Selection{}, err
 	case !utf8.ValidString(q.Statement): // the way to the leader would change it
 		return service.Selection{}, engine.ErrInvalid.Because("the statement is not UTF-8")
 	}
@@ -85,9 +83,9 @@ func (s *Server) getActivity(w http.ResponseWriter, r *request) error {
 			return err
 		}
 	}
-	inspector, ok := s.svc.(service.Inspector)
-	if !ok {
-		return errNoInspector
+	inspector, err := s.opt.inspector.get()
+	if err != nil {
+		return err
 	}
 	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return inspector.Activity(ctx, r.group, q) })
 }

@@ -20,10 +20,8 @@ func (s *Server) messageBytesMax() int { return s.cfg.CommandBytesMax + 1<<20 }
 // own limit, if this node knows that limit. The node's limit is usually higher, and would
 // let each connection occupy more memory.
 func (s *Server) bodyBytesMax(group string) int {
-	if l, ok := s.svc.(interface{ CommandBytes(group string) int }); ok {
-		if n := l.CommandBytes(group); n > 0 {
-			return min(n, s.cfg.CommandBytesMax)
-		}
+	if n := s.opt.commandLimits.CommandBytes(group); n > 0 {
+		return min(n, s.cfg.CommandBytesMax)
 	}
 	return s.cfg.CommandBytesMax
 }

@@ -4,17 +4,16 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
 // playPath needs the right to administer the cluster, because an export may name any machine of the node.
 const playPath = "/v1/groups/{group}/play"
 
-func (s *Server) postPlay(w http.ResponseWriter, r *request) (err error) {
-	p, ok := s.svc.(service.Player)
-	if !ok {
-		return engine.ErrUnsupported.Because("this node cannot play exports")
+func (s *Server) postPlay(w http.ResponseWriter, r *request) error {
+	p, err := s.opt.player.get()
+	if err != nil {
+		return err
 	}
 	var until service.Until
 	if r.query.Has("until") {

@@ -3,7 +3,6 @@ package server
 import (
 	"net/http"
 
-	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"google.golang.org/protobuf/types/known/structpb"
 )
@@ -13,9 +12,9 @@ const programsPath = "/v1/groups/{group}/programs"
 // onPrograms makes a route of a function that needs a service.Deployer.
 func (s *Server) onPrograms(serve func(service.Deployer, http.ResponseWriter, *request) error) func(http.ResponseWriter, *request) error {
 	return func(w http.ResponseWriter, r *request) error {
-		d, ok := s.svc.(service.Deployer)
-		if !ok {
-			return engine.ErrUnsupported.Because("this node has no deployed programs")
+		d, err := s.opt.deployer.get()
+		if err != nil {
+			return err
 		}
 		ctx, cancel := s.waitContext(r.Context(), waitMax)
 		defer cancel()

@@ -86,7 +86,7 @@ func (s *Server) rpcHandlers() map[string]http.Handler {
 	reflector := grpcreflect.NewStaticReflector(pb.DiarchyName, "grpc.health.v1.Health")
 	out := map[string]http.Handler{healthPrefix: s.healthHandler(limit)}
 	add := func(prefix string, h http.Handler) { out[prefix] = h }
-	add(pb.NewDiarchyHandler(&rpc{s: s, svc: s.svc}, limit))
+	add(pb.NewDiarchyHandler(&rpc{s: s, svc: s.svc, opt: &s.opt}, limit))
 	add(grpcreflect.NewHandlerV1(reflector, limit))
 	add(grpcreflect.NewHandlerV1Alpha(reflector, limit))
 	return out
@@ -98,6 +98,7 @@ func (s *Server) rpcHandlers() map[string]http.Handler {
 type rpc struct {
 	s   *Server
 	svc service.Service
+	opt *adapters
 }
 
 // limitCall sets the time limit of a call that is not a stream. The client's deadline counts, if it has one.
@@ -200,7 +201,7 @@ func (p *rpc) WaitIndex(ctx context.Context, m *pb.WaitIndexRequest) (*pb.WaitIn
 	}
 	ctx, cancel := p.s.waitContext(ctx, cmp.Or(time.Duration(m.TimeoutMs)*time.Millisecond, usualWait))
 	defer cancel()
-	now, err := p.s.follow.WaitAfter(ctx, m.Group, after)
+	now, err := p.opt.follower.WaitAfter(ctx, m.Group, after)
 	return &pb.WaitIndexResponse{Number: now.Number, History: now.History[:]}, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 }
 

@@ -9,9 +9,9 @@ import (
 )
 
 func (p *rpc) ListAccess(context.Context, *pb.ListAccessRequest) (*pb.ListAccessResponse, error) {
-	access, err := serviceAs[service.Access](p, "keep access rules")
+	access, err := p.opt.access.get()
 	if err != nil {
-		return nil, err
+		return nil, toConnect(err)
 	}
 	list, _ := access.AccessRules()
 	return &pb.ListAccessResponse{Access: each(list, func(g service.Grant) *pb.Access {
@@ -26,9 +26,9 @@ func (p *rpc) ListAccess(context.Context, *pb.ListAccessRequest) (*pb.ListAccess
 var errNoTokenFile = engine.ErrInvalid.Because("this node has no client.token_file, so everybody may do everything, and rules would have no effect: set it on every node first")
 
 func (p *rpc) SetAccess(ctx context.Context, m *pb.SetAccessRequest) (*pb.SetAccessResponse, error) {
-	access, err := serviceAs[service.Access](p, "keep access rules")
+	access, err := p.opt.access.get()
 	if err != nil {
-		return nil, err
+		return nil, toConnect(err)
 	}
 	if p.s.callers.open {
 		return nil, toConnect(errNoTokenFile)
@@ -44,9 +44,9 @@ func (p *rpc) SetAccess(ctx context.Context, m *pb.SetAccessRequest) (*pb.SetAcc
 }
 
 func (p *rpc) RemoveAccess(ctx context.Context, m *pb.RemoveAccessRequest) (*pb.RemoveAccessResponse, error) {
-	access, err := serviceAs[service.Access](p, "keep access rules")
+	access, err := p.opt.access.get()
 	if err != nil {
-		return nil, err
+		return nil, toConnect(err)
 	}
 	return &pb.RemoveAccessResponse{}, toConnect(access.RemoveAccess(ctx, m.Name))
 }

@@ -77,9 +77,9 @@ func (p *rpc) Rebuild(ctx context.Context, m *pb.RebuildRequest) (*pb.RebuildRes
 }
 
 func (p *rpc) Accept(ctx context.Context, m *pb.AcceptRequest) (*pb.AcceptResponse, error) {
-	a, ok := p.svc.(service.Accepter)
-	if !ok {
-		return nil, toConnect(engine.ErrUnsupported.Because("this node cannot accept a group's state"))
+	a, err := p.opt.accepter.get()
+	if err != nil {
+		return nil, toConnect(err)
 	}
 	return &pb.AcceptResponse{}, toConnect(a.Accept(ctx, m.Group))
 }
@@ -102,9 +102,9 @@ func (p *rpc) SaveSnapshot(ctx context.Context, m *pb.SaveSnapshotRequest, out *
 }
 
 func (p *rpc) Export(ctx context.Context, m *pb.ExportRequest, out *connect.ServerStream[pb.SaveSnapshotResponse]) error {
-	e, err := serviceAs[service.Exporter](p, "export groups")
+	e, err := p.opt.exporter.get()
 	if err != nil {
-		return err
+		return toConnect(err)
 	}
 	return sendFile(ctx, e.Export, m.Group, out)
 }
@@ -128,7 +128,7 @@ func (p *rpc) RestoreSnapshot(ctx context.Context, in *connect.ClientStream[pb.R
 	if err != nil {
 		return nil, toConnect(engine.ErrInvalid.Because("the backup did not arrive: %s; nothing was restored", err))
 	}
-	rep, err := restore(ctx, p.svc, group, r, o)
+	rep, err := p.opt.restorer.Restore(ctx, group, r, o)
 	return reportPB(rep), toConnect(err)
 }
 

@@ -4,24 +4,13 @@ import (
 	"context"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// serviceAs returns the service as the optional interface T. If the service does not
-// implement T, the error says what this node cannot do.
-func serviceAs[T any](p *rpc, what string) (T, error) {
-	s, ok := p.svc.(T)
-	if !ok {
-		return s, toConnect(engine.ErrUnsupported.Because("this node cannot %s", what))
-	}
-	return s, nil
-}
-
 func (p *rpc) ReleaseStatus(ctx context.Context, _ *pb.ReleaseStatusRequest) (*pb.ReleaseStatusResponse, error) {
-	releases, err := serviceAs[service.Releases](p, "tell the releases of nodes")
+	releases, err := p.opt.releaseStatus.get()
 	if err != nil {
-		return nil, err
+		return nil, toConnect(err)
 	}
 	s, err := releases.ReleaseStatus(ctx)
 	return &pb.ReleaseStatusResponse{
@@ -35,42 +24,42 @@ func (p *rpc) ReleaseStatus(ctx context.Context, _ *pb.ReleaseStatusRequest) (*p
 }
 
 func (p *rpc) FinishUpgrade(ctx context.Context, _ *pb.FinishUpgradeRequest) (*pb.FinishUpgradeResponse, error) {
-	releases, err := serviceAs[service.Releases](p, "finish an upgrade")
+	releases, err := p.opt.finishUpgrade.get()
 	if err != nil {
-		return nil, err
+		return nil, toConnect(err)
 	}
 	return &pb.FinishUpgradeResponse{}, toConnect(releases.FinishUpgrade(ctx))
 }
 
 func (p *rpc) DrainNode(ctx context.Context, m *pb.DrainNodeRequest) (*pb.DrainNodeResponse, error) {
-	drainer, err := serviceAs[service.Drainer](p, "drain nodes")
+	drainer, err := p.opt.drainer.get()
 	if err != nil {
-		return nil, err
+		return nil, toConnect(err)
 	}
 	r, err := drainer.DrainNode(ctx, service.DrainRequest{Node: m.Node, Shrink: m.Shrink, Cancel: m.Cancel})
 	return &pb.DrainNodeResponse{Group: r.Group, To: r.To, Left: uint32(r.Left), Done: r.Done}, toConnect(err)
 }
 
 func (p *rpc) PlaceLeader(ctx context.Context, m *pb.PlaceLeaderRequest) (*pb.PlaceLeaderResponse, error) {
-	placer, err := serviceAs[service.LeaderPlacer](p, "place leaders")
+	placer, err := p.opt.leaderPlacer.get()
 	if err != nil {
-		return nil, err
+		return nil, toConnect(err)
 	}
 	return &pb.PlaceLeaderResponse{}, toConnect(placer.PlaceLeader(ctx, m.Group, service.LeaderPlace{Node: m.Node, Zone: m.Zone}))
 }
 
 func (p *rpc) SetOnCrash(ctx context.Context, m *pb.SetOnCrashRequest) (*pb.SetOnCrashResponse, error) {
-	policies, err := serviceAs[service.CrashPolicies](p, "skip commands that crash")
+	policies, err := p.opt.crashPolicies.get()
 	if err != nil {
-		return nil, err
+		return nil, toConnect(err)
 	}
 	return &pb.SetOnCrashResponse{}, toConnect(policies.SetOnCrash(ctx, m.Group, service.OnCrash(m.OnCrash)))
 }
 
 func (p *rpc) SetQuota(ctx context.Context, m *pb.SetQuotaRequest) (*pb.SetQuotaResponse, error) {
-	quotas, err := serviceAs[service.Quotas](p, "set quotas")
+	quotas, err := p.opt.quotas.get()
 	if err != nil {
-		return nil, err
+		return nil, toConnect(err)
 	}
 	return &pb.SetQuotaResponse{}, toConnect(quotas.SetQuota(ctx, m.Group, m.Quota))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -16,16 +15,9 @@ func (p *rpc) TryUpgrade(ctx context.Context, m *pb.UpgradeRequest) (*pb.Upgrade
 	return p.upgradeMachine(ctx, m, true)
 }
 
-func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun bool) (_ *pb.UpgradeResponse, err error) {
-	var rep service.UpgradeReport
-	switch u, ok := p.svc.(service.Upgrader); {
-	case ok:
-		rep, err = u.UpgradeWith(ctx, m.Group, m.Machine, service.UpgradeOptions{DropFields: m.DropFields, DryRun: dryRun, Replay: m.Replay, AcceptFrom: m.AcceptFrom})
-	case dryRun, m.Replay:
-		err = engine.ErrUnsupported.Because("this node has no dry run of an upgrade, and no replay")
-	default:
-		rep, err = p.svc.Upgrade(ctx, m.Group, m.Machine)
-	}
+func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun bool) (*pb.UpgradeResponse, error) {
+	o := service.UpgradeOptions{DropFields: m.DropFields, DryRun: dryRun, Replay: m.Replay, AcceptFrom: m.AcceptFrom}
+	rep, err := p.opt.upgrader.UpgradeWith(ctx, m.Group, m.Machine, o)
 	if err != nil {
 		return nil, toConnect(err)
 	}
@@ -39,12 +31,7 @@ func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun b
 	return out, nil
 }
 
-func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (_ *pb.ResolveResponse, err error) {
+func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (*pb.ResolveResponse, error) {
 	r := service.Resolution{At: m.At, Skip: m.Skip, Upgrade: m.Upgrade, AcceptLoss: m.AcceptLoss}
-	if u, ok := p.svc.(service.Upgrader); ok {
-		err = u.ResolveDropping(ctx, m.Group, r, m.DropFields)
-	} else {
-		err = p.svc.Resolve(ctx, m.Group, r)
-	}
-	return &pb.ResolveResponse{}, toConnect(err)
+	return &pb.ResolveResponse{}, toConnect(p.opt.upgrader.ResolveDropping(ctx, m.Group, r, m.DropFields))
 }

@@ -29,8 +29,7 @@ import (
 type Server struct {
 	cfg          Config
 	svc          service.Service
-	reads        service.AsyncReader // svc, or a wrapper of it
-	follow       service.Follower    // likewise
+	opt          adapters // the optional interfaces of svc
 	metrics      *metrics
 	callers      callers
 	places       *places
@@ -69,7 +68,7 @@ func New(c Config) (*Server, error) {
 		return nil, fmt.Errorf("server metrics: %w", err)
 	}
 	s := &Server{
-		cfg: c, svc: c.Service, reads: asyncReader(c.Service), follow: follower(c.Service), metrics: m, pools: pools,
+		cfg: c, svc: c.Service, opt: adapt(c.Service), metrics: m, pools: pools,
 		guard:  newGuard(&c),
 		rpcErr: connect.NewErrorWriter(),
 	}
@@ -93,7 +92,7 @@ func New(c Config) (*Server, error) {
 	if s.auditLog != nil {
 		s.loops.Go(func() { s.auditLog.run(s.ctx) })
 	}
-	if rules, ok := c.Service.(service.Access); ok && !s.callers.open {
+	if rules, err := s.opt.access.get(); err == nil && !s.callers.open {
 		s.followRules(rules)
 	}
 	return s, nil

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -83,27 +82,12 @@ func (s *Server) putSnapshot(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	rep, err := restore(r.Context(), s.svc, r.group, r.Body, service.RestoreOptions{AnyVersion: anyVersion})
+	rep, err := s.opt.restorer.Restore(r.Context(), r.group, r.Body, service.RestoreOptions{AnyVersion: anyVersion})
 	if err != nil {
 		return err
 	}
 	writeJSON(w, http.StatusOK, rep)
 	return nil
-}
-
-// restore restores a backup. It calls the oldest method that can do so: a service that wraps a node
-// may have replaced that method. A service that is no Restorer does not check versions.
-func restore(ctx context.Context, svc service.Service, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
-	if s, ok := svc.(service.Restorer); ok && o.AnyVersion {
-		return s.Restore(ctx, group, r, o)
-	}
-	if !o.OnlyEmpty {
-		return svc.RestoreBackup(ctx, group, r)
-	}
-	if s, ok := svc.(service.EmptyRestorer); ok {
-		return s.RestoreEmpty(ctx, group, r)
-	}
-	return service.SnapshotReport{}, engine.ErrUnsupported.Because("this node cannot restore only groups without data")
 }
 
 // chunkWriter sends a backup in messages of chunkBytes each.

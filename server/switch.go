@@ -18,9 +18,9 @@ import (
 
 // switchEngine serves gRPC and the routes. A server that stops does not wait for the switch.
 func (s *Server) switchEngine(ctx context.Context, m *pb.SwitchEngineRequest, limit time.Duration) (service.SwitchReport, error) {
-	switcher, ok := s.svc.(service.Switcher)
-	if !ok {
-		return service.SwitchReport{}, engine.ErrUnsupported.Because("this node cannot switch engines")
+	switcher, err := s.opt.switcher.get()
+	if err != nil {
+		return service.SwitchReport{}, err
 	}
 	ctx, cancel := s.waitContext(ctx, limit)
 	defer cancel()

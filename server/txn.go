@@ -64,10 +64,7 @@ func (s *Server) postTxn(w http.ResponseWriter, r *request) error {
 
 // resultBytesOf returns a group's limits.result_bytes, or the default if this node does not know it.
 func (s *Server) resultBytesOf(group string) int {
-	var l service.Limits
-	if node, ok := s.svc.(interface{ ResultBytes(group string) int }); ok {
-		l.ResultBytes = node.ResultBytes(group)
-	}
+	l := service.Limits{ResultBytes: s.opt.resultLimits.ResultBytes(group)}
 	return l.WithDefaults().ResultBytes
 }
 
