@@ -19,18 +19,25 @@ import (
 )
 
 func groupCommand(io stdio) *cobra.Command {
-	return targetFlags(parent(&cobra.Command{
+	cmd := parent(&cobra.Command{
 		Use: "group", Short: "Inspect and manage groups (a group is one replicated state machine)",
 		Example: "  diarchy group list\n  diarchy group status orders",
-	},
-		groupListCommand(), groupStatusCommand(), groupStateCommand(), groupSelectCommand(), groupPeersCommand(), groupTailCommand(), groupEventsCommand(), groupCreateCommand(), groupDestroyCommand(),
+	})
+	section(cmd, "Look at a group",
+		groupListCommand(), groupStatusCommand(), groupPeersCommand(), groupStateCommand(), groupSelectCommand(),
+		groupTailCommand(), groupEventsCommand())
+	section(cmd, "Create and change a group",
+		groupCreateCommand(), groupDestroyCommand(), groupUpgradeCommand(), groupEngineCommand(), groupQuotaCommand(), groupOnCrashCommand())
+	section(cmd, "Save its state and history", snapshotCommand(io), groupExportCommand())
+	section(cmd, "Move replicas and leaders",
 		changeCommand("add-learner", pb.ChangeOp_CHANGE_OP_ADD_LEARNER, "Add a non-voting replica (a learner) on a node"),
 		changeCommand("promote", pb.ChangeOp_CHANGE_OP_PROMOTE, "Make a learner a voter, once it has caught up"),
 		changeCommand("demote", pb.ChangeOp_CHANGE_OP_DEMOTE, "Make a voter a learner"),
 		changeCommand("remove", pb.ChangeOp_CHANGE_OP_REMOVE, "Remove a node's replica from the group"),
-		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(), groupQuotaCommand(), groupOnCrashCommand(), groupEngineCommand(),
-		groupUpgradeCommand(), groupRebuildCommand(), groupAcceptCommand(), groupResolveCommand(), groupRecoverCommand(), groupExportCommand(), snapshotCommand(io),
-	))
+		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand())
+	section(cmd, "Repair a group, when 'diarchy status' says so",
+		groupRebuildCommand(), groupAcceptCommand(), groupResolveCommand(), groupRecoverCommand())
+	return targetFlags(cmd)
 }
 
 func groupListCommand() *cobra.Command {

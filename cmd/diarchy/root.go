@@ -129,13 +129,15 @@ func newRoot(io stdio) *cobra.Command {
 	})
 	root.PersistentFlags().StringP("output", "o", "table", "output format: table or json")
 	complete(root, "output", "table", "json")
-	root.AddCommand(
-		devCommand(io), agentCommand(io), validateCommand(io),
-		statusCommand(io), readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io), forceLeaveCommand(io),
-		nodeCommand(io), accessCommand(io), backupCommand(io), upgradeCommand(io), groupCommand(io), deployCommand(), proposeCommand(io), queryCommand(io), kvCommand(io), lockCommand(io), pluginCommand(io),
-		journalCommand(io), simCommand(io), compareCommand(io), tlsCommand(io), keygenCommand(io), keyringCommand(io), debugCommand(io), versionCommand(io), pluginServeCommand(io), lockGuardCommand(),
-	)
-	parent(root)
+	section(root, "Get started", devCommand(io), statusCommand(io), versionCommand(io))
+	section(root, "Use a cluster", kvCommand(io), lockCommand(io), proposeCommand(io), queryCommand(io))
+	section(root, "Write and ship a state machine", pluginCommand(io), deployCommand(), groupCommand(io))
+	section(root, "Run nodes",
+		agentCommand(io), validateCommand(io), readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io),
+		forceLeaveCommand(io), nodeCommand(io), backupCommand(io), upgradeCommand(io), debugCommand(io))
+	section(root, "Secure a cluster", accessCommand(io), tlsCommand(io), keygenCommand(io), keyringCommand(io))
+	section(root, "Study the engines", compareCommand(io), simCommand(io), journalCommand(io))
+	parent(root, pluginServeCommand(io), lockGuardCommand()) // hidden
 	wrap(root)
 	return root
 }
@@ -163,6 +165,15 @@ func parent(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 		return usagef("%s", message)
 	}
 	return cmd
+}
+
+// section adds subcommands to cmd. Its help lists them under a title that says who needs them.
+func section(cmd *cobra.Command, title string, children ...*cobra.Command) {
+	cmd.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+	for _, c := range children {
+		c.GroupID = title
+	}
+	cmd.AddCommand(children...)
 }
 
 // wrap checks --output for every command, and marks the errors that commands return as

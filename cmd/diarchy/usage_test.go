@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -17,6 +18,17 @@ func TestInvalidCommandLines(t *testing.T) {
 		var out, err bytes.Buffer
 		if code := run(strings.Fields(line), stdio{out: &out, err: &err}); code != exitUsage || !strings.Contains(err.String(), want) {
 			t.Errorf("%s: exit %d, %s", line, code, &err)
+		}
+	}
+}
+
+// Where the help has sections, a command outside them would be listed as "additional".
+func TestEveryCommandIsInASectionOfTheHelp(t *testing.T) {
+	root := newRoot(stdio{})
+	group, _, _ := root.Find([]string{"group"})
+	for _, c := range slices.Concat(root.Commands(), group.Commands()) {
+		if c.GroupID == "" && !c.Hidden {
+			t.Errorf("add '%s' with the function section", c.CommandPath())
 		}
 	}
 }
