@@ -109,8 +109,11 @@ test-typescript-sql: $(NPM_TOOLS) ## the part of that which needs Node 24.16; SQ
 	cd sdks/typescript && node --import tsx --test --test-reporter spec test/sql.test.ts
 	@$(call run-named,[A-Za-z0-9_]*SQL[A-Za-z0-9_]*_typescript,-count=1 -skip '$(SQL_SKIP)')
 
-nightly: ## all that .ci/run leaves out, with one summary; ONLY='./server ./framework/...' picks packages
+nightly: ## all that .ci/run leaves out; goes on where it last stopped; ONLY='./server ./framework/...' picks packages
 	@ONLY='$(ONLY)' .ci/nightly
+
+nightly-status: ## the last commit on which each of its stages passed
+	@ONLY= .ci/nightly status
 
 # Our own code on the path of every command. vsrengine takes longer than all these, so only test-race has it.
 CORE = ./server ./client ./framework/replica ./framework/peer ./framework/eras ./framework/streamnet

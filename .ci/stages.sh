@@ -18,7 +18,7 @@ stage() {
     result=FAILED
     failures+="the stage $name has FAILED; repeat it with: $2"$'\n'
   fi
-  times+=$(printf '%-16s %-6s %5d s' "$name" $result $((SECONDS - began)))$'\n'
+  times+=$(printf '%-18s %-6s %5d s' "$name" $result $((SECONDS - began)))$'\n'
   [ $result = passed ]
 }
 
