@@ -63,8 +63,9 @@ func (x experiment) usesSecondValue(i int, a aspect, where place) bool {
 	return where == placeB
 }
 
-// causesTimeout is the time limit for the search for causes, for each check.
-const causesTimeout = 20 * time.Second
+// experimentTimeout ends the search for causes if one experiment takes so long. The search as a whole has no time limit:
+// the number of its experiments is bounded, and a busy computer must find the same cause as an idle one.
+const experimentTimeout = 20 * time.Second
 
 // causesOf finds out why a check fails. It lets the processes differ in one aspect at a time.
 // The check fails on both lists of commands: "whole", and "list", which is its shortened
@@ -79,11 +80,13 @@ func (v *verifier) causesOf(ctx context.Context, c check, list, whole [][]byte) 
 	case c.needs != "" && c.name != randomBytes || c.name == "memory":
 		return nil // the report shows the check's promise, which explains enough
 	}
-	ctx, cancel := context.WithTimeout(ctx, causesTimeout)
-	defer cancel()
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
 	defer func() { v.processes.only = nil }()
 	tries := 3 // random values can be equal by chance
 	fails := func(aspect int, list [][]byte) bool {
+		limit := time.AfterFunc(experimentTimeout, giveUp)
+		defer limit.Stop()
 		v.processes.only = &experiment{aspect}
 		_, err := c.run(ctx, v, list)
 		return err != nil && ctx.Err() == nil && !errors.Is(err, fsmtest.ErrNoVerdict)
