@@ -20,32 +20,33 @@
 //
 // # Which package for what
 //
+// Most programs need only this package and some of the next nine.
+//
 // To write a state machine:
 //   - [github.com/diarchy/diarchy/fsm]: what a machine must provide, and helpers for typed
 //     commands and snapshots
-//   - [github.com/diarchy/diarchy/fsm/fsmtest]: tests that any machine must pass
+//   - [github.com/diarchy/diarchy/fsm/sqlite]: a machine whose state is a SQLite database
 //   - [github.com/diarchy/diarchy/fsm/kv]: a key-value machine, ready to use
 //   - [github.com/diarchy/diarchy/raftengine/raftfsm]: runs a machine written for hashicorp/raft
 //
-// To run a state machine in a process of its own, under 'diarchy agent':
+// To test it:
+//   - [github.com/diarchy/diarchy/fsm/fsmtest]: tests that any machine must pass
+//   - [github.com/diarchy/diarchy/framework/nodetest]: a cluster within a test
+//
+// To run it in a process of its own, under 'diarchy agent':
 //   - [github.com/diarchy/diarchy/plugins/sdk]: turns a machine into a plugin; 'diarchy plugin
 //     new' writes the whole project
 //   - [github.com/diarchy/diarchy/plugins/plugintest]: tests a plugin through the real protocol
-//   - [github.com/diarchy/diarchy/plugins/verify]: finds what makes replicas differ
-//   - [github.com/diarchy/diarchy/plugins]: starts and watches plugins
 //
 // To talk to a cluster from another program:
 //   - [github.com/diarchy/diarchy/client]: the Go client
-//   - [github.com/diarchy/diarchy/server]: serves [Node.Framework] to such clients
 //
-// To use other parts of this module:
-//   - [github.com/diarchy/diarchy/framework]: the node that hosts groups
-//   - [github.com/diarchy/diarchy/framework/nodetest]: a cluster within a test
-//   - [github.com/diarchy/diarchy/discovery]: gossip, and how a cluster forms
-//   - [github.com/diarchy/diarchy/raftengine], [github.com/diarchy/diarchy/vsrengine]: the engines
-//   - [github.com/diarchy/diarchy/framework/engine]: what an engine must provide
-//   - [github.com/diarchy/diarchy/framework/enginetest]: tests that any engine must pass
-//   - [github.com/diarchy/diarchy/compare]: compares engines under load and faults
+// The other packages are for fewer readers. Start here:
+//   - [github.com/diarchy/diarchy/server] serves [Node.Framework] to clients
+//   - [github.com/diarchy/diarchy/framework] is the node, for programs that assemble one themselves
+//   - [github.com/diarchy/diarchy/framework/engine] is the contract for authors of engines, and
+//     [github.com/diarchy/diarchy/compare] compares engines under load and faults
+//   - [github.com/diarchy/diarchy/framework/replica] is the node's core, for those who work on Diarchy
 //
 // docs/architecture.md shows how the packages build on each other.
 package diarchy

@@ -6,6 +6,8 @@
 //		clustersim.Test(t, clustersim.Engine{Name: "mine", Driver: mine.Driver()})
 //	}
 //
+// Audience: authors of engines, and those who work on Diarchy.
+//
 // docs/simulation.md says what is simulated, and how to read a failure.
 package clustersim
 

@@ -3,6 +3,8 @@
 // lost writes. It knows no engine by name. Callers pass the contestants in, so your own
 // engine can take part.
 //
+// Audience: authors of engines, and programs that measure them. Others run 'diarchy compare'.
+//
 // Every round of load ends with a [Verdict] on the history that its clients saw. The
 // figures of an engine that lost writes do not count.
 //

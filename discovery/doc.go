@@ -1,6 +1,8 @@
 // Package discovery finds other nodes by gossip (hashicorp/memberlist). When a new
 // cluster forms, it also makes the nodes agree on the cluster's first members.
 //
+// Audience: programs that assemble a node from its parts. Package diarchy does that for most.
+//
 // Treat everything learned by gossip as a hint: anybody with the gossip key can claim
 // anything. The handshake on the peer port verifies a node's identity, and the
 // cluster's own log decides who votes. So the cluster's safety does not depend on

@@ -2,6 +2,8 @@
 // to the leader of each group, and starts, moves and removes replicas as the catalogue
 // says.
 //
+// Audience: programs that assemble a node from its parts, or need more of it than package diarchy offers.
+//
 // It contains no engine, starts no plugin process and speaks no gossip: NodeConfig
 // provides all three. Package framework is built on these packages. None of them imports
 // one that is listed after it:

@@ -3,6 +3,8 @@
 // running process is an fsm.Machine, made by an fsm.Factory. The package knows no engines
 // and no groups; its caller decides when to restart a lost machine.
 //
+// Audience: programs that run plugins themselves. To write one, use plugins/sdk.
+//
 // A plugin never runs from its installed path. The host copies the program into a directory
 // of its own and hashes the bytes as it copies them. (If the plugin is the host's own
 // program, the host may make a hard link instead of a copy.) If the hash is the configured

@@ -5,6 +5,8 @@
 // addition with its reason. Option stock turns off all that are not mends (stock.go). The package
 // runs no state machine, keeps no sessions and does not interpret commands.
 //
+// Audience: programs that assemble a node from its parts. Others only name the engine "raft".
+//
 // Read engine.go first: the parts of a replica, and how it starts and stops. Then propose.go
 // and pending.go (how each proposal gets exactly one outcome), fsm.go (how committed entries
 // reach the host), read.go, snapshot.go, transport.go (what a replica sends), admit.go (what it

@@ -2,6 +2,8 @@
 // gRPC-Web, JSON and plain HTTP) and operators (health, metrics, profiles and a status
 // page, see package page). docs/http-api.md describes the API.
 //
+// Audience: programs that embed a node and serve it to clients. 'diarchy agent' does so itself.
+//
 // The server makes no decisions about groups: every request becomes a call of
 // service.Service, or of an optional interface (adapters.go). The package imports no engine, plugin host,
 // gossip library or client. For gossip and plugins it uses the interfaces in config.go.

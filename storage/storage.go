@@ -3,6 +3,8 @@
 // a power cut. Package memfs is an FS in memory, which can fail and crash. Package
 // journal is the log that both engines keep on an FS.
 //
+// Audience: authors of engines.
+//
 // To make a new file durable, a sync of the file is not enough. Its name is durable only
 // after a sync of its directory. The same holds for a new directory, and for a name that
 // was changed or removed. The methods of an FS sync nothing by themselves. The functions

@@ -3,6 +3,8 @@
 // decisions. This package carries out the core's output in the required order, and reports
 // to the core which writes, messages and ticks have happened.
 //
+// Audience: programs that assemble a node from its parts. Others only name the engine "vsr".
+//
 // Read driver.go first: one loop owns the core and carries out its output. Then:
 //   - loop.go: how input reaches the loop
 //   - engine.go: start and stop

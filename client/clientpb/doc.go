@@ -3,6 +3,8 @@
 // errors (errors.go). Server, client, command line and docs/errors.md all use that one
 // table.
 //
+// Audience: programs that use the administrative calls of package client, and authors of other clients.
+//
 // The package has no behaviour. Read diarchy.proto first, then errors.go.
 package clientpb
 

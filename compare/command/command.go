@@ -1,5 +1,7 @@
 // Package command is the command line for comparisons. `diarchy compare` uses it, and so
 // can any program with engines of its own: see [Main].
+//
+// Audience: authors of engines.
 package command
 
 import (

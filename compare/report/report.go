@@ -1,6 +1,8 @@
 // Package report turns a comparison into a page with charts: one self-contained HTML file,
 // which can also be printed. It needs only a [compare.Result]. page.go builds the page's
 // sections. kit.go has the code that all charts share.
+//
+// Audience: programs that use package compare.
 package report
 
 import (

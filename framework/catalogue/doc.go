@@ -2,6 +2,8 @@
 // groups and the placement of the groups' replicas. It is the state machine of the system
 // group, so its state depends only on the commands in that group's log.
 //
+// Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
+//
 // The package itself does not start or move replicas. Each node compares its replicas
 // with the catalogue and acts on the difference (package framework, node_reconcile.go).
 // Read state.go first, then apply.go.

@@ -1,6 +1,8 @@
 // Package engine is the contract between the framework and a consensus engine: what an
 // engine must do, what it is given, and the errors that it returns.
 //
+// Audience: authors of engines. Other programs need only its errors.
+//
 // It contains no engine. Package framework/replica executes the entries that an engine
 // has committed. To write an engine, read engine.go first, then errors.go, and run the
 // tests in framework/enginetest. Package framework/enginekit has the parts that every

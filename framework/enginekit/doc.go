@@ -14,6 +14,8 @@
 //	e.Lifecycle = enginekit.NewLifecycle("mine", c.Logger, e.end)
 //	e.Inbox, e.Reads = enginekit.NewInbox(&c, 4<<20, e.wake), enginekit.NewReads(e.wake)
 //
+// Audience: authors of engines.
+//
 // The engine's loop takes waiting proposals when the protocol has room for them:
 //
 //	for {

@@ -5,6 +5,8 @@
 //		enginetest.Run(t, enginetest.Start{Driver: myengine.Driver()})
 //	}
 //
+// Audience: authors of engines.
+//
 // Most cases start a cluster of complete replicas (engine, applier and the bundled
 // key-value machine) over engine.Streams, and inject faults. They check what clients and
 // replicas observed: porcupine checks the whole history of operations for

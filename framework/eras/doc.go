@@ -2,6 +2,8 @@
 // A [Log] is an engine.Engine itself, and its host notices nothing but a new term. docs/switching.md has
 // the whole protocol and its reasons.
 //
+// Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
+//
 // An era ends with its first seal, an entry in its own log. The seal's position is the base of the next
 // era: that era's position p is the group's position base+p. Whatever the old engine commits after the seal
 // is void, and its proposer is told that it did not happen.

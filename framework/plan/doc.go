@@ -1,6 +1,8 @@
 // Package plan decides how the members of a group change: which move begins (begin.go), and what
 // the next step of a move is (next.go).
 //
+// Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
+//
 // Its functions ask no node, read no clock and change nothing. They get the catalogue, and the
 // judgement of package health. Each step follows from these alone, so a node can take over a move
 // at any point, and two nodes that work on the same move choose the same steps.

@@ -2,6 +2,8 @@
 // dials, identifies the other node in a handshake, and hands each connection to the
 // engine or service that it is for. It implements engine.Streams for real nodes.
 //
+// Audience: programs that assemble a node from its parts, and authors of engines.
+//
 // The package does not know what is sent on a connection. Read streamnet.go first, then
 // handshake.go. faults.go cuts and delays connections for tests.
 package streamnet

@@ -2,6 +2,8 @@
 // some constants. Read fsm.proto first. docs/plugin-protocol.md explains how to
 // implement the protocol in another language.
 //
+// Audience: authors of libraries for plugins. To write a plugin in Go, use plugins/sdk.
+//
 // go-plugin starts a plugin with its own handshake (core protocol version 1, network unix,
 // protocol grpc). The environment contains [CookieKey], and [ProtocolVersion] is among the
 // versions offered. There are no certificates, because only the host's user can enter the

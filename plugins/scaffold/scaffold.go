@@ -2,6 +2,8 @@
 // project/, which is built and tested like any other package. A new project is a copy of
 // the template's files with another name and its own module. Read scaffold.go first, then
 // origin.go, which decides where the project gets Diarchy from.
+//
+// Audience: those who work on Diarchy. Others run 'diarchy plugin new'.
 package scaffold
 
 import (

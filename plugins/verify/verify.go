@@ -2,6 +2,8 @@
 // machine in several processes with different environments, sends them the same
 // commands, and looks for faults that would make replicas differ or crash.
 //
+// Audience: programs and tests that check plugins. Others run 'diarchy plugin verify'.
+//
 // Most checks are those of package fsmtest, under the same names. This package adds
 // checks that need processes: different environments, a kill during a batch, memory
 // use. If a check fails, the package searches for a short list of commands that shows

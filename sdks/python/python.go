@@ -1,5 +1,7 @@
 // Package python carries the Python package "diarchy" (src/diarchy) inside the program, and packs
 // projects that use it. It is no client: see docs/python-client.md.
+//
+// Audience: those who work on Diarchy. Others run 'diarchy plugin build'.
 package python
 
 //go:generate protoc -Idiarchy/_pb=../../client/clientpb -Idiarchy/_pb=../../plugins/fsmpb --python_out=src diarchy/_pb/diarchy.proto diarchy/_pb/fsm.proto

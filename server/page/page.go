@@ -3,6 +3,8 @@
 // changes and its machine, and one with its keys. The server renders everything, so the pages can be read without
 // JavaScript; a small script applies the changes.
 //
+// Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
+//
 // The page judges nothing: it shows service.ClusterHealth and service.GroupStatus. It polls its
 // Source only while somebody views it, once for all viewers. The package depends on no engine.
 // It defines no HTTP routes: package server defines them.

@@ -3,6 +3,8 @@
 // There are sessions and leaders but no consensus: all nodes share one log. Tests
 // inject faults with methods such as LoseAnswers.
 //
+// Audience: authors of clients, and those who work on Diarchy.
+//
 // Do not use it to test engines: framework/enginetest does that. Read cluster.go first, then
 // service.go for the nodes.
 package servertest

@@ -3,6 +3,8 @@
 // package vsr, because the files hold entries, view records and memberships as VSR sends them.
 // These types stay there: their methods choose a view's primary and begin an epoch, which is protocol.
 //
+// Audience: authors of engines.
+//
 // Writes that were reported durable survive a power cut at any moment. At start the journal
 // distinguishes three kinds of records: intact ones, those whose write a power cut
 // interrupted, and those that were damaged later. If another replica may have a good copy of

@@ -1,6 +1,8 @@
 // Package memfs is a [storage.FS] in memory. It is for tests, and for nodes and replicas
 // without a directory.
 //
+// Audience: authors of engines, and tests that inject faults of disks.
+//
 // It tracks what is durable. [FS.Crash] returns what a power cut would leave: any
 // subset of the unsynced sectors, and any subset of the changes to each directory since
 // its last sync. That includes the names of directories: if such a name is lost, so is

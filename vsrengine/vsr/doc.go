@@ -1,6 +1,8 @@
 // Package vsr implements the Viewstamped Replication protocol without any I/O: inputs
 // in, outputs out.
 //
+// Audience: those who study or work on the protocol, or drive it with I/O of their own.
+//
 // A [Replica] is one member of one group. Its owner reports each event to it: a message
 // arrived, a tick passed, a batch was proposed, a write became durable. Then the owner
 // takes the [Output] and carries it out. The package has no clock, goroutine, lock, I/O

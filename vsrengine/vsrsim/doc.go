@@ -1,6 +1,8 @@
 // Package vsrsim simulates whole clusters of [vsr.Replica] with clients, network, disks
 // and state machines. Runs are deterministic.
 //
+// Audience: those who study or work on the protocol. 'diarchy sim' runs it.
+//
 // The protocol core is the production code. Everything around it is simulated and
 // faulty, within the fault model (decision D21 in vsrengine/DESIGN.md). Messages are
 // lost, delayed, duplicated and replayed. Processes crash with writes in flight. Disks

@@ -1,6 +1,8 @@
 // Package wire encodes and decodes the messages of the Viewstamped Replication engine,
 // and the values that the journal stores in the same encoding.
 //
+// Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
+//
 // It verifies all checksums. It opens no connections and has no queues, and it does not
 // interpret messages: package vsr does. Bytes from outside never make package wire
 // panic, and it checks every length against a limit before it allocates memory.

@@ -1,6 +1,8 @@
 // Package model has only tests. They run the switch of engines, as docs/switching.md describes it, on an
 // abstract group, and show that each of its rules is needed. The model shares no code with the product.
 //
+// Audience: those who work on Diarchy. There is nothing to import.
+//
 // consensus_test.go has the engine of one era, replica_test.go what package eras and the applier do, and
 // switch_test.go the steps of the nodes and the catalogue. search_test.go takes these steps in random orders:
 //

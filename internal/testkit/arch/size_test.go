@@ -19,17 +19,37 @@ const (
 // longer, and no new ones may be added.
 var longer = map[string]int{}
 
+// doc returns the package's documentation.
+func (p *pkg) doc() (text string) {
+	for name, f := range p.files {
+		if f.Doc != nil && !generated(name) {
+			text += f.Doc.Text()
+		}
+	}
+	return text
+}
+
 func TestEveryPackageIsDocumented(t *testing.T) {
 	all, _ := tree(t)
 	for _, dir := range slices.Sorted(maps.Keys(all)) {
-		doc := ""
-		for name, f := range all[dir].files {
-			if f.Doc != nil && !generated(name) {
-				doc += f.Doc.Text()
-			}
-		}
-		if len(strings.Fields(doc)) < 5 {
+		if len(strings.Fields(all[dir].doc())) < 5 {
 			t.Errorf("%s has no package documentation", dir)
+		}
+	}
+}
+
+// A user needs few of the public packages, and must be able to tell which.
+func TestEveryPublicPackageSaysWhomItIsFor(t *testing.T) {
+	all, _ := tree(t)
+	overview := all["."].doc()
+	for dir, p := range all {
+		doc := p.doc()
+		public := !strings.Contains(dir, "internal") && !strings.HasPrefix(dir, "examples/") && strings.Contains(doc, "Package ")
+		if !public || dir == "." || strings.Contains(doc, "\nDeprecated: ") {
+			continue
+		}
+		if !strings.Contains(overview, "["+module+"/"+dir+"]") && !strings.Contains(doc, "\nAudience: ") {
+			t.Errorf("%s: move it under an internal, or give its doc a paragraph that begins with \"Audience:\"", dir)
 		}
 	}
 }

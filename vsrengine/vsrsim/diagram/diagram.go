@@ -2,6 +2,8 @@
 // replica is a line, time runs from left to right, and each message is an arrow. Marks
 // show views, crashes and commits. The picture depends only on the events.
 //
+// Audience: programs that use package vsrsim.
+//
 // diagram.go draws the frame and chooses the window of time, marks.go draws the lines
 // and their marks, and arrows.go draws the messages.
 package diagram
