@@ -75,7 +75,11 @@ INSIDE = $(if $(ONLY),$(filter-out ./$(OUTSIDE)%,$(ONLY)),./...)
 CHOSEN = $(if $(INSIDE),$(shell $(GO) list -find $(INSIDE))$(if $(filter-out 0,$(.SHELLSTATUS)),$(error cannot list the packages $(INSIDE))))
 TEST_FILES = $(wildcard $(patsubst $(MODULE)%,.%/*_test.go,$(CHOSEN))) /dev/null
 # The packages with the most test code begin first, so that none is left to run alone at the end.
-PACKAGES = $(shell wc -l $(TEST_FILES) | awk 'sub("/[^/]*_test.go$$", "", $$2) {n[$$2] += $$1} END {for (p in n) print n[p], p}' | sort -rn | cut -d ' ' -f 2)
+# Those in SLOW take much longer than their code suggests.
+SLOW = ./clustersim ./internal/app/archive
+BY_SIZE = $(shell wc -l $(TEST_FILES) | awk 'sub("/[^/]*_test.go$$", "", $$2) {n[$$2] += $$1} END {for (p in n) print n[p], p}' | sort -rn | cut -d ' ' -f 2)
+slow-first = $(filter $(SLOW),$(1)) $(filter-out $(SLOW),$(1))
+PACKAGES = $(call slow-first,$(BY_SIZE))
 # $(call having,RE) are the packages with a line of test code that matches RE.
 having = $(or $(filter $(patsubst %/,%,$(dir $(shell grep -lE '$(1)' $(TEST_FILES)))),$(PACKAGES)),$(if $(ONLY),,$(error no test matches $(1))))
 # $(call named,RE) are the arguments of 'go test' for the tests whose names go on with RE after "Test".
@@ -128,7 +132,7 @@ test-long: ## what make test leaves out
 	$(call gate,$(if $(filter ./$(OUTSIDE)% ./examples/... ./...,$(or $(ONLY),./...)),-C $(OUTSIDE) ./...)) || failed=1; \
 	$(call marked,alone,-p 1) && exit $$failed
 
-test-released: ## the programs of all releases, and an upgrade from the newest; make procedures upgrades from each
+test-released: ## the programs of all releases, and the nodes of the newest; make procedures and test-long have the nodes of each
 	@$(call run-named,Released[A-Za-z0-9]*_long)
 	@$(call marked,releases,-long -short)
 
