@@ -48,12 +48,25 @@ func TestAllReleasedClients_long_typescript(t *testing.T) {
 	releasedClients(t, releasedTypeScript, false, "vsr", "raft")
 }
 
-func TestReleasedNodes_long_python(t *testing.T)     { releasedNodes(t, pythonCommand(t)) }
-func TestReleasedNodes_long_typescript(t *testing.T) { releasedNodes(t, typescriptCommand(t)) }
+func TestReleasedNodes_long_python(t *testing.T) {
+	releasedNodes(t, pythonCommand(t), promises.Newest(t))
+}
 
-// releasedNodes runs today's client against the nodes of each release.
-func releasedNodes(t *testing.T, command []string) {
-	for _, release := range promises.Releases(t) {
+func TestReleasedNodes_long_typescript(t *testing.T) {
+	releasedNodes(t, typescriptCommand(t), promises.Newest(t))
+}
+
+func TestEarlierReleasedNodes_long_python(t *testing.T) {
+	releasedNodes(t, pythonCommand(t), promises.Earlier(t))
+}
+
+func TestEarlierReleasedNodes_long_typescript(t *testing.T) {
+	releasedNodes(t, typescriptCommand(t), promises.Earlier(t))
+}
+
+// releasedNodes runs today's client against the nodes of releases.
+func releasedNodes(t *testing.T, command, releases []string) {
+	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			binary := promises.Build(t, release, t.TempDir())
 			for _, engine := range []string{"vsr", "raft"} {

@@ -25,16 +25,31 @@ func Releases(t testing.TB) []string {
 	return strings.Fields(string(b))
 }
 
-// Build builds the diarchy program of a released commit. With -trimpath the go command finds
-// its packages in the cache, although their directory is new each time.
+// Newest returns the newest release, as a list.
+func Newest(t testing.TB) []string {
+	all := Releases(t)
+	return all[len(all)-1:]
+}
+
+// Earlier returns the releases before the newest.
+func Earlier(t testing.TB) []string {
+	all := Releases(t)
+	return all[:len(all)-1]
+}
+
+// Build builds the diarchy program of a released commit. With -trimpath the go command finds its packages in the
+// cache, although their directory is new each time. With 'go run' it finds the linked program there too.
 func Build(t *testing.T, commit, dir string) string {
 	t.Helper()
 	if err := exec.Command("git", "cat-file", "-e", commit+"^{tree}").Run(); err != nil {
 		t.Skipf("needs git and the history up to commit %s (%v)", commit, err)
 	}
 	source, program := filepath.Join(dir, "source"), filepath.Join(dir, "released")
-	build := exec.Command("sh", "-ec", `mkdir "$2"; git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"; cd "$2"; go build -trimpath -o "$3" ./cmd/diarchy`,
-		"sh", commit, source, program)
+	const script = `mkdir "$2"
+		git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2"
+		cd "$2"
+		go run -trimpath -ldflags='-s -w' -exec cp ./cmd/diarchy "$3"`
+	build := exec.Command("sh", "-ec", script, "sh", commit, source, program)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
 	}

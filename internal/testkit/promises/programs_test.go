@@ -51,10 +51,13 @@ func TestReleasedProgramsCompile_long(t *testing.T) {
 	}
 }
 
-// TestReleasedPluginRuns: a plugin that was built with a release's SDK runs in today's
+func TestReleasedPluginRuns(t *testing.T)             { pluginsRun(t, Newest(t)) }
+func TestEarlierReleasedPluginsRun_long(t *testing.T) { pluginsRun(t, Earlier(t)) }
+
+// pluginsRun checks that a plugin that was built with a release's SDK runs in today's
 // host. There it must pass the tests of package fsmtest.
-func TestReleasedPluginRuns(t *testing.T) {
-	for _, release := range Releases(t) {
+func pluginsRun(t *testing.T, releases []string) {
+	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			home, err := os.MkdirTemp("", "released") // short, because a socket's path has a length limit
