@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/planted"
 )
 
-func TestOtherBuildsAreChecked(t *testing.T) {
+func TestOtherBuildsAreChecked_long(t *testing.T) {
 	changing := func(engine, kind string, steps ...plan.Step) plan.Plan {
 		p := smallPlan(engine, append(steps, plan.Step{Kind: kind})...)
 		p.Length = time.Second

@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/planted"
 )
 
-func TestCallsOfDurableMachinesAreChecked(t *testing.T) {
+func TestCallsOfDurableMachinesAreChecked_long(t *testing.T) {
 	waiting := func(engine string, steps ...plan.Step) plan.Plan {
 		p := smallPlan(engine, append(steps, plan.Step{Kind: "calls wait while all machines die"})...)
 		p.Length = time.Second

@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 )
 
-func TestChecksOfDisksAndDisasters(t *testing.T) {
+func TestChecksOfDisksAndDisasters_long(t *testing.T) {
 	const soon = 2 * time.Second
 	for _, c := range []struct {
 		check, fault string

@@ -64,7 +64,7 @@ func (c *tightCluster) startAgain(nodes ...int) {
 	time.Sleep(time.Minute)
 }
 
-func TestRestartWithAStateThatFillsNodes(t *testing.T) {
+func TestRestartWithAStateThatFillsNodes_long(t *testing.T) {
 	for name, r := range map[string]struct{ small, first, then []int }{
 		"the small node alone":   {[]int{2}, []int{2}, []int{0, 1}},
 		"the small node and all": {[]int{2}, []int{2, 0, 1}, nil},

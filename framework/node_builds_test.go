@@ -351,9 +351,10 @@ func (r *buildsRig) expectOwnState(i int, want string) {
 	}
 }
 
-func TestLeaderTakesNoStateOfAnotherBuild(t *testing.T) {
+func TestLeaderTakesNoStateOfAnotherBuild(t *testing.T) { leaderKeepsItsState(t, func(*buildsRig) {}) }
+
+func TestLeaderTakesNoStateOfAnotherBuildWithoutANote_long(t *testing.T) {
 	for name, then := range map[string]func(*buildsRig){
-		"the followers have a note":    func(*buildsRig) {},
 		"their note has been accepted": func(r *buildsRig) { r.accept(0) },
 		"they have the leader's build again, and a snapshot of the other": func(r *buildsRig) {
 			r.snapshot(1)
@@ -361,21 +362,24 @@ func TestLeaderTakesNoStateOfAnotherBuild(t *testing.T) {
 			r.restart(heavyBuild, 1, 2)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			withBuilds(t, 3, heavyBuild, func(_ *testing.T, r *buildsRig) {
-				r.restart(slyBuild, 1, 2)
-				r.lead(0)
-				then(r)
-				r.lead(0)
-				_, err := r.nodes[0].TakeSnapshot(r.ctx(time.Minute), "notes")
-				r.must(err)
-				r.expectOwnState(0, "a b")
-			})
-		})
+		t.Run(name, func(t *testing.T) { leaderKeepsItsState(t, then) })
 	}
 }
 
-func TestLeaderWithAnotherBuildOverwritesNoState(t *testing.T) {
+// leaderKeepsItsState gives the followers another build, and so a note. After "then", the leader takes a snapshot.
+func leaderKeepsItsState(t *testing.T, then func(*buildsRig)) {
+	withBuilds(t, 3, heavyBuild, func(_ *testing.T, r *buildsRig) {
+		r.restart(slyBuild, 1, 2)
+		r.lead(0)
+		then(r)
+		r.lead(0)
+		_, err := r.nodes[0].TakeSnapshot(r.ctx(time.Minute), "notes")
+		r.must(err)
+		r.expectOwnState(0, "a b")
+	})
+}
+
+func TestLeaderWithAnotherBuildOverwritesNoState_long(t *testing.T) {
 	withBuilds(t, 3, heavyBuild, func(t *testing.T, r *buildsRig) {
 		r.restart(slyBuild, 1, 2)
 		r.lead(1)

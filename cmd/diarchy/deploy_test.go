@@ -300,14 +300,37 @@ func TestDeployInTypeScript_long_typescript(t *testing.T) {
 	})
 }
 
+// A deploy builds with -trimpath, so it shares no compiled package with the tests. This project imports almost none.
 func TestDevNeedsNoKey(t *testing.T) {
 	t.Parallel()
+	project := tempHere(t)
+	write(t, project+"/go.mod", "module orders\n")
+	write(t, project+"/main.go", fmt.Sprintf(`package main
+
+import "syscall"
+
+func main() { panic(syscall.Exec(%q, []string{"diarchy", "plugin-serve", "kv"}, syscall.Environ())) }
+`, binary))
+	deployToDev(t, []string{project, "--name", "orders"}, func(addr string) {
+		must(t, "kv", "put", "apples", "1", "--group", "orders", "--addr", addr)
+	})
+}
+
+func TestDevTakesANewProject_long(t *testing.T) {
+	t.Parallel()
+	deployToDev(t, []string{goProject}, func(addr string) {
+		if got := must(t, "propose", "orders", addApple, "--addr", addr); !strings.Contains(got, `"count":1`) {
+			t.Errorf("propose gave %q", got)
+		}
+	})
+}
+
+// deployToDev deploys a project without a key, as the group "orders".
+func deployToDev(t *testing.T, project []string, use func(addr string)) {
 	d := start(t, []string{"TMPDIR=" + tempHere(t)}, smallDev...)
 	addr := d.await(t, `DIARCHY_ADDR=(\S+)`)[1]
-	must(t, "deploy", goProject, "--group", "orders", "--replicas", "1", "--addr", addr)
-	if got := must(t, "propose", "orders", addApple, "--addr", addr); !strings.Contains(got, `"count":1`) {
-		t.Errorf("propose gave %q", got)
-	}
+	must(t, append([]string{"deploy", "--group", "orders", "--replicas", "1", "--addr", addr}, project...)...)
+	use(addr)
 	_ = d.cmd.Process.Signal(syscall.SIGINT)
 	d.wait(t)
 }

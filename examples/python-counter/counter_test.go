@@ -87,7 +87,7 @@ func read(t *testing.T, path string) []byte {
 	return b
 }
 
-func TestContract(t *testing.T) {
+func TestContract_long(t *testing.T) {
 	needPython(t)
 	fsmtest.Run(t, factory(t, "counter.py"), fsmtest.Options{
 		Command: func(r *rand.Rand) []byte {

@@ -20,7 +20,12 @@ import (
 // TestNewProject compiles a new project and its tests without a network. It does not run
 // these tests. The template's own tests run in the directory "project", and a test of
 // cmd/diarchy runs the tests of a new project.
-func TestNewProject(t *testing.T) {
+func TestNewProject(t *testing.T) { runGo(t, newProject(t), "list", "-export", "-test", ".") }
+
+// With an empty cache, vet first analyses every package that the project imports.
+func TestNewProjectPassesVet_long(t *testing.T) { runGo(t, newProject(t), "vet", ".") }
+
+func newProject(t *testing.T) string {
 	dir, err := New(Options{Name: "my-orders", Dir: filepath.Join(t.TempDir(), "a 'b' (c)")})
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +39,7 @@ func TestNewProject(t *testing.T) {
 			t.Errorf("%s still contains %s (%v)", f, placeholder, err)
 		}
 	}
-	runGo(t, dir, "vet", ".")
+	return dir
 }
 
 // runGo runs the go command without a network.

@@ -158,7 +158,10 @@ const source = "testdata/suspects"
 
 // Machines without a fault must pass. Suspicious lines in the source alone must not fail
 // them, but must be reported as doubts.
-func TestCorrectMachinesPass(t *testing.T) {
+func TestCorrectMachinesPass(t *testing.T)      { correctMachinesPass(t, 500) }
+func TestCorrectMachinesPass_long(t *testing.T) { correctMachinesPass(t, 3000) }
+
+func correctMachinesPass(t *testing.T, commands int) {
 	only := []string{"deterministic", "random-bytes", "snapshot-beside-apply", "restore-replaces", "memory"}
 	for _, x := range []struct {
 		name string
@@ -171,7 +174,7 @@ func TestCorrectMachinesPass(t *testing.T) {
 		{"kv", []string{roleKey + "=kv"}, nil, verify.Fit},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			r := run(t, x.env, verify.Options{Commands: 3000, Seed: 1, Only: x.only, Source: source})
+			r := run(t, x.env, verify.Options{Commands: commands, Seed: 1, Only: x.only, Source: source})
 			for _, c := range r.Checks {
 				t.Logf("%-25s %s %s", c.Name, c.Result, c.Detail)
 			}

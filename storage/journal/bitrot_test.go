@@ -148,9 +148,12 @@ func (s *savedDir) checkSnapshot(t testing.TB, o *owner, st *vsr.State) (told bo
 	return false
 }
 
-// TestEveryByteFlipped corrupts single bytes. Everything must be as before, or be
+func TestSomeBytesFlipped(t *testing.T)      { flipBytes(t, 8) }
+func TestEveryByteFlipped_long(t *testing.T) { flipBytes(t, fewer) }
+
+// flipBytes corrupts single bytes, or one in so many of them. Everything must be as before, or be
 // reported as damaged.
-func TestEveryByteFlipped(t *testing.T) {
+func flipBytes(t *testing.T, oneIn int) {
 	s := saveDir(t, 300)
 	told := map[string]int{}
 	flips := 0
@@ -158,7 +161,7 @@ func TestEveryByteFlipped(t *testing.T) {
 	for _, name := range s.files {
 		data := s.fs.Bytes(name)
 		for off := range data {
-			if !shouldFlip(data, off, rng) || rng.IntN(fewer) > 0 {
+			if !shouldFlip(data, off, rng) || rng.IntN(oneIn) > 0 {
 				continue
 			}
 			fs := s.fs.Clone()

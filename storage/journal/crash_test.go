@@ -52,8 +52,11 @@ type crashRun struct {
 	durable vsr.Ticket
 }
 
-func TestPowerCuts(t *testing.T) {
-	const lives, cuts = 60 / fewer, 40
+func TestPowerCuts(t *testing.T)      { powerCuts(t, min(12, 60/fewer)) }
+func TestPowerCuts_long(t *testing.T) { powerCuts(t, 60/fewer) }
+
+func powerCuts(t *testing.T, lives int) {
+	const cuts = 40
 	var torn, lost, trims, kept int
 	for life := range lives {
 		r := &crashRun{t: t, rng: rand.New(rand.NewPCG(uint64(life), 1)), view: 1, c: newChain()}

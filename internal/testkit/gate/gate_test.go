@@ -68,7 +68,7 @@ func TestWhatCounts(t *testing.T) {
 	}
 }
 
-func TestOneDataRaceCounts(t *testing.T) {
+func TestOneDataRaceCounts_long(t *testing.T) {
 	if _, err := exec.LookPath("gcc"); err != nil {
 		t.Skip("the race detector needs a C compiler")
 	}
