@@ -72,6 +72,19 @@ func (f *Faults) Delay(node engine.NodeID, d, jitter time.Duration) {
 	f.link(node).change(func(s *faultState) { s.Delay, s.Jitter = max(d, 0), max(jitter, 0) })
 }
 
+// Forget cuts the connections with a node that are open now, as a firewall does that has lost its table.
+// Later ones work.
+func (f *Faults) Forget(node engine.NodeID) {
+	l := f.link(node)
+	l.change(func(s *faultState) { s.forgotten = l.opened.Load() })
+}
+
+// LimitPackets makes the packets to a node vanish if they have more bytes of data, as behind a tunnel with a wrong
+// MTU. A longer write waits, with all behind it, until the limit is raised. Zero is no limit.
+func (f *Faults) LimitPackets(node engine.NodeID, bytes int) {
+	f.link(node).change(func(s *faultState) { s.packetBytesMax = bytes })
+}
+
 // Clear ends all faults.
 func (f *Faults) Clear() {
 	f.mu.Lock()
@@ -95,14 +108,17 @@ func (f *Faults) link(node engine.NodeID) *faultLink {
 
 // faultLink is the current state of the link with another node.
 type faultLink struct {
-	mu    sync.Mutex
-	state atomic.Pointer[faultState]
+	mu     sync.Mutex
+	state  atomic.Pointer[faultState]
+	opened atomic.Uint64 // connections so far
 }
 
 // faultState is immutable. Its channel "changed" is closed when a newer state exists.
 type faultState struct {
 	LinkFault
-	changed chan struct{}
+	forgotten      uint64 // the connections up to this number are cut
+	packetBytesMax int
+	changed        chan struct{}
 }
 
 func (l *faultLink) change(edit func(*faultState)) {
@@ -143,6 +159,7 @@ func (l *faultLink) waitOpen(ctx context.Context) error {
 type faultConn struct {
 	net.Conn
 	link    *faultLink
+	number  uint64        // among the link's connections
 	done    chan struct{} // closed by Close
 	closing sync.Once
 	// turn works as a lock that the running Read holds. It is a channel, because the clock
@@ -157,18 +174,29 @@ type faultConn struct {
 
 func newFaultConn(c net.Conn, l *faultLink) *faultConn {
 	return &faultConn{
-		Conn: c, link: l, done: make(chan struct{}), turn: make(chan struct{}, 1),
+		Conn: c, link: l, number: l.opened.Add(1), done: make(chan struct{}), turn: make(chan struct{}, 1),
 		readBy: newAlarm(), writeBy: newAlarm(),
 	}
+}
+
+// state returns the link's state as it is for this connection.
+func (c *faultConn) state() *faultState {
+	s := c.link.state.Load()
+	if c.number > s.forgotten {
+		return s
+	}
+	cut := *s
+	cut.Cut = BothWays
+	return &cut
 }
 
 func (c *faultConn) Read(p []byte) (int, error) {
 	c.turn <- struct{}{}
 	defer func() { <-c.turn }()
 	if c.late == nil {
-		if !c.link.state.Load().slowsArrivals() {
+		if !c.state().slowsArrivals() {
 			n, err := c.Conn.Read(p)
-			if isLocal(err) || !c.link.state.Load().slowsArrivals() {
+			if isLocal(err) || !c.state().slowsArrivals() {
 				return n, err
 			}
 			// The fault began while these bytes were arriving.
@@ -193,10 +221,10 @@ func (c *faultConn) startLate(first []byte, end error) {
 	_ = c.Conn.SetReadDeadline(time.Time{})
 	c.mu.Unlock()
 	if len(first) > 0 {
-		q.put(first, c.link.state.Load().LinkFault)
+		q.put(first, c.state().LinkFault)
 	}
 	if end != nil {
-		q.finish(end, c.link.state.Load().LinkFault)
+		q.finish(end, c.state().LinkFault)
 		return
 	}
 	go c.pump(q)
@@ -215,10 +243,10 @@ func (c *faultConn) pump(q *lateQueue) {
 			}
 		}
 		if n > 0 {
-			q.put(buf[:n], c.link.state.Load().LinkFault)
+			q.put(buf[:n], c.state().LinkFault)
 		}
 		if err != nil {
-			q.finish(err, c.link.state.Load().LinkFault)
+			q.finish(err, c.state().LinkFault)
 			return
 		}
 	}
@@ -233,7 +261,7 @@ func (c *faultConn) readLate(p []byte) (int, error) {
 			return 0, c.failed("read", os.ErrDeadlineExceeded)
 		default:
 		}
-		s := c.link.state.Load()
+		s := c.state()
 		var wait time.Duration
 		if s.Cut&FromNode == 0 {
 			n, dueIn, err := c.late.take(p)
@@ -266,8 +294,8 @@ func (c *faultConn) awaitLate(s *faultState, dueIn time.Duration) {
 // Write waits while the link to the node is cut, like a write to a full send buffer.
 func (c *faultConn) Write(p []byte) (int, error) {
 	for {
-		s := c.link.state.Load()
-		if s.Cut&ToNode == 0 {
+		s := c.state()
+		if s.Cut&ToNode == 0 && (s.packetBytesMax <= 0 || len(p) <= s.packetBytesMax) {
 			return c.Conn.Write(p)
 		}
 		select {

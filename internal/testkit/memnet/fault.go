@@ -6,7 +6,7 @@ import (
 )
 
 // Fault is a fault of some links. Faults may overlap: a link is cut while any of them cuts it,
-// their delays and chances add up, and the lowest bandwidth counts.
+// their delays and chances add up, and the lowest bandwidth and MTU count.
 type Fault struct {
 	// From and To are hosts. Nil stands for all hosts.
 	From, To []string
@@ -25,6 +25,18 @@ func (n *Network) Inject(f Fault) (undo func()) {
 	return func() {
 		n.change(func() { n.faults = slices.DeleteFunc(n.faults, func(other *Fault) bool { return other == &f }) })
 	}
+}
+
+// Forget drops all that the open connections between two hosts send from now on, as a firewall does that has
+// lost its table. Neither end is told. New connections work. With a port, it hits only those that it has accepted.
+func (n *Network) Forget(a, b, port string) {
+	for _, s := range n.streamsWhere(func(p pair) bool { return p == pair{a, b} || p == pair{b, a} }) {
+		if port == "" || s.out.port == port {
+			s.out.dropped.Store(true)
+			s.in.dropped.Store(true)
+		}
+	}
+	n.change(func() {})
 }
 
 // Broken returns how many connections Quality.Break has ended.
@@ -73,6 +85,9 @@ func (f *Fault) addTo(p pair, s *linkState) {
 	s.Reorder, s.Break = either(s.Reorder, f.Reorder), either(s.Break, f.Break)
 	if f.Bandwidth > 0 && (s.Bandwidth == 0 || f.Bandwidth < s.Bandwidth) {
 		s.Bandwidth = f.Bandwidth
+	}
+	if f.MTU > 0 && (s.MTU == 0 || f.MTU < s.MTU) {
+		s.MTU = f.MTU
 	}
 }
 

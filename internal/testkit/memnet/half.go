@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -27,8 +28,9 @@ const (
 // time. Invariants: size is the total number of queued and unsent bytes and at most the link's Window;
 // delivery times do not decrease.
 type half struct {
-	link, back *link  // link from the writer's host to the reader's host, and the link back
-	port       string // the listener's
+	link, back *link       // link from the writer's host to the reader's host, and the link back
+	port       string      // the listener's
+	dropped    atomic.Bool // by Network.Forget
 
 	mu       sync.Mutex
 	cond     sync.Cond
@@ -39,6 +41,8 @@ type half struct {
 	// unsent waits for a link with a Bandwidth. The connection's next turn is not before nextTurn.
 	unsent   []byte
 	nextTurn alarm
+	// tooLong is the length of a write that the link has swallowed, or 0. It waits in unsent.
+	tooLong int
 	// ended is the error for further writes, or nil while writes are allowed. The reader gets
 	// last after the data, and not before endDue. If last is nil, it waits for ever.
 	ended, last error
@@ -96,7 +100,7 @@ func (h *half) read(p []byte) (int, error) {
 			return 0, nil
 		}
 		h.send()
-		if !h.link.isCut(h.port) {
+		if !h.isBlocked() {
 			if n := h.take(p); n > 0 {
 				h.cond.Broadcast()
 				return n, nil
@@ -183,8 +187,11 @@ func (h *half) write(p []byte) (int, error) {
 	}
 }
 
+// isBlocked reports whether data cannot pass.
+func (h *half) isBlocked() bool { return h.link.isCut(h.port) || h.dropped.Load() }
+
 // isCut reports whether data or its acknowledgements cannot pass.
-func (h *half) isCut() bool { return h.link.isCut(h.port) || h.back.isCut(h.port) }
+func (h *half) isCut() bool { return h.isBlocked() || h.back.isCut(h.port) }
 
 // drawBreak decides whether a write of so many bytes breaks the connection, and how many arrive.
 func (h *half) drawBreak(bytes int) (arrive int, breaks bool) {
@@ -203,7 +210,10 @@ func (h *half) drawBreak(bytes int) (arrive int, breaks bool) {
 // put takes a copy of p from the writer.
 func (h *half) put(p []byte) {
 	h.size += len(p)
-	if len(h.unsent) == 0 && h.link.state.Load().Bandwidth == 0 {
+	if h.tooLong == 0 && h.link.swallows(len(p)) {
+		h.tooLong = len(p)
+	}
+	if len(h.unsent) == 0 && h.tooLong == 0 && h.link.state.Load().Bandwidth == 0 {
 		h.queue(p, h.due(time.Now()))
 		return
 	}
@@ -214,7 +224,11 @@ func (h *half) put(p []byte) {
 // send passes unsent bytes to the link, if the connection's last turn is over. So connections
 // share a link fairly, and a small message does not wait for all of another's large one.
 func (h *half) send() {
-	if len(h.unsent) == 0 || h.link.isCut(h.port) || h.nextTurn.at.After(time.Now()) {
+	if h.link.swallows(h.tooLong) {
+		return
+	}
+	h.tooLong = 0
+	if len(h.unsent) == 0 || h.isBlocked() || h.nextTurn.at.After(time.Now()) {
 		return
 	}
 	n, sent := len(h.unsent), time.Now()
@@ -271,7 +285,7 @@ func (h *half) loseWriter(why error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	arrived := 0
-	if !h.link.isCut(h.port) {
+	if !h.isBlocked() {
 		arrived = slices.IndexFunc(h.segments, func(s segment) bool { return s.due.After(time.Now()) })
 	}
 	if arrived >= 0 {
@@ -329,7 +343,7 @@ func (h *half) reset() {
 // connection that cannot be written to its reader, and retries without a pause until that has noticed.
 func (h *half) noteReset() {
 	h.mu.Lock()
-	onItsWay := h.ended != nil && (h.last == nil || len(h.unsent) > 0 || h.endDue.After(time.Now()) || h.link.isCut(h.port))
+	onItsWay := h.ended != nil && (h.last == nil || len(h.unsent) > 0 || h.endDue.After(time.Now()) || h.isBlocked())
 	h.cond.Broadcast()
 	h.mu.Unlock()
 	if onItsWay {

@@ -24,6 +24,8 @@ import (
 //	Bandwidth    wait for their turn, and are    take turns with the link's other
 //	             lost if that takes a second     connections
 //	Break        no effect                       reset at some byte of a write
+//	MTU          lost if they are longer         stall at a longer write, until the
+//	                                             link carries it
 type Quality struct {
 	Delay, Jitter time.Duration
 	// Loss, Duplicate and Reorder are probabilities from 0 to 1.
@@ -39,6 +41,8 @@ type Quality struct {
 	// Break is the probability that a write is a connection's last. The writer sees it succeed. The
 	// reader gets none of its bytes, some, or all. Then both ends are reset.
 	Break float64
+	// MTU is the most bytes of data in a packet that arrives; zero is no limit. Nobody tells the sender.
+	MTU int
 }
 
 const (
@@ -75,6 +79,12 @@ type linkState struct {
 func (l *link) isCut(port string) bool {
 	s := l.state.Load()
 	return s.cut || slices.Contains(s.cutPorts, port)
+}
+
+// swallows reports whether a packet of so many bytes is too long for the link.
+func (l *link) swallows(bytes int) bool {
+	mtu := l.state.Load().MTU
+	return mtu > 0 && bytes > mtu
 }
 
 // occupy gives the link to some bytes, after those that have it already. It returns when they

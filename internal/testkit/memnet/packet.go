@@ -77,7 +77,7 @@ func (n *Network) route(from, to string, bytes int) (*packetConn, []time.Time) {
 	defer n.mu.Unlock()
 	target, l := n.sockets[to], n.link(hostOf(from), hostOf(to))
 	state := l.state.Load()
-	if target == nil || l.isCut(portOf(to)) || (state.Loss > 0 && l.rng.Float64() < state.Loss) {
+	if target == nil || l.isCut(portOf(to)) || l.swallows(bytes) || (state.Loss > 0 && l.rng.Float64() < state.Loss) {
 		return nil, nil
 	}
 	sent := time.Now()
