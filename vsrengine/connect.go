@@ -60,7 +60,7 @@ func (l *lane) connect() bool {
 		l.onNewConnection()
 	}
 	if r := l.current(); r != nil && r.ended.Load() {
-		l.disconnect() // a frame on this connection would be lost
+		l.abandon() // a frame on this connection would be lost
 	}
 	if l.current() == nil && !time.Now().Before(dialAt) {
 		l.dial()
@@ -110,6 +110,18 @@ func (l *lane) resetBackoff() {
 	l.mu.Lock()
 	l.dialAt, l.backoff = time.Time{}, 0
 	l.mu.Unlock()
+}
+
+// abandon is called when the connection that the lane sends on has failed. If that is an offered one that the
+// nodes have given up as dead, the lane returns to its own, whose end would make the peer doubt this node.
+func (l *lane) abandon() {
+	if l.accepted == nil || !l.accepted.isDead() || l.dialed == nil || l.dialed.isDead() || l.dialed.ended.Load() {
+		l.disconnect()
+		return
+	}
+	_ = l.accepted.conn.Close()
+	l.accepted, l.unsent = nil, nil
+	l.onNewConnection()
 }
 
 // disconnect closes the lane's connections.

@@ -2,6 +2,7 @@ package vsrengine
 
 import (
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/testkit/enginerig"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/internal/testkit/testnet"
 )
 
@@ -197,4 +200,49 @@ func TestSharedSockets(t *testing.T) {
 		n.Start()
 	}
 	writeEverywhere(c.Nodes)
+}
+
+// TestForgottenConnectionsAreReplaced: a firewall drops what all open connections send.
+func TestForgottenConnectionsAreReplaced(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		c.Leader().Write("before")
+		time.Sleep(time.Second)
+		for _, a := range c.Nodes {
+			for _, b := range c.Others(a) {
+				c.Network.Memory().Forget(string(a.ID), string(b.ID), "")
+			}
+		}
+		time.Sleep(4 * time.Second)
+		if !slices.ContainsFunc(c.Nodes, func(n *node) bool { return enginerig.Leads(n.E, 100*time.Millisecond) }) {
+			t.Fatalf("nobody leads:\n%s", c.Describe())
+		}
+		at := c.Leader().Write("after")
+		for _, n := range c.Nodes {
+			n.Host.UntilThrough(at)
+		}
+	})
+}
+
+// TestDeadConnectionCausesNoDoubt: the primary's connections are replaced sooner than its backups are told to suspect it.
+// After a reset they would wait only half of that time.
+func TestDeadConnectionCausesNoDoubt(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		for _, n := range c.Nodes {
+			n.Config.Options = map[string]string{"suspect_after": "4s"}
+		}
+		c.Start()
+		lead := c.Leader()
+		lead.Write("before")
+		time.Sleep(time.Second)
+		term := lead.E.Status().Term
+		c.Network.Memory().SetQualityAll(memnet.Quality{Delay: 40 * time.Millisecond})
+		for _, b := range c.Others(lead) {
+			c.Network.Memory().Forget(string(lead.ID), string(b.ID), "")
+		}
+		time.Sleep(10 * time.Second)
+		if s := lead.E.Status(); s.Role != engine.RoleLeader || s.Term != term {
+			t.Errorf("the primary of view %d has not stayed:\n%s", term, c.Describe())
+		}
+	})
 }

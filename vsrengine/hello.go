@@ -180,11 +180,14 @@ type forgotError struct{ error }
 
 const adviseReplace = "it must not vote again as it is: run 'diarchy group replace', which starts it afresh"
 
-func (e *replica) onDisconnect(from engine.NodeID) {
+// onDisconnect is called at the end of a connection. "doubt" is true if the peer's process may have ended.
+func (e *replica) onDisconnect(from engine.NodeID, doubt bool) {
 	e.enqueueNews(func() {
 		id := replicaID(from)
 		e.core.StopRestingWith(id)
-		e.core.Doubt(id)
+		if doubt {
+			e.core.Doubt(id)
+		}
 	})
 }
 

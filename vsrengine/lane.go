@@ -195,7 +195,7 @@ func (l *lane) writeNonBlocking() bool {
 	l.unsent = l.bufs
 	switch ok, err := c.TryWriteBuffers(&l.unsent); {
 	case err != nil:
-		l.disconnect()
+		l.abandon()
 	case !ok || len(l.unsent) > 0:
 		return false
 	}
@@ -250,7 +250,7 @@ func (l *lane) run() {
 // holds l.sending.
 func (l *lane) sendAll() bool {
 	if len(l.unsent) > 0 && l.writeRest() != nil {
-		l.disconnect()
+		l.abandon()
 	}
 	batch, _ := l.takeQueue(false)
 	if len(batch) == 0 {
@@ -260,7 +260,7 @@ func (l *lane) sendAll() bool {
 	if !l.connect() {
 		l.countDropped(batch)
 	} else if l.write(batch) != nil {
-		l.disconnect()
+		l.abandon()
 	}
 	clear(batch)
 	l.spare = batch

@@ -50,9 +50,16 @@ func (r *reader) serve() {
 	}
 	if r.used {
 		for _, e := range h.replicas() {
-			e.onDisconnect(from)
+			e.onDisconnect(from, !r.isDead())
 		}
 	}
+}
+
+// isDead reports whether the nodes have given the connection up, because its bytes did not arrive. Both
+// were running then.
+func (r *reader) isDead() bool {
+	c, ok := r.conn.(interface{ IsDead() bool })
+	return ok && c.IsDead()
 }
 
 // run returns when the connection has failed.

@@ -87,7 +87,7 @@ func (s *Net) welcome(raw net.Conn, id uint64) error {
 	var over *tls.Conn
 	conn, lasting := net.Conn(g), raw
 	if s.c.TLS != nil {
-		over = tls.Server(g, s.c.TLS.Server)
+		over = tls.Server(&meter{Conn: g}, s.c.TLS.Server)
 		if err := over.Handshake(); err != nil {
 			if isWithoutTLS(err) {
 				s.refuse(raw, hello{}, refuse(engine.RefusedIdentity, "this node takes TLS connections only"))
@@ -201,7 +201,7 @@ func (s *Net) identify(h hello, over *tls.Conn) *refusal {
 // reserve finds the listener and registers the connection, so that Net.Close also
 // closes it.
 func (s *Net) reserve(id uint64, h hello, lasting, raw net.Conn) (*peerListener, *streamConn, *refusal) {
-	c := s.newConn(lasting, raw, h.from, h.name, true)
+	c := s.newConn(lasting, raw, h, true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.listeners[listenerKey{h.plane, h.group}]
@@ -218,7 +218,7 @@ func (s *Net) reserve(id uint64, h hello, lasting, raw net.Conn) (*peerListener,
 	delete(s.pending, id)
 	l.held++
 	s.inbound++
-	s.conns[c] = struct{}{}
+	s.register(c)
 	if s.closed {
 		_ = raw.Close() // Net.Close ran before the connection was registered, so Net.Close has not closed it
 	}

@@ -2,6 +2,7 @@ package streamnet
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -22,6 +23,7 @@ type streamConn struct {
 	name     string
 	inbound  bool
 	socket   socket // nil with TLS, with Faults, and on systems other than Linux
+	tally
 }
 
 // socket writes to a plain TCP connection without waiting, which package net cannot do.
@@ -29,11 +31,33 @@ type socket interface {
 	tryWrite(b *net.Buffers) (int, error) // see TryWriteBuffers; returns the number of bytes
 }
 
-func (s *Net) newConn(c, raw net.Conn, from engine.NodeID, name string, inbound bool) *streamConn {
-	if s.c.Faults != nil {
-		c = newFaultConn(c, s.c.Faults.link(from))
+// newConn takes the other node's hello or welcome.
+func (s *Net) newConn(over, raw net.Conn, theirs hello, inbound bool) *streamConn {
+	c := &streamConn{Conn: over, raw: raw, owner: s, from: theirs.from, name: theirs.name, inbound: inbound}
+	if inbound {
+		c.id = identifyConn(over, theirs, theirs.from, raw.RemoteAddr())
+	} else {
+		c.id = identifyConn(over, theirs, s.c.Self, raw.LocalAddr())
 	}
-	return &streamConn{Conn: c, raw: raw, owner: s, from: from, name: name, inbound: inbound, socket: newSocket(c)}
+	if t, ok := over.(*tls.Conn); ok {
+		c.meter, _ = t.NetConn().(*meter)
+	}
+	if s.c.Faults != nil {
+		c.Conn = newFaultConn(over, s.c.Faults.link(c.from))
+	}
+	c.socket = newSocket(c.Conn)
+	return c
+}
+
+// register adds a connection to the open ones. The caller holds mu.
+func (s *Net) register(c *streamConn) {
+	s.opened++
+	c.order, c.openedAt = s.opened, s.sweeps.Load()
+	c.heard.Store(c.openedAt)
+	s.conns[c] = struct{}{}
+	if c.id != 0 {
+		s.audited[auditKey{c.from, c.id}] = c
+	}
 }
 
 // From returns the id of the node at the other end.
@@ -52,14 +76,35 @@ func (c *streamConn) Close() error {
 		if c.inbound {
 			s.inbound--
 		}
+		if key := (auditKey{c.from, c.id}); s.audited[key] == c {
+			delete(s.audited, key)
+		}
 	}
 	s.mu.Unlock()
 	return c.Conn.Close()
 }
 
+// sever closes the connection without waiting. TLS would send a last message first.
+func (c *streamConn) sever() {
+	_ = c.raw.Close()
+	_ = c.Close()
+}
+
+// Read implements net.Conn.
+func (c *streamConn) Read(b []byte) (int, error) {
+	c.reading.Store(true)
+	n, err := c.Conn.Read(b)
+	c.reading.Store(false)
+	c.noteReceived(n, c.owner.sweeps.Load())
+	return n, err
+}
+
 // Write implements net.Conn.
 func (c *streamConn) Write(b []byte) (int, error) {
+	now := c.owner.sweeps.Load()
+	c.noteSent(len(b), now)
 	n, err := c.Conn.Write(b)
+	c.noteSent(n-len(b), now)
 	c.owner.sent.Add(uint64(n))
 	return n, err
 }
@@ -68,7 +113,13 @@ func (c *streamConn) Write(b []byte) (int, error) {
 // net.Buffers gets the inner connection. If net.Buffers got the streamConn itself, it would
 // write the buffers one by one.
 func (c *streamConn) WriteBuffers(b *net.Buffers) (int64, error) {
+	now, bytes := c.owner.sweeps.Load(), 0
+	for _, part := range *b {
+		bytes += len(part)
+	}
+	c.noteSent(bytes, now)
 	n, err := b.WriteTo(c.Conn)
+	c.noteSent(int(n)-bytes, now)
 	c.owner.sent.Add(uint64(n))
 	return n, err
 }
@@ -82,6 +133,7 @@ func (c *streamConn) TryWriteBuffers(b *net.Buffers) (bool, error) {
 		return false, nil
 	}
 	n, err := c.socket.tryWrite(b)
+	c.noteSent(n, c.owner.sweeps.Load())
 	c.owner.sent.Add(uint64(n))
 	return true, err
 }
@@ -163,7 +215,7 @@ func (l *peerListener) Close() error {
 
 // streamMetrics counts connections between nodes, by outcome.
 type streamMetrics struct {
-	accepted         prometheus.Counter
+	accepted, dead   prometheus.Counter
 	dialed           *prometheus.CounterVec
 	refused, dropped *prometheus.CounterVec
 	all              []prometheus.Collector
@@ -175,6 +227,7 @@ func newStreamMetrics() *streamMetrics {
 	}
 	m := &streamMetrics{
 		accepted: prometheus.NewCounter(counter("accepted_total", "Connections accepted on the peer port, before any handshake.")),
+		dead:     prometheus.NewCounter(counter("dead_connections_total", "Connections given up because their bytes did not arrive.")),
 		dialed:   prometheus.NewCounterVec(counter("dialed_total", "Connections dialed to other nodes, by result."), []string{"result"}),
 		refused:  prometheus.NewCounterVec(counter("refused_total", "Handshakes that this node refused, by reason."), []string{"reason"}),
 		dropped:  prometheus.NewCounterVec(counter("dropped_total", "Connections dropped without an answer, by reason."), []string{"reason"}),
@@ -208,7 +261,7 @@ func (m *streamMetrics) register(reg prometheus.Registerer, s *Net) error {
 	sent := prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "diarchy_peer_sent_bytes_total", Help: "Bytes sent to other nodes after the handshakes, before TLS."},
 		func() float64 { return float64(s.sent.Load()) })
 	wanted := []prometheus.Collector{
-		sent, m.accepted, m.dialed, m.refused, m.dropped,
+		sent, m.accepted, m.dead, m.dialed, m.refused, m.dropped,
 		gauge("connections", "Open connections with other nodes, dialed and accepted.", func() int { return len(s.conns) }),
 		gauge("handshakes", "Accepted connections whose handshake is still running.", func() int { return len(s.pending) }),
 	}

@@ -5,5 +5,6 @@
 // Audience: programs that assemble a node from its parts, and authors of engines.
 //
 // The package does not know what is sent on a connection. Read streamnet.go first, then
-// handshake.go. faults.go cuts and delays connections for tests.
+// handshake.go. audit.go finds connections that have died without an error.
+// faults.go cuts and delays connections for tests.
 package streamnet

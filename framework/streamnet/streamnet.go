@@ -74,12 +74,15 @@ type Net struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	sent    atomic.Uint64 // bytes sent
+	sweeps  atomic.Uint64 // the audit's clock; it begins at 1
 	vetter  atomic.Pointer[Vetter]
 
 	mu        sync.Mutex
 	closed    bool
 	listeners map[listenerKey]*peerListener
 	conns     map[*streamConn]struct{}
+	audited   map[auditKey]*streamConn // those of conns that have an ID
+	opened    uint64                   // connections so far
 	inbound   int
 	pending   map[uint64]net.Conn // connections whose handshake is running, numbered in order of arrival
 	oldest    uint64              // no pending connection has a lower number
@@ -91,6 +94,11 @@ type listenerKey struct {
 	group engine.UUID
 }
 
+type auditKey struct {
+	node engine.NodeID
+	id   connID
+}
+
 var _ engine.Streams = (*Net)(nil)
 
 // New starts to accept connections.
@@ -100,13 +108,17 @@ func New(c Config) (*Net, error) {
 	}
 	c.fill()
 	s := &Net{
-		c: c, metrics: newStreamMetrics(), listeners: map[listenerKey]*peerListener{},
+		c: c, metrics: newStreamMetrics(), listeners: map[listenerKey]*peerListener{}, audited: map[auditKey]*streamConn{},
 		conns: map[*streamConn]struct{}{}, pending: map[uint64]net.Conn{}, absent: newAbsences(&c),
 	}
 	if err := s.metrics.register(c.Metrics, s); err != nil {
 		return nil, fmt.Errorf("connections between nodes: metrics: %w", err)
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
+	s.sweeps.Store(1)
+	audits, _ := s.Listen(engine.PlanePeer, auditGroup) // the first listener cannot fail
+	s.running.Go(func() { s.serveAudits(audits) })
+	s.running.Go(s.audit)
 	s.running.Go(s.accept)
 	return s, nil
 }
@@ -309,7 +321,7 @@ func (s *Net) performHandshake(ctx context.Context, raw net.Conn, to engine.Node
 	if s.closed {
 		return nil, net.ErrClosed
 	}
-	s.conns[c] = struct{}{}
+	s.register(c)
 	return c, nil
 }
 
@@ -324,7 +336,7 @@ func (s *Net) whyEnded(ctx context.Context) error {
 func (s *Net) exchange(raw net.Conn, to engine.NodeID, plane engine.Plane, group engine.GroupIdentity) (*streamConn, error) {
 	conn, certified := raw, ""
 	if s.c.TLS != nil {
-		over := tls.Client(raw, s.c.TLS.client(raw.RemoteAddr()))
+		over := tls.Client(&meter{Conn: raw}, s.c.TLS.client(raw.RemoteAddr()))
 		if err := over.Handshake(); err != nil {
 			return nil, fmt.Errorf("TLS: %w", err)
 		}
@@ -358,7 +370,7 @@ func (s *Net) exchange(raw net.Conn, to engine.NodeID, plane engine.Plane, group
 	if no != nil {
 		return nil, &engine.RefusedError{To: to, Code: no.code, Reason: no.reason()}
 	}
-	return s.newConn(conn, raw, to, theirs.name, false), nil
+	return s.newConn(conn, raw, theirs, false), nil
 }
 
 // readAnswer reads the other side's welcome or refusal.
