@@ -102,6 +102,8 @@ func (e *replica) watchRaft() {
 	for {
 		select {
 		case <-e.wakeUp:
+		case <-e.reach.alarm:
+			e.onDeadConn()
 		case <-retry.C:
 			if led != 0 && e.needsMarker() {
 				e.requestMarker()
@@ -114,6 +116,9 @@ func (e *replica) watchRaft() {
 		}
 		if e.restartWanted.CompareAndSwap(true, false) {
 			e.restart()
+		}
+		if v := e.vacancy.Swap(nil); v != nil {
+			e.admin.Go(func() { e.succeed(*v) })
 		}
 		now := e.ledTerm()
 		if now != led || e.raft.Load().State() == raft.Candidate {
@@ -138,12 +143,12 @@ func (e *replica) watchRaft() {
 
 // ledTerm returns the term in which this replica leads and may act as leader, or 0.
 func (e *replica) ledTerm() uint64 {
-	if e.store.watch.isStalled() {
-		return 0
-	}
 	r := e.raft.Load()
 	if r == nil {
 		return 0 // raft is not started yet
+	}
+	if e.store.watch.isStalled() || e.trans.silent.Load() {
+		return 0
 	}
 	for {
 		before := r.CurrentTerm()

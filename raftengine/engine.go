@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/diarchy/diarchy/raftengine/internal/repair"
@@ -47,6 +48,7 @@ type replica struct {
 	feeding  feeding
 	answered answered
 	reads    reads
+	reach    reach
 	wal      *metrics.AtomicCollector
 
 	committed *commitNote
@@ -65,9 +67,10 @@ type replica struct {
 
 	opened        atomic.Bool // the start has succeeded; until then, storage callbacks are ignored
 	restartWanted atomic.Bool
-	damageFound   atomic.Bool // the journal's scrubber found damage
-	transferring  atomic.Bool // leadership is being transferred: raft may refuse proposals
-	transferTried atomic.Bool // a transfer was tried in this term
+	vacancy       atomic.Pointer[idle.Vacancy] // a leader's end that watchRaft has not seen yet (succeed.go)
+	damageFound   atomic.Bool                  // the journal's scrubber found damage
+	transferring  atomic.Bool                  // leadership is being transferred: raft may refuse proposals
+	transferTried atomic.Bool                  // a transfer was tried in this term
 	installs      atomic.Uint64
 	restarts      atomic.Uint64
 	hanging       sync.Mutex
@@ -138,6 +141,7 @@ func newEngine(c *engine.Config, set settings) *replica {
 	e.Lifecycle = enginekit.NewLifecycle("raft", c.Logger, e.end)
 	e.committed = newCommitNote(e.dir, c.Group.Incarnation, c.Logger)
 	e.fsm = &committedFSM{e: e}
+	e.reach.alarm = make(chan struct{}, 1)
 	e.Inbox = enginekit.NewInbox(c, set.entryBytes, func() { notify.Poke(e.feedWake) })
 	e.reads.waiting = enginekit.NewReads(func() { notify.Poke(e.readWake) })
 	return e

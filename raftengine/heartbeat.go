@@ -75,4 +75,6 @@ func (r idleReplica) IsUpToDate(id raft.ServerID, term uint64) bool {
 	return r.t.peers.isUpToDate(id, term, r.t.logEnd.last())
 }
 
+func (r idleReplica) LeaderEnded(v idle.Vacancy) { r.e.onLeaderEnded(v) }
+
 func (r idleReplica) NoteSilent(id raft.ServerID) { r.t.peers.heartbeat(id, false, 0, 0) }

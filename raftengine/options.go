@@ -39,6 +39,7 @@ const (
 	maxAppendEntries     = 1024 // raft's own maximum
 	appendBytesMax       = 8 << 20
 	transportTimeout     = 10 * time.Second
+	pooledConnsMax       = 3 // for each peer
 	commitTimeoutMax     = 50 * time.Millisecond
 	logCacheEntries      = 10_000
 	logCacheBytes        = 64 << 20

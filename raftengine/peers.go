@@ -143,6 +143,14 @@ func (p *peers) silent(id raft.ServerID) bool {
 	return x != nil && x.silent
 }
 
+// answersWithin reports whether a follower has answered its last heartbeat, and anything in the given time.
+func (p *peers) answersWithin(id raft.ServerID, d time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	x := p.known[id]
+	return x != nil && !x.silent && time.Since(x.contact) < d
+}
+
 // heartbeat records whether a follower answered a heartbeat, and which run of raft answered (0 if
 // unknown). It returns true if the follower may have lost its commit index, which raft does not
 // store. Signs of this are an unanswered heartbeat before this one, another run, and a last index

@@ -101,7 +101,7 @@ func (p *pipeline) Close() error {
 }
 
 func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if err := p.t.gate.pass(); err != nil {
+	if err := p.t.maySend(); err != nil {
 		return nil, err
 	}
 	bytes := confine(req, p.t.durableIndex())

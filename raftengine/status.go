@@ -31,6 +31,9 @@ func (e *replica) Status() engine.Status {
 	if e.refused.Load() > through {
 		s.Warning = engine.WarningNoRoomForSnapshot
 	}
+	if e.trans.silent.Load() {
+		s.Warning = warningUnheard
+	}
 	age, hangs := e.store.watch.stalledFor()
 	if hangs {
 		s.Warning = fmt.Sprintf(engine.WarningDiskHangs+" for %s", age.Round(100*time.Millisecond))
@@ -60,7 +63,7 @@ func (e *replica) role(r *raft.Raft) engine.Role {
 	}
 	switch r.State() {
 	case raft.Leader:
-		if !e.store.watch.isStalled() {
+		if !e.store.watch.isStalled() && !e.trans.silent.Load() {
 			return engine.RoleLeader
 		}
 	case raft.Candidate:

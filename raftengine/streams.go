@@ -24,6 +24,10 @@ type streamLayer struct {
 	cancel   context.CancelFunc
 	// awaitStorage blocks incoming requests while this replica's storage hangs.
 	awaitStorage func() error
+	// onDead is called when raft closes a connection that the nodes have given up as dead.
+	onDead func()
+	// latest has the *layerConn on which raft has last sent a request, for each raft.ServerID.
+	latest sync.Map
 
 	mu     sync.Mutex
 	closed bool
@@ -55,7 +59,7 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.track(gatedConn{c, s.awaitStorage})
+	return s.track(gatedConn{c, s.awaitStorage}, "")
 }
 
 func (s *streamLayer) Addr() net.Addr { return s.self }
@@ -70,17 +74,33 @@ func (s *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 	if err != nil {
 		return nil, err
 	}
-	return s.track(c)
+	return s.track(c, raft.ServerID(to))
 }
 
-func (s *streamLayer) track(c net.Conn) (net.Conn, error) {
+// auditedConn is a connection whose node compares the bytes sent with those that have arrived (package streamnet).
+type auditedConn interface {
+	IsStuck() bool
+	IsDead() bool
+}
+
+// isStuck reports whether a replica waits in vain for the bytes of the last request to it.
+func (s *streamLayer) isStuck(id raft.ServerID) bool {
+	latest, ok := s.latest.Load(id)
+	if !ok {
+		return false
+	}
+	c, ok := latest.(*layerConn).Conn.(auditedConn)
+	return ok && c.IsStuck()
+}
+
+func (s *streamLayer) track(c net.Conn, to raft.ServerID) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		_ = c.Close()
 		return nil, net.ErrClosed
 	}
-	lc := &layerConn{Conn: c, layer: s}
+	lc := &layerConn{Conn: c, layer: s, to: to}
 	s.conns[lc] = struct{}{}
 	return lc, nil
 }
@@ -101,7 +121,8 @@ func (s *streamLayer) closeConns() {
 type layerConn struct {
 	net.Conn
 	layer *streamLayer
-	until time.Time // the argument of SetDeadline; used only by the goroutine that sends a request
+	to    raft.ServerID // "" if the connection was accepted
+	until time.Time     // the argument of SetDeadline; used only by the goroutine that sends a request
 }
 
 // SetDeadline implements net.Conn.
@@ -117,6 +138,11 @@ const progressBytes = 64 << 10
 // link it would begin the same request again and again. Therefore Write extends the deadline while a
 // large request makes progress.
 func (c *layerConn) Write(b []byte) (int, error) {
+	if c.to != "" {
+		if latest, _ := c.layer.latest.Load(c.to); latest != c {
+			c.layer.latest.Store(c.to, c)
+		}
+	}
 	if len(b) <= progressBytes {
 		return c.Conn.Write(b)
 	}
@@ -154,5 +180,8 @@ func (c *layerConn) Close() error {
 	c.layer.mu.Lock()
 	delete(c.layer.conns, c)
 	c.layer.mu.Unlock()
+	if audited, ok := c.Conn.(auditedConn); ok && audited.IsDead() {
+		c.layer.onDead()
+	}
 	return c.Conn.Close()
 }

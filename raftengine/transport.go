@@ -4,8 +4,10 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -36,6 +38,7 @@ import (
 //   - After a failed request, replication waits until the follower answers heartbeats again (away.go).
 //   - It decides how many requests a pipeline has in flight, when it ends, and when it carries a new
 //     commit index (pipeline.go).
+//   - A leader whose entries reach nobody sends nothing for a while (reach.go).
 //
 // transport does not implement raft.WithClose, so raft does not close it. A restarted raft uses
 // the same transport, and the engine closes it at the end.
@@ -69,6 +72,10 @@ type transport struct {
 	// handed is the newest term in which this replica campaigned because the previous leader
 	// transferred leadership to it.
 	handed atomic.Uint64
+	// seized is the newest term in which it campaigned because the leader's process had ended (succeed.go).
+	seized atomic.Uint64
+	// silent is true while this replica lets the others elect a leader (reach.go).
+	silent atomic.Bool
 }
 
 var (
@@ -92,9 +99,9 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 		onStart: func() { e.store.scanning.Store(false) },
 	}
 	t.gate = newGate(t.closed)
-	layer.awaitStorage = t.awaitStorage
+	layer.awaitStorage, layer.onDead = t.awaitStorage, func() { notify.Poke(e.reach.alarm) }
 	t.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: layer, MaxPool: 3, MaxRPCsInFlight: inFlightMax + 2, Timeout: transportTimeout,
+		Stream: layer, MaxPool: pooledConnsMax, MaxRPCsInFlight: inFlightMax + 2, Timeout: transportTimeout,
 		Logger: hlog.New(log, "raft-net", slog.LevelWarn),
 	})
 	if !t.stock {
@@ -123,6 +130,14 @@ func (t *transport) close() {
 	})
 }
 
+// maySend waits while this replica's storage hangs. It returns an error if the replica must send nothing.
+func (t *transport) maySend() error {
+	if t.silent.Load() {
+		return errSilent
+	}
+	return t.gate.pass()
+}
+
 func (t *transport) Consumer() <-chan raft.RPC { return t.admitted }
 
 func (t *transport) LocalAddr() raft.ServerAddress { return t.net.LocalAddr() }
@@ -134,7 +149,7 @@ func (t *transport) EncodePeer(id raft.ServerID, a raft.ServerAddress) []byte {
 func (t *transport) DecodePeer(b []byte) raft.ServerAddress { return t.net.DecodePeer(b) }
 
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if err := t.gate.pass(); err != nil {
+	if err := t.maySend(); err != nil {
 		return err
 	}
 	if isHeartbeat(req) && !t.stock {
@@ -167,7 +182,7 @@ func confine(req *raft.AppendEntriesRequest, durableIndex uint64) (bytes int) {
 }
 
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
-	if err := t.gate.pass(); err != nil {
+	if err := t.maySend(); err != nil {
 		return nil, err
 	}
 	if !t.stock && t.pauseReplication(id) {
@@ -184,13 +199,27 @@ func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *ra
 	if _, lost := t.lostEnd.Get(); lost {
 		return errEndLost
 	}
-	if err := t.gate.pass(); err != nil {
+	if err := t.maySend(); err != nil {
 		return err
 	}
-	if req.LeadershipTransfer {
+	if req.LeadershipTransfer && req.Term != t.seized.Load() {
 		t.handed.Store(req.Term)
 	}
-	return t.net.RequestVote(id, to, req, resp)
+	return t.askForVote(func() error { return t.net.RequestVote(id, to, req, resp) })
+}
+
+// askForVote repeats a request that has met a closed connection. raft keeps idle connections, and notices only
+// at their next use that the peer has restarted. It would lose that vote, and wait for another election.
+func (t *transport) askForVote(ask func() error) error {
+	err := ask()
+	for i := 0; i < pooledConnsMax && !t.stock && isConnClosed(err); i++ {
+		err = ask()
+	}
+	return err
+}
+
+func isConnClosed(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // RequestPreVote fails while this replica's storage hangs, instead of waiting. raft keeps holding
@@ -202,11 +231,14 @@ func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req 
 	if t.gate.held() {
 		return errStorageHangs
 	}
-	return t.net.RequestPreVote(id, to, req, resp)
+	if t.silent.Load() {
+		return errSilent
+	}
+	return t.askForVote(func() error { return t.net.RequestPreVote(id, to, req, resp) })
 }
 
 func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	if err := t.gate.pass(); err != nil {
+	if err := t.maySend(); err != nil {
 		return err
 	}
 	return t.net.TimeoutNow(id, to, req, resp)
@@ -217,7 +249,7 @@ var errWithheld = errors.New("raftengine: this replica's state is known to be wr
 // InstallSnapshot sends a snapshot. If a follower keeps asking for a snapshot that it has
 // already installed, each transfer waits longer than the one before.
 func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if err := t.gate.pass(); err != nil {
+	if err := t.maySend(); err != nil {
 		return err
 	}
 	if t.withhold != nil && t.withhold() {

@@ -158,5 +158,8 @@ func (g *Group) answerHeartbeat(from engine.NodeID, term uint64, mayWait bool) h
 	if r.Error != nil || !ok {
 		return heartbeatAnswer{kind: notParticipating}
 	}
+	if resp.Success {
+		g.noteLeader(leadership{from, term})
+	}
 	return heartbeatAnswer{success: resp.Success, term: resp.Term, last: resp.LastLog, run: h.run}
 }

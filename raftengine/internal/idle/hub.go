@@ -82,6 +82,9 @@ func (h *hub) serve(c engine.PeerConn) {
 		var err error
 		if buf, err = readItems(r, heartbeatBytes, buf); err != nil {
 			h.log.Debug("a connection for heartbeats has ended", "peer", c.From(), "err", err)
+			if !from.heard.time().IsZero() { // the other node's own check sends nothing
+				h.Go(func() { h.checkLeader(from.from) })
+			}
 			return
 		}
 		from.heard.now()

@@ -4,7 +4,8 @@
 // carries no entries and no votes.
 //
 // Read idle.go first: what a replica calls, and what it must tell. Then hub.go and link.go (the shared
-// connections), standing.go (heartbeats that need no repetition) and pace.go (the timers).
+// connections), standing.go (heartbeats that need no repetition), pace.go (the timers) and
+// ended.go (a leader whose process has ended).
 package idle
 
 import (
@@ -34,6 +35,8 @@ type Replica interface {
 	IsUpToDate(id raft.ServerID, term uint64) bool
 	// NoteSilent records that a heartbeat to a follower waits for a connection.
 	NoteSilent(id raft.ServerID)
+	// LeaderEnded tells a follower that its leader's process has ended.
+	LeaderEnded(Vacancy)
 	// StorageHangs reports whether a storage call hangs. The replica must then send nothing.
 	StorageHangs() bool
 	// AwaitStorage waits while StorageHangs. It returns an error if the replica stops meanwhile.
@@ -63,6 +66,8 @@ type Group struct {
 	// received is the leader's standing heartbeat, if there is one. endedByLeader is the last
 	// standing heartbeat that the leader has ended (standing.go).
 	received, endedByLeader atomic.Pointer[receivedStanding]
+	// lastLeader is the sender of the last heartbeat that raft has accepted (ended.go).
+	lastLeader atomic.Pointer[leadership]
 
 	mu   sync.Mutex
 	sent map[raft.ServerID]*standing // the newest standing heartbeat to each follower

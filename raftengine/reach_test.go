@@ -1,0 +1,134 @@
+package raftengine
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
+)
+
+var longCommand = strings.Repeat("x", 4000)
+
+// settled starts the replicas, and returns their leader when all have a command.
+func (c *cluster) settled() *node {
+	c.inMemory().Start()
+	l := c.Leader()
+	at := l.Write(longCommand)
+	for _, n := range c.Nodes {
+		n.Host.UntilThrough(at)
+	}
+	time.Sleep(time.Second)
+	return l
+}
+
+func hosts(nodes ...*node) (all []string) {
+	for _, n := range nodes {
+		all = append(all, string(n.ID))
+	}
+	return all
+}
+
+func (c *cluster) harm(from *node, to []*node, q memnet.Quality) (undo func()) {
+	return c.Network.Memory().Inject(memnet.Fault{From: hosts(from), To: hosts(to...), OneWay: true, Quality: q})
+}
+
+// leaderNow returns the one of the replicas that leads, or nil.
+func leaderNow(among []*node) *node {
+	for _, n := range among {
+		if n.E.Status().Role == engine.RoleLeader {
+			return n
+		}
+	}
+	return nil
+}
+
+func (n *node) wantToStay(term engine.Term) {
+	n.c.T.Helper()
+	if s := n.E.Status(); s.Role != engine.RoleLeader || s.Term != term || n.E.reach.silences.Load() != 0 {
+		n.c.T.Errorf("the leader of term %d has not stayed:\n%s", term, n.c.Describe())
+	}
+}
+
+func TestForgottenConnectionsCostNoLeader(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.settled()
+		term := l.E.Status().Term
+		for _, f := range c.Others(l) {
+			c.Network.Memory().Forget(string(l.ID), string(f.ID), "")
+		}
+		ref := l.Send("a")[0]
+		time.Sleep(4 * time.Second)
+		if o, ok := l.Host.Outcome(ref); !ok || o.Err != nil {
+			t.Errorf("the command is not committed: %v, %v", ok, o.Err)
+		}
+		time.Sleep(10 * time.Second)
+		l.wantToStay(term)
+	})
+}
+
+func TestLeaderWhoseEntriesReachNobodyGivesWay(t *testing.T) {
+	for _, voters := range []int{3, 5} {
+		bubble(t, voters, func(t *testing.T, c *cluster) {
+			l := c.settled()
+			undo := c.harm(l, c.Others(l)[:voters/2+1], memnet.Quality{MTU: 1400})
+			l.Send(longCommand)
+			time.Sleep(9500 * time.Millisecond)
+			next := leaderNow(c.Others(l))
+			if next == nil {
+				t.Fatalf("no other replica leads:\n%s", c.Describe())
+			}
+			at := next.Write(longCommand)
+			undo()
+			l.Host.UntilThrough(at)
+			c.Until("the warning ends", func() bool { return l.E.Status().Warning == "" })
+		})
+	}
+}
+
+func TestLeaderStaysIfGivingWayWouldNotHelp(t *testing.T) {
+	hole := memnet.Quality{MTU: 1400}
+	for name, fault := range map[string]func(c *cluster, l *node, f []*node){
+		"one follower gets its entries": func(c *cluster, l *node, f []*node) { c.harm(l, f[:1], hole) },
+		"one follower is down": func(c *cluster, l *node, f []*node) {
+			c.harm(l, f, hole)
+			time.AfterFunc(3*time.Second, f[0].Cut)
+		},
+		"one follower's disk hangs": func(c *cluster, l *node, f []*node) {
+			c.harm(l, f[:1], hole)
+			time.AfterFunc(25*time.Second, f[1].disk.hang())
+		},
+		"one link is only slow": func(c *cluster, l *node, f []*node) {
+			c.harm(l, f[:1], hole)
+			c.harm(l, f[1:], memnet.Quality{Bandwidth: 20_000})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *cluster) {
+				l := c.settled()
+				term := l.E.Status().Term
+				fault(c, l, c.Others(l))
+				l.Send(strings.Repeat(longCommand, 40))
+				time.Sleep(30 * time.Second)
+				l.wantToStay(term)
+			})
+		})
+	}
+}
+
+func TestSilenceEndsIfNobodyElseLeads(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.settled()
+		f := c.Others(l)
+		c.Network.Memory().Cut(string(f[0].ID), string(f[1].ID))
+		c.harm(l, f, memnet.Quality{MTU: 1400})
+		l.Send(longCommand)
+		c.Until("the leader gives way, and says so", func() bool { return l.E.Status().Warning == warningUnheard })
+		c.Until("it leads again", func() bool { return leaderNow(c.Nodes) == l })
+		time.Sleep(20 * time.Second)
+		if n := l.E.reach.silences.Load(); n != 1 || leaderNow(c.Nodes) != l {
+			t.Errorf("%d silences:\n%s", n, c.Describe())
+		}
+	})
+}

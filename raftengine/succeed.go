@@ -1,0 +1,78 @@
+package raftengine
+
+import (
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/raftengine/internal/idle"
+	"github.com/hashicorp/raft"
+)
+
+// raft waits for one to three heartbeat timeouts before it replaces a leader. If the leader's process is known to have
+// ended (idle/ended.go), a voter gives its own raft the TimeoutNow that the leader would have sent in a transfer. raft
+// then campaigns at once, and the others vote although they still have a leader.
+//
+// The voters take turns, so that they do not split the vote. A later one has its turn only if it has voted for nobody
+// meanwhile: those before it are down, or lack entries.
+//
+// If the leader lives after all, as behind a firewall that rejects connections, this costs one change of leader and
+// nothing else. Elections are safe at any time, and no read relies on a lease (read.go).
+
+var keyLastVoteTerm = []byte("LastVoteTerm")
+
+// onLeaderEnded must not block. The replica may be starting or stopping.
+func (e *replica) onLeaderEnded(v idle.Vacancy) {
+	e.vacancy.Store(&v)
+	e.wake()
+}
+
+// succeed waits for this replica's turn, and campaigns if the group still needs a leader.
+func (e *replica) succeed(v idle.Vacancy) {
+	conf, _ := e.confs.latest()
+	place := slices.Index(successors(conf.conf, v.Leader, v.Spread), e.id)
+	if place < 0 || !notify.Sleep(e.Context(), time.Duration(place)*v.Turn) {
+		return
+	}
+	if _, lost := e.healer.LostEnd.Get(); lost || e.trans.gate.held() {
+		return
+	}
+	voted, _ := raftStable{e.store}.GetUint64(keyLastVoteTerm) // 0 if it has never voted
+	r := e.raft.Load()
+	if _, leader := r.LeaderWithID(); r.State() != raft.Follower || voted > v.Term || leader != "" && leader != v.Leader {
+		return
+	}
+	next := r.CurrentTerm() + 1
+	if conf, _ = e.confs.latest(); !isVoter(conf.conf, e.id) || e.trans.seized.Swap(next) == next {
+		return
+	}
+	e.log.Info("the leader's process has ended; this replica campaigns at once", "leader", v.Leader)
+	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	e.passToRaft(raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
+}
+
+// successors returns the voters but the leader, in the order of their turns. Groups with another "spread" begin with
+// another voter, so that a node's leaderships do not all go to one node. It returns none if they are no majority.
+func successors(c raft.Configuration, leader raft.ServerID, spread int) []raft.ServerID {
+	var others []raft.ServerID
+	for _, s := range c.Servers {
+		if s.Suffrage == raft.Voter && s.ID != leader {
+			others = append(others, s.ID)
+		}
+	}
+	if len(others) <= countVoters(c)/2 {
+		return nil
+	}
+	slices.Sort(others)
+	first := spread % len(others)
+	return slices.Concat(others[first:], others[:first])
+}
+
+func countVoters(c raft.Configuration) (n int) {
+	for _, s := range c.Servers {
+		if s.Suffrage == raft.Voter {
+			n++
+		}
+	}
+	return n
+}
