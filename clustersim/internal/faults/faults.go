@@ -10,7 +10,7 @@ import (
 
 // Kinds returns the faults of one run.
 func Kinds() []world.Kind {
-	return slices.Concat(crashes(), disks(), damage(), links(), clocks(), switches(), plugins())
+	return slices.Concat(crashes(), disks(), damage(), links(), halfWorking(), clocks(), switches(), plugins())
 }
 
 // Counters returns the names of what the faults count.
