@@ -22,8 +22,8 @@ import (
 
 // The peer service carries all calls between nodes except replication. It is gRPC over
 // engine.Streams, which provides TLS, the nodes' identity and injected faults, and ends
-// a dead connection long before gRPC's keep-alive would. This
-// file contains the connections, lane.go the forwarded commands, queries.go the forwarded
+// a dead connection long before gRPC's keep-alive would. This file
+// contains the connections, lane.go the forwarded commands, queries.go the forwarded
 // reads, link.go the stream under each of these, and errors.go the encoding of errors.
 
 const (

@@ -141,6 +141,11 @@ func (l *auditLine) exchange(kind byte, conns []*streamConn) ([]receipt, error) 
 	if time.Now().Before(l.refusedUntil) {
 		return nil, errNoReceipts
 	}
+	select {
+	case <-l.answers: // the connection has ended since the last exchange
+		l.hangUp()
+	default:
+	}
 	request := []byte{kind, byte(len(conns))}
 	for _, c := range conns {
 		request = binary.BigEndian.AppendUint64(request, uint64(c.id))
