@@ -29,6 +29,7 @@ type peer struct {
 	match       uint64
 	knownCommit uint64 // the commit index that the follower has confirmed; 0 if the follower may have restarted since
 	contact     time.Time
+	deadConn    time.Time // when a connection to the peer was last given up as dead (reach.go)
 
 	silent bool   // the peer did not answer the last heartbeat
 	run    uint64 // identifies the run of raft that answered the last heartbeat; a restart changes it
@@ -143,12 +144,17 @@ func (p *peers) silent(id raft.ServerID) bool {
 	return x != nil && x.silent
 }
 
-// answersWithin reports whether a follower has answered its last heartbeat, and anything in the given time.
-func (p *peers) answersWithin(id raft.ServerID, d time.Duration) bool {
+func (p *peers) noteDeadConn(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	x := p.known[id]
-	return x != nil && !x.silent && time.Since(x.contact) < d
+	p.get(id).deadConn = time.Now()
+}
+
+// copyOf returns what is known about a replica now.
+func (p *peers) copyOf(id raft.ServerID) peer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return *p.get(id)
 }
 
 // heartbeat records whether a follower answered a heartbeat, and which run of raft answered (0 if

@@ -12,7 +12,9 @@ import (
 // Heartbeats are short, and have their own connection. So they keep a leader whose entries reach nobody, as behind
 // a link that loses long packets. A transfer cannot help, because raft first sends the successor all entries.
 //
-// Such a leader falls silent. The others then elect one of themselves, and its raft steps down when its lease ends.
+// Such a leader falls silent, and its raft steps down when its lease ends. Its last message is a TimeoutNow to the
+// follower with the most entries. If that is lost too, the others elect a leader after their timeouts.
+//
 // The evidence comes from the nodes' audit of their connections (package streamnet), which a slow link or a slow
 // disk does not alarm. One dead connection is not enough, since a new one usually works. The leader gives way if,
 // after one has died, it commits nothing, and a majority answers its heartbeats but waits in vain for the bytes of
@@ -23,9 +25,11 @@ import (
 const (
 	// redialWithin is the time that raft gets to replace a dead connection.
 	redialWithin = 1500 * time.Millisecond
-	reachPoll    = 100 * time.Millisecond
-	// silentTimeouts is the longest silence, in election timeouts. The others need up to three to begin.
-	silentTimeouts = 5
+	// deadCountsFor is longer than a new connection needs to be found stuck. So the followers need not be stuck at the same moment.
+	deadCountsFor = 3 * time.Second
+	reachPoll     = 100 * time.Millisecond
+	// silentTimeouts is the longest silence, in election timeouts. The others need up to three to begin, and two for a second try.
+	silentTimeouts = 6
 	// The pause after a silence that has brought no other leader. It doubles.
 	silencePauseMin, silencePauseMax = 30 * time.Second, 10 * time.Minute
 
@@ -59,22 +63,40 @@ func (e *replica) onDeadConn() {
 // watchReach runs until the leader commits an entry, has none to commit, or has given way.
 func (e *replica) watchReach(term uint64) {
 	r := e.raft.Load()
-	commit := r.CommitIndex()
+	commit, redialed := r.CommitIndex(), time.Now().Add(redialWithin)
+	waitsInVain := func(id raft.ServerID) bool {
+		p := e.trans.peers.copyOf(id)
+		diedAgain := p.deadConn.After(redialed) && time.Since(p.deadConn) < deadCountsFor
+		return e.answersHeartbeats(p) && (diedAgain || e.trans.layer.isStuck(id))
+	}
 	for wait := redialWithin; notify.Sleep(e.Context(), wait); wait = reachPoll {
 		if e.ledTerm() != term || r.CommitIndex() != commit || r.LastIndex() <= commit {
 			return
 		}
-		if conf, _ := e.confs.latest(); time.Now().After(e.reach.notBefore) && isMajorityWithout(conf.conf, e.id, e.waitsInVain) {
-			e.giveWay()
+		if conf, _ := e.confs.latest(); time.Now().After(e.reach.notBefore) && isMajorityWithout(conf.conf, e.id, waitsInVain) {
+			e.giveWay(e.mostUpToDate(conf.conf, term))
 			return
 		}
 	}
 }
 
-// waitsInVain reports whether a follower gets this leader's heartbeats, and no byte of its requests. A replica
-// whose disk hangs answers no heartbeats.
-func (e *replica) waitsInVain(id raft.ServerID) bool {
-	return e.trans.peers.answersWithin(id, e.set.heartbeat) && e.trans.layer.isStuck(id)
+// answersHeartbeats is false for a follower whose disk hangs.
+func (e *replica) answersHeartbeats(p peer) bool {
+	return !p.silent && time.Since(p.contact) < e.set.heartbeat
+}
+
+// mostUpToDate returns the voter that has confirmed the most entries, among those that answer heartbeats.
+func (e *replica) mostUpToDate(c raft.Configuration, term uint64) (best raft.Server) {
+	var most uint64
+	for _, s := range c.Servers {
+		if s.Suffrage != raft.Voter || s.ID == e.id {
+			continue
+		}
+		if p := e.trans.peers.copyOf(s.ID); p.term == term && p.match >= most && e.answersHeartbeats(p) {
+			best, most = s, p.match
+		}
+	}
+	return best
 }
 
 // isMajorityWithout reports whether the voters with a property are a majority without the given one.
@@ -89,11 +111,16 @@ func isMajorityWithout(c raft.Configuration, self raft.ServerID, has func(raft.S
 }
 
 // giveWay is silent until another replica leads, or the others have had their time.
-func (e *replica) giveWay() {
+func (e *replica) giveWay(successor raft.Server) {
 	e.log.Warn("this leader's entries reach no majority, although its heartbeats do; it lets the others elect a leader")
 	e.reach.silences.Add(1)
 	e.setSilent(true)
 	defer e.setSilent(false)
+	if successor.ID != "" {
+		e.admin.Go(func() {
+			_ = e.trans.net.TimeoutNow(successor.ID, successor.Address, newTimeoutNow(), new(raft.TimeoutNowResponse))
+		})
+	}
 	for end := time.Now().Add(silentTimeouts * e.set.election); time.Now().Before(end); {
 		if !notify.Sleep(e.Context(), reachPoll) {
 			return

@@ -74,7 +74,7 @@ func TestLeaderWhoseEntriesReachNobodyGivesWay(t *testing.T) {
 			l := c.settled()
 			undo := c.harm(l, c.Others(l)[:voters/2+1], memnet.Quality{MTU: 1400})
 			l.Send(longCommand)
-			time.Sleep(9500 * time.Millisecond)
+			time.Sleep(5 * time.Second)
 			next := leaderNow(c.Others(l))
 			if next == nil {
 				t.Fatalf("no other replica leads:\n%s", c.Describe())
@@ -129,6 +129,21 @@ func TestSilenceEndsIfNobodyElseLeads(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		if n := l.E.reach.silences.Load(); n != 1 || leaderNow(c.Nodes) != l {
 			t.Errorf("%d silences:\n%s", n, c.Describe())
+		}
+	})
+}
+
+// A handshake of TLS has long packets, so no new connection opens, and nobody can be told to campaign.
+func TestLeaderGivesWayWithoutNewConnections(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.settled()
+		time.Sleep(5 * time.Second) // the nodes open the connections on which they compare their counts
+		l.Write("a")
+		c.harm(l, c.Others(l), memnet.Quality{MTU: 45}) // a heartbeat is shorter, and a hello longer
+		l.Send(longCommand)
+		c.Until("another replica leads", func() bool { return leaderNow(c.Others(l)) != nil })
+		if l.E.reach.silences.Load() != 1 {
+			t.Errorf("the leader has not given way:\n%s", c.Describe())
 		}
 	})
 }

@@ -24,8 +24,8 @@ type streamLayer struct {
 	cancel   context.CancelFunc
 	// awaitStorage blocks incoming requests while this replica's storage hangs.
 	awaitStorage func() error
-	// onDead is called when raft closes a connection that the nodes have given up as dead.
-	onDead func()
+	// onDead is called when raft closes a connection that it had dialed, and that the nodes have given up as dead.
+	onDead func(raft.ServerID)
 	// latest has the *layerConn on which raft has last sent a request, for each raft.ServerID.
 	latest sync.Map
 
@@ -180,8 +180,8 @@ func (c *layerConn) Close() error {
 	c.layer.mu.Lock()
 	delete(c.layer.conns, c)
 	c.layer.mu.Unlock()
-	if audited, ok := c.Conn.(auditedConn); ok && audited.IsDead() {
-		c.layer.onDead()
+	if audited, ok := c.Conn.(auditedConn); ok && c.to != "" && audited.IsDead() {
+		c.layer.onDead(c.to)
 	}
 	return c.Conn.Close()
 }

@@ -47,8 +47,11 @@ func (e *replica) succeed(v idle.Vacancy) {
 		return
 	}
 	e.log.Info("the leader's process has ended; this replica campaigns at once", "leader", v.Leader)
-	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-	e.passToRaft(raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
+	e.passToRaft(raft.RPC{Command: newTimeoutNow(), RespChan: make(chan raft.RPCResponse, 1)})
+}
+
+func newTimeoutNow() *raft.TimeoutNowRequest {
+	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 }
 
 // successors returns the voters but the leader, in the order of their turns. Groups with another "spread" begin with

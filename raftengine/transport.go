@@ -99,7 +99,11 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 		onStart: func() { e.store.scanning.Store(false) },
 	}
 	t.gate = newGate(t.closed)
-	layer.awaitStorage, layer.onDead = t.awaitStorage, func() { notify.Poke(e.reach.alarm) }
+	layer.awaitStorage = t.awaitStorage
+	layer.onDead = func(id raft.ServerID) {
+		t.peers.noteDeadConn(id)
+		notify.Poke(e.reach.alarm)
+	}
 	t.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: layer, MaxPool: pooledConnsMax, MaxRPCsInFlight: inFlightMax + 2, Timeout: transportTimeout,
 		Logger: hlog.New(log, "raft-net", slog.LevelWarn),
