@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
@@ -35,7 +36,7 @@ func (g *Group) Activity(ctx context.Context, q service.ActivityQuery) service.A
 	s := g.a
 	s.recorder.Look()
 	var out service.Activity
-	if !q.Brief && s.checkGate(forExport) == nil { // a halt is shown even if the machine is not trusted
+	if !q.Brief && s.checkGate(life.Export) == nil { // a halt is shown even if the machine is not trusted
 		out = s.roster.get(ctx, s)
 		out.Commands, out.Events = s.newestCommands(), s.events.Newest(listedMax)
 		out.ExampleCommands, out.ExampleQueries = s.examples.get(s)
@@ -188,12 +189,12 @@ type examples struct {
 
 func (e *examples) get(s *shared) (commands, queries [][]byte) {
 	opened, name := s.state.openedAs()
-	if opened.Commands == nil && opened.Queries == nil && s.state.phase() == phaseRunning {
+	if opened.Commands == nil && opened.Queries == nil && s.life().Phase() == life.Running {
 		return nil, nil
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if build := buildOf(&opened); (e.of == nil || *e.of != build) && !e.making && s.state.phase() == phaseRunning {
+	if build := buildOf(&opened); (e.of == nil || *e.of != build) && !e.making && s.life().Phase() == life.Running {
 		e.of, e.making = &build, true
 		go func() {
 			commands, queries := s.makeExamples(name)

@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
@@ -45,39 +46,37 @@ import (
 //     caller, who would otherwise wait forever.
 type applier struct {
 	*shared
-	stored            storedLog
-	st                replicatedState
-	at                engine.Position
-	machine           fsm.Machine
-	machineDir        string // where the machine keeps its data
-	opened            fsm.Opened
-	history           engine.UUID     // id of the history as users see it; it also changes when the group is recovered from a lost quorum
-	machineStoredTo   engine.Position // a durable machine had stored everything up to this position when it was opened
-	machineGotTo      engine.Position // the same, but kept up while the machine runs
-	storedCalls       storedCalls
-	ignoreMachineData bool // restore a durable machine from the snapshot, whatever it has stored
-	batch             batch
-	early             earlyOutputs
-	schedule          cadence.Schedule
-	loan              *snapshotLoan   // nil unless a follower was asked for the snapshot that is due
-	heldUntil         engine.Position // the machine has made up for its last capture at this position
-	toldOf            map[string]bool // the capabilities that the log has named as missing
-	skipTick          bool            // the group has decided to skip the tick of the control entry in hand
-	noSnapshots       bool            // the machine does not support snapshots
-	lostInHandover    engine.Position // of the upgrade in which the machine was last lost while it captured its state
-	quarantinedAt     engine.Position // position of the entry that quarantined this replica (see quarantine.go); 0 if it was not quarantined when last closed
-	inQuarantine      bool            // the log has quarantined this replica
-	audit             audit
-	snapshotAtOpen    engine.Position // position of the engine's snapshot when this replica opened
-	replayTo          engine.Position // the machine replays entries up to this position
-	poison            poison.Guard
-	skips             skipper
-	scannedTo         engine.Position // the log was scanned for decisions up to this position
-	pace              batchPace
-	executedAt        time.Time // when the machine got its last batch
-	reloadAt          time.Time
-	backoff           time.Duration
-	runningSince      time.Time // zero while the machine does not run
+	stored          storedLog
+	st              replicatedState
+	at              engine.Position
+	machine         fsm.Machine
+	machineDir      string // where the machine keeps its data
+	opened          fsm.Opened
+	history         engine.UUID     // id of the history as users see it; it also changes when the group is recovered from a lost quorum
+	machineStoredTo engine.Position // a durable machine had stored everything up to this position when it was opened
+	machineGotTo    engine.Position // the same, but kept up while the machine runs
+	storedCalls     storedCalls
+	batch           batch
+	early           earlyOutputs
+	schedule        cadence.Schedule
+	loan            *snapshotLoan   // nil unless a follower was asked for the snapshot that is due
+	heldUntil       engine.Position // the machine has made up for its last capture at this position
+	toldOf          map[string]bool // the capabilities that the log has named as missing
+	skipTick        bool            // the group has decided to skip the tick of the control entry in hand
+	noSnapshots     bool            // the machine does not support snapshots
+	lostInHandover  engine.Position // of the upgrade in which the machine was last lost while it captured its state
+	quarantinedAt   engine.Position // position of the entry that quarantined this replica (see quarantine.go); 0 if it was not quarantined when last closed
+	audit           audit
+	snapshotAtOpen  engine.Position // position of the engine's snapshot when this replica opened
+	replayTo        engine.Position // the machine replays entries up to this position
+	poison          poison.Guard
+	skips           skipper
+	scannedTo       engine.Position // the log was scanned for decisions up to this position
+	pace            batchPace
+	executedAt      time.Time     // when the machine got its last batch
+	reloadAt        time.Time     // when the next machine may start
+	backoff         time.Duration // the last pause after a loss
+	runningSince    time.Time     // zero while the machine does not run
 }
 
 // storedLog is where an applier finds its first state, and looks ahead. It is the consensus, or a Playback's file.
@@ -121,14 +120,10 @@ type shared struct {
 	machineDirs   dirStore
 	kept          atomic.Pointer[keptState] // of the last upgrade
 	compared      atomic.Pointer[service.DigestReport]
-	quarantined   atomic.Bool // by the log, or because its past was rewritten (builds.go)
-	aside         atomic.Bool // the machine must be closed (aside.go)
-	lacksState    atomic.Bool // the last start of a machine has failed with errNoState
 	renumbering   atomic.Bool // the group was recovered, and its numbers may not have jumped yet (see numbers.go)
 	queried       atomic.Bool // a client has read from this replica since the last call of gather
 	metrics       *groupMetrics
 	level         atomic.Int32             // replicatedState.level
-	halted        atomic.Pointer[halt]     // the command that crashes the machine; nil unless the machine is halted
 	skipped       atomic.Pointer[[]uint64] // replicatedState.skipped
 	lastSkip      atomic.Pointer[service.SkippedCommand]
 	putOff        putOffReads
@@ -186,7 +181,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.putOff.none = make(chan struct{}, 1)
 	s.snapshotBytes.Store(-1)
 	s.newestSnapshot.Store(new(cadence.Snapshot))
-	s.state.set(phaseStarting, nil)
+	s.state.life.Store(life.New(time.Now()))
 	s.level.Store(int32(max(1, c.CreatedLevel)))
 	s.progress.history = historyOf(c.Identity, FirstHistory(c.Identity.ID))
 	s.skipped.Store(new([]uint64))
@@ -200,8 +195,9 @@ func newApplier(s *shared) *applier {
 	a := &applier{shared: s, stored: s.consensus, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
 	s.loadUnsaved()
 	a.openSkipped()
-	if a.loadHalt(); a.quarantinedAt != 0 {
-		s.state.setUnproven()
+	a.loadHalt()
+	if a.quarantinedAt != 0 {
+		s.state.on(life.Doubted)
 	}
 	return a
 }
@@ -211,7 +207,7 @@ func (a *applier) run() {
 	defer close(a.done)
 	defer a.closing.Wait()
 	defer func() { a.runJobs(a.ring.close()) }() // the machine is closed by now, so the waiting jobs (see ring.do) answer with an error
-	defer a.closeMachine()
+	defer a.closeMachine(atClose, nil)
 	var spare []engine.Entry
 	for a.ctx.Err() == nil {
 		t := a.ring.take(spare)
@@ -243,7 +239,7 @@ func (a *applier) awaitWork() bool {
 		} else if f := a.state.unsaved.last.Load(); f != nil {
 			retry = time.After(max(f.untilRetry(a.runningSince), time.Second)) // it may be overdue, as while the machine is halted
 		}
-	} else if !a.aside.Load() {
+	} else if !a.life().MustStandAside() {
 		retry = time.After(time.Until(a.reloadAt))
 	}
 	select {
@@ -271,7 +267,7 @@ func lostIn(call string, err error) error {
 // advance applies the entries taken from the ring and returns the emptied slice for
 // reuse.
 func (a *applier) advance(t taken) []engine.Entry {
-	if a.aside.Load() {
+	if a.life().MustStandAside() {
 		a.standAside()
 		return nil
 	}
@@ -284,7 +280,7 @@ func (a *applier) advance(t taken) []engine.Entry {
 			return nil
 		}
 		t = taken{behind: true, through: t.through}
-	} else if a.state.phase() == Halted && !a.resumeHalted() || a.mustWait() {
+	} else if a.life().Phase() == life.Halted && !a.resumeHalted() || a.mustWait() {
 		return nil
 	}
 	end := t.through
@@ -319,8 +315,8 @@ func (a *applier) catchUp() error {
 		if a.machine == nil {
 			return nil // one of the jobs (see ring.do) has found that the machine is lost
 		}
-		if a.aside.Load() {
-			return errAside
+		if a.life().MustStandAside() {
+			return life.ErrAside
 		}
 		entries, through, err := a.consensus.entries(a.at+1, catchUpBytes)
 		var gone *engine.CompactedError
@@ -415,48 +411,6 @@ func (p *batchPace) observe(n int, took, limit time.Duration) {
 }
 
 const batchHalvings = 12 // enough to get down to one entry
-
-// machineLost closes the machine. The applier starts another machine after a pause, which
-// grows until a machine has run for a while. The applier never gives up: an operator may
-// repair the cause, and meanwhile the replica still stores and votes.
-func (a *applier) machineLost(err error) {
-	if a.ctx.Err() != nil {
-		return
-	}
-	if a.aside.Load() || errors.Is(err, errAside) {
-		a.standAside()
-		return
-	}
-	if errors.Is(err, errNoState) { // the machine is not to blame, and TakeState ends the pause
-		a.lacksState.Store(true)
-		a.closeMachine()
-		a.reloadAt = time.Now().Add(leadEvery)
-		a.state.set(phaseStarting, nil)
-		a.ring.fallBehind()
-		return
-	}
-	if !a.runningSince.IsZero() && time.Since(a.runningSince) >= steadyAfter {
-		a.backoff = 0
-	}
-	if errors.Is(err, fsm.ErrHung) {
-		a.pace.halvings = batchHalvings
-	}
-	a.metrics.lost(err)
-	a.runningSince = time.Time{}
-	a.backoff = min(max(2*a.backoff, backoffMin), backoffMax)
-	a.reloadAt = time.Now().Add(a.backoff)
-	a.log.Error("machine lost", "err", err, "number", a.st.number, "retry_in", a.backoff)
-	a.closeMachine()
-	a.state.set(phaseDown, err)
-	a.changed()
-	a.ring.fallBehind()
-}
-
-const (
-	backoffMin  = 100 * time.Millisecond
-	backoffMax  = 10 * time.Second
-	steadyAfter = 30 * time.Second
-)
 
 // FirstHistory is a group's history until it is restored or recovered.
 func FirstHistory(group engine.UUID) engine.UUID {

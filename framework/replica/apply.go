@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
@@ -284,7 +285,7 @@ func (a *applier) keep(s *step, resultsKnown bool) {
 func (a *applier) answer(s *step, resultsKnown bool) (service.Receipt, error) {
 	r := service.Receipt{Token: service.Token{History: a.history, Number: s.number}}
 	switch {
-	case a.quarantined.Load():
+	case a.isDistrusted():
 		return service.Receipt{}, errQuarantined
 	case s.verdict == sessions.Duplicate:
 		return a.answerRetry(s)
@@ -328,11 +329,11 @@ func (a *applier) publish() {
 	a.progress.set(a.at, a.st.number, a.st.time, a.history)
 	a.audit.Advance(a.at, a.st.number)
 	a.endHoldUp()
-	if a.at < a.replayTo || a.audit.Holds() || a.state.phase() != phaseReplaying {
+	if a.at < a.replayTo || a.audit.Holds() || a.life().Phase() != life.Replaying {
 		return
 	}
 	a.runningSince = time.Now()
 	a.applyQuarantine(a.at)
-	a.state.set(phaseRunning, nil)
+	a.state.on(life.CaughtUp)
 	a.changed()
 }

@@ -1,22 +1,14 @@
 package replica
 
 import (
-	"errors"
 	"io"
-	"sync/atomic"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 )
 
 // A replica that stands aside has closed its machine, to spare its node's memory. Its engine goes on storing
 // and voting, as it does beside a machine that was lost. The node decides when (framework/node_aside.go).
-
-var (
-	errAside = errors.New("the replica stands aside until its node has the memory for the group's state")
-	// errAskAnother has a code with which nodes and clients turn to another replica.
-	errAskAnother = engine.ErrNotLeader.Because("%s", errAside)
-)
 
 // CanStandAside reports whether the replica stops growing in memory without its machine. A log in memory would
 // go on growing, and a replica that dropped it could not vote.
@@ -24,50 +16,45 @@ func (g *Group) CanStandAside() bool { return !g.consensus.volatile() }
 
 // StandAside closes the machine after its present batch, also one that is loading. It does not wait.
 func (g *Group) StandAside() {
-	g.a.aside.Store(true)
+	g.a.state.on(life.AskedAside)
 	g.a.ring.notify()
 }
 
 // ComeBack starts a machine again after StandAside. It does not wait.
 func (g *Group) ComeBack() {
-	g.a.aside.Store(false)
+	g.a.state.on(life.AskedBack)
 	g.a.ring.notify()
 }
 
 // StandsAside reports whether StandAside was called, and ComeBack not since.
-func (g *Group) StandsAside() bool { return g.a.aside.Load() }
+func (g *Group) StandsAside() bool { return g.a.life().MustStandAside() }
 
-// standAside closes the machine, and sends those who wait for it away.
+// standAside is called whenever the applier wakes while the replica must stand aside.
 func (a *applier) standAside() {
-	if a.machine != nil || !a.state.closedAside() {
-		a.state.set(phaseDown, errAside)
-		a.closeMachine()
-		a.reloadAt, a.runningSince = time.Time{}, time.Time{}
-		a.lacksState.Store(false)
-		a.ring.fallBehind()
-		a.changed()
+	if a.machine == nil && a.life().StandsAside() {
+		a.sendCallersAway() // those that have come since
+		return
 	}
-	if a.pending.waiting() > 0 {
-		a.pending.failAll(engine.ErrMaybe.Because("the command may have happened: %s", errAside))
-	}
-	a.progress.interrupt(errAskAnother)
+	a.closeMachine(toSpare, nil)
 }
 
-func (s *machineState) closedAside() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.aside && s.now == phaseDown
+// sendCallersAway fails those who wait for a machine that will not come.
+func (a *applier) sendCallersAway() {
+	if a.pending.waiting() > 0 {
+		a.pending.failAll(engine.ErrMaybe.Because("the command may have happened: %s", life.ErrAside))
+	}
+	a.progress.interrupt(life.ErrAskAnother)
 }
 
 // unlessAside ends the restore of a snapshot when the replica stands aside.
 type unlessAside struct {
 	io.Reader
-	aside *atomic.Bool
+	replica *shared
 }
 
 func (r unlessAside) Read(p []byte) (int, error) {
-	if r.aside.Load() {
-		return 0, errAside
+	if r.replica.life().MustStandAside() {
+		return 0, life.ErrAside
 	}
 	return r.Reader.Read(p)
 }

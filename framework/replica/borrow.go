@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -51,7 +52,7 @@ type borrower struct {
 
 // applies reports whether this replica leads followers, and clients could notice a capture.
 func (b *borrower) applies() bool {
-	if b.cfg.Borrow == nil || b.halted.Load() != nil || b.snapshotsFail() {
+	if b.cfg.Borrow == nil || b.life().Halt() != nil || b.snapshotsFail() {
 		return false
 	}
 	s := b.consensus.status()
@@ -83,7 +84,7 @@ func (b *borrower) borrow(ctx context.Context, q LoanRequest, t terms, f capture
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(b.ctx, cancel)()
-	pass := b.passFor(forCapture)
+	pass := b.passFor(life.Capture)
 	var unaidedSince time.Time
 	for b.applies() && pass.check() == nil {
 		state, err := b.askFollowers(ctx, q)

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
@@ -46,7 +47,7 @@ func (a *applier) discardRewrittenData() error {
 		return nil
 	}
 	a.discardOutputs()
-	a.ignoreMachineData = true
+	a.state.on(life.DataRewritten)
 	return removeMachineDirs(a.home, machineDirPrefix)
 }
 
@@ -56,7 +57,7 @@ func (a *applier) beginAudit(foreign bool) error {
 		if a.machineStoredTo != 0 {
 			return fmt.Errorf("another build has rewritten the data that machine %q keeps outside its directory, and no snapshot can replace it: delete that data", a.opened.Name)
 		}
-		a.ignoreMachineData = false
+		a.state.on(life.DataReplaced)
 	}
 	ds := &a.st.digests
 	a.audit.begun = true
@@ -73,8 +74,7 @@ func (a *applier) meetBuild() {
 	}
 	a.audit.Meet(digests.Machine{Name: a.st.active.Name, Build: buildOf(&a.opened)}, a.st.active.Since)
 	if a.audit.Holds() {
-		a.state.setUnproven()
-		a.state.set(phaseReplaying, nil)
+		a.state.on(life.MetNewProgram)
 	}
 	a.applyAudit()
 }
@@ -104,8 +104,8 @@ func (a *applier) voidAudit(at engine.Position) {
 // applyAudit publishes and saves the audit's record, if that has changed.
 func (a *applier) applyAudit() {
 	found := a.audit.Found
-	if a.state.setReplay(found) {
-		a.noteDistrust()
+	if found != a.life().Replay() {
+		a.state.setReplay(found)
 		a.logReplay(found)
 		a.changed()
 	}

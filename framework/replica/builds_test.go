@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -80,7 +81,7 @@ func TestNewProgramServesNothingBeforeItIsCompared(t *testing.T) {
 			if s := r.g.Status(); s.Machine.State != want || s.Snapshot != 0 || len(s.Digests.Points) != 0 {
 				t.Errorf("expected %s without a snapshot and points: %+v", want, s)
 			}
-			for request := range forExport + 1 {
+			for request := range life.Export + 1 {
 				if r.g.a.checkGate(request) == nil {
 					t.Errorf("%s: request %d passes the gate", want, request)
 				}

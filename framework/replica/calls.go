@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -17,7 +18,7 @@ func (g *Group) AwaitCalls(ctx context.Context, c service.Calls) ([]service.Call
 	if len(c.Numbers) == 0 || len(c.Numbers) > service.CallsMax {
 		return nil, engine.ErrInvalid.Because("%d calls: wait for 1 to %d at once", len(c.Numbers), service.CallsMax)
 	}
-	pass := g.a.passFor(forFollower)
+	pass := g.a.passFor(life.Follower)
 	ends, err := g.awaitCalls(ctx, &c)
 	if refusal := pass.check(); refusal != nil {
 		ends, err = nil, refusal
@@ -67,7 +68,7 @@ func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, e
 	if !g.a.allRead(level.Callers) {
 		return service.CallEnd{}, needsCallers("a call")
 	}
-	pass := g.a.passFor(forFollower)
+	pass := g.a.passFor(life.Follower)
 	_, number, _, history := g.a.progress.get()
 	ends := g.a.calls.Find(&c, service.Token{History: history, Number: number}, nil)
 	if refusal := pass.check(); refusal != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -111,9 +112,9 @@ func (a *applier) endHoldUp() {
 // release knows only the state, and must not take the follower for fit.
 func (s *shared) excuseCapture(m *service.MachineStatus) {
 	inCall := s.captures.inCall.Load() && s.state.busyFor() < health.CaptureMax
-	m.Capturing = s.captures.holdsUp() && (m.State == phaseRunning.String() || m.State == machineSlow && inCall)
+	m.Capturing = s.captures.holdsUp() && (m.State == life.Running.String() || m.State == life.ShownSlow && inCall)
 	if m.Capturing && s.allRead(level.Capturing) {
-		m.State, m.Err = phaseRunning.String(), ""
+		m.State, m.Err = life.Running.String(), ""
 	}
 }
 

@@ -27,7 +27,7 @@ func (l *leader) compareReplicas(ctx context.Context, s *engine.Status) {
 // nil if there is none.
 func (l *leader) nextComparison(s *engine.Status) *digests.Comparison {
 	own := l.compared.Load()
-	if own == nil || l.cfg.PeerState == nil || l.quarantined.Load() {
+	if own == nil || l.cfg.PeerState == nil || l.isDistrusted() {
 		return nil
 	}
 	if len(s.Membership.Members) < 2 && !l.state.healthy(patienceOfLeader) {

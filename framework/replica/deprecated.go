@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -54,3 +55,12 @@ func (g *Group) Tail(ctx context.Context, from uint64, each func(service.TailEnt
 func (g *Group) CloseSession(ctx context.Context, id service.SessionID) error {
 	return g.CloseSessionAs(ctx, id, 0)
 }
+
+// Halted is the phase of a machine that runs, but may not execute the next command. Its method String returns the
+// service.MachineStatus.State of such a machine.
+const Halted = phase(life.Halted)
+
+// phase is the type of Halted.
+type phase life.Phase
+
+func (p phase) String() string { return life.Phase(p).String() }

@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -154,7 +155,7 @@ func TestNobodySeesEarlyOutputsOfASkippedStep(t *testing.T) {
 		from := r.present()
 		m.dies.Store(true)
 		floodSteps["tick"](r)
-		r.until("the machine is halted", func() bool { return r.g.a.halted.Load() != nil && r.g.a.state.phase() == Halted })
+		r.until("the machine is halted", func() bool { return r.g.a.life().Halt() != nil && r.g.a.life().Phase() == life.Halted })
 		r.must(r.g.Resolve(t.Context(), service.Resolution{At: 3, Skip: true}))
 		r.say(0, "emit later")
 		if got, end := r.topics(service.EventQuery{After: from, Prefix: true}), r.await(1, 1); fmt.Sprint(got) != "[later]" || end.How != 0 {

@@ -5,12 +5,13 @@ import (
 	"errors"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
 // NextEvents waits for events of this replica's machine (see service.EventSource).
 func (g *Group) NextEvents(ctx context.Context, q service.EventQuery) (service.EventPage, error) {
-	pass := g.a.passFor(forFollower)
+	pass := g.a.passFor(life.Follower)
 	page, err := g.lookout.nextEvents(ctx, q)
 	switch refusal := pass.check(); {
 	case g.closing.Load():

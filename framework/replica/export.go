@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -27,12 +28,12 @@ const exportPatience = time.Second
 
 // Export, called on the leader, writes the oldest state from which this replica has the whole log, and that log.
 func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
-	pass := g.a.passFor(forExport)
+	pass := g.a.passFor(life.Export)
 	committed, err := g.a.confirmLeader(ctx)
 	if err = cmp.Or(err, pass.check()); err != nil {
 		return rep, err
 	}
-	if g.a.halted.Load() == nil {
+	if g.a.life().Halt() == nil {
 		wait, cancel := context.WithTimeout(ctx, exportPatience)
 		_ = g.a.progress.waitAt(wait, committed) // the report says if it has not got there
 		cancel()

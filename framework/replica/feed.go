@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/spool"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
@@ -169,7 +170,7 @@ func (f *Feed) AskLeader(ctx context.Context) *service.Archived {
 // the state of the new group.
 func (f *Feed) WriteState(ctx context.Context, atLeast engine.Position, w io.Writer) (Part, error) {
 	g := f.group
-	pass := g.a.passFor(forExport)
+	pass := g.a.passFor(life.Export)
 	if err := pass.check(); err != nil {
 		return Part{}, err
 	}
@@ -206,7 +207,7 @@ func (f *Feed) WriteState(ctx context.Context, atLeast engine.Position, w io.Wri
 
 // Runs returns what executes the replica's log, or nil while no machine has caught up.
 func (f *Feed) Runs() *service.MachineBuild {
-	if f.group.a.state.phase() != phaseRunning {
+	if f.group.a.life().Phase() != life.Running {
 		return nil
 	}
 	opened, active := f.group.a.state.openedAs()

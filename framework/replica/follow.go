@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -78,7 +79,7 @@ func (l *lookout) awaitState(ctx context.Context, accepts func(service.Token) bo
 	for {
 		now, moved := l.replica.progress.watch(accepts)
 		if moved == nil {
-			return now, l.replica.checkGate(forFollower)
+			return now, l.replica.checkGate(life.Follower)
 		}
 		if err := l.await(ctx, moved, nil); err != nil {
 			return now, err
@@ -90,7 +91,7 @@ func (l *lookout) awaitState(ctx context.Context, accepts func(service.Token) bo
 func (l *lookout) await(ctx context.Context, one, other <-chan struct{}) error {
 	for {
 		changed := l.changes.Wait()
-		if err := l.replica.checkGate(forFollower); err != nil {
+		if err := l.replica.checkGate(life.Follower); err != nil {
 			return err
 		}
 		if l.replica.captures.holdsUp() && l.replica.canSendAway(ctx) {
@@ -126,8 +127,8 @@ func (l *lookout) stranded() (since time.Time, why error) {
 		return since, engine.ErrNoQuorum.Because("this replica of group %q has had no leader for %s: its node is cut off from the others, or the group has lost its quorum",
 			l.replica.cfg.Identity.Name, time.Since(since).Round(time.Second))
 	}
-	if l.replica.state.phase() == phaseDown {
-		return l.replica.state.status(l.replica.cfg.MachineStallAfter).Since, l.replica.checkGate(forQuery)
+	if now := l.replica.life(); now.Phase() == life.Down {
+		return now.Since(), now.Refusal(life.Query)
 	}
 	return time.Time{}, nil
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -29,7 +30,7 @@ func (r *rig) appendControl(kind codec.Control, body ...byte) {
 // quarantine returns when the replica has applied its quarantine. An applier that gathers entries takes a moment.
 func (r *rig) quarantine() {
 	r.appendControl(codec.ControlQuarantine, []byte(r.cfg.Self)...)
-	eventually.True(r.t, "the replica is quarantined", r.g.a.quarantined.Load)
+	eventually.True(r.t, "the replica is quarantined", r.g.a.isDistrusted)
 	synctest.Wait()
 }
 
@@ -188,7 +189,7 @@ func TestRebuildReplacesEventsAndCalls(t *testing.T) {
 		r.must(err)
 		r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{2}, 0))
 		lies.Store(false)
-		before := r.g.a.passFor(forFollower)
+		before := r.g.a.passFor(life.Follower)
 		r.must(r.g.TakeState(t.Context(), func(_ context.Context, w io.Writer) error { _, err := good.WriteTo(w); return err }))
 		if got := strings.Join(r.topics(service.EventQuery{Prefix: true, After: from}), " "); got != "a b notice notice" {
 			t.Errorf("the events are %q", got)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 )
 
 const (
@@ -44,7 +45,7 @@ func (g *Group) Close(ctx context.Context) error {
 	defer g.a.leave(ctx)() // also without another voter: this replica may be the next leader
 	g.transferBeforeClose(ctx)
 	err := g.consensus.close(ctx)
-	g.a.state.set(phaseStopped, nil)
+	g.a.state.on(life.Closed)
 	g.a.cancel()
 	g.a.ring.notify()
 	err = errors.Join(err, g.endApplier(ctx))

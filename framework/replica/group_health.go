@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -73,7 +74,7 @@ func (v *survey) judged(id engine.NodeID) (s service.ReplicaStatus) {
 	case id == v.cfg.Self:
 		s = v.Status
 	case v.cfg.PeerState == nil:
-		s = service.ReplicaStatus{Reachable: true, Machine: service.MachineStatus{State: phaseRunning.String()}}
+		s = service.ReplicaStatus{Reachable: true, Machine: service.MachineStatus{State: life.Running.String()}}
 	default:
 		s, _ = v.cfg.PeerState(id)
 	}
@@ -130,5 +131,5 @@ func (c *GroupConfig) peer(id engine.NodeID) (service.ReplicaStatus, bool) {
 
 // makesProgress reports whether another replica's machine executes the log, or will by itself.
 func makesProgress(m *service.MachineStatus) bool {
-	return slices.Contains([]string{phaseStarting.String(), phaseReplaying.String(), phaseRunning.String(), machineSlow}, m.State)
+	return slices.Contains([]string{life.Starting.String(), life.Replaying.String(), life.Running.String(), life.ShownSlow}, m.State)
 }

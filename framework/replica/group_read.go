@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -84,7 +85,7 @@ func (b *barrier) awaitApplied(ctx context.Context, wait func() error) error {
 	if err == nil || errors.Is(err, engine.ErrStopped) || errors.Is(err, engine.ErrHalted) {
 		return err
 	}
-	if down := b.checkGate(forQuery); down != nil {
+	if down := b.checkGate(life.Query); down != nil {
 		return down
 	}
 	return engine.ErrDeadline.Because("this replica has not applied that far in time: %v", err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
@@ -18,26 +19,6 @@ import (
 // If every machine dies on the same command, the command is poison. The applier halts its
 // machine before the command until the group has decided to skip the command or to upgrade
 // the machine. Package poison has the rules.
-
-// halt is the command that a replica's machine is halted at. It is saved on disk.
-type halt struct {
-	service.HaltedCommand
-	Incarnation uint32 `json:"incarnation"`
-	Machine     string `json:"machine"` // the version that died on the command
-	// Tried is the position of the decision that chose this version; 0 means none.
-	Tried engine.Position `json:"tried,omitempty"`
-	Since time.Time       `json:"since"`
-	// Newcomer is the build that died, if it had not yet replayed what another build had executed.
-	Newcomer *service.Build `json:"newcomer,omitempty"`
-	// The command's caller, or the tick's notices. The log's entry does not tell them.
-	Caller  fsm.Caller   `json:"caller,omitzero"`
-	Notices []fsm.Notice `json:"notices,omitempty"`
-}
-
-// blamesAnother reports whether a new build has caused the halt, and is gone again. Its version may be the same.
-func (h *halt) blamesAnother(b service.Build) bool {
-	return h.Tried == 0 && h.Newcomer != nil && *h.Newcomer != b
-}
 
 var errHalted = errors.New("the machine is halted")
 
@@ -73,7 +54,7 @@ func (a *applier) needsCare(at engine.Position) bool {
 	if at > a.poison.Until() {
 		return false
 	}
-	if a.poison.Outdated(at, a.opened.Version) || a.poison.HaltedAt(at) && a.halted.Load().blamesAnother(buildOf(&a.opened)) {
+	if a.poison.Outdated(at, a.opened.Version) || a.poison.HaltedAt(at) && a.life().Halt().BlamesAnother(buildOf(&a.opened)) {
 		a.clearHalt()
 	}
 	return a.poison.NeedsCare(at)
@@ -169,7 +150,7 @@ func (a *applier) noteDeath(to engine.Position, cause error, notices ...fsm.Noti
 
 // pastOf returns the fields Unanswered and InReplay of a service.HaltedCommand, for the entry at a position.
 func (a *applier) pastOf(at engine.Position) (unanswered, inReplay bool) {
-	if h := a.halted.Load(); h != nil && h.Position == at { // this may be from before a restart
+	if h := a.life().Halt(); h != nil && h.Position == at { // this may be from before a restart
 		return h.Unanswered, h.InReplay
 	}
 	var h codec.Header
@@ -183,7 +164,7 @@ func (a *applier) pastOf(at engine.Position) (unanswered, inReplay bool) {
 // haltAt halts the machine before a command and saves the command for inspection. Unless the node
 // is to blame, no machine of the same version gets the command again, even after a restart of the node.
 func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) {
-	h := &halt{
+	h := &life.Halt{
 		HaltedCommand: service.HaltedCommand{Position: at, Number: a.st.number + 1, Tick: true, Cause: cause.Error()},
 		Incarnation:   a.cfg.Identity.Incarnation, Machine: a.opened.Version, Since: time.Now(),
 		Tried: a.poison.Decisions()[at].Decided, Notices: notices,
@@ -210,9 +191,9 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 }
 
 // setHalt publishes the command before which the machine is halted.
-func (a *applier) setHalt(h *halt) {
+func (a *applier) setHalt(h *life.Halt) {
 	a.poison.SetHalt(poison.Halt{At: h.Position, Version: h.Machine, Tried: h.Tried})
-	a.halted.Store(h)
+	a.state.setHalt(h)
 }
 
 func (a *applier) saveCommand(e *fsm.Entry) (file string, err error) {
@@ -233,7 +214,7 @@ func (s *shared) commandFile(number uint64) string {
 // recovery from a lost quorum, because the saved position may then belong to another
 // command.
 func (a *applier) loadHalt() {
-	h := &halt{}
+	h := &life.Halt{}
 	err := storage.ReadJSON(a.home.fs, a.home.path(haltFile), h)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -251,7 +232,7 @@ func (a *applier) loadHalt() {
 // last copy.
 func (a *applier) clearHalt() {
 	a.poison.SetHalt(poison.Halt{})
-	a.halted.Store(nil)
+	a.state.setHalt(nil)
 	a.retries.end()
 	a.changed()
 	if err := a.home.fs.Remove(a.home.path(haltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -262,7 +243,7 @@ func (a *applier) clearHalt() {
 // clearHaltIfCovered ends the halt if the new machine's state already includes the effect of the
 // command on which the previous machine died.
 func (a *applier) clearHaltIfCovered() {
-	if h := a.halted.Load(); h != nil && h.Position <= a.at {
+	if h := a.life().Halt(); h != nil && h.Position <= a.at {
 		a.clearHalt()
 	}
 	a.poison.StartAt(a.at)
@@ -270,7 +251,7 @@ func (a *applier) clearHaltIfCovered() {
 
 // enterHalted reports the halt, and fails the callers that wait for the machine.
 func (a *applier) enterHalted() {
-	h := a.halted.Load()
+	h := a.life().Halt()
 	what := h.What()
 	if !h.Tick {
 		what += fmt.Sprintf(" (%d bytes", h.Bytes)
@@ -279,7 +260,7 @@ func (a *applier) enterHalted() {
 		}
 		what += ")"
 	}
-	a.state.set(Halted, fmt.Errorf("it dies on %s: %s", what, h.Cause))
+	a.state.onBecause(life.ReachedHalt, fmt.Errorf("it dies on %s: %s", what, h.Cause))
 	a.ring.fallBehind()
 	a.retries.plan(&h.HaltedCommand)
 	a.changed()
@@ -298,7 +279,7 @@ func (a *applier) resumeHalted() bool {
 		return false
 	}
 	a.replayTo = max(a.replayTo, a.ring.committed())
-	a.state.set(phaseReplaying, nil)
+	a.state.on(life.Resumed)
 	return true
 }
 

@@ -109,7 +109,7 @@ func (a *applier) retryIfDue() bool {
 	if s := a.consensus.status(); s.Role == engine.RoleLeader && s.Commit < s.Last || !a.retries.begin() {
 		return false
 	}
-	a.log.Info("the halted machine gets its command again, because the node may have been to blame", "at", a.halted.Load().What())
+	a.log.Info("the halted machine gets its command again, because the node may have been to blame", "at", a.life().Halt().What())
 	a.poison.Retry()
 	a.backoff = 0 // retries have their own pauses, in which a machine answers stale reads
 	return true

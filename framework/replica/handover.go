@@ -66,7 +66,7 @@ func (l *leader) observeRace(ctx context.Context) {
 // reports whether another replica may lead in its place. If "accepts" is nil, every replica
 // that is fit may lead.
 func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.ReplicaStatus) bool) {
-	if h := l.halted.Load(); h != nil {
+	if h := l.life().Halt(); h != nil {
 		return "its machine is halted at " + h.What(), h.PassedBy
 	}
 	if call, onlyBusy := l.state.soundCall(); !l.state.mayLead(l.cfg.MachineStallAfter) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -50,7 +51,7 @@ func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan
 	defer cancel()
 	defer context.AfterFunc(g.a.ctx, cancel)()
 	defer g.a.ring.notify() // a snapshot of its own may have waited for the slot
-	l, pass := lender{g.a, q}, g.a.passFor(forCapture)
+	l, pass := lender{g.a, q}, g.a.passFor(life.Capture)
 	if err := pass.check(); err != nil {
 		return loan, engine.ErrBusy.Because("%s", engine.AsError(err).Message) // ErrMachineDown would blame the capture
 	}
@@ -80,8 +81,8 @@ type lender struct {
 
 // checkPast refuses if a replay may have changed this replica's state.
 func (l lender) checkPast() error {
-	if c, _ := l.state.condition(); c.replay != nil {
-		return engine.ErrConflict.Because("this replica lends no state: %s", c.replay)
+	if found := l.life().Replay(); found != nil {
+		return engine.ErrConflict.Because("this replica lends no state: %s", found)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -101,7 +102,7 @@ func TestLaterLevelStopsTheMachine(t *testing.T) {
 	go func() {
 		_, _ = r.g.proposer.control(ctx, binary.AppendUvarint([]byte{byte(codec.ControlRaiseLevel)}, level.Max+1))
 	}()
-	r.until("the machine has stopped", func() bool { return r.g.Status().Machine.State == phaseDown.String() })
+	r.until("the machine has stopped", func() bool { return r.g.Status().Machine.State == life.Down.String() })
 	s := r.g.Status()
 	if !strings.Contains(s.Machine.Err, "use a newer release") || s.Err != "" || s.Number != 1 {
 		t.Fatalf("the status is %+v", s)

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -10,50 +9,25 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// phase is the state of a replica's machine.
-type phase uint8
-
-const (
-	phaseStarting phase = iota
-	phaseReplaying
-	phaseRunning
-	phaseDown
-	Halted // the machine runs, but may not execute the next command
-	phaseStopped
-)
-
-func (p phase) String() string {
-	return [...]string{"starting", "replaying", "running", "down", "halted", "stopped"}[p]
-}
-
-// machineState is the part of the applier's machine that other goroutines may use.
+// machineState is the part of the applier's machine that other goroutines may use: its life, the machine itself for
+// queries, and the call that is under way. It judges nothing; package life does.
 type machineState struct {
-	mu          sync.Mutex
-	now         phase
-	since       time.Time
-	nextPhase   chan struct{} // closed at the next change of the phase; nil unless a read waits for that
-	err         error
-	opened      fsm.Opened
-	active      statefile.ActiveMachine // the newest machine that was allowed to answer queries
-	restarts    int
-	lost        error // why the previous machine was lost
-	lostAt      time.Time
-	down        bool          // the machine was lost, and no machine has run since
-	aside       bool          // the replica has stood aside, and no machine has run or failed since
-	skipping    bool          // a machine that worked has thrown, and the next has not passed the command yet (skip.go)
-	callEnded   chan struct{} // closed when the current call ends; nil unless an answer waits for that
-	unproven    bool          // see condition
-	rebuilds    uint64        // the calls of setUnproven
-	busy        machineCall   // the zero value between calls
-	held        *heldMachine
-	quarantined string          // why the replica is quarantined, "" while it is not
-	replay      *service.Replay // see condition; never modified
+	mu sync.Mutex
+	// life is read without the lock. It changes only under it, so that a machine is held whenever its life is serving.
+	life      atomic.Pointer[life.State]
+	nextLife  chan struct{} // closed at the next change of the life; nil unless a read waits for that
+	held      *heldMachine
+	opened    fsm.Opened
+	active    statefile.ActiveMachine // the newest machine that was allowed to answer queries
+	busy      machineCall             // the zero value between calls
+	callEnded chan struct{}           // closed when the current call ends; nil unless an answer waits for that
 
 	// These need no lock. They are nil for none.
 	upgrade   atomic.Pointer[pendingUpgrade]          // waits for its outcome; never modified
@@ -62,41 +36,66 @@ type machineState struct {
 	unsaved unsaved
 }
 
-// machineCall is the call into the machine that is under way.
-type machineCall struct {
-	health.Call
-	loads bool // it loads a backup. That takes its time, and says nothing against the machine
+// life returns the present state of the machine's life. It takes no lock.
+func (s *shared) life() *life.State { return s.state.life.Load() }
+
+// changeLocked is the only place where the life changes.
+func (s *machineState) changeLocked(next *life.State) {
+	s.life.Store(next)
+	if s.nextLife != nil {
+		close(s.nextLife)
+		s.nextLife = nil
+	}
 }
 
-func (c machineCall) isOpen() bool { return !c.Began.IsZero() }
+// on passes an event to the machine's life.
+func (s *machineState) on(e life.Event) { s.onBecause(e, nil) }
 
-// A machine's status can also show these two states, which are not phases.
-const (
-	machineSlow        = "slow"
-	machineQuarantined = "quarantined"
-)
-
-// setUnproven closes the gate until a machine has caught up.
-func (s *machineState) setUnproven() {
+// onBecause is "on" for an event that needs a cause.
+func (s *machineState) onBecause(e life.Event, cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unproven = true
-	s.rebuilds++
+	s.onLocked(e, cause)
+}
+
+func (s *machineState) onLocked(e life.Event, cause error) {
+	s.changeLocked(s.life.Load().On(e, cause, time.Now()))
 }
 
 // setQuarantined closes the gate with the given reason. An empty reason opens it again.
 func (s *machineState) setQuarantined(why string) {
 	s.mu.Lock()
-	s.quarantined = why
-	s.mu.Unlock()
+	defer s.mu.Unlock()
+	s.changeLocked(s.life.Load().WithQuarantine(why))
 }
 
-// setReplay reports whether the finding is another than before.
-func (s *machineState) setReplay(found *service.Replay) (changed bool) {
+func (s *machineState) setReplay(found *service.Replay) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	changed, s.replay = s.replay != found, found
-	return changed
+	s.changeLocked(s.life.Load().WithReplay(found))
+}
+
+func (s *machineState) setHalt(h *life.Halt) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.changeLocked(s.life.Load().WithHalt(h))
+}
+
+// machineCall is the call into the machine that is under way.
+type machineCall struct {
+	health.Call
+	loads bool // see life.Call
+}
+
+func (c machineCall) isOpen() bool { return !c.Began.IsZero() }
+
+// measure returns what the machine's life needs to know of the call.
+func (c machineCall) measure(stallAfter time.Duration) life.Call {
+	if !c.isOpen() {
+		return life.Call{}
+	}
+	lasted := time.Since(c.Began)
+	return life.Call{Lasted: lasted, Slow: lasted >= stallAfter, Hangs: lasted >= poison.Patience, Loads: c.loads}
 }
 
 // heldMachine is a machine that has not been closed yet. The goroutine that detaches it
@@ -104,82 +103,23 @@ func (s *machineState) setReplay(found *service.Replay) (changed bool) {
 type heldMachine struct {
 	fsm.Machine
 	spoiled atomic.Bool // its state may have effects of a command that is skipped
-	serving bool        // the machine answers queries
 	queries int
 	idle    chan struct{} // closed when queries falls to 0; nil unless a goroutine waits for that
 }
 
-func (s *machineState) set(p phase, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.setLocked(p, err)
-}
-
-func (s *machineState) setLocked(p phase, err error) {
-	if s.now == phaseStopped {
-		return
-	}
-	now := time.Now()
-	s.aside = errors.Is(err, errAside) || s.aside && (p == phaseStarting || p == phaseReplaying)
-	if p == phaseDown && s.now != phaseDown && !s.aside {
-		s.restarts++
-		s.lost, s.lostAt = err, now
-	}
-	s.down = p == phaseDown || s.down && p != phaseRunning
-	s.unproven = s.unproven && p != phaseRunning
-	s.skipping = s.skipping && p <= phaseRunning
-	s.now, s.since, s.err = p, now, err
-	if s.nextPhase != nil {
-		close(s.nextPhase)
-		s.nextPhase = nil
-	}
-}
-
-// beginSkip takes the machine out of service. It does not count as down, so requests wait for the next one.
+// beginSkip takes the machine out of service, and voids the answers that it has not passed on yet.
 func (s *machineState) beginSkip(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.held != nil {
 		s.held.spoiled.Store(true)
 	}
-	s.restarts++
-	s.lost, s.lostAt, s.skipping = why, time.Now(), !s.down
-	s.setLocked(phaseStarting, nil)
+	s.onLocked(life.SkipBegan, why)
 }
 
-func (s *machineState) endSkip() {
-	s.mu.Lock()
-	s.skipping = false
-	s.mu.Unlock()
-}
-
-// mayLead is like healthy, but also true during a skip in which the machine does not hang. The other replicas
-// skip too, so none of them would do better.
-func (s *machineState) mayLead(stallAfter time.Duration) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	skips := s.skipping && (!s.busy.isOpen() || time.Since(s.busy.Began) < poison.Patience)
-	return s.quarantined == "" && !s.replay.Rewrites() && (skips || s.now == phaseRunning && !s.isSlow(stallAfter))
-}
-
-// loading returns nil unless the machine starts or replays, and will answer afterwards. Then it
-// returns a channel that is closed at the next change of the phase. A machine that follows a lost one
-// does not count, because it may be lost again.
-func (s *machineState) loading() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.down || s.now != phaseStarting && s.now != phaseReplaying {
-		return nil
-	}
-	if s.nextPhase == nil {
-		s.nextPhase = make(chan struct{})
-	}
-	return s.nextPhase
-}
-
-// awaitLoaded waits until the method "loading" returns nil.
+// awaitLoaded waits while life.State.IsLoading is true.
 func (s *machineState) awaitLoaded(ctx context.Context) error {
-	for changed := s.loading(); changed != nil; changed = s.loading() {
+	for changed := s.whileLoading(); changed != nil; changed = s.whileLoading() {
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -189,7 +129,20 @@ func (s *machineState) awaitLoaded(ctx context.Context) error {
 	return nil
 }
 
-// attach stores a new machine. Queries reach it only after serve was called.
+// whileLoading returns a channel that is closed at the next change of the life, or nil unless the machine is loading.
+func (s *machineState) whileLoading() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.life.Load().IsLoading() {
+		return nil
+	}
+	if s.nextLife == nil {
+		s.nextLife = make(chan struct{})
+	}
+	return s.nextLife
+}
+
+// attach stores a new machine, when the last one has been detached. Queries reach it only after serve was called.
 func (s *machineState) attach(m fsm.Machine) {
 	s.mu.Lock()
 	s.held = &heldMachine{Machine: m}
@@ -201,7 +154,7 @@ func (s *machineState) serve(o fsm.Opened, runs statefile.ActiveMachine) {
 	s.mu.Lock()
 	s.opened, s.active = o, runs
 	if s.held != nil {
-		s.held.serving = true
+		s.onLocked(life.Served, nil)
 	}
 	s.mu.Unlock()
 }
@@ -212,6 +165,7 @@ func (s *machineState) detach() *heldMachine {
 	defer s.mu.Unlock()
 	h := s.held
 	s.held, s.opened = nil, withoutFuncs(s.opened)
+	s.onLocked(life.Withdrawn, nil)
 	return h
 }
 
@@ -243,12 +197,6 @@ func (s *machineState) quiesce(h *heldMachine) {
 
 const queryGrace = time.Second
 
-func (s *machineState) phase() phase {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.now
-}
-
 // begin is called before a call into the machine. For the position, see health.Call.
 func (s *machineState) begin(now time.Time, through engine.Position) {
 	s.mu.Lock()
@@ -267,7 +215,7 @@ func (s *machineState) beginLoad(at engine.Position) {
 func (s *machineState) soundCall() (_ health.Call, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.busy.Call, s.busy.isOpen() && s.now == phaseRunning && s.quarantined == "" && !s.replay.Rewrites()
+	return s.busy.Call, s.busy.isOpen() && s.life.Load().IsSound()
 }
 
 func (s *machineState) end() {
@@ -290,17 +238,28 @@ func (s *machineState) endOfCall() <-chan struct{} {
 	return s.callEnded
 }
 
-// isSlow reports whether the running machine has been in one call for too long. The caller holds mu.
-func (s *machineState) isSlow(stallAfter time.Duration) bool {
-	return s.now == phaseRunning && s.busy.isOpen() && time.Since(s.busy.Began) >= stallAfter
-}
-
-// failing reports whether the machine cannot answer the commands it was given. A machine
-// that is restoring a state is not failing: it will answer afterwards.
-func (s *machineState) failing(stallAfter time.Duration) bool {
+// look returns the machine's life and its present call, as they are at one moment.
+func (s *machineState) look(stallAfter time.Duration) (*life.State, life.Call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.down || s.isSlow(stallAfter) && !s.busy.loads
+	return s.life.Load(), s.busy.measure(stallAfter)
+}
+
+// These three put the present call into the questions of life.State. It is slow if it has lasted for stallAfter.
+
+func (s *machineState) healthy(stallAfter time.Duration) bool {
+	l, call := s.look(stallAfter)
+	return l.IsHealthy(call)
+}
+
+func (s *machineState) mayLead(stallAfter time.Duration) bool {
+	l, call := s.look(stallAfter)
+	return l.MayLead(call)
+}
+
+func (s *machineState) failing(stallAfter time.Duration) bool {
+	l, call := s.look(stallAfter)
+	return l.IsFailing(call)
 }
 
 // busyFor is how long the current call into the machine has lasted, 0 without one.
@@ -318,7 +277,7 @@ func (s *machineState) busyFor() time.Duration {
 func (s *machineState) acquire() (*heldMachine, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.conditionLocked().refusal(forQuery); err != nil {
+	if err := s.life.Load().Refusal(life.Query); err != nil {
 		return nil, err
 	}
 	s.held.queries++
@@ -335,55 +294,18 @@ func (s *machineState) release(h *heldMachine) {
 	s.mu.Unlock()
 }
 
-// condition returns what the gate needs to know, and how often setUnproven was called.
-func (s *machineState) condition() (_ condition, rebuilds uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.conditionLocked(), s.rebuilds
-}
-
-func (s *machineState) conditionLocked() condition {
-	return condition{phase: s.now, err: s.err, serving: s.held != nil && s.held.serving, quarantined: s.quarantined, replay: s.replay, aside: s.aside, unproven: s.unproven, skipping: s.skipping}
-}
-
-// healthy reports whether this replica can execute commands now.
-func (s *machineState) healthy(stallAfter time.Duration) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.now == phaseRunning && s.quarantined == "" && !s.replay.Rewrites() && !s.isSlow(stallAfter)
-}
-
 func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m := service.MachineStatus{
-		State: s.now.String(), Name: s.opened.Name, Version: s.opened.Version, Aside: s.aside, Skipping: s.skipping, Replay: s.replay,
-		Since: s.since, Restarts: s.restarts, Machine: s.active.Name, UpgradedAt: s.active.Since, Upgrade: s.upgrade.Load().status(),
-		SnapshotFailure: s.unsaved.last.Load().status(),
-	}
-	if p := s.opened.Process; p != nil && s.held != nil && s.held.serving {
+	l := s.life.Load()
+	m := l.Status(s.busy.measure(stallAfter))
+	m.Name, m.Version, m.Machine, m.UpgradedAt = s.opened.Name, s.opened.Version, s.active.Name, s.active.Since
+	m.Upgrade, m.SnapshotFailure = s.upgrade.Load().status(), s.unsaved.last.Load().status()
+	if p := s.opened.Process; p != nil && l.IsServing() {
 		m.PID, m.SHA256, m.Started, m.Interpreter = p.PID, p.SHA256, p.Started, p.Interpreter
 	}
 	if s.opened.Name != "" || s.opened.Process != nil {
 		m.Build = new(buildOf(&s.opened))
-	}
-	if s.lost != nil {
-		m.Lost, m.LostAt = s.lost.Error(), s.lostAt
-	}
-	if s.isSlow(stallAfter) && s.busy.loads {
-		m.State, m.Err = phaseStarting.String(), "loading a backup"
-	} else if s.isSlow(stallAfter) {
-		m.State = machineSlow
-		m.Err = fmt.Sprintf("a call into the machine has lasted %s", time.Since(s.busy.Began).Round(time.Millisecond))
-	}
-	if s.now == phaseRunning && s.quarantined != "" {
-		m.State, m.Err = machineQuarantined, s.quarantined
-	}
-	if s.now == phaseRunning && s.replay.Rewrites() {
-		m.State, m.Err = service.MachineRewritten, s.replay.String()
-	}
-	if s.err != nil {
-		m.Err = s.err.Error()
 	}
 	if p := s.restoring.Load(); p != nil {
 		m.Err = fmt.Sprintf("restoring its snapshot: %.1f MB read", float64(p.BytesRead.Load())/1e6)
@@ -398,8 +320,8 @@ func (s *machineState) replace(m fsm.Machine, o fsm.Opened) *heldMachine {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.held
-	s.held = &heldMachine{Machine: m, serving: true}
-	s.opened = o
+	s.held, s.opened = &heldMachine{Machine: m}, o
+	s.onLocked(life.Served, nil)
 	return old
 }
 

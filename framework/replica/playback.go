@@ -324,7 +324,7 @@ func (p *Playback) backup(w io.Writer, played *service.PlayReport) (service.Snap
 func (p *Playback) Close() {
 	p.unwatch()
 	p.a.cancel()
-	p.a.closeMachine()
+	p.a.closeMachine(atClose, nil)
 	p.a.closing.Wait()
 	p.file.Close()
 }

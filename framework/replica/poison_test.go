@@ -194,7 +194,7 @@ func TestHaltSurvivesARestart(t *testing.T) {
 func TestNewMachineVersionRetriesThePoisonCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := newHalted(t, nil)
-		was := *r.g.a.halted.Load()
+		was := *r.g.a.life().Halt()
 		r.close()
 		was.Machine = "0"
 		if err := storage.WriteJSON(storage.OS, filepath.Join(r.cfg.Dir, haltFile), &was); err != nil {

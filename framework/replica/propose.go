@@ -127,7 +127,7 @@ func (p *proposer) checkCommand(ctx context.Context, c *service.Command) error {
 	if err := p.canPropose(ctx); err != nil {
 		return err
 	}
-	if p.quarantined.Load() {
+	if p.isDistrusted() {
 		return p.whyQuarantined()
 	}
 	if err := cmp.Or(p.checkRenumbered(), p.checkLoaded()); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -95,15 +96,13 @@ func (a *applier) applyQuarantine(at engine.Position) {
 	a.trail.Extend(&ds.DigestReport)
 	a.compared.Store(a.audit.Report(ds))
 	now := ds.Quarantined(a.cfg.Self)
-	if now == a.inQuarantine || !now && at < a.replayTo {
+	if now == a.life().IsQuarantined() || !now && at < a.replayTo {
 		return
 	}
 	why := ""
 	if now {
 		why = ds.Standing(a.cfg.Self).String()
 	}
-	a.inQuarantine = now
-	a.noteDistrust()
 	a.state.setQuarantined(why)
 	if err := a.saveQuarantine(now, at); err != nil {
 		a.log.Warn("the quarantine of this replica could not be saved: after a restart it may briefly answer stale reads", "err", err)
@@ -111,13 +110,10 @@ func (a *applier) applyQuarantine(at engine.Position) {
 	a.changed()
 }
 
-// noteDistrust is called when a quarantine begins or ends, and when the audit's finding changes.
-func (a *applier) noteDistrust() { a.quarantined.Store(a.inQuarantine || a.audit.Found.Rewrites()) }
-
-// whyQuarantined is the refusal of a command while the field "quarantined" is set.
+// whyQuarantined is the refusal of a command while the replica is distrusted.
 func (s *shared) whyQuarantined() error {
-	if c, _ := s.state.condition(); c.replay.Rewrites() && s.consensus.mustLead() == nil {
-		return onlyHere(c.distrust()) // no other replica may be fit to lead
+	if l := s.life(); l.Replay().Rewrites() && s.consensus.mustLead() == nil {
+		return l.Refusal(life.Export) // it sends nobody on, because no other replica may be fit to lead
 	}
 	return errHandingOver
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -42,7 +43,7 @@ func TestQuarantineSurvivesARestart(t *testing.T) {
 		}
 		r.engine.AnnounceAll()
 		synctest.Wait()
-		if s := r.g.Status().Machine; s.State != machineQuarantined {
+		if s := r.g.Status().Machine; s.State != life.ShownQuarantined {
 			t.Errorf("%+v", s)
 		}
 	})

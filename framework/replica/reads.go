@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -137,7 +138,7 @@ func (b *readBatch) confirmed(early *question, at engine.Position, err error) {
 		early.drop()
 		g.earlyPause.Store(earlyPause)
 	}
-	if err == nil && (g.a.progress.position() < at || g.a.state.loading() != nil) {
+	if err == nil && (g.a.progress.position() < at || g.a.life().IsLoading()) {
 		go func() { b.askUnless(g.barrier.awaitPosition(b.ctx, at)) }()
 		return
 	}
@@ -189,7 +190,7 @@ func (b *readBatch) withoutMachine(err error) {
 	_, number, _, history := b.g.a.progress.get()
 	for i := range b.reads {
 		switch reached := includes(service.Token{History: history, Number: number}, b.reads[i].After); {
-		case reached && err == errSkipping:
+		case reached && err == life.ErrSkipping:
 			b.askNextMachine(i)
 		case reached || failing:
 			b.done(i, service.Answer{}, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -64,7 +65,7 @@ func allAreQuarantined(d *service.DigestReport, ms engine.Membership) bool {
 }
 
 // LacksState reports whether the machine cannot start until TakeState has been called.
-func (g *Group) LacksState() bool { return g.a.lacksState.Load() }
+func (g *Group) LacksState() bool { return g.a.life().LacksState() }
 
 // TakeState replaces this replica's state with another replica's. The given function must
 // write the archive that GiveState makes on the other replica. The archive must be of this
@@ -79,14 +80,14 @@ func (g *Group) TakeState(ctx context.Context, fetch func(context.Context, io.Wr
 	if err := (stateTaker{g.a}).take(ctx, fetch); err != nil || g.StandsAside() {
 		return err
 	}
-	var now phase
+	var now life.Phase
 	if err := g.awaitChange(ctx, func() bool {
-		now = g.a.state.phase()
-		return now == phaseRunning || now == phaseDown || now == phaseStopped
+		now = g.a.life().Phase()
+		return now == life.Running || now == life.Down || now == life.Stopped
 	}); err != nil {
 		return engine.ErrDeadline.Because("the machine has not caught up yet: %v", err)
 	}
-	if now != phaseRunning {
+	if now != life.Running {
 		return engine.ErrMachineDown.Because("the machine does not come up with the new state: %s", g.a.state.status(g.cfg.MachineStallAfter).Err)
 	}
 	return nil
@@ -110,7 +111,7 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 	}
 	defer func() {
 		t.staged.Discard(hash)
-		if s := t.consensus.status(); t.aside.Load() { // it takes no snapshot, which would prune
+		if s := t.consensus.status(); t.life().MustStandAside() { // it takes no snapshot, which would prune
 			t.staged.Prune(s.Snapshot, s.First)
 		}
 	}()
@@ -128,7 +129,7 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 	renewed := make(chan struct{})
 	t.ring.do(func(a *applier) {
 		if a != nil {
-			a.restartMachine()
+			a.closeMachine(toRebuild, nil)
 		}
 		close(renewed)
 	})
@@ -172,19 +173,4 @@ func (t stateTaker) awaitCommitted(ctx context.Context, at engine.Position) erro
 		}
 	}
 	return nil
-}
-
-// restartMachine closes the machine, so that the applier starts a new machine. The new
-// machine starts from the newest snapshot, even if it has newer data of its own on disk,
-// and nothing remains of what the old one has said. It gets an empty directory, since
-// damaged files would keep it from opening.
-// Only the applier's goroutine may call it.
-func (a *applier) restartMachine() {
-	a.discardOutputs()
-	a.closeMachine()
-	a.machineDirs.abandon(a.machineDir)()
-	if !a.aside.Load() {
-		a.state.set(phaseStarting, nil)
-	}
-	a.reloadAt, a.ignoreMachineData = time.Time{}, true
 }

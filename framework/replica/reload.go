@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -22,9 +23,7 @@ import (
 // does this when it starts, when its machine was lost, and when the engine has
 // installed a snapshot.
 func (a *applier) reload() error {
-	a.closeMachine()
-	a.state.set(phaseStarting, nil)
-	a.changed()
+	a.closeMachine(toLoad, nil)
 	if err := a.discardRewrittenData(); err != nil {
 		return err
 	}
@@ -44,14 +43,12 @@ func (a *applier) reload() error {
 	}
 	a.retainFrom(at)
 	a.at, a.noSnapshots = at, false
-	a.lacksState.Store(false)
 	a.clearHaltIfCovered()
 	a.stateReplacedAt(at)
 	a.schedule.Restart(at)
 	a.trail.Clear()
 	a.replayTo = a.resumeSkip(max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt))
-	a.ring.fallBehind()
-	a.state.set(phaseReplaying, nil)
+	a.state.on(life.Loaded)
 	a.serve()
 	a.applyQuarantine(at)
 	a.publish()
@@ -121,22 +118,6 @@ func (s *shared) newMachine(ctx context.Context, name string) (fsm.Machine, erro
 	return m, err
 }
 
-func (a *applier) closeMachine() {
-	a.machine, a.opened = nil, withoutFuncs(a.opened)
-	a.captures.setHeld(false)
-	a.closeHeld(a.state.detach())
-}
-
-func (s *shared) closeHeld(h *heldMachine) {
-	if h == nil {
-		return
-	}
-	s.state.quiesce(h)
-	if err := h.Close(); err != nil {
-		s.log.Warn("close machine", "err", err)
-	}
-}
-
 // restoreNewest sets the replicated state from the newest snapshot and opens the machine
 // that was active at that snapshot. It also restores the machine from the snapshot, unless
 // the machine itself has stored a state that is at least as new and can be used.
@@ -173,14 +154,14 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	if a.machineStoredTo, err = a.machinePosition(); err != nil {
 		a.log.Warn("the machine's own data is not used", "err", err)
 	}
-	if !a.ignoreMachineData && a.machineHasStateOf(at) {
+	if !a.life().IgnoresData() && a.machineHasStateOf(at) {
 		return at, nil
 	}
 	a.machineStoredTo = 0
 	if err := a.restoreMachine(p, at); err != nil {
 		return at, err
 	}
-	a.ignoreMachineData = false
+	a.state.on(life.DataReplaced)
 	return at, nil
 }
 
@@ -256,7 +237,7 @@ func (a *applier) restoreMachine(p *statefile.PayloadReader, at engine.Position)
 	a.state.restoring.Store(p)
 	defer a.state.restoring.Store(nil)
 	began := time.Now()
-	err := restoreFrom(a.ctx, a.machine, &info, unlessAside{p, &a.aside}, host)
+	err := restoreFrom(a.ctx, a.machine, &info, unlessAside{p, a.shared}, host)
 	if took := time.Since(began); err == nil && isLong(took) && a.captures.last.Load() == nil {
 		a.captures.expect(took)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -25,10 +26,10 @@ import (
 // happened.
 func (o *office) checkHalted() error {
 	o.wake()
-	if o.aside.Load() {
-		return cmp.Or(o.consensus.mustLead(), error(errAskAnother))
+	if o.life().MustStandAside() {
+		return cmp.Or(o.consensus.mustLead(), error(life.ErrAskAnother))
 	}
-	h := o.halted.Load()
+	h := o.life().Halt()
 	if h == nil || o.consensus.status().Role != engine.RoleLeader {
 		return nil
 	}
@@ -75,7 +76,7 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 		return err
 	}
 	defer release()
-	h, err := g.CheckResolution(r)
+	h, err := g.checkResolution(r)
 	if err == nil && (r.Skip || h.Restore) { // another machine refuses a restore that was not tried on it
 		err = g.checkLoss(ctx, h, r)
 	}
@@ -94,7 +95,7 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 		return err
 	}
 	// Until this replica's machine has passed the command, the caller's next one could still be refused.
-	if err := g.awaitChange(ctx, func() bool { return g.a.halted.Load() != h }); err != nil {
+	if err := g.awaitChange(ctx, func() bool { return g.a.life().Halt() != h }); err != nil {
 		return engine.ErrMaybe.Because("the decision is committed, but the machine has not got past the command yet: %v", err)
 	}
 	return nil
@@ -103,6 +104,14 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 // CheckResolution returns the command at which the machine is halted, or an error if the
 // group cannot take the given decision about this command now.
 func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
+	h, err := g.checkResolution(r)
+	return (*halt)(h), err
+}
+
+// halt is the name under which CheckResolution was released with a life.Halt.
+type halt life.Halt
+
+func (g *Group) checkResolution(r service.Resolution) (*life.Halt, error) {
 	if r.Skip == (r.Upgrade != "") || len(r.Upgrade) > service.MachineBytesMax {
 		return nil, engine.ErrInvalid.Because("say what to do about command %d: either skip it, or name the machine that executes it", r.At)
 	}
@@ -110,7 +119,7 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 	if s.Role != engine.RoleLeader {
 		return nil, NotLeader(s)
 	}
-	h := g.a.halted.Load()
+	h := g.a.life().Halt()
 	switch name := g.cfg.Identity.Name; {
 	case slices.Contains(*g.a.skipped.Load(), r.At):
 		return nil, engine.ErrConflict.Because("group %q: command %d is skipped already", name, r.At)
@@ -132,7 +141,7 @@ func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 	return h, nil
 }
 
-func (g *Group) errExecuted(by engine.NodeID, h *halt) error {
+func (g *Group) errExecuted(by engine.NodeID, h *life.Halt) error {
 	return engine.ErrConflict.Because("node %s has executed %s: the group cannot decide on it; rebuild the replicas that are halted",
 		g.cfg.NameOf(by), h.What())
 }
@@ -141,7 +150,7 @@ func (g *Group) errExecuted(by engine.NodeID, h *halt) error {
 const proofPatience = 10 * time.Second
 
 // checkLoss returns an error if a skip could take back what a client has been told, unless the operator accepts that.
-func (g *Group) checkLoss(ctx context.Context, h *halt, r service.Resolution) error {
+func (g *Group) checkLoss(ctx context.Context, h *life.Halt, r service.Resolution) error {
 	term, end := g.consensus.status().Term, time.Now().Add(withinHalf(ctx, proofPatience))
 	for {
 		members := g.askMembers(ctx)
@@ -232,7 +241,7 @@ func (a *applier) switchMachine(d poison.Decision) error {
 // machine is halted. The trial has started m and loaded it with w, a copy of the group's
 // state. There is nothing to test if the machine is not halted at the command t.At.
 func (t Trial) tryHalted(ctx context.Context, s *shared, m fsm.Machine, w *statefile.PayloadWriter) error {
-	stop := s.halted.Load()
+	stop := s.life().Halt()
 	if stop == nil || stop.Restore || stop.Number != t.At || w.Info.Number+1 != t.At {
 		return nil
 	}

@@ -47,7 +47,7 @@ func TestResolveHaltByUpgrade(t *testing.T) {
 	for _, snapshot := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			v := newHaltedWithUpgrade(t, nil)
-			third := v.g.a.halted.Load().Position
+			third := v.g.a.life().Halt().Position
 			if !snapshot {
 				v.engine.FailSnapshots(errors.New("no snapshot"))
 			}

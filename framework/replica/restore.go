@@ -143,7 +143,7 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 		return loadFailure{err}
 	}
 	if at > a.machineStoredTo { // otherwise a durable machine has stored the restored state already
-		a.closeMachine()
+		a.closeMachine(toRestore, nil)
 		if err := a.open(); err != nil {
 			return err
 		}

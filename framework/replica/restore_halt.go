@@ -28,7 +28,7 @@ func isLoadFailure(err error) bool {
 func (a *applier) noteFailedRestore(before replicatedState, at engine.Position, err error) {
 	a.st = before
 	a.addSkipped() // publishes the list without those of the backup
-	if isLoadFailure(err) && !a.aside.Load() {
+	if isLoadFailure(err) && !a.life().MustStandAside() {
 		a.noteDeath(at, err)
 	}
 }

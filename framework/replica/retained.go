@@ -7,6 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/replica/internal/events"
 	"github.com/diarchy/diarchy/framework/replica/internal/leases"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/replica/internal/tail"
@@ -52,7 +53,7 @@ func (r *retained) reach(at engine.Position, number uint64) {
 // discardOutputs lets the next machine's snapshot and replay replace all events and calls. Until then the gate
 // is closed.
 func (a *applier) discardOutputs() {
-	a.state.setUnproven()
+	a.state.on(life.Doubted)
 	a.outputsAt, a.outputsNumber = 0, 0
 }
 
@@ -85,7 +86,7 @@ func (a *applier) retainHistory(at engine.Position) {
 		return
 	}
 	a.skipEvents()
-	if a.quarantined.Load() { // the restore ends the quarantine
+	if a.isDistrusted() { // the restore ends the quarantine
 		_ = a.calls.Replace(nil) // no bytes, so no damage
 	}
 }

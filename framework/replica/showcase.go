@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -91,7 +92,7 @@ func (g *Group) State(ctx context.Context, q service.StateQuery) (service.State,
 		return service.State{}, engine.ErrInvalid.Because("expected a limit of at most %d, and no negative number", service.StateLimitMax)
 	}
 	s := g.a
-	if err := s.checkGate(forExport); err != nil { // the capture may be older than the distrust
+	if err := s.checkGate(life.Export); err != nil { // the capture may be older than the distrust
 		return service.State{}, err
 	}
 	e, err := s.showcase.get(ctx, s, s.refusesCaptureFor(q))
@@ -126,7 +127,7 @@ func (s *shared) refusesCaptureFor(q service.StateQuery) error {
 	if f := s.state.unsaved.last.Load(); f != nil { // each try may kill the machine
 		return f.refusal(s.cfg.Identity.Name)
 	}
-	if q.Unasked && s.captures.areLong() && !s.borrower.applies() && s.halted.Load() == nil {
+	if q.Unasked && s.captures.areLong() && !s.borrower.applies() && s.life().Halt() == nil {
 		return engine.ErrConflict.Because("a capture would stop this group for about %s, because it has no other replica: 'diarchy group state %s' takes one all the same",
 			s.captures.took().Round(100*time.Millisecond), s.cfg.Identity.Name)
 	}

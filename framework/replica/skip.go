@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -137,7 +138,7 @@ func (a *applier) pressForDecision(k *skip) poison.Wait {
 		w.Waited = min(w.Waited, time.Since(k.termOverAt))
 	}
 	// On a state that is distrusted, a good command may throw.
-	w.Decides = s.Role == engine.RoleLeader && !a.quarantined.Load() &&
+	w.Decides = s.Role == engine.RoleLeader && !a.isDistrusted() &&
 		a.skips.decider.MaySkip(poison.Writer{Term: s.Term, Origin: a.origin}, k.to, a.scannedTo >= s.Last)
 	if w.Decides && time.Since(k.proposedAt) >= leadEvery {
 		k.proposedAt = time.Now()
@@ -150,8 +151,7 @@ func (a *applier) pressForDecision(k *skip) poison.Wait {
 func (a *applier) continueSkip(err error) bool {
 	switch {
 	case errors.Is(err, errSkipBegins):
-		a.closeMachine()
-		a.reloadAt = time.Time{}
+		a.closeMachine(toSkip, nil)
 	case errors.Is(err, errSkipWaits):
 		a.skips.now.back = time.Now()
 	case errors.Is(err, errSkipEnds):
@@ -205,7 +205,7 @@ func (a *applier) checkSkip() error {
 func (a *applier) finishSkip() {
 	k := a.skips.now
 	defer a.endSkip() // a snapshot's pause is part of the skip
-	if a.state.phase() != phaseRunning {
+	if a.life().Phase() != life.Running {
 		return
 	}
 	cost := poison.Restart{Load: k.loaded.Sub(k.began), Decisions: len(a.poison.Decisions()), Durable: a.opened.Capabilities.Durable}
@@ -230,7 +230,7 @@ func (a *applier) finishSkip() {
 func (a *applier) endSkip() {
 	a.skips.now = nil
 	a.poison.SetAwaited(0)
-	a.state.endSkip()
+	a.state.on(life.SkipEnded)
 }
 
 // resumeSkip is called for each new machine, with the position up to which it would replay. It returns the one up
@@ -261,14 +261,10 @@ func (a *applier) undoCommand(d poison.Decision, at engine.Position, executed er
 	}
 	a.skips.undoneAt = at
 	begins := a.beginSkip(&skip{to: at}, fmt.Errorf("%s has crashed the leader's machine, but not this one", d.What()))
-	a.discardOutputs()
+	a.closeMachine(toUndo, nil)
 	a.tail.Clear()
 	a.events.RestartAt(service.EventPosition{History: a.history})
 	_ = a.calls.Replace(nil) // no bytes, so no damage
-	if a.opened.Capabilities.Durable {
-		a.closeMachine()
-		a.machineDirs.abandon(a.machineDir)()
-	}
 	return begins
 }
 

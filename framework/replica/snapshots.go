@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -29,7 +30,7 @@ func (a *applier) isSnapshotDue() bool {
 // snapshotIfDue starts a snapshot if one is due. Only the applier's goroutine may call it.
 func (a *applier) snapshotIfDue() {
 	// The slot comes first, because the snapshot that is being written changes what is due.
-	if a.noSnapshots || a.quarantined.Load() || len(a.snapshotSlot) > 0 || !a.isSnapshotDue() || a.state.phase() != phaseRunning {
+	if a.noSnapshots || a.isDistrusted() || len(a.snapshotSlot) > 0 || !a.isSnapshotDue() || !a.life().IsSound() {
 		return
 	}
 	if a.kept.Load().isUnfinished() {
@@ -258,7 +259,7 @@ func (j *captureJob) run(a *applier) {
 		c.err = engine.ErrStopped
 	} else if !j.claimed.Load() {
 		if !j.staysHere {
-			c.err = a.checkGate(forCapture)
+			c.err = a.checkGate(life.Capture)
 		}
 		if c.err == nil {
 			c.w, c.at, c.err = a.capture(j.ctx, j.handover)

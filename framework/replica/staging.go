@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -121,14 +122,14 @@ const trialWait = 10 * time.Second
 // tryPayload restores a payload into a temporary machine. So a backup that cannot be
 // restored is refused before the group agrees on it. The result is the machine's statefile.ActiveMachine.Name.
 func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) (machine string, err error) {
-	if how == onItsOwnMachine && s.lacksState.Load() {
+	if how == onItsOwnMachine && s.life().LacksState() {
 		return "", nil // there is no state to lose, and no machine to compare with
 	}
-	if s.aside.Load() { // there is no memory for a machine
+	if s.life().MustStandAside() { // there is no memory for a machine
 		if how == onItsOwnMachine || how == afterTheLeader {
 			return "", nil
 		}
-		return "", errAskAnother
+		return "", life.ErrAskAnother
 	}
 	wait, cancel := context.WithTimeout(ctx, trialWait)
 	defer cancel()

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -55,7 +56,7 @@ func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(serv
 		next += uint64(n)
 		if now, err = g.lookout.awaitState(ctx, hasNext); err != nil {
 			if errors.Is(err, engine.ErrNotLeader) && (from.Number == 0 || from.History != history) { // another replica would begin elsewhere
-				return onlyHere(err)
+				return life.OnlyHere(err)
 			}
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -56,7 +57,7 @@ func TestTrialMachineGetsCallersAndNotices(t *testing.T) {
 			r.must(r.g.OpenSession(t.Context(), id, service.SessionOptions{Name: "ann"}))
 			_, _ = r.g.Propose(t.Context(), service.Command{Data: []byte("who"), Session: service.Session{ID: id, Seq: 1}})
 			_ = r.g.CloseSessionAs(t.Context(), id, 0)
-			r.until("the machine is halted", func() bool { return r.g.a.state.phase() == Halted })
+			r.until("the machine is halted", func() bool { return r.g.a.life().Phase() == life.Halted })
 			if err := r.try("talker@2", at); err == nil || !strings.Contains(err.Error(), "as well: "+want) {
 				t.Errorf("%s: %v", want, err)
 			}

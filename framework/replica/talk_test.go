@@ -16,6 +16,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -377,7 +378,7 @@ func TestNoticeThatKillsCanBeSkipped(t *testing.T) {
 		r.session(1)
 		r.say(1, "who")
 		_ = r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0)
-		r.until("the machine is halted", func() bool { return r.g.a.halted.Load() != nil && r.g.a.state.phase() == Halted })
+		r.until("the machine is halted", func() bool { return r.g.a.life().Halt() != nil && r.g.a.life().Phase() == life.Halted })
 		r.must(r.g.Resolve(t.Context(), service.Resolution{At: 2, Skip: true}))
 		if _, err := r.add(1, service.Session{ID: service.SessionID{1}, Seq: 2}); !errors.Is(err, engine.ErrSessionExpired) {
 			t.Errorf("the closed session: %v", err)

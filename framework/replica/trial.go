@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -38,7 +39,7 @@ type Trial struct {
 // Pin is called on the leader before Run. Commit then returns ErrNotUpgraded if a restore or another upgrade
 // comes in between, because the trial says nothing about the state after those.
 func (t Trial) Pin(g *Group) (Trial, error) {
-	if err := g.a.checkGate(forCapture); err != nil { // a replay passes machines and histories that have ended
+	if err := g.a.checkGate(life.Capture); err != nil { // a replay passes machines and histories that have ended
 		return t, err
 	}
 	t.basis = new(codec.Basis)
@@ -131,7 +132,7 @@ func (r *trialRun) runOn(ctx context.Context, state stateSource) error {
 // replayed is the stateSource of a trial with Replay.
 func (r *trialRun) replayed(ctx context.Context, f captureFunc) error {
 	s := r.g.a
-	if err := s.checkGate(forCapture); err != nil {
+	if err := s.checkGate(life.Capture); err != nil {
 		return err
 	}
 	if err := s.takeSnapshotSlot(ctx); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/fsm"
@@ -51,7 +52,7 @@ func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
 	case <-s.ctx.Done():
 		return
 	}
-	if info.Number == 0 || s.cfg.Dir == "" || s.consensus.volatile() || s.checkGate(forExport) != nil {
+	if info.Number == 0 || s.cfg.Dir == "" || s.consensus.volatile() || s.checkGate(life.Export) != nil {
 		return
 	}
 	path := s.home.path(fmt.Sprintf(keptName, info.Number, k.since))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -44,7 +45,7 @@ func (g *Group) ConfirmedMachine(ctx context.Context) (service.MachineStatus, er
 		return service.MachineStatus{}, err
 	}
 	m := g.Status().Machine
-	if m.State != phaseRunning.String() && m.State != machineSlow {
+	if m.State != life.Running.String() && m.State != life.ShownSlow {
 		return m, engine.ErrMachineDown.Because("the leader cannot tell which machine the group runs, because its own is %s: "+
 			"see 'diarchy group status %s'", m.State, g.cfg.Identity.Name)
 	}

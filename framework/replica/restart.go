@@ -1,0 +1,159 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/fsm"
+)
+
+// A machine is never repaired. Whatever is wrong, the applier closes it, and starts another from a snapshot and the log
+// (reload.go). The causes differ only in what is reset in between, and this file has them all.
+
+// A closeCause is why the applier closes its machine.
+type closeCause uint8
+
+const (
+	toLoad     closeCause = iota // the applier is about to start a machine: the first, the next, or one for an installed snapshot
+	toRestore                    // the log restores a backup, which needs a fresh machine
+	toSkip                       // a command has thrown, and may have left some of its effects
+	toUndo                       // the machine has executed a command that the group has skipped
+	toRebuild                    // another replica's state replaces this one's
+	toSpare                      // the node lacks the memory for the machine
+	forLoss                      // the machine has died, has hung, or could not start
+	forNoState                   // there is no state to start from
+	atClose                      // the replica or the Playback ends
+)
+
+// A closeRule says what happens together with the closing of a machine. The zero value only closes it.
+type closeRule struct {
+	event life.Event // for the machine's life, once the machine is closed
+	// leaves: the event comes first instead, because closing takes time, and the requests that arrive meanwhile must
+	// be sent to another replica. Afterwards the callers that wait are failed. For all other causes they wait on.
+	leaves       bool
+	pause        pauseRule
+	dir          dirRule
+	dropsOutputs bool // the next machine's snapshot and replay replace all events and calls
+	inPlace      bool // the next machine goes on at the same entry, so the entries in the ring stay valid
+}
+
+// A pauseRule says when the next machine may start.
+type pauseRule uint8
+
+const (
+	pauseAsItWas pauseRule = iota // the caller starts one itself, or none follows
+	pauseNone
+	pauseBrief   // TakeState may end it earlier
+	pauseGrowing // until a machine has run for a while
+)
+
+// A dirRule says whether the next machine gets the directory of this one.
+type dirRule uint8
+
+const (
+	dirKept             dirRule = iota
+	dirDropped                  // damaged files would keep the next machine from opening
+	dirDroppedIfDurable         // its data has the effect of the command
+)
+
+// closeRules has the rule for each cause. A skip has no event here: life.SkipBegan must come before the
+// call that has thrown ends (beginSkip). Whatever the cause, no machine starts on data that was rewritten (discardRewrittenData).
+var closeRules = [...]closeRule{
+	toLoad:     {event: life.Started},
+	toRestore:  {inPlace: true},
+	toSkip:     {pause: pauseNone},
+	toUndo:     {pause: pauseNone, dir: dirDroppedIfDurable, dropsOutputs: true},
+	toRebuild:  {event: life.Rebuilt, pause: pauseNone, dir: dirDropped, dropsOutputs: true},
+	toSpare:    {event: life.StoodAside, pause: pauseNone, leaves: true},
+	forLoss:    {event: life.Lost, pause: pauseGrowing},
+	forNoState: {event: life.FoundNoState, pause: pauseBrief},
+	atClose:    {},
+}
+
+// closeMachine closes the machine, if there is one, and follows the rule for the cause. Only forLoss needs an error.
+// Only the applier's goroutine may call it.
+func (a *applier) closeMachine(cause closeCause, err error) {
+	rule := &closeRules[cause]
+	a.planStart(rule.pause)
+	if rule.dropsOutputs {
+		a.discardOutputs()
+	}
+	if rule.leaves {
+		a.state.onBecause(rule.event, err)
+	}
+	a.machine, a.opened = nil, withoutFuncs(a.opened)
+	a.captures.setHeld(false)
+	a.closeHeld(a.state.detach())
+	if rule.dir == dirDropped || rule.dir == dirDroppedIfDurable && a.opened.Capabilities.Durable {
+		a.machineDirs.abandon(a.machineDir)()
+	}
+	if !rule.leaves {
+		a.state.onBecause(rule.event, err)
+	}
+	if a.life().Phase() == life.Down {
+		a.runningSince = time.Time{}
+	}
+	if !rule.inPlace {
+		a.ring.fallBehind()
+	}
+	a.changed()
+	if rule.leaves {
+		a.sendCallersAway()
+	}
+}
+
+func (s *shared) closeHeld(h *heldMachine) {
+	if h == nil {
+		return
+	}
+	s.state.quiesce(h)
+	if err := h.Close(); err != nil {
+		s.log.Warn("close machine", "err", err)
+	}
+}
+
+const (
+	backoffMin  = 100 * time.Millisecond
+	backoffMax  = 10 * time.Second
+	steadyAfter = 30 * time.Second
+)
+
+// planStart sets the time at which the next machine may start.
+func (a *applier) planStart(pause pauseRule) {
+	switch pause {
+	case pauseNone:
+		a.reloadAt = time.Time{}
+	case pauseBrief:
+		a.reloadAt = time.Now().Add(leadEvery)
+	case pauseGrowing:
+		a.backoff = a.nextBackoff()
+		a.reloadAt = time.Now().Add(a.backoff)
+	}
+}
+
+func (a *applier) nextBackoff() time.Duration {
+	if !a.runningSince.IsZero() && time.Since(a.runningSince) >= steadyAfter {
+		return backoffMin
+	}
+	return min(max(2*a.backoff, backoffMin), backoffMax)
+}
+
+// machineLost closes the machine after an error. The applier never gives up: an operator may
+// repair the cause, and meanwhile the replica still stores and votes.
+func (a *applier) machineLost(err error) {
+	switch {
+	case a.ctx.Err() != nil:
+	case a.life().MustStandAside() || errors.Is(err, life.ErrAside):
+		a.standAside()
+	case errors.Is(err, errNoState):
+		a.closeMachine(forNoState, nil)
+	default:
+		if errors.Is(err, fsm.ErrHung) {
+			a.pace.halvings = batchHalvings
+		}
+		a.metrics.lost(err)
+		a.log.Error("machine lost", "err", err, "number", a.st.number, "retry_in", a.nextBackoff())
+		a.closeMachine(forLoss, err)
+	}
+}
