@@ -33,7 +33,7 @@ const (
 
 // Activity returns what this replica's machine has done lately (see service.Inspector).
 func (g *Group) Activity(ctx context.Context, q service.ActivityQuery) service.Activity {
-	s := g.a
+	s := g.a.shared
 	s.recorder.Look()
 	var out service.Activity
 	if !q.Brief && s.checkGate(life.Export) == nil { // a halt is shown even if the machine is not trusted

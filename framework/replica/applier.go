@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -21,6 +20,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
+	"github.com/diarchy/diarchy/framework/replica/internal/slot"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -46,7 +46,6 @@ import (
 //     caller, who would otherwise wait forever.
 type applier struct {
 	*shared
-	stored          storedLog
 	st              replicatedState
 	at              engine.Position
 	machine         fsm.Machine
@@ -79,40 +78,29 @@ type applier struct {
 	runningSince    time.Time     // zero while the machine does not run
 }
 
-// storedLog is where an applier finds its first state, and looks ahead. It is the consensus, or a Playback's file.
-type storedLog interface {
-	openSnapshot() (engine.Position, io.ReadCloser, error)
-	scan(from engine.Position, visit func(*engine.Entry) bool) (next engine.Position, err error)
-	// past returns an export whose state is not newer than the position "after", and whose log reaches "through".
-	// The caller calls the function when it has played it. Any goroutine may call past.
-	past(ctx context.Context, after, through engine.Position) (_ *Export, release func(), _ error)
-}
-
-// shared is the part of the applier that is safe for concurrent use.
+// shared is the part of the applier that is safe for concurrent use. It has nothing that a Playback lacks: see member.
 type shared struct {
 	*retained
-	cfg       *GroupConfig
-	limits    service.Limits
-	log       *slog.Logger
-	origin    uint64
-	openedAt  time.Time  // by the clock GroupConfig.Now
-	consensus *consensus // set once, before run starts
-	borrower  *borrower  // likewise; nil in a Playback
-	ring      *ring
-	pending   *pending
-	home      home
-	staged    *staging.Store
-	ctx       context.Context
-	cancel    context.CancelFunc
-	done      chan struct{}
-	loaded    chan struct{} // closed when the first machine has loaded its state
+	cfg      *GroupConfig
+	limits   service.Limits
+	log      *slog.Logger
+	origin   uint64
+	openedAt time.Time // by the clock GroupConfig.Now
+	source   logSource // set once, before the applier starts
+	ring     *ring
+	pending  *pending
+	home     home
+	staged   *staging.Store
+	ctx      context.Context
+	cancel   context.CancelFunc
+	done     chan struct{}
+	loaded   chan struct{} // closed when the first machine has loaded its state
 
 	progress      appliedProgress
 	state         machineState
 	usage         usage
 	timekeeper    *timekeeper
 	snapshotBytes atomic.Int64  // bytes written so far of the current snapshot; -1 for none
-	snapshotSlot  chan struct{} // holds one token while a snapshot is written
 	exportSlot    chan struct{} // holds one token while an export is copied to the disk
 	changed       func()
 	factoryMu     sync.Mutex     // held while the factory is called
@@ -171,11 +159,12 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s := &shared{
 		cfg: c, limits: c.Limits, log: c.Logger, origin: origin, openedAt: c.Now(),
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), retained: newRetained(c.Queues),
-		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}), snapshotSlot: make(chan struct{}, 1),
+		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
 		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{home: h},
 		selectSlots: make(chan struct{}, selectsMax),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.captures.replica, s.captures.slot = s, slot.New()
 	s.timekeeper = newTimekeeper(s)
 	s.progress.awaited = s.ring.endGathering
 	s.putOff.none = make(chan struct{}, 1)
@@ -189,10 +178,20 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	return s
 }
 
+// whileOpen returns a context that also ends when the replica is closed.
+func (s *shared) whileOpen(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	unwatch := context.AfterFunc(s.ctx, cancel)
+	return ctx, func() {
+		unwatch()
+		cancel()
+	}
+}
+
 // newApplier must be called after the engine has started. Only the goroutine of method run may
 // use the result.
 func newApplier(s *shared) *applier {
-	a := &applier{shared: s, stored: s.consensus, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
+	a := &applier{shared: s, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
 	s.loadUnsaved()
 	a.openSkipped()
 	a.loadHalt()
@@ -318,7 +317,7 @@ func (a *applier) catchUp() error {
 		if a.life().MustStandAside() {
 			return life.ErrAside
 		}
-		entries, through, err := a.consensus.entries(a.at+1, catchUpBytes)
+		entries, through, err := a.source.entries(a.at+1, catchUpBytes)
 		var gone *engine.CompactedError
 		switch {
 		case errors.As(err, &gone):
@@ -344,7 +343,7 @@ func (a *applier) catchUp() error {
 
 // reloadFromSnapshot is called when a snapshot has replaced the next entries in the log.
 func (a *applier) reloadFromSnapshot(gone *engine.CompactedError) error {
-	at, r, err := a.consensus.openSnapshot()
+	at, r, err := a.source.openSnapshot()
 	if err == nil {
 		_ = r.Close()
 	}

@@ -17,21 +17,21 @@ import (
 // Backup writes an archive of the state this replica has applied. On a leader, this state
 // includes everything that was committed before the call, and a follower may have captured it.
 func (g *Group) Backup(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
-	return g.backup(ctx, w, false)
+	return g.backup(ctx, w, false, forBackup)
 }
 
 // GiveState writes an archive for another replica, which loads it with TakeState.
 func (g *Group) GiveState(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
-	return g.backup(ctx, w, true)
+	return g.backup(ctx, w, true, forOtherReplica)
 }
 
-func (g *Group) backup(ctx context.Context, w io.Writer, withDigests bool) (rep service.SnapshotReport, err error) {
+func (g *Group) backup(ctx context.Context, w io.Writer, withDigests bool, p purpose) (rep service.SnapshotReport, err error) {
 	if g.consensus.status().Role == engine.RoleLeader {
 		if err := g.barrier.awaitReadIndex(ctx); err != nil {
 			return rep, err
 		}
 	}
-	return g.archive(ctx, w, withDigests, g.a.borrower.presentState)
+	return g.archive(ctx, w, withDigests, p)
 }
 
 // BackupHere works like Backup, but contacts no other replica. It refuses if this replica has neither
@@ -41,13 +41,13 @@ func (g *Group) BackupHere(ctx context.Context, w io.Writer) (rep service.Snapsh
 		return rep, engine.ErrConflict.Because("this replica of group %q has no leader and has applied nothing since it started, so its backup would be empty: "+
 			"save the replica with the highest APPLIED in 'diarchy group status'", g.cfg.Identity.Name)
 	}
-	return g.archive(ctx, w, false, g.a.captureNow)
+	return g.archive(ctx, w, false, forOwnBackup)
 }
 
 // archive writes the state. A backup leaves out the digests, so that it has the same
 // bytes on every engine. An archive for another replica includes them.
-func (g *Group) archive(ctx context.Context, w io.Writer, withDigests bool, state stateSource) (rep service.SnapshotReport, err error) {
-	return g.a.archiveOf(w, staging.Backup, withDigests, func(write captureFunc) error { return state(ctx, write) })
+func (g *Group) archive(ctx context.Context, w io.Writer, withDigests bool, p purpose) (rep service.SnapshotReport, err error) {
+	return g.a.archiveOf(w, staging.Backup, withDigests, func(write captureFunc) error { return g.a.captures.withState(ctx, p, write) })
 }
 
 // archiveOf writes the state that the function "capture" passes to its argument.
@@ -80,9 +80,7 @@ func (s *shared) archiveWith(played *service.PlayReport, w io.Writer, kind stagi
 		return rep, fmt.Errorf("backup: %w", err)
 	}
 	info := BackupInfo{Group: s.cfg.Identity.Name, GroupID: s.cfg.Identity.ID, Taken: s.cfg.Now().UTC(), SnapshotReport: rep, Played: played}
-	if s.consensus != nil { // a Playback has none
-		info.Members = s.consensus.status().Membership.Members
-	}
+	info.Members = s.source.status().Membership.Members
 	return rep, statefile.WriteBackup(w, info, spool, sum.Sum(nil))
 }
 

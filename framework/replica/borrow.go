@@ -13,7 +13,6 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
-	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -45,12 +44,12 @@ var errCaptureHere = errors.New("no state was borrowed")
 
 // A borrower gets states for a replica while that leads. It is safe for concurrent use.
 type borrower struct {
-	*shared
+	*member
 	group *Group
 	open  atomic.Int32 // the followers that are being asked
 }
 
-// applies reports whether this replica leads followers, and clients could notice a capture.
+// applies implements stateBorrower.
 func (b *borrower) applies() bool {
 	if b.cfg.Borrow == nil || b.life().Halt() != nil || b.snapshotsFail() {
 		return false
@@ -59,57 +58,32 @@ func (b *borrower) applies() bool {
 	return s.Role == engine.RoleLeader && len(s.Membership.Members) > 1
 }
 
-// presentState is a stateSource like captureNow, but on a leader the state may be a follower's. It
-// includes all that this replica has applied.
-func (b *borrower) presentState(ctx context.Context, f captureFunc) error {
-	return b.borrowOr(ctx, b.captureNow, false, f)
-}
-
-// presentHandover is the same for handOverNow.
-func (b *borrower) presentHandover(ctx context.Context, f captureFunc) error {
-	return b.borrowOr(ctx, b.handOverNow, true, f)
-}
-
-func (b *borrower) borrowOr(ctx context.Context, own stateSource, handover bool, f captureFunc) error {
-	now := b.progress.position()
-	err := b.borrow(ctx, LoanRequest{After: now, Now: now, Handover: handover}, terms{withinHalf(ctx, patienceOfCaller), true}, f)
-	if err == errCaptureHere {
-		return own(ctx, f)
-	}
-	return err
-}
-
-// borrow passes a follower's state to a function, as captureNow does, or else returns errCaptureHere.
-func (b *borrower) borrow(ctx context.Context, q LoanRequest, t terms, f captureFunc) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(b.ctx, cancel)()
-	pass := b.passFor(life.Capture)
+// obtain implements stateBorrower.
+func (b *borrower) obtain(ctx context.Context, pass pass, q LoanRequest, t terms) (*borrowedState, error) {
 	var unaidedSince time.Time
 	for b.applies() && pass.check() == nil {
 		state, err := b.askFollowers(ctx, q)
 		switch {
 		case state != nil:
-			defer state.close()
-			return b.use(ctx, pass, state, f)
+			return state, nil
 		case b.ctx.Err() != nil:
-			return engine.ErrStopped
+			return nil, engine.ErrStopped
 		case ctx.Err() != nil:
-			return engine.ErrDeadline.Because("no follower has captured the state in time: %v", context.Cause(ctx))
+			return nil, engine.ErrDeadline.Because("no follower has captured the state in time: %v", context.Cause(ctx))
 		case !b.captures.areLong():
-			return errCaptureHere
+			return nil, errCaptureHere
 		case t.givesUp && errors.Is(err, engine.ErrMachineDown):
 			// Nodes and clients would retry ErrMachineDown, until no machine is left.
-			return engine.ErrConflict.Because("a machine has died in the capture, so no other was asked: %s; see 'diarchy group status %s', and retry", err, b.cfg.Identity.Name)
+			return nil, engine.ErrConflict.Because("a machine has died in the capture, so no other was asked: %s; see 'diarchy group status %s', and retry", err, b.cfg.Identity.Name)
 		case unaidedSince.IsZero():
 			unaidedSince = time.Now()
 		case time.Since(unaidedSince) >= t.patience:
 			b.log.Warn("commands wait while the leader captures its state, because no follower has done so in its place", "err", err)
-			return errCaptureHere
+			return nil, errCaptureHere
 		}
 		notify.Sleep(ctx, t.patience/10)
 	}
-	return errCaptureHere
+	return nil, errCaptureHere
 }
 
 var errNoLender = errors.New("no follower is fit for it")
@@ -230,20 +204,6 @@ func (b *borrower) check(ctx context.Context, q LoanRequest, s *borrowedState) e
 	return nil
 }
 
-// use takes the place of a capture.
-func (b *borrower) use(ctx context.Context, pass pass, s *borrowedState, f captureFunc) error {
-	if err := b.takeSnapshotSlot(ctx); err != nil {
-		return err
-	}
-	defer func() { <-b.snapshotSlot }()
-	if err := pass.check(); err != nil {
-		return err
-	}
-	info := s.payload.Info
-	host := codec.HostRecord{At: s.Position, Number: info.Number, Group: b.cfg.Identity.ID, Skipped: info.Skipped, SkippedAt: info.SkippedAt}
-	return f(ctx, &statefile.PayloadWriter{Ctx: ctx, Info: info, Machine: s, Host: host.Encode(), BytesPerSec: b.cfg.Snapshots.BytesPerSec}, s.Position)
-}
-
 // A borrowedState is written by a follower, and then read once, as a machine's snapshot is.
 type borrowedState struct {
 	Loan
@@ -271,10 +231,17 @@ func (s *borrowedState) open() (err error) {
 	return err
 }
 
+// writer returns the state as a capture on this replica would have.
+func (s *borrowedState) writer(ctx context.Context, c *GroupConfig) *statefile.PayloadWriter {
+	info := s.payload.Info
+	host := codec.HostRecord{At: s.Position, Number: info.Number, Group: c.Identity.ID, Skipped: info.Skipped, SkippedAt: info.SkippedAt}
+	return &statefile.PayloadWriter{Ctx: ctx, Info: info, Machine: s, Host: host.Encode(), BytesPerSec: c.Snapshots.BytesPerSec}
+}
+
 // WriteTo implements fsm.Snapshot.
 func (s *borrowedState) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, s.payload) }
 
-// Release implements fsm.Snapshot. The borrower closes the state.
+// Release implements fsm.Snapshot. Whoever has obtained the state closes it.
 func (s *borrowedState) Release() {}
 
 func (s *borrowedState) measure() (int64, time.Duration) { return s.payload.BytesRead.Load(), s.Cost }
@@ -310,7 +277,7 @@ func (a *applier) leavesSnapshotToFollower() bool {
 		}
 	}
 	// A skip makes clients wait anyway, and needs its snapshot before the next command throws.
-	if !a.borrower.applies() || a.skips.now != nil && !a.captures.areLong() {
+	if !a.captures.borrower.applies() || a.skips.now != nil && !a.captures.areLong() {
 		return false
 	}
 	ctx, cancel := context.WithCancel(a.ctx)
@@ -320,28 +287,28 @@ func (a *applier) leavesSnapshotToFollower() bool {
 		defer a.ring.notify()
 		defer l.ended.Store(true)
 		defer cancel()
-		a.borrower.borrowSnapshot(ctx, q)
+		a.borrowSnapshot(ctx, q)
 	})
 	return true
 }
 
 // borrowSnapshot stores a follower's snapshot, if it can.
-func (b *borrower) borrowSnapshot(ctx context.Context, q LoanRequest) {
+func (s *shared) borrowSnapshot(ctx context.Context, q LoanRequest) {
 	store := func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
-		_, err := b.storeSnapshot(ctx, w, at)
+		_, err := s.storeSnapshot(ctx, w, at)
 		return err
 	}
 	for range 2 {
-		switch err := b.borrow(ctx, q, terms{patience: patienceOfSnapshot}, store); {
+		switch err := s.captures.borrow(ctx, forSnapshot, q, terms{patience: patienceOfSnapshot}, store); {
 		case err == nil:
-			b.log.Info("a follower's snapshot is stored, because captures are long", "capture", b.captures.took())
+			s.log.Info("a follower's snapshot is stored, because captures are long", "capture", s.captures.took())
 			return
 		case err == errCaptureHere || ctx.Err() != nil:
 			return
 		default:
-			b.log.Info("a follower's snapshot was not stored", "err", err)
+			s.log.Info("a follower's snapshot was not stored", "err", err)
 		}
-		now := b.progress.position() // an engine may refuse a snapshot from before a change of members
+		now := s.progress.position() // an engine may refuse a snapshot from before a change of members
 		q = LoanRequest{After: now, Now: now}
 	}
 }

@@ -38,7 +38,7 @@ func (s *shared) loadAudit() audit {
 			s.log.Warn("cannot read which build has run this replica's log: the present one counts as that", "err", err)
 		}
 	}
-	return audit{Audit: digests.Audit{Record: r}, saved: r, endAtOpen: s.consensus.status().Last}
+	return audit{Audit: digests.Audit{Record: r}, saved: r, endAtOpen: s.source.status().Last}
 }
 
 // discardRewrittenData is called before a machine starts. A durable one would go on from the state that was rewritten.
@@ -89,7 +89,7 @@ func buildOf(o *fsm.Opened) service.Build {
 
 // concludeAudit is called when the applier has executed all that it knows to be committed.
 func (a *applier) concludeAudit() {
-	if a.audit.OnProbation() && a.machine != nil && a.audit.Conclude(a.at, a.consensus.status().Last, a.opened.Capabilities.Digest) {
+	if a.audit.OnProbation() && a.machine != nil && a.audit.Conclude(a.at, a.source.status().Last, a.opened.Capabilities.Digest) {
 		a.applyAudit()
 		a.publish()
 	}
@@ -165,7 +165,7 @@ func (g *Group) Accept(ctx context.Context) (rebuild []engine.NodeID, err error)
 		return nil, err
 	}
 	// Without this snapshot, the next build would replay the commands that were rewritten, and not be compared.
-	switch _, err := g.a.snapshotHere(ctx); {
+	switch _, err := g.a.takeSnapshot(ctx, forOwnSnapshot); {
 	case errors.Is(err, engine.ErrUnsupported): // then all have replayed the whole log, and none can be rebuilt
 		return nil, g.proposer.proposeForEach(ctx, codec.ControlReadmit, rebuild...)
 	case err != nil:

@@ -2,164 +2,235 @@ package replica
 
 import (
 	"context"
-	"slices"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
-	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/framework/replica/internal/slot"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 )
 
-// captures is what a replica knows of its machine's captures: how long they take, and whether one holds it up now.
-// A follower that is held up sends its readers to other replicas. It is safe for concurrent use.
+// captures is the one owner of the states that a replica writes. Whoever needs one names a purpose. Then captures
+// borrows a follower's state if that is allowed and worth it, takes the slot, asks the gate, lets the applier capture
+// between two batches, and frees the slot when the state has been used. It is safe for concurrent use.
+//
+// Only one state is written at a time: each may be as large as the machine's memory. The slot also keeps snapshots
+// away while a state is replaced.
 type captures struct {
-	last atomic.Pointer[lastCapture] // nil while nothing is known
-	// held is true from when a capture is known to be long until the machine has made up for it.
-	held   atomic.Bool
-	inCall atomic.Bool
-
-	mu      sync.Mutex
-	clear   context.Context // ends when "held" is set; nil until somebody asks for it
-	unclear context.CancelFunc
+	captureTimes
+	replica  *shared
+	slot     *slot.Slot
+	borrower stateBorrower // set once, before the applier starts
 }
 
-type lastCapture struct {
-	at   engine.Position // 0 if the duration is only expected
-	took time.Duration
+// A stateBorrower gets states from other replicas. Any goroutine may call it.
+type stateBorrower interface {
+	// applies reports whether this replica leads followers, and clients could notice a capture.
+	applies() bool
+	// obtain returns a state that was checked, and that the caller must close. It returns errCaptureHere if the
+	// replica must capture by itself, also when the pass is no longer valid.
+	obtain(ctx context.Context, p pass, q LoanRequest, t terms) (*borrowedState, error)
 }
 
-func (c *captures) took() time.Duration {
-	if l := c.last.Load(); l != nil {
-		return l.took
-	}
-	return 0
+// alone is the stateBorrower of a Playback, which has no followers.
+type alone struct{}
+
+func (alone) applies() bool { return false }
+
+func (alone) obtain(context.Context, pass, LoanRequest, terms) (*borrowedState, error) {
+	return nil, errCaptureHere
 }
 
-func (c *captures) areLong() bool  { return isLong(c.took()) }
-func (c *captures) areShort() bool { return c.last.Load() != nil && !c.areLong() }
-func (c *captures) holdsUp() bool  { return c.held.Load() }
-
-// expect takes the duration of a follower's capture, or of a load, for that of the next capture.
-func (c *captures) expect(d time.Duration) { c.last.Store(&lastCapture{took: d}) }
-
-func (c *captures) setHeld(held bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.held.Store(held); held && c.clear != nil {
-		c.unclear()
-		c.clear = nil
-	}
+// A purpose says why the slot is taken, and what kind of state will do.
+type purpose struct {
+	name      string // for service.CaptureStatus
+	borrows   bool   // on a leader, the state may be a follower's. It includes all that this replica has applied
+	handover  bool   // the state is for another version of the machine, and must not become a snapshot
+	staysHere bool   // the state does not leave the replica, so the gate has no say
 }
 
-// afterHoldUp calls a function when the replica is held up, at once if it is. See context.AfterFunc.
-func (c *captures) afterHoldUp(f func()) (stop func() bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.held.Load() {
-		f()
-		return func() bool { return false }
-	}
-	if c.clear == nil {
-		c.clear, c.unclear = context.WithCancel(context.Background())
-	}
-	return context.AfterFunc(c.clear, f)
-}
+// All purposes.
+var (
+	forSnapshot     = purpose{name: "a snapshot", borrows: true}
+	forOwnSnapshot  = purpose{name: "a snapshot"}
+	forBackup       = purpose{name: "a backup", borrows: true}
+	forOwnBackup    = purpose{name: "a backup"}
+	forOtherReplica = purpose{name: "another replica's rebuild", borrows: true}
+	forChecksum     = purpose{name: "a checksum"}
+	forLook         = purpose{name: "a look at the state", borrows: true}
+	forTrial        = purpose{name: "the trial of an upgrade", borrows: true, handover: true}
+	forUpgrade      = purpose{name: "an upgrade", handover: true, staysHere: true}
+	forLoan         = purpose{name: "its leader"}
+	forTrialLoan    = purpose{name: "its leader's trial of an upgrade", handover: true}
+	forMeasuring    = purpose{name: "measuring a snapshot"}
+	forSwitchCheck  = purpose{name: "a check before a switch of engines", borrows: true}
+	forAcceptCheck  = purpose{name: "a check before the state is accepted", staysHere: true}
 
-// timeCapture is called before the machine captures, and its result afterwards.
-// Only the applier's goroutine may call them.
-func (a *applier) timeCapture() (end func(succeeded bool)) {
-	c, began, told := &a.captures, time.Now(), make(chan struct{})
-	holdUp := func() {
-		defer close(told)
-		if !c.areLong() {
-			c.expect(health.LongCapture)
+	// These only reserve the slot.
+	forKeptState = purpose{name: "the backup from before an upgrade"}
+	forRebuild   = purpose{name: "its own rebuild"}
+	forSkip      = purpose{name: "a skip"}
+)
+
+// A captureFunc gets a captured state, and must release it.
+type captureFunc func(context.Context, *statefile.PayloadWriter, engine.Position) error
+
+// A stateSource passes a state to a function, and returns the function's error.
+type stateSource func(context.Context, captureFunc) error
+
+// withState calls a function with the present state. No other state is written until the function returns. The
+// function's context ends when ctx ends or the replica is closed. The applier's goroutine must not call it.
+func (c *captures) withState(ctx context.Context, p purpose, f captureFunc) error {
+	if p.borrows {
+		now := c.replica.progress.position()
+		q := LoanRequest{After: now, Now: now, Handover: p.handover}
+		if err := c.borrow(ctx, p, q, terms{patience: withinHalf(ctx, patienceOfCaller), givesUp: true}, f); err != errCaptureHere {
+			return err
 		}
-		c.setHeld(true)
-		a.changed()
 	}
-	c.inCall.Store(true)
-	stop := func() bool { return false }
-	if c.areLong() {
-		holdUp()
-	} else {
-		stop = time.AfterFunc(health.LongCapture, holdUp).Stop
+	hold, err := c.reserve(ctx, p)
+	if err != nil {
+		return err
 	}
-	return func(succeeded bool) {
-		if !stop() {
-			<-told
+	return c.captureIn(ctx, hold, p, f)
+}
+
+// source is withState as a stateSource.
+func (c *captures) source(p purpose) stateSource {
+	return func(ctx context.Context, f captureFunc) error { return c.withState(ctx, p, f) }
+}
+
+// borrow is withState with a follower's state, or else returns errCaptureHere. It takes the slot only once that state is here.
+func (c *captures) borrow(ctx context.Context, p purpose, q LoanRequest, t terms, f captureFunc) error {
+	ctx, cancel := c.replica.whileOpen(ctx)
+	defer cancel()
+	pass := c.replica.passFor(life.Capture)
+	state, err := c.borrower.obtain(ctx, pass, q, t)
+	if err != nil {
+		return err
+	}
+	defer state.close()
+	hold, err := c.reserve(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer hold.Release()
+	if err := pass.check(); err != nil {
+		return err
+	}
+	return f(ctx, state.writer(ctx, c.replica.cfg), state.Position)
+}
+
+// withReplayed is withState with a state that a source makes from the log, without the replica's machine.
+func (c *captures) withReplayed(ctx context.Context, p purpose, replay stateSource, f captureFunc) error {
+	if err := c.replica.checkGate(life.Capture); err != nil {
+		return err
+	}
+	hold, err := c.reserve(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer hold.Release()
+	ctx, cancel := c.replica.whileOpen(ctx)
+	defer cancel()
+	return replay(ctx, f)
+}
+
+// reserve waits for the slot. The caller must release it, or pass it to captureIn.
+func (c *captures) reserve(ctx context.Context, p purpose) (*slot.Hold, error) {
+	switch hold := c.slot.Take(p.name, ctx.Done(), c.replica.ctx.Done()); {
+	case hold != nil:
+		return hold, nil
+	case c.replica.ctx.Err() != nil:
+		return nil, engine.ErrStopped
+	}
+	return nil, engine.ErrDeadline.Because("another snapshot is being written: %v", ctx.Err())
+}
+
+// tryReserve returns nil if the slot is taken.
+func (c *captures) tryReserve(p purpose) *slot.Hold { return c.slot.TryTake(p.name) }
+
+// reserveBetweenJobs is reserve for the applier's goroutine. The holder may be waiting for one of the applier's jobs (see
+// ring.do), so it runs them meanwhile. One of them may close the machine.
+func (c *captures) reserveBetweenJobs(a *applier, p purpose) (*slot.Hold, error) {
+	for {
+		if hold := c.slot.Take(p.name, a.ring.wake, a.ctx.Done()); hold != nil {
+			a.ring.notify() // notify again: the loop may have consumed a wake-up that was meant for the method "run"
+			return hold, nil
 		}
-		c.inCall.Store(false)
-		if succeeded {
-			c.last.Store(&lastCapture{a.at, time.Since(began)})
+		if err := a.ctx.Err(); err != nil {
+			return nil, err
 		}
-		a.heldUntil = a.ring.committed()
-		a.endHoldUp()
+		a.runJobs(a.ring.takeJobs())
 	}
 }
 
-// endHoldUp is called whenever the machine has come further.
-func (a *applier) endHoldUp() {
-	if a.captures.holdsUp() && a.at >= a.heldUntil {
-		a.captures.setHeld(false)
+// areBusy reports whether the slot is taken.
+func (c *captures) areBusy() bool { return c.slot.IsTaken() }
+
+// close waits for the state that is being written. No other is written afterwards.
+func (c *captures) close() { c.slot.Close() }
+
+// captureIn is withState with the replica's own state, for a caller that has reserved the slot. It releases the slot.
+func (c *captures) captureIn(ctx context.Context, hold *slot.Hold, p purpose, f captureFunc) error {
+	ctx, cancel := c.replica.whileOpen(ctx)
+	defer cancel()
+	j := &captureJob{ctx: ctx, purpose: p, hold: hold, got: make(chan captured, 1)}
+	c.replica.ring.do(j.run)
+	var got captured
+	select {
+	case got = <-j.got:
+	case <-ctx.Done():
+		if j.claimed.CompareAndSwap(false, true) {
+			if c.replica.ctx.Err() != nil {
+				return engine.ErrStopped
+			}
+			return engine.ErrDeadline.Because("the machine was busy: %v", context.Cause(ctx))
+		}
+		got = <-j.got // the applier has claimed the job, so the result follows at once
 	}
+	defer hold.Release()
+	if got.err != nil {
+		return got.err
+	}
+	return f(ctx, got.w, got.at)
 }
 
-// excuseCapture amends the status of a follower that is held up: nothing is wrong with it. But a leader of an earlier
-// release knows only the state, and must not take the follower for fit.
-func (s *shared) excuseCapture(m *service.MachineStatus) {
-	inCall := s.captures.inCall.Load() && s.state.busyFor() < health.CaptureMax
-	m.Capturing = s.captures.holdsUp() && (m.State == life.Running.String() || m.State == life.ShownSlow && inCall)
-	if m.Capturing && s.allRead(level.Capturing) {
-		m.State, m.Err = life.Running.String(), ""
-	}
+// captureJob is a caller's request for a capture. Either the applier claims it and delivers the state, or the
+// caller claims it and stops waiting. Then the job releases the slot, so a machine that hangs has at most one job.
+type captureJob struct {
+	ctx     context.Context
+	purpose purpose
+	hold    *slot.Hold
+	claimed atomic.Bool
+	got     chan captured // capacity 1
 }
 
-// errCapturing has a code with which nodes and clients turn to another replica.
-var errCapturing = engine.ErrNotLeader.Because("this replica's machine captures its state")
-
-// SentAway reports whether an error says that a capture holds this node's replica up. See also [Staying].
-func SentAway(err error) bool { return err == errCapturing }
-
-type stayingKey struct{}
-
-// Staying returns a context with which a stale read, or a wait for commands, events or calls, lasts through a capture.
-func Staying(ctx context.Context) context.Context { return context.WithValue(ctx, stayingKey{}, true) }
-
-// canSendAway reports whether a node would take such a request to a leader.
-func (s *shared) canSendAway(ctx context.Context) bool {
-	if s.cfg.Borrow == nil || ctx.Value(stayingKey{}) != nil {
-		return false
-	}
-	leader := s.consensus.status().Leader
-	return leader != "" && leader != s.cfg.Self
+type captured struct {
+	w   *statefile.PayloadWriter
+	at  engine.Position
+	err error
 }
 
-// askUnlessCapturing is ask for stale reads. It refuses those that a follower's long capture would hold up.
-func (b *readBatch) askUnlessCapturing() {
-	a := b.g.a
-	if !a.captures.areLong() || !a.canSendAway(b.ctx) || slices.ContainsFunc(b.reads, func(q service.ReadQuery) bool { return q.NoForward }) {
-		b.ask()
+// run is called by the applier, between two batches.
+func (j *captureJob) run(a *applier) {
+	var c captured
+	if a == nil {
+		c.err = engine.ErrStopped
+	} else if !j.claimed.Load() {
+		if !j.purpose.staysHere {
+			c.err = a.checkGate(life.Capture)
+		}
+		if c.err == nil {
+			c.w, c.at, c.err = a.capture(j.ctx, j.purpose.handover)
+		}
+	}
+	if j.claimed.CompareAndSwap(false, true) {
+		j.got <- c
 		return
 	}
-	if a.captures.holdsUp() {
-		b.fail(errCapturing)
-		return
+	if c.w != nil {
+		c.w.Machine.Release()
 	}
-	ctx, cancel := context.WithCancelCause(b.ctx)
-	stop := a.captures.afterHoldUp(func() { cancel(errCapturing) })
-	var answered atomic.Int64
-	(&readBatch{g: b.g, ctx: ctx, reads: b.reads, mayBlock: b.mayBlock, done: func(i int, answer service.Answer, err error) {
-		if err != nil && context.Cause(ctx) == errCapturing {
-			err = errCapturing
-		}
-		if answered.Add(1) == int64(len(b.reads)) {
-			stop()
-			cancel(nil)
-		}
-		b.done(i, answer, err)
-	}}).ask()
+	j.hold.Release()
 }

@@ -21,7 +21,7 @@ import (
 // which optional functions it has. The engine is an eras.Log, behind which the real one can be switched.
 // A test in internal/testkit/arch keeps it so.
 //
-// Its methods are safe for concurrent use. Where one has no comment, see engine.Engine.
+// Its methods are safe for concurrent use. Where one has no comment, see logSource or engine.Engine.
 type consensus struct {
 	log     *eras.Log
 	shared  *shared
@@ -163,6 +163,8 @@ func (c *consensus) openSnapshot() (engine.Position, io.ReadCloser, error) {
 	return c.log.OpenSnapshot()
 }
 
+func (c *consensus) canUndo(at engine.Position) bool { return c.status().Snapshot < at }
+
 func (c *consensus) openOldestSnapshot() (engine.Position, io.ReadCloser, error) {
 	return c.log.OpenOldestSnapshot()
 }
@@ -177,7 +179,7 @@ func (c *consensus) change(ctx context.Context, change engine.Change, basedOn ui
 }
 
 func (c *consensus) transfer(ctx context.Context, to engine.NodeID) error {
-	defer c.shared.leave(ctx)()
+	defer c.leave(ctx)()
 	return c.log.Transfer(ctx, to)
 }
 

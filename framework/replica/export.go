@@ -38,7 +38,7 @@ func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotRe
 		_ = g.a.progress.waitAt(wait, committed) // the report says if it has not got there
 		cancel()
 	}
-	x := exporter{shared: g.a, committed: committed}
+	x := g.consensus.exporter(committed)
 	file, rep, err := x.copyOldest(ctx)
 	if err != nil {
 		return rep, err
@@ -54,7 +54,12 @@ func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotRe
 // An exporter copies an export to the disk before it is sent, because the engine does not keep its log for a slow reader.
 type exporter struct {
 	*shared
+	consensus *consensus
 	committed engine.Position // the export reaches at least this far
+}
+
+func (c *consensus) exporter(committed engine.Position) *exporter {
+	return &exporter{shared: c.shared, consensus: c, committed: committed}
 }
 
 // openState opens a snapshot. The reader is nil for the state of a new group.

@@ -215,7 +215,7 @@ func (f *Feed) Runs() *service.MachineBuild {
 }
 
 func (f *Feed) head(p *Part, first *statefile.Info) *statefile.ExportHead {
-	h := (&exporter{shared: f.group.a}).describe(p.After, first)
+	h := f.group.consensus.exporter(0).describe(p.After, first)
 	h.EndAt(p.End)
 	h.Runs = f.Runs()
 	return h
@@ -223,7 +223,7 @@ func (f *Feed) head(p *Part, first *statefile.Info) *statefile.ExportHead {
 
 // WritePiece writes the entries from a position to the end of a Backlog. The error may match ErrGap.
 func (f *Feed) WritePiece(ctx context.Context, after engine.Position, end service.LogPoint, w io.Writer) (Part, error) {
-	p := pieceWriter{exporter: exporter{shared: f.group.a}, Part: Part{After: after, End: end}}
+	p := pieceWriter{exporter: f.group.consensus.exporter(0), Part: Part{After: after, End: end}}
 	p.out = statefile.NewExportWriter(statefile.Within(ctx, w))
 	defer p.out.Close()
 	var follows statefile.Info // a Joiner compares it with the end of the part before
@@ -244,7 +244,7 @@ func (f *Feed) WritePiece(ctx context.Context, after engine.Position, end servic
 
 // eachEntry passes the applied entries in (after, last] to a function. It takes from the engine's log what the spool lacks.
 func (f *Feed) eachEntry(ctx context.Context, after, last engine.Position, each func(*engine.Entry) error) error {
-	log := exporter{shared: f.group.a}
+	log := f.group.consensus.exporter(0)
 	for run := (spool.Run{}); after < last; after = run.End {
 		if run = f.spool.Read(after, run); run.End <= after {
 			return log.eachEntry(ctx, after, last, each)
@@ -265,7 +265,7 @@ func (f *Feed) eachEntry(ctx context.Context, after, last engine.Position, each 
 
 // A pieceWriter notes in its Part what the entries are about.
 type pieceWriter struct {
-	exporter
+	*exporter
 	Part
 	out *statefile.ExportWriter
 }

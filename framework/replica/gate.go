@@ -30,18 +30,18 @@ func (s *shared) isDistrusted() bool { return s.life().IsDistrusted() }
 // confirmLeader returns a position that includes every command that was answered before the call. It needs no machine.
 // A quorum confirms this leader. But the members that a recovery has left behind may be a quorum too, so the node
 // must vouch for the replica first.
-func (s *shared) confirmLeader(ctx context.Context) (engine.Position, error) {
-	if _, ok := s.cfg.now(); !ok {
-		return 0, s.notYet()
+func (m *member) confirmLeader(ctx context.Context) (engine.Position, error) {
+	if _, ok := m.cfg.now(); !ok {
+		return 0, m.notYet()
 	}
-	return s.consensus.awaitReadIndex(ctx)
+	return m.consensus.awaitReadIndex(ctx)
 }
 
 // notYet is the refusal while GroupConfig.ClusterTime forbids requests.
-func (s *shared) notYet() error {
-	if err := s.consensus.mustLead(); err != nil {
+func (m *member) notYet() error {
+	if err := m.consensus.mustLead(); err != nil {
 		return err
 	}
 	return engine.ErrNotLeader.Because("this node must first hear from the others that its clock is right and that the group was not recovered without it; "+
-		"retry, and if this lasts see 'diarchy group status %s'", s.cfg.Identity.Name)
+		"retry, and if this lasts see 'diarchy group status %s'", m.cfg.Identity.Name)
 }

@@ -156,12 +156,20 @@ type QueueLimits struct {
 	TailBytes     int // size of the applied commands that are kept for Tail, and of the kept events, each at most: 8 MiB
 }
 
+// A member is a replica that takes part in its group, as a Playback does not. The parts of a Group build on it. The
+// applier has only the embedded part, so it cannot reach the engine but through its logSource.
+type member struct {
+	*shared
+	consensus *consensus
+	borrower  *borrower
+}
+
 // Group is this node's replica of a group: an engine and a machine, joined by the
 // applier. Its methods act on this replica alone and are safe for concurrent use. The
 // framework's Node forwards requests to other replicas.
 type Group struct {
 	cfg       GroupConfig
-	a         *shared // the part of the applier that is safe for concurrent use
+	a         *member
 	consensus *consensus
 	proposer  proposer
 	barrier   barrier
@@ -231,18 +239,20 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
 	g := &Group{cfg: c, changes: notify.New(), closed: make(chan struct{}), ended: make(chan struct{})}
-	g.a = newShared(&g.cfg, drawOrigin(), h, staged, g.changes.Raise)
-	g.consensus, err = startConsensus(ctx, g.a)
+	s := newShared(&g.cfg, drawOrigin(), h, staged, g.changes.Raise)
+	g.consensus, err = startConsensus(ctx, s)
 	if err != nil {
 		return nil, fmt.Errorf("group %s: start engine: %w", c.Identity.Name, err)
 	}
-	g.office = office{shared: g.a, group: g, woken: make(chan struct{}, 1)}
-	g.proposer = proposer{shared: g.a, office: &g.office, stopping: &g.closing}
-	g.barrier = barrier{shared: g.a, office: &g.office}
-	g.roomMaker = roomMaker{shared: g.a, group: g}
-	g.a.consensus, g.a.timekeeper.proposer, g.a.borrower = g.consensus, &g.proposer, &borrower{shared: g.a, group: g}
-	g.lookout = lookout{replica: g.a, leaders: &g.leaders, changes: g.changes, checkEnded: g.barrier.checkEnded}
-	a := newApplier(g.a)
+	g.a = &member{shared: s, consensus: g.consensus}
+	g.a.borrower = &borrower{member: g.a, group: g}
+	g.office = office{member: g.a, group: g, woken: make(chan struct{}, 1)}
+	g.proposer = proposer{member: g.a, office: &g.office, stopping: &g.closing}
+	g.barrier = barrier{member: g.a, office: &g.office}
+	g.roomMaker = roomMaker{member: g.a, group: g}
+	s.source, s.captures.borrower, s.timekeeper.proposer = g.consensus, g.a.borrower, &g.proposer
+	g.lookout = lookout{replica: s, leaders: &g.leaders, changes: g.changes, checkEnded: g.barrier.checkEnded}
+	a := newApplier(s)
 	a.schedule = schedule
 	if g.unregister, err = g.registerMetrics(); err != nil {
 		return nil, errors.Join(fmt.Errorf("group %s: %w", c.Identity.Name, err), g.consensus.close(ctx))

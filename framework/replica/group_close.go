@@ -42,7 +42,7 @@ func (g *Group) Close(ctx context.Context) error {
 	g.loops.Wait()
 	g.drain(ctx)
 	g.logLastDigest(ctx)
-	defer g.a.leave(ctx)() // also without another voter: this replica may be the next leader
+	defer g.consensus.leave(ctx)() // also without another voter: this replica may be the next leader
 	g.transferBeforeClose(ctx)
 	err := g.consensus.close(ctx)
 	g.a.state.on(life.Closed)
@@ -84,7 +84,7 @@ func (g *Group) transferBeforeClose(ctx context.Context) {
 func (g *Group) endApplier(ctx context.Context) error {
 	go func() {
 		<-g.a.done
-		g.a.snapshotSlot <- struct{}{} // wait for the snapshot that is being written
+		g.a.captures.close()
 		close(g.ended)
 	}()
 	if !AwaitEnd(ctx, g.a.done) {

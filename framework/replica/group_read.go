@@ -11,7 +11,7 @@ import (
 
 // A barrier holds a request back until this replica's state is new enough for it. It is safe for concurrent use.
 type barrier struct {
-	*shared
+	*member
 	office *office
 }
 

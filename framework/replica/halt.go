@@ -154,7 +154,7 @@ func (a *applier) pastOf(at engine.Position) (unanswered, inReplay bool) {
 		return h.Unanswered, h.InReplay
 	}
 	var h codec.Header
-	_, _ = a.stored.scan(at, func(e *engine.Entry) bool { // without the entry, nothing is claimed
+	_, _ = a.source.scan(at, func(e *engine.Entry) bool { // without the entry, nothing is claimed
 		_, _ = codec.DecodeEntry(e.Data, &h)
 		return false
 	})
@@ -292,7 +292,7 @@ func (a *applier) scanForDecisions() error {
 	if from > a.ring.committed() {
 		return nil
 	}
-	next, err := a.consensus.scan(from, func(e *engine.Entry) bool {
+	next, err := a.source.scan(from, func(e *engine.Entry) bool {
 		a.readDecisionEntry(e)
 		a.skips.decider.Observe(e)
 		return true

@@ -106,7 +106,7 @@ func (g *Group) holdRetries(ctx context.Context) (release func(), _ error) {
 // retryIfDue lets the halted machine have its command once, if it is time.
 func (a *applier) retryIfDue() bool {
 	// The tail of a halted leader's log may be a decision whose proposer has given up waiting.
-	if s := a.consensus.status(); s.Role == engine.RoleLeader && s.Commit < s.Last || !a.retries.begin() {
+	if s := a.source.status(); s.Role == engine.RoleLeader && s.Commit < s.Last || !a.retries.begin() {
 		return false
 	}
 	a.log.Info("the halted machine gets its command again, because the node may have been to blame", "at", a.life().Halt().What())

@@ -29,7 +29,7 @@ const patienceOfLeader = time.Second
 //
 // A new duty is a call in the method round. Its state is a field here, whose zero value is the start of a term.
 type leader struct {
-	*shared
+	*member
 	group  *Group
 	timers *timers
 	term   engine.Term
@@ -96,7 +96,7 @@ func (l *leader) proposeIfHealthy(ctx context.Context, body []byte) {
 
 // An office holds the leader while this replica leads, and runs its rounds. It lives as long as the replica.
 type office struct {
-	*shared
+	*member
 	group  *Group
 	holder atomic.Pointer[leader] // its term may have ended: see look
 	timers timers
@@ -113,7 +113,7 @@ func (o *office) look() (engine.Status, *leader) {
 		if s.Role != engine.RoleLeader {
 			l = nil
 		} else if l == nil || l.term != s.Term {
-			l = &leader{shared: o.shared, group: o.group, timers: &o.timers, term: s.Term, busyAt: time.Now()}
+			l = &leader{member: o.member, group: o.group, timers: &o.timers, term: s.Term, busyAt: time.Now()}
 		}
 		if l == held || o.holder.CompareAndSwap(held, l) {
 			return s, l

@@ -47,9 +47,8 @@ type Loan struct {
 
 // Lend answers a leader's request. It writes the payload of a snapshot, unless the leader can as well capture itself.
 func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan, err error) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := g.a.whileOpen(ctx)
 	defer cancel()
-	defer context.AfterFunc(g.a.ctx, cancel)()
 	defer g.a.ring.notify() // a snapshot of its own may have waited for the slot
 	l, pass := lender{g.a, q}, g.a.passFor(life.Capture)
 	if err := pass.check(); err != nil {
@@ -75,7 +74,7 @@ func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan
 
 // A lender answers one request.
 type lender struct {
-	*shared
+	*member
 	LoanRequest
 }
 
@@ -115,7 +114,7 @@ func (l lender) known() (_ Loan, enough bool) {
 }
 
 // writesShortCapture reports whether a state is being written that was quickly captured. The leader need not wait for its end.
-func (l lender) writesShortCapture() bool { return len(l.snapshotSlot) > 0 && l.captures.areShort() }
+func (l lender) writesShortCapture() bool { return l.captures.areBusy() && l.captures.areShort() }
 
 // prepare finds out how long a capture takes. If that is long, the replica then has a snapshot that is new enough.
 func (l lender) prepare(ctx context.Context) (Loan, error) {
@@ -128,15 +127,16 @@ func (l lender) prepare(ctx context.Context) (Loan, error) {
 	if loan, enough := l.known(); enough || l.writesShortCapture() {
 		return loan, nil
 	}
-	if err := l.takeSnapshotSlot(ctx); err != nil {
+	hold, err := l.captures.reserve(ctx, forLoan)
+	if err != nil {
 		return Loan{}, err
 	}
 	loan, enough := l.known()
 	if enough {
-		<-l.snapshotSlot
+		hold.Release()
 		return loan, nil
 	}
-	err := l.captureInSlot(ctx, &captureJob{}, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+	err = l.captures.captureIn(ctx, hold, forLoan, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
 		if loan.Capture = l.captures.took(); !isLong(loan.Capture) {
 			w.Machine.Release()
 			return nil
@@ -198,7 +198,7 @@ func (l lender) handOver(ctx context.Context, out io.Writer) (loan Loan, err err
 	if l.writesShortCapture() {
 		return Loan{}, nil
 	}
-	err = l.handOverNow(ctx, func(_ context.Context, w *statefile.PayloadWriter, at engine.Position) (err error) {
+	err = l.captures.withState(ctx, forTrialLoan, func(_ context.Context, w *statefile.PayloadWriter, at engine.Position) (err error) {
 		defer w.Machine.Release()
 		if loan.Capture = l.captures.took(); isLong(loan.Capture) {
 			loan.Position, loan.History = at, historyOf(l.cfg.Identity, w.Info.History)

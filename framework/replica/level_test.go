@@ -63,7 +63,7 @@ func TestCallersBeginAtTheSameCommand(t *testing.T) {
 	}, func(t *testing.T, r *talkRig) {
 		sum := func() uint64 {
 			var d digests.State
-			r.must(r.g.a.captureNow(t.Context(), func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+			r.must(r.g.a.captures.withState(t.Context(), forOwnBackup, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 				w.Machine.Release()
 				return d.Decode(w.Info.Digest)
 			}))

@@ -124,31 +124,6 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 	}
 }
 
-// recordedLog is the storedLog of a Playback.
-type recordedLog struct {
-	file *statefile.ExportReader
-	of   *Export
-}
-
-func (l recordedLog) openSnapshot() (engine.Position, io.ReadCloser, error) {
-	if l.file.Head.First == 0 {
-		return 0, nil, engine.ErrNoSnapshot
-	}
-	return l.file.Head.First, io.NopCloser(l.file.Payload()), nil
-}
-
-func (l recordedLog) scan(from engine.Position, visit func(*engine.Entry) bool) (engine.Position, error) {
-	for i := range l.of.ahead {
-		if e := &l.of.ahead[i]; e.Position >= from && !visit(e) {
-			return e.Position, nil
-		}
-	}
-	return from, errNoOutcome // an applier would wait for ever
-}
-
-// errNoOutcome ends a Playback at an upgrade that the group had not decided yet.
-var errNoOutcome = errors.New("the export ends before it")
-
 // PlaybackConfig configures a Playback.
 type PlaybackConfig struct {
 	// Dir is an empty directory for the data of machines, and for backups. "" keeps them in memory.
@@ -202,7 +177,8 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 		file.Close()
 		return nil, err
 	}
-	a := &applier{shared: newShared(cfg, drawOrigin(), h, staged, func() {}), stored: recordedLog{file, x}}
+	a := &applier{shared: newShared(cfg, drawOrigin(), h, staged, func() {})}
+	a.source, a.captures.borrower, a.skips.store = recordedLog{file, x}, alone{}, noSkipStore{}
 	p := &Playback{a: a, file: file, end: x.end, unwatch: context.AfterFunc(ctx, a.cancel)}
 	if a.at, err = a.restoreNewest(); err == nil {
 		err = a.st.sessions.Check()

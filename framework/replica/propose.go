@@ -14,7 +14,7 @@ import (
 
 // A proposer is the way into the log, for commands and for the framework's own entries. It is safe for concurrent use.
 type proposer struct {
-	*shared
+	*member
 	office    *office
 	stopping  *atomic.Bool // Group.closing
 	screening screening

@@ -111,8 +111,8 @@ func (a *applier) applyQuarantine(at engine.Position) {
 }
 
 // whyQuarantined is the refusal of a command while the replica is distrusted.
-func (s *shared) whyQuarantined() error {
-	if l := s.life(); l.Replay().Rewrites() && s.consensus.mustLead() == nil {
+func (m *member) whyQuarantined() error {
+	if l := m.life(); l.Replay().Rewrites() && m.consensus.mustLead() == nil {
 		return l.Refusal(life.Export) // it sends nobody on, because no other replica may be fit to lead
 	}
 	return errHandingOver

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,9 +75,8 @@ func (g *Group) LacksState() bool { return g.a.life().LacksState() }
 // up. After an error the replica has the old state or the new one, and TakeState may be
 // called again. A replica that stands aside only stores the state.
 func (g *Group) TakeState(ctx context.Context, fetch func(context.Context, io.Writer) error) error {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := g.a.whileOpen(ctx)
 	defer cancel()
-	defer context.AfterFunc(g.a.ctx, cancel)() // end ctx when the replica is closed
 	if err := (stateTaker{g.a}).take(ctx, fetch); err != nil || g.StandsAside() {
 		return err
 	}
@@ -94,17 +94,16 @@ func (g *Group) TakeState(ctx context.Context, fetch func(context.Context, io.Wr
 }
 
 // A stateTaker makes another replica's state the newest snapshot of this one.
-type stateTaker struct{ *shared }
+type stateTaker struct{ *member }
 
 // take returns when the new machine starts. Until then it prevents snapshots. It does
 // not wait for the replay, because a snapshot may be needed during the replay.
 func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Writer) error) error {
-	select {
-	case t.snapshotSlot <- struct{}{}: // no snapshot of the old state from here on
-	case <-ctx.Done():
-		return engine.ErrDeadline.Because("a snapshot is being written: %v", ctx.Err())
+	hold, err := t.captures.reserve(ctx, forRebuild) // no snapshot of the old state from here on
+	if err != nil {
+		return engine.ErrDeadline.Because("a snapshot is being written: %v", cmp.Or(ctx.Err(), t.ctx.Err()))
 	}
-	defer func() { <-t.snapshotSlot }()
+	defer hold.Release()
 	hash, at, err := t.download(ctx, fetch)
 	if err != nil {
 		return err

@@ -125,7 +125,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	a.st = replicatedState{sessions: sessions.New(a.limits), quota: codec.Quota{Bytes: a.cfg.FirstQuota}}
 	a.setLevel(max(1, a.cfg.CreatedLevel))
 	a.setHistory(FirstHistory(a.cfg.Identity.ID))
-	at, r, err := a.stored.openSnapshot()
+	at, r, err := a.source.openSnapshot()
 	if errors.Is(err, engine.ErrNoSnapshot) {
 		if err = a.open(); err == nil {
 			a.machineStoredTo, err = a.machinePosition()

@@ -85,7 +85,7 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 	}
 	d := poison.Decision{Number: r.At, Tick: h.Tick, Restore: h.Restore && r.Skip, At: h.Position, Overrules: h.Tried}
 	if !r.Skip {
-		to, err := Trial{Machine: r.Upgrade, UpgradeOptions: service.UpgradeOptions{DropFields: fields}}.successor(g.a)
+		to, err := Trial{Machine: r.Upgrade, UpgradeOptions: service.UpgradeOptions{DropFields: fields}}.successor(g.a.shared)
 		if err != nil {
 			return err
 		}
@@ -240,7 +240,7 @@ func (a *applier) switchMachine(d poison.Decision) error {
 // tryHalted tests whether the new machine m can execute the command at which the group's
 // machine is halted. The trial has started m and loaded it with w, a copy of the group's
 // state. There is nothing to test if the machine is not halted at the command t.At.
-func (t Trial) tryHalted(ctx context.Context, s *shared, m fsm.Machine, w *statefile.PayloadWriter) error {
+func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, w *statefile.PayloadWriter) error {
 	stop := s.life().Halt()
 	if stop == nil || stop.Restore || stop.Number != t.At || w.Info.Number+1 != t.At {
 		return nil

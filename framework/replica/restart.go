@@ -15,15 +15,15 @@ import (
 type closeCause uint8
 
 const (
-	toLoad     closeCause = iota // the applier is about to start a machine: the first, the next, or one for an installed snapshot
-	toRestore                    // the log restores a backup, which needs a fresh machine
-	toSkip                       // a command has thrown, and may have left some of its effects
-	toUndo                       // the machine has executed a command that the group has skipped
-	toRebuild                    // another replica's state replaces this one's
-	toSpare                      // the node lacks the memory for the machine
-	forLoss                      // the machine has died, has hung, or could not start
-	forNoState                   // there is no state to start from
-	atClose                      // the replica or the Playback ends
+	toLoad       closeCause = iota // the applier is about to start a machine: the first, the next, or one for an installed snapshot
+	toRestore                      // the log restores a backup, which needs a fresh machine
+	toSkip                         // a command has thrown, and may have left some of its effects
+	toUndo                         // the machine has executed a command that the group has skipped
+	toRebuild                      // another replica's state replaces this one's
+	toSpare                        // the node lacks the memory for the machine
+	afterLoss                      // the machine has died, has hung, or could not start
+	withoutState                   // there is no state to start from
+	atClose                        // the replica or the Playback ends
 )
 
 // A closeRule says what happens together with the closing of a machine. The zero value only closes it.
@@ -60,18 +60,18 @@ const (
 // closeRules has the rule for each cause. A skip has no event here: life.SkipBegan must come before the
 // call that has thrown ends (beginSkip). Whatever the cause, no machine starts on data that was rewritten (discardRewrittenData).
 var closeRules = [...]closeRule{
-	toLoad:     {event: life.Started},
-	toRestore:  {inPlace: true},
-	toSkip:     {pause: pauseNone},
-	toUndo:     {pause: pauseNone, dir: dirDroppedIfDurable, dropsOutputs: true},
-	toRebuild:  {event: life.Rebuilt, pause: pauseNone, dir: dirDropped, dropsOutputs: true},
-	toSpare:    {event: life.StoodAside, pause: pauseNone, leaves: true},
-	forLoss:    {event: life.Lost, pause: pauseGrowing},
-	forNoState: {event: life.FoundNoState, pause: pauseBrief},
-	atClose:    {},
+	toLoad:       {event: life.Started},
+	toRestore:    {inPlace: true},
+	toSkip:       {pause: pauseNone},
+	toUndo:       {pause: pauseNone, dir: dirDroppedIfDurable, dropsOutputs: true},
+	toRebuild:    {event: life.Rebuilt, pause: pauseNone, dir: dirDropped, dropsOutputs: true},
+	toSpare:      {event: life.StoodAside, pause: pauseNone, leaves: true},
+	afterLoss:    {event: life.Lost, pause: pauseGrowing},
+	withoutState: {event: life.FoundNoState, pause: pauseBrief},
+	atClose:      {},
 }
 
-// closeMachine closes the machine, if there is one, and follows the rule for the cause. Only forLoss needs an error.
+// closeMachine closes the machine, if there is one, and follows the rule for the cause. Only afterLoss needs an error.
 // Only the applier's goroutine may call it.
 func (a *applier) closeMachine(cause closeCause, err error) {
 	rule := &closeRules[cause]
@@ -147,13 +147,13 @@ func (a *applier) machineLost(err error) {
 	case a.life().MustStandAside() || errors.Is(err, life.ErrAside):
 		a.standAside()
 	case errors.Is(err, errNoState):
-		a.closeMachine(forNoState, nil)
+		a.closeMachine(withoutState, nil)
 	default:
 		if errors.Is(err, fsm.ErrHung) {
 			a.pace.halvings = batchHalvings
 		}
 		a.metrics.lost(err)
 		a.log.Error("machine lost", "err", err, "number", a.st.number, "retry_in", a.nextBackoff())
-		a.closeMachine(forLoss, err)
+		a.closeMachine(afterLoss, err)
 	}
 }

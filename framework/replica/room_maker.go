@@ -19,7 +19,7 @@ import (
 // a leader for other members. Snapshots are costly, so the pauses between them outlive a term. Only the goroutine of
 // GiveUpRoom uses it, apart from the method snapshotBytes.
 type roomMaker struct {
-	*shared
+	*member
 	group            *Group
 	forSelf, forPeer lastTry
 	taken            atomic.Pointer[takenSnapshot] // the last one for a peer
@@ -79,7 +79,7 @@ func (r *roomMaker) shrink(ctx context.Context, free int64) {
 		err = r.checkSnapshotFits(ctx, health.RoomForSnapshot(free))
 	}
 	if err == nil {
-		_, err = r.snapshotHere(ctx)
+		_, err = r.takeSnapshot(ctx, forOwnSnapshot)
 	} else if errors.Is(err, errDoesNotFit) {
 		err = r.makeRoomForSnapshot(ctx, free)
 	}
@@ -115,7 +115,7 @@ var errDoesNotFit = errors.New("it does not fit on the disk")
 // checkSnapshotFits makes a snapshot without storing it. Nothing else tells its size: it is compressed,
 // and the state may have shrunk since the last one.
 func (r *roomMaker) checkSnapshotFits(ctx context.Context, room int64) error {
-	return r.captureNow(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+	return r.captures.withState(ctx, forMeasuring, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 		defer w.Machine.Release()
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
@@ -214,7 +214,7 @@ func (r *roomMaker) dropLogOf(ctx context.Context, peers []stuckPeer) error {
 				return err
 			}
 		}
-		report, err := r.snapshotHere(ctx)
+		report, err := r.takeSnapshot(ctx, forOwnSnapshot)
 		if err != nil {
 			return err
 		}

@@ -91,7 +91,7 @@ func (g *Group) State(ctx context.Context, q service.StateQuery) (service.State,
 	if q.Limit = cmp.Or(q.Limit, service.StateLimit); q.From < 0 || q.Limit < 0 || q.Limit > service.StateLimitMax {
 		return service.State{}, engine.ErrInvalid.Because("expected a limit of at most %d, and no negative number", service.StateLimitMax)
 	}
-	s := g.a
+	s := g.a.shared
 	if err := s.checkGate(life.Export); err != nil { // the capture may be older than the distrust
 		return service.State{}, err
 	}
@@ -127,7 +127,7 @@ func (s *shared) refusesCaptureFor(q service.StateQuery) error {
 	if f := s.state.unsaved.last.Load(); f != nil { // each try may kill the machine
 		return f.refusal(s.cfg.Identity.Name)
 	}
-	if q.Unasked && s.captures.areLong() && !s.borrower.applies() && s.life().Halt() == nil {
+	if q.Unasked && s.captures.areLong() && !s.captures.borrower.applies() && s.life().Halt() == nil {
 		return engine.ErrConflict.Because("a capture would stop this group for about %s, because it has no other replica: 'diarchy group state %s' takes one all the same",
 			s.captures.took().Round(100*time.Millisecond), s.cfg.Identity.Name)
 	}
@@ -236,7 +236,7 @@ func (e *exhibit) capture(s *shared) (err error) {
 	}
 	e.unhook = context.AfterFunc(s.ctx, e.file.Remove)
 	to := &exhibitWriter{file: e.file}
-	err = s.borrower.presentState(ctx, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+	err = s.captures.withState(ctx, forLook, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
 		defer w.Machine.Release()
 		e.at, e.number, e.given = at, w.Info.Number, time.Now()
 		buffered := bufio.NewWriterSize(to, statefile.ChunkBytes)

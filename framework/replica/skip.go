@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,7 +33,7 @@ import (
 
 // skipper is the applier's state for this. Only the applier's goroutine uses it.
 type skipper struct {
-	store   *poison.Store  // nil in a Playback
+	store   skipStore
 	decider poison.Decider // gets the entries that scanForDecisions reads
 	// executedTo is the last position that a lost machine may have executed.
 	executedTo engine.Position
@@ -115,7 +116,7 @@ func (a *applier) awaitSkip(d poison.Decision, failure error) error {
 }
 
 func (a *applier) beginSkip(k *skip, why error) error {
-	k.began, k.interruptsSnapshot = time.Now(), len(a.snapshotSlot) > 0
+	k.began, k.interruptsSnapshot = time.Now(), a.captures.areBusy()
 	a.skips.now = k
 	a.state.beginSkip(why)
 	a.log.Warn("the machine is started again, to go on without a command", "cause", why)
@@ -127,7 +128,7 @@ func (a *applier) beginSkip(k *skip, why error) error {
 // A proposal may be refused or lost, so it is repeated; only the first decision counts. It has no waiter, because
 // commands that wait for this very decision may fill the table of waiters.
 func (a *applier) pressForDecision(k *skip) poison.Wait {
-	s := a.consensus.status()
+	s := a.source.status()
 	w := poison.Wait{TermOver: a.skips.decider.Lapsed(s.Term, k.to), Waited: time.Since(k.back), Election: a.cfg.patience()}
 	if !w.TermOver {
 		k.termOverAt = time.Time{} // a handover note may be known only after its term
@@ -219,11 +220,10 @@ func (a *applier) finishSkip() {
 	if a.snapshotIfDue(); !k.interruptsSnapshot {
 		return
 	}
-	select {
-	case a.snapshotSlot <- struct{}{}:
-		<-a.snapshotSlot
-	case <-time.After(max(2*cost.Load, patienceOfLeader)):
-	case <-a.ctx.Done():
+	ctx, cancel := context.WithTimeout(a.ctx, max(2*cost.Load, patienceOfLeader))
+	defer cancel()
+	if hold, err := a.captures.reserve(ctx, forSkip); err == nil { // the snapshot has been written
+		hold.Release()
 	}
 }
 
@@ -256,7 +256,7 @@ func (a *applier) lookAhead() error {
 // undoCommand is called for the decision at a position, about a command that this replica's machine has
 // survived. It returns errSkipBegins, or the given error if no state from before the command is left.
 func (a *applier) undoCommand(d poison.Decision, at engine.Position, executed error) error {
-	if a.consensus == nil || at <= a.skips.undoneAt || a.consensus.status().Snapshot >= d.At {
+	if at <= a.skips.undoneAt || !a.source.canUndo(d.At) {
 		return executed
 	}
 	a.skips.undoneAt = at
@@ -267,6 +267,18 @@ func (a *applier) undoCommand(d poison.Decision, at engine.Position, executed er
 	_ = a.calls.Replace(nil) // no bytes, so no damage
 	return begins
 }
+
+// A skipStore keeps the commands that the group has skipped by itself, for its operator. See poison.Store.
+type skipStore interface {
+	Add(c service.SkippedCommand, command []byte) error
+	Newest() *service.SkippedCommand
+}
+
+// noSkipStore is the skipStore of a Playback, whose export has the commands.
+type noSkipStore struct{}
+
+func (noSkipStore) Add(service.SkippedCommand, []byte) error { return nil }
+func (noSkipStore) Newest() *service.SkippedCommand          { return nil }
 
 // skippedDir is the directory of the poison.Store, within the home.
 const skippedDir = "skipped"
@@ -281,7 +293,7 @@ func (a *applier) openSkipped() {
 
 // keepSkipped stores and counts a command that the leader has decided to skip.
 func (a *applier) keepSkipped(e *fsm.Entry, d poison.Decision, own bool) {
-	if a.skips.store == nil || !a.isNew(d.At) {
+	if !a.isNew(d.At) {
 		return
 	}
 	if own { // so the cluster counts it once, and no restart counts it again

@@ -46,8 +46,9 @@ func (s *shared) answeredTo() engine.Position {
 
 // leave is called before this replica ends its term on purpose. It uses at most half of the time that ctx has
 // left. The replica takes entries again when the result has been called.
-func (s *shared) leave(ctx context.Context) (stay func()) {
-	if !s.cfg.SkipsCrashes() || !s.allRead(level.HandoverNotes) || s.consensus.mustLead() != nil {
+func (c *consensus) leave(ctx context.Context) (stay func()) {
+	s := c.shared
+	if !s.cfg.SkipsCrashes() || !s.allRead(level.HandoverNotes) || c.mustLead() != nil {
 		return func() {}
 	}
 	stay = func() { s.departure.leaving.Add(-1) }
@@ -64,7 +65,7 @@ func (s *shared) leave(ctx context.Context) (stay func()) {
 		}
 	}
 	s.pending.failAll(engine.ErrMaybe.Because("the leader hands over before it has executed the command: it may have happened, or may yet"))
-	if answered, last := s.answeredTo(), s.consensus.status().Last; answered < last && !s.commitNote(ctx, answered, last) {
+	if answered, last := s.answeredTo(), c.status().Last; answered < last && !c.commitNote(ctx, answered, last) {
 		s.log.Info("the handover note was not committed: the next leader may be unable to skip what is left in the log")
 	}
 	return stay
@@ -72,17 +73,18 @@ func (s *shared) leave(ctx context.Context) (stay func()) {
 
 // commitNote proposes a note, which will follow the position "last". It reports whether the note was committed
 // before ctx or the term ended. It looks into the log, because the applier may be busy for long.
-func (s *shared) commitNote(ctx context.Context, answered, last engine.Position) (committed bool) {
+func (c *consensus) commitNote(ctx context.Context, answered, last engine.Position) (committed bool) {
+	s := c.shared
 	_, _, groupTime, _ := s.progress.get()
 	s.proposeUnawaited(poison.HandoverNote(answered), groupTime)
 	for from := last + 1; ; {
 		var err error
-		from, err = s.consensus.scan(from, func(e *engine.Entry) bool {
+		from, err = c.scan(from, func(e *engine.Entry) bool {
 			kind, _ := codec.ControlOf(e)
 			committed = kind == codec.ControlHandoverNote
 			return !committed
 		})
-		if committed || err != nil || s.consensus.mustLead() != nil || !notify.Sleep(ctx, notePollEvery) {
+		if committed || err != nil || c.mustLead() != nil || !notify.Sleep(ctx, notePollEvery) {
 			return committed
 		}
 	}
@@ -91,7 +93,7 @@ func (s *shared) commitNote(ctx context.Context, answered, last engine.Position)
 // proposeUnawaited proposes a control entry that has no waiter. It may be refused or lost.
 func (s *shared) proposeUnawaited(body []byte, groupTime int64) {
 	entry := codec.AppendEntry(nil, s.origin, 0, groupTime, &service.Command{Data: body}, false)
-	s.consensus.propose([]engine.Proposal{{Kind: engine.KindControl, Data: entry}})
+	s.source.propose([]engine.Proposal{{Kind: engine.KindControl, Data: entry}})
 }
 
 // closeNote commits a tick once the machine has passed a note. Reads now show the commands before the note, so

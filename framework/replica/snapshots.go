@@ -6,12 +6,10 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
-	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -24,13 +22,13 @@ func (a *applier) isSnapshotDue() bool {
 	}
 	newest := a.newestSnapshot.Load()
 	a.schedule.Cover(newest.At, a.at)
-	return a.schedule.IsDue(newest, a.consensus.volatile(), time.Now)
+	return a.schedule.IsDue(newest, a.source.volatile(), time.Now)
 }
 
 // snapshotIfDue starts a snapshot if one is due. Only the applier's goroutine may call it.
 func (a *applier) snapshotIfDue() {
 	// The slot comes first, because the snapshot that is being written changes what is due.
-	if a.noSnapshots || a.isDistrusted() || len(a.snapshotSlot) > 0 || !a.isSnapshotDue() || !a.life().IsSound() {
+	if a.noSnapshots || a.isDistrusted() || a.captures.areBusy() || !a.isSnapshotDue() || !a.life().IsSound() {
 		return
 	}
 	if a.kept.Load().isUnfinished() {
@@ -39,9 +37,8 @@ func (a *applier) snapshotIfDue() {
 	if a.leavesSnapshotToFollower() {
 		return
 	}
-	select {
-	case a.snapshotSlot <- struct{}{}:
-	default:
+	hold := a.captures.tryReserve(forOwnSnapshot)
+	if hold == nil {
 		return // another snapshot is being written
 	}
 	// A try that has not failed anew ends the failure, even if the engine has not asked for the bytes. Or it would be due for ever.
@@ -51,7 +48,7 @@ func (a *applier) snapshotIfDue() {
 		a.forgetUnsaved(func(f *failedSnapshot) bool {
 			return f == before && a.ctx.Err() == nil && !errors.Is(err, engine.ErrMachineDown)
 		})
-		<-a.snapshotSlot
+		hold.Release()
 	}
 	w, at, err := a.capture(a.ctx, false)
 	if err != nil {
@@ -141,11 +138,11 @@ func (s *shared) storeSnapshot(ctx context.Context, w *statefile.PayloadWriter, 
 	if own, ok := w.Machine.(*judgedSnapshot); ok {
 		s.saveLull(own.lull)
 	}
-	if err := s.consensus.storeSnapshot(ctx, at, w); err != nil {
+	if err := s.source.storeSnapshot(ctx, at, w); err != nil {
 		return service.SnapshotReport{}, err
 	}
 	s.metrics.snapshots.Inc()
-	s.staged.Prune(at, s.consensus.status().First)
+	s.staged.Prune(at, s.source.status().First)
 	rep := s.snapshotReport(&w.Info, at)
 	if rep.Bytes = s.snapshotBytes.Load(); rep.Bytes > 0 { // 0 if the engine had this snapshot already
 		bytes, cost := w.Machine.(measuredSnapshot).measure()
@@ -166,137 +163,33 @@ func (s *shared) snapshotReport(info *statefile.Info, at engine.Position) servic
 	}
 }
 
-// A captureFunc gets a captured state, and must release it.
-type captureFunc func(context.Context, *statefile.PayloadWriter, engine.Position) error
-
-// captureNow captures the current state and calls the given function with it. No other
-// snapshot is written until the function returns. The function's context ends when ctx ends
-// or the replica is closed.
-func (s *shared) captureNow(ctx context.Context, f captureFunc) error {
-	return s.captureAs(ctx, &captureJob{}, f)
-}
-
-// handOverNow is captureNow for another version of the machine.
-func (s *shared) handOverNow(ctx context.Context, f captureFunc) error {
-	return s.captureAs(ctx, &captureJob{handover: true}, f)
-}
-
-// trySnapshot finds out whether the machine can write its state, whether or not that can be trusted.
-func (s *shared) trySnapshot(ctx context.Context) error {
-	return s.captureAs(ctx, &captureJob{staysHere: true}, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
-		defer w.Machine.Release()
-		_, err := w.Machine.WriteTo(statefile.Within(ctx, io.Discard))
-		return err
-	})
-}
-
-func (s *shared) takeSnapshotSlot(ctx context.Context) error {
-	select {
-	case s.snapshotSlot <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return engine.ErrDeadline.Because("another snapshot is being written: %v", ctx.Err())
-	case <-s.ctx.Done():
-		return engine.ErrStopped
-	}
-}
-
-func (s *shared) captureAs(ctx context.Context, j *captureJob, f captureFunc) error {
-	if err := s.takeSnapshotSlot(ctx); err != nil {
-		return err
-	}
-	return s.captureInSlot(ctx, j, f)
-}
-
-// captureInSlot gets the token of snapshotSlot from its caller, and returns it.
-func (s *shared) captureInSlot(ctx context.Context, j *captureJob, f captureFunc) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
-	j.s, j.ctx, j.got = s, ctx, make(chan captured, 1)
-	s.ring.do(j.run)
-	var c captured
-	select {
-	case c = <-j.got:
-	case <-ctx.Done():
-		if j.claimed.CompareAndSwap(false, true) {
-			if s.ctx.Err() != nil {
-				return engine.ErrStopped
-			}
-			return engine.ErrDeadline.Because("the machine was busy: %v", context.Cause(ctx))
-		}
-		c = <-j.got // the applier has claimed the job, so the result follows at once
-	}
-	defer func() { <-s.snapshotSlot }()
-	if c.err != nil {
-		return c.err
-	}
-	return f(ctx, c.w, c.at)
-}
-
-// captureJob is a caller's request for a capture. Either the applier claims it and
-// delivers the state, or the caller claims it and stops waiting. There is at most one
-// request at a time, because the caller holds the token of snapshotSlot.
-type captureJob struct {
-	s         *shared
-	ctx       context.Context
-	handover  bool
-	staysHere bool // the state does not leave the replica, so the gate has no say
-	claimed   atomic.Bool
-	got       chan captured // capacity 1
-}
-
-type captured struct {
-	w   *statefile.PayloadWriter
-	at  engine.Position
-	err error
-}
-
-// run is called by the applier, between two batches.
-func (j *captureJob) run(a *applier) {
-	var c captured
-	if a == nil {
-		c.err = engine.ErrStopped
-	} else if !j.claimed.Load() {
-		if !j.staysHere {
-			c.err = a.checkGate(life.Capture)
-		}
-		if c.err == nil {
-			c.w, c.at, c.err = a.capture(j.ctx, j.handover)
-		}
-	}
-	if j.claimed.CompareAndSwap(false, true) {
-		j.got <- c
-		return
-	}
-	if c.w != nil {
-		c.w.Machine.Release()
-	}
-	<-j.s.snapshotSlot
-}
-
 // Snapshot takes a snapshot now and returns when it is durable. A leader may store a follower's instead.
 func (g *Group) Snapshot(ctx context.Context) (service.SnapshotReport, error) {
-	return g.a.snapshotOf(ctx, g.a.borrower.presentState)
+	return g.a.takeSnapshot(ctx, forSnapshot)
 }
 
-// snapshotHere takes a snapshot of this replica's own machine, however long that takes.
-func (s *shared) snapshotHere(ctx context.Context) (service.SnapshotReport, error) {
-	return s.snapshotOf(ctx, s.captureNow)
-}
-
-func (s *shared) snapshotOf(ctx context.Context, state stateSource) (rep service.SnapshotReport, err error) {
-	err = state(ctx, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+// takeSnapshot stores the present state as a snapshot.
+func (s *shared) takeSnapshot(ctx context.Context, p purpose) (rep service.SnapshotReport, err error) {
+	err = s.captures.withState(ctx, p, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
 		rep, err = s.storeSnapshot(ctx, w, at)
 		return err
 	})
 	return rep, err
 }
 
+// trySnapshot finds out whether the machine can write its state, whether or not that can be trusted.
+func (s *shared) trySnapshot(ctx context.Context) error {
+	return s.captures.withState(ctx, forAcceptCheck, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+		defer w.Machine.Release()
+		_, err := w.Machine.WriteTo(statefile.Within(ctx, io.Discard))
+		return err
+	})
+}
+
 // Checksum hashes the machine's current state. The result also has the number of the last
 // command that the machine has executed.
 func (g *Group) Checksum(ctx context.Context) (sum service.Checksum, err error) {
-	err = g.a.captureNow(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+	err = g.a.captures.withState(ctx, forChecksum, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 		defer w.Machine.Release()
 		h := sha256.New()
 		if _, err := w.Machine.WriteTo(statefile.Within(ctx, h)); err != nil {

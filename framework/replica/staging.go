@@ -184,7 +184,7 @@ func (s *shared) openOrFetch(hash [32]byte) (*storage.Stream, error) {
 	if s.cfg.FetchPayload == nil {
 		return nil, errors.New("it is not staged here, and this replica cannot fetch it")
 	}
-	es := s.consensus.status()
+	es := s.source.status()
 	from := []engine.NodeID{es.Leader} // the leader had the payload when it proposed the restore
 	for _, m := range es.Membership.Members {
 		from = append(from, m.ID)

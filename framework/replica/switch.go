@@ -93,7 +93,7 @@ func (g *Group) CommitUnsealed(ctx context.Context, era service.Era) (engine.Pos
 
 // SealEra, called on the leader, ends the present era.
 func (g *Group) SealEra(ctx context.Context) error {
-	defer g.a.leave(ctx)()
+	defer g.consensus.leave(ctx)()
 	return g.leaders.handOver(g.consensus.status().Term, "the group has switched its engine", func() error { return g.consensus.log.Seal(ctx) })
 }
 
@@ -110,7 +110,7 @@ func (g *Group) CheckSnapshots(ctx context.Context) error {
 	if g.a.captures.areLong() && g.Status().Snapshot != 0 {
 		return nil // no need to hold it up
 	}
-	return g.a.borrower.presentState(ctx, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+	return g.a.captures.withState(ctx, forSwitchCheck, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 		w.Machine.Release()
 		return nil
 	})

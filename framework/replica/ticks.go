@@ -71,7 +71,7 @@ func (k *timekeeper) run(ctx context.Context, changes *notify.Signal) {
 		changed, due := changes.Wait(), k.due.at.Load()
 		var earlier <-chan struct{}
 		var alarm <-chan time.Time
-		if s := k.replica.consensus.status(); s.Role == engine.RoleLeader {
+		if s := k.proposer.consensus.status(); s.Role == engine.RoleLeader {
 			wait, waits := k.expireSessions(ctx, uint64(s.Term))
 			if earlier = k.due.earlier; due != 0 {
 				untilDue := k.untilDue(due)
@@ -141,7 +141,7 @@ func (k *timekeeper) timeIsOld(now time.Time) bool {
 // freshenTime returns nil if a linearizable read can begin. Otherwise it returns a channel that is closed when
 // a tick has been applied, or has failed. Reads go on with the old time while nothing can be stored.
 func (k *timekeeper) freshenTime(now time.Time) <-chan struct{} {
-	if !k.timeIsOld(now) || k.proposer.office.noRoom() != "" || !k.replica.state.healthy(patienceOfLeader) || k.replica.consensus.mustLead() != nil {
+	if !k.timeIsOld(now) || k.proposer.office.noRoom() != "" || !k.replica.state.healthy(patienceOfLeader) || k.proposer.consensus.mustLead() != nil {
 		return nil
 	}
 	f := &k.freshening

@@ -51,7 +51,7 @@ func (t Trial) Pin(g *Group) (Trial, error) {
 // Run returns ErrInvalid if the replica should not switch to the machine. A dry run returns that only if
 // the machine cannot load the state, and reports its other faults.
 func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialReport, error) {
-	to, err := t.successor(g.a)
+	to, err := t.successor(g.a.shared)
 	if err != nil {
 		return fsm.Opened{}, service.TrialReport{}, err
 	}
@@ -102,10 +102,10 @@ const successorBytesMax = service.ControlBytesMax - 64
 
 // runOnPresent runs the trial with the group's present state: with its pages, if both versions are databases.
 func (r *trialRun) runOnPresent(ctx context.Context) error {
-	err := r.runOn(fsm.WithPages(ctx), r.g.a.borrower.presentHandover)
+	err := r.runOn(fsm.WithPages(ctx), r.g.a.captures.source(forTrial))
 	if errors.Is(err, errNeedsRows) {
 		r.old, r.cleanups = script.Player{}, nil
-		err = r.runOn(ctx, r.g.a.borrower.presentHandover)
+		err = r.runOn(ctx, r.g.a.captures.source(forTrial))
 	}
 	return err
 }
@@ -131,20 +131,14 @@ func (r *trialRun) runOn(ctx context.Context, state stateSource) error {
 
 // replayed is the stateSource of a trial with Replay.
 func (r *trialRun) replayed(ctx context.Context, f captureFunc) error {
-	s := r.g.a
-	if err := s.checkGate(life.Capture); err != nil {
-		return err
-	}
-	if err := s.takeSnapshotSlot(ctx); err != nil {
-		return err
-	}
-	defer func() { <-s.snapshotSlot }()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
+	return r.g.a.captures.withReplayed(ctx, forTrial, r.replay, f)
+}
+
+func (r *trialRun) replay(ctx context.Context, f captureFunc) error {
+	s := r.g.a.shared
 	old, _ := s.state.openedAs()
 	replay := &mendedReplay{
-		replica: s, log: s.consensus, to: r.to, name: old.Name, through: max(s.progress.position(), r.to.After), compares: r.CompareFields, onlyShows: r.DryRun,
+		replica: s, to: r.to, name: old.Name, through: max(s.progress.position(), r.to.After), compares: r.CompareFields, onlyShows: r.DryRun,
 	}
 	return replay.capture(ctx, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
 		r.rep = replay.report

@@ -183,7 +183,7 @@ func TestReplicaServesOnWhileSnapshotsFail(t *testing.T) {
 func TestFailingWriterIsNotTheMachinesFault(t *testing.T) {
 	withSpoiling(t, staysIntact, func(t *testing.T, s *spoiling) {
 		s.mustAdd(1, service.Session{})
-		err := s.g.a.captureNow(t.Context(), func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+		err := s.g.a.captures.withState(t.Context(), forOwnBackup, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 			defer w.Machine.Release()
 			r, closed := io.Pipe()
 			r.Close()
@@ -376,7 +376,7 @@ func TestUpgradeHasNoTermsBelowTheirLevel(t *testing.T) {
 		})
 		r.mustAdd(1, service.Session{})
 		trial := Trial{Machine: "picky", UpgradeOptions: service.UpgradeOptions{DropFields: []string{"sales"}}}
-		if to, err := trial.successor(r.g.a); err != nil || string(to.Append(nil)) != "picky" {
+		if to, err := trial.successor(r.g.a.shared); err != nil || string(to.Append(nil)) != "picky" {
 			t.Errorf("earlier releases would get %+v, %v", to, err)
 		}
 		if _, _, err := trial.Run(t.Context(), r.g); !strings.Contains(fmt.Sprint(err), "only from feature level 5") {

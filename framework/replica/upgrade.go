@@ -86,7 +86,7 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 	if up.Machine == a.st.active.Name {
 		return nil, nil // this upgrade is already done
 	}
-	ahead := outcomeScanner{log: a.stored, upgrade: at, next: at + 1}
+	ahead := outcomeScanner{log: a.source, upgrade: at, next: at + 1}
 	untried := a.checkBasis(to.TriedOn)
 	aborted := cmp.Or(untried, error(engine.ErrNotUpgraded))
 	outcome, err := ahead.scan()
@@ -176,7 +176,7 @@ func (a *applier) awaitUpgradeOutcome(ahead *outcomeScanner, up pendingUpgrade, 
 
 // outcomeScanner searches the log after an upgrade for the upgrade's outcome.
 type outcomeScanner struct {
-	log     storedLog
+	log     logSource
 	upgrade engine.Position
 	next    engine.Position // the first position not scanned
 }
@@ -246,10 +246,15 @@ func (a *applier) prepareSuccessor(to codec.Successor, since engine.Position, ch
 	// Commands wait from here on. A database writes its rows for minutes, and can give its pages meanwhile.
 	leave := func() {}
 	if !a.opened.Capabilities.SQL || to.Replays {
-		if err := a.awaitSnapshotSlot(); err != nil {
+		hold, err := a.captures.reserveBetweenJobs(a, forUpgrade)
+		if err != nil {
 			return nil, err
 		}
-		leave = func() { <-a.snapshotSlot }
+		if a.machine == nil {
+			hold.Release()
+			return nil, fsm.ErrLost
+		}
+		leave = hold.Release
 	}
 	ctx, cancel := context.WithCancel(a.ctx)
 	s := &successor{active: statefile.ActiveMachine{Name: to.Machine, Since: since}, done: make(chan struct{}), cancel: cancel}
@@ -279,38 +284,16 @@ func (a *applier) prepareSuccessor(to codec.Successor, since engine.Position, ch
 		defer close(s.done)
 		defer leave()
 		if s.err = state(ctx, takeOver); errors.Is(s.err, errNeedsRows) { // the applier waits, so the state is still the same
-			s.err = a.captureAs(ctx, &captureJob{handover: true, staysHere: true}, takeOver)
+			s.err = a.captures.withState(ctx, forUpgrade, takeOver)
 		}
 	}()
 	return s, nil
 }
 
-// awaitSnapshotSlot takes the token of snapshotSlot, because only one state is written at a time.
-func (a *applier) awaitSnapshotSlot() error {
-	for {
-		select {
-		case a.snapshotSlot <- struct{}{}:
-			a.ring.notify() // notify again: the loop may have consumed a wake-up that was meant for the method "run"
-			if a.machine == nil {
-				<-a.snapshotSlot
-				return fsm.ErrLost
-			}
-			return nil
-		case <-a.ring.wake:
-			a.runJobs(a.ring.takeJobs()) // the snapshot that is being written may wait for one of these jobs (see ring.do)
-		case <-a.ctx.Done():
-			return a.ctx.Err()
-		}
-	}
-}
-
-// A stateSource passes a state to a function, and returns the function's error.
-type stateSource func(context.Context, captureFunc) error
-
 // stateFor returns the present state for a successor. The caller must call the result once, from any goroutine.
 func (a *applier) stateFor(to codec.Successor, since engine.Position, check bool) (stateSource, error) {
 	if to.Replays {
-		r := &mendedReplay{replica: a.shared, log: a.stored, to: to, name: a.opened.Name, through: a.at, compares: check}
+		r := &mendedReplay{replica: a.shared, to: to, name: a.opened.Name, through: a.at, compares: check}
 		return r.capture, nil
 	}
 	if check && a.lostInHandover == since { // it must live to report this, or no leader would call the upgrade off

@@ -46,13 +46,13 @@ func (k *keptState) isUnfinished() bool {
 func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
 	defer s.ring.notify() // a snapshot is due
 	defer close(k.done)
-	select {
-	case s.snapshotSlot <- struct{}{}: // a database may still be writing a snapshot or a backup, and must not be closed before
-		defer func() { <-s.snapshotSlot }()
-	case <-s.ctx.Done():
+	// A database may still be writing a snapshot or a backup, and must not be closed before.
+	hold, err := s.captures.reserve(s.ctx, forKeptState)
+	if err != nil {
 		return
 	}
-	if info.Number == 0 || s.cfg.Dir == "" || s.consensus.volatile() || s.checkGate(life.Export) != nil {
+	defer hold.Release()
+	if info.Number == 0 || s.cfg.Dir == "" || s.source.volatile() || s.checkGate(life.Export) != nil {
 		return
 	}
 	path := s.home.path(fmt.Sprintf(keptName, info.Number, k.since))

@@ -30,7 +30,7 @@ func (g *Group) CommitUpgrade(ctx context.Context, machine string, timeout time.
 
 // Commit is [Group.CommitUpgrade] with the options of the trial.
 func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uint64, error) {
-	to, err := t.successor(g.a)
+	to, err := t.successor(g.a.shared)
 	if err != nil {
 		return 0, err
 	}

@@ -50,7 +50,7 @@ func (g *Group) ReplayBase(ctx context.Context) (engine.Position, error) {
 	return newest, nil
 }
 
-// past implements storedLog. It takes the newest state that will do.
+// past implements logSource. It takes the newest state that will do.
 func (c *consensus) past(ctx context.Context, after, through engine.Position) (*Export, func(), error) {
 	for _, open := range []openState{c.openSnapshot, c.openOldestSnapshot, emptyState} {
 		at, snapshot, err := open()
@@ -78,7 +78,7 @@ func (c *consensus) exportFrom(ctx context.Context, at engine.Position, snapshot
 	if err != nil {
 		return nil, nil, err
 	}
-	if _, err = (&exporter{shared: c.shared, committed: through}).write(ctx, at, snapshot, file); err == nil {
+	if _, err = c.exporter(through).write(ctx, at, snapshot, file); err == nil {
 		x, err = OpenExport(ctx, file)
 	}
 	if err != nil {
@@ -89,20 +89,9 @@ func (c *consensus) exportFrom(ctx context.Context, at engine.Position, snapshot
 	return x, file.Remove, nil
 }
 
-// past implements storedLog.
-func (l recordedLog) past(_ context.Context, after, through engine.Position) (*Export, func(), error) {
-	if l.of.first > after {
-		return nil, nil, errors.New("it has replayed the log from before the export's first state")
-	}
-	x := *l.of
-	x.end = through
-	return &x, func() {}, nil
-}
-
 // A mendedReplay makes the state with which a successor that replays takes over.
 type mendedReplay struct {
 	replica *shared
-	log     storedLog
 	to      codec.Successor
 	name    string // the old machine's own
 	through engine.Position
@@ -114,7 +103,7 @@ type mendedReplay struct {
 
 // capture is a stateSource. It returns ErrInvalid if the mended machine is at fault.
 func (r *mendedReplay) capture(ctx context.Context, f captureFunc) error {
-	x, release, err := r.log.past(ctx, r.to.After, r.through)
+	x, release, err := r.replica.source.past(ctx, r.to.After, r.through)
 	if err != nil {
 		return r.failure(ctx, err)
 	}
