@@ -283,7 +283,7 @@ func (r *hosted) reportDown() health.Report {
 	if s.Suffrage == "" {
 		s.Suffrage = "none"
 	}
-	s.Impaired, s.Disk = false, service.DiskStatus{}
+	s.Impaired, s.Disk, s.Capture = false, service.DiskStatus{}, service.CaptureStatus{}
 	s.Err, s.Retry, s.Machine = "", nil, service.MachineStatus{State: "starting"}
 	if r.err == nil {
 		return rep

@@ -143,7 +143,7 @@ func replicaPB(r service.ReplicaStatus) *pb.ReplicaStatus {
 		History: uuidText(r.History), Time: unixNano(r.Time), Lag: r.Lag, LagAge: int64(r.LagAge),
 		Machine: machinePB(r.Machine), Condition: string(r.Condition), CatchUp: int64(r.CatchUp),
 		Warning: r.Warning, Error: r.Err, SnapshotProgress: r.SnapshotProgress, Skipped: r.Skipped, Era: eraPB(r.Era),
-		ArchiveLine: archiveLine(r.Archived),
+		ArchiveLine: archiveLine(r.Archived), CaptureFor: r.Capture.For, CaptureLasted: int64(r.Capture.Lasted),
 	}
 }
 

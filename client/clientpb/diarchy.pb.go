@@ -3499,7 +3499,11 @@ type ReplicaStatus struct {
 	// Unset until the group first switches its engine.
 	Era *ReplicaEra `protobuf:"bytes,25,opt,name=era,proto3" json:"era,omitempty"`
 	// The line of the continuous backup that a leader writes, once that can be restored. Not set by earlier releases.
-	ArchiveLine   string `protobuf:"bytes,26,opt,name=archive_line,json=archiveLine,proto3" json:"archive_line,omitempty"`
+	ArchiveLine string `protobuf:"bytes,26,opt,name=archive_line,json=archiveLine,proto3" json:"archive_line,omitempty"`
+	// What the replica writes its state for, such as "a backup", and for how long it has, in ns. Its other snapshots and
+	// backups wait meanwhile. Empty if it writes none. Not set by earlier releases.
+	CaptureFor    string `protobuf:"bytes,27,opt,name=capture_for,json=captureFor,proto3" json:"capture_for,omitempty"`
+	CaptureLasted int64  `protobuf:"varint,28,opt,name=capture_lasted,json=captureLasted,proto3" json:"capture_lasted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3714,6 +3718,20 @@ func (x *ReplicaStatus) GetArchiveLine() string {
 		return x.ArchiveLine
 	}
 	return ""
+}
+
+func (x *ReplicaStatus) GetCaptureFor() string {
+	if x != nil {
+		return x.CaptureFor
+	}
+	return ""
+}
+
+func (x *ReplicaStatus) GetCaptureLasted() int64 {
+	if x != nil {
+		return x.CaptureLasted
+	}
+	return 0
 }
 
 type ListGroupsRequest struct {
@@ -9109,7 +9127,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04file\x18\x03 \x01(\tR\x04file\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x12\n" +
 	"\x04tick\x18\x05 \x01(\bR\x04tick\x12\x18\n" +
-	"\arestore\x18\x06 \x01(\bR\arestore\"\xcc\x05\n" +
+	"\arestore\x18\x06 \x01(\bR\arestore\"\x94\x06\n" +
 	"\rReplicaStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -9137,7 +9155,10 @@ const file_diarchy_proto_rawDesc = "" +
 	"\tcondition\x18\x17 \x01(\tR\tcondition\x12\x19\n" +
 	"\bcatch_up\x18\x18 \x01(\x03R\acatchUp\x12(\n" +
 	"\x03era\x18\x19 \x01(\v2\x16.diarchy.v1.ReplicaEraR\x03era\x12!\n" +
-	"\farchive_line\x18\x1a \x01(\tR\varchiveLine\"\x13\n" +
+	"\farchive_line\x18\x1a \x01(\tR\varchiveLine\x12\x1f\n" +
+	"\vcapture_for\x18\x1b \x01(\tR\n" +
+	"captureFor\x12%\n" +
+	"\x0ecapture_lasted\x18\x1c \x01(\x03R\rcaptureLasted\"\x13\n" +
 	"\x11ListGroupsRequest\"C\n" +
 	"\x12ListGroupsResponse\x12-\n" +
 	"\x06groups\x18\x01 \x03(\v2\x15.diarchy.v1.GroupInfoR\x06groups\"@\n" +

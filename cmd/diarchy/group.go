@@ -164,6 +164,8 @@ type replicaRow struct {
 	Problem   string        `json:"problem,omitempty"`
 	Condition string        `json:"condition,omitempty"`
 	CatchUp   time.Duration `json:"catch_up,omitempty"`
+	// Capture says who holds the replica's capture slot.
+	Capture service.CaptureStatus `json:"capture,omitzero"`
 	// Skipped has the numbers of the commands that the group has skipped.
 	Skipped []uint64 `json:"skipped,omitempty"`
 }
@@ -186,6 +188,7 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 			Commit: r.GetCommit(), Applied: r.GetApplied(), Number: r.GetNumber(), Snapshot: r.GetSnapshot(), Lag: r.GetLag(),
 			Machine: r.GetMachine().GetState(), Restarts: r.GetMachine().GetRestarts(), Details: machineRowOf(r.GetMachine()),
 			Skipped: r.GetSkipped(), Condition: r.GetCondition(), CatchUp: time.Duration(r.GetCatchUp()),
+			Capture: service.CaptureStatus{For: r.GetCaptureFor(), Lasted: time.Duration(r.GetCaptureLasted())},
 			Problem: strings.ReplaceAll(strings.Join(problems, "; "), "\n", "; "),
 		})
 	}

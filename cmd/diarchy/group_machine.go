@@ -63,7 +63,7 @@ func timeOf(nano int64) time.Time {
 // printMachines prints one line for the machine of each reachable replica.
 func printMachines(w io.Writer, replicas []replicaRow) error {
 	rows := [][]string{}
-	lost := ""
+	notes := ""
 	for _, r := range replicas {
 		if !r.Reachable {
 			continue
@@ -77,14 +77,17 @@ func printMachines(w io.Writer, replicas []replicaRow) error {
 			fmt.Sprint(r.Restarts), fmt.Sprint(r.Number), fmt.Sprint(m.Backlog),
 		})
 		if m.Lost != "" && r.Machine != "down" && r.Machine != "halted" { // for a machine that is down or halted, the loss is already printed as a problem
-			lost += fmt.Sprintf("\nthe state machine on %s was restarted %s ago: %s\n", r.Node, age(time.Since(m.LostAt)), display.Cell(m.Lost))
+			notes += fmt.Sprintf("\nthe state machine on %s was restarted %s ago: %s\n", r.Node, age(time.Since(m.LostAt)), display.Cell(m.Lost))
+		}
+		if c := r.Capture; c.For != "" {
+			notes += fmt.Sprintf("\nthe capture slot on %s has been held for %s, for %s\n", r.Node, age(c.Lasted), display.Cell(c.For))
 		}
 	}
 	fmt.Fprintln(w)
 	if err := writeTable(w, []string{"NODE", "MACHINE", "VERSION", "PID", "SHA256", "UPTIME", "RESTARTS", "NUMBER", "BACKLOG"}, rows); err != nil {
 		return err
 	}
-	_, err := io.WriteString(w, lost)
+	_, err := io.WriteString(w, notes)
 	return err
 }
 

@@ -16,7 +16,7 @@ import (
 func TestStatusShowsEachMachinesProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // where no time passes between the status and its text
 		status := statusRowOf(&pb.GroupStatusResponse{Replicas: []*pb.ReplicaStatus{
-			{Name: "n1", Reachable: true, Number: 41, Machine: &pb.MachineStatus{
+			{Name: "n1", Reachable: true, Number: 41, CaptureFor: "a backup", CaptureLasted: int64(time.Minute), Machine: &pb.MachineStatus{
 				State: "running", Version: "1.2.0", Pid: 4711, Sha256: strings.Repeat("0a", 32), Started: time.Now().Add(-time.Hour).UnixNano(),
 				Restarts: 2, Backlog: 17, Lost: "signal: killed", LostAt: time.Now().Add(-time.Hour).UnixNano(),
 			}},
@@ -29,12 +29,13 @@ func TestStatusShowsEachMachinesProcess(t *testing.T) {
 		}
 		for _, want := range []string{
 			`n1 +running +1\.2\.0 +4711 +0a0a0a0a0a0a +1h0m0s +2 +41 +17`, `n2 +down +- +- +- +-`, `on n1 was restarted 1h0m0s ago: signal: killed`,
+			`capture slot on n1 has been held for 1m0s, for a backup`,
 		} {
 			if !regexp.MustCompile(want).Match(out.Bytes()) {
 				t.Errorf("%q is not in\n%s", want, &out)
 			}
 		}
-		if text := out.String(); strings.Contains(text, "n3") || strings.Contains(text, "exit status 3") {
+		if text := out.String(); strings.Contains(text, "n3") || strings.Contains(text, "slot on n2") || strings.Contains(text, "exit status 3") {
 			t.Errorf("too much is said:\n%s", text)
 		}
 	})

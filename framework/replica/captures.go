@@ -3,11 +3,13 @@ package replica
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/slot"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // captures is the one owner of the states that a replica writes. Whoever needs one names a purpose. Then captures
@@ -167,6 +169,14 @@ func (c *captures) reserveBetweenJobs(a *applier, p purpose) (*slot.Hold, error)
 
 // areBusy reports whether the slot is taken.
 func (c *captures) areBusy() bool { return c.slot.IsTaken() }
+
+// status says who holds the slot.
+func (c *captures) status() service.CaptureStatus {
+	if h := c.slot.Holder(); h != nil {
+		return service.CaptureStatus{For: h.For, Lasted: time.Since(h.Since)}
+	}
+	return service.CaptureStatus{}
+}
 
 // close waits for the state that is being written. No other is written afterwards.
 func (c *captures) close() { c.slot.Close() }

@@ -92,6 +92,8 @@ type ReplicaStatus struct {
 	// SnapshotProgress is the number of bytes written of the current snapshot, or -1 if no
 	// snapshot is being written.
 	SnapshotProgress int64 `json:"snapshot_progress"`
+	// Capture is zero unless the replica writes a state, or has reserved the right to.
+	Capture CaptureStatus `json:"capture,omitzero"`
 	// Digests is nil until the machine has started.
 	Digests *DigestReport `json:"digests,omitempty"`
 	// Skipped are the numbers of the newest commands that were not executed, because the group
@@ -111,6 +113,15 @@ type ReplicaStatus struct {
 	ArchiveLag *ArchiveLag `json:"archive_lag,omitempty"`
 	// ArchiveCheck is set on a leader that has read its continuous backup.
 	ArchiveCheck *ArchiveCheck `json:"archive_check,omitempty"`
+}
+
+// CaptureStatus says who holds a replica's capture slot. A replica writes one state at a time, so its
+// other snapshots, backups and upgrades wait meanwhile.
+type CaptureStatus struct {
+	// For is the holder's purpose in words, such as "a backup".
+	For string `json:"for"`
+	// Lasted is how long it has held the slot.
+	Lasted time.Duration `json:"lasted"`
 }
 
 // Retry describes a node's attempts to reopen a stopped replica.
