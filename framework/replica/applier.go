@@ -36,14 +36,19 @@ import (
 // that function. A machine that hangs blocks only this goroutine: the engine continues to store
 // and vote.
 //
-// Invariants:
-//   - the fields "st", "at" and "machine" change together: the machine has applied exactly
-//     the commands that st counts, up to position at.
-//   - the position in "progress" never goes back. The position "at" goes back when a lost
-//     machine's commands are replayed. Reads are served only while at >= progress.at.
-//   - a caller waits in the table "pending" until this replica has applied the caller's
-//     entry or the caller gets an error. So code that skips an entry must answer the entry's
-//     caller, who would otherwise wait forever.
+// The machine has applied exactly the commands that the field "st" counts, up to the position "at". That position goes
+// back when another machine replays; the one in "progress", which readers see, never does. A caller waits in "pending"
+// until this replica has applied its entry, so code that passes over an entry must answer the entry's caller.
+//
+// Invariants between two batches, which check asserts in this order. From 4 on, they hold while there is a machine:
+//  1. Queries reach no machine but the applier's.
+//  2. Requests wait for a skip only while one is under way.
+//  3. The life and poison.Guard know of the same halt, and the machine is before it.
+//  4. at <= outputsAt <= progress.at.
+//  5. If at = progress.at, readers are told the number and the history of the machine's state.
+//  6. In the phase Running, at = progress.at.
+//  7. The life has the audit's finding, and every quarantine that the log has brought so far.
+//  8. Nothing is left of the last batch.
 type applier struct {
 	*shared
 	st              replicatedState
@@ -212,6 +217,7 @@ func (a *applier) run() {
 		t := a.ring.take(spare)
 		a.runJobs(t.jobs)
 		spare = a.advance(t)
+		a.check()
 		if !a.awaitWork() {
 			return
 		}

@@ -102,7 +102,11 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 		}
 		a.schedule.Add(len(e.Data))
 	}
-	return a.flush(to)
+	if err := a.flush(to); err != nil {
+		return err
+	}
+	a.check()
+	return nil
 }
 
 // unknownEntry returns the error that stops this replica's machine, but not its engine.

@@ -41,7 +41,10 @@ func TestReplicaWithAFindingLendsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLeader(t, nil, nil)
 		synctest.Wait()
-		r.g.a.state.setReplay(&service.Replay{AnswersOnly: true})
+		r.onApplier(func(a *applier) {
+			a.audit.Found = &service.Replay{AnswersOnly: true}
+			a.applyAudit()
+		})
 		if _, err := r.g.Lend(t.Context(), LoanRequest{}, io.Discard); !errors.Is(err, engine.ErrConflict) {
 			t.Errorf("got %v", err)
 		}

@@ -13,7 +13,7 @@ import (
 // engine's log.
 //
 // Invariants:
-//   - The entries follow the applier's position without a gap.
+//   - The entries follow the applier's position without a gap. They are committed, and have "bytes" bytes, at most "max".
 //   - When an entry is dropped, the field "behind" is set. Later entries are then dropped
 //     too, until the applier has read all committed entries from the log.
 type ring struct {

@@ -18,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/invariants"
 )
 
 // longest is the simulated time after which a run is taken to be endless. The checks that wait
@@ -61,6 +62,7 @@ func stepCounter(kind string) string { return "step " + kind }
 // Run carries out a plan and writes its trace. Call it in a synctest bubble, and end the process
 // afterwards: a run that has failed leaves its goroutines behind.
 func Run(p plan.Plan, drivers map[string]engine.Driver, engines []plan.Engine, out io.Writer, planted ...world.Kind) {
+	invariants.Enable()
 	w := world.New(p, trace.NewWriter(out), drivers, engines)
 	users, ended := clients.New(w), make(chan struct{})
 	go func() { defer close(ended); course(w, users, planted) }()

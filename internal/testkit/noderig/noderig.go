@@ -15,11 +15,15 @@ import (
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/invariants"
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread" // for the bubbles
 	"github.com/diarchy/diarchy/server"
 )
+
+// In a test program with this package, every replica checks its invariants after each batch.
+func init() { invariants.Enable() }
 
 const (
 	// delay is how long each message takes. Without it, a caller that sends one request after the

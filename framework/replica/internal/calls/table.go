@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -271,6 +272,20 @@ func (t *Table) Replace(b []byte) error {
 	t.byNumber, t.open, t.ended, t.endedBytes = read.byNumber, read.open, read.ended, read.endedBytes
 	for number := range t.waiters {
 		t.wake(number)
+	}
+	return nil
+}
+
+// Verify returns an error unless each call is either open or has ended.
+func (t *Table) Verify() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	open := 0
+	for _, ofSession := range t.open {
+		open += len(ofSession)
+	}
+	if open+len(t.ended) != len(t.byNumber) {
+		return errors.New("a call is both open and ended, or neither")
 	}
 	return nil
 }

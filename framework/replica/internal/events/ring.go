@@ -2,6 +2,7 @@ package events
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -268,4 +269,21 @@ func later(a, b service.EventPosition) service.EventPosition {
 		return b
 	}
 	return a
+}
+
+// Verify returns an error unless the blocks are in order between "floor" and "last". It looks only at the ends of each.
+func (r *Ring) Verify() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before, bytes := r.floor, 0
+	for _, b := range r.blocks {
+		if len(b.events) == 0 || b.events[0].position(before.History).Compare(before) <= 0 {
+			return errors.New("a block is empty, or out of order")
+		}
+		before, bytes = b.events[len(b.events)-1].position(before.History), bytes+b.size()
+	}
+	if before.Compare(r.last) > 0 || bytes != r.bytes {
+		return errors.New("an event is after the last, or the bytes are miscounted")
+	}
+	return nil
 }

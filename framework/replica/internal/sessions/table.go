@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"cmp"
+	"errors"
 	"iter"
 	"maps"
 	"slices"
@@ -213,3 +214,24 @@ func (t *Table) Find(id service.SessionID) *Session { return t.byID[id] }
 
 // All returns the sessions in no order.
 func (t *Table) All() iter.Seq[*Session] { return maps.Values(t.byID) }
+
+// Verify returns the first invariant of Table that does not hold, or nil.
+func (t *Table) Verify() error {
+	if len(t.byID) > t.limit || len(t.byID) != t.owners.count+t.timed.count {
+		return errors.New("the sessions are miscounted, or too many")
+	}
+	for _, s := range t.byID {
+		next, bytes := s.acked, 0
+		for i := range s.records {
+			r := &s.records[i]
+			if r.seq < next || r.seq-s.acked >= uint64(t.window) {
+				return errors.New("a record is out of order, or outside its window")
+			}
+			next, bytes = r.seq+1, bytes+r.bytes()
+		}
+		if bytes != s.resultBytes || bytes > t.resultMax {
+			return errors.New("a session's results are miscounted, or too large")
+		}
+	}
+	return nil
+}

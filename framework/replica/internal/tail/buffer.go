@@ -1,6 +1,7 @@
 package tail
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"sort"
@@ -207,4 +208,22 @@ func (t *Buffer) Newest(n int) (all []fsm.Entry) {
 	}
 	slices.Reverse(all)
 	return all
+}
+
+// Verify returns the first invariant of Buffer that does not hold, or nil. It looks only at the ends of each block.
+func (t *Buffer) Verify() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	next, bytes := t.next, 0
+	for _, b := range slices.Backward(t.blocks) {
+		n := uint64(len(b.entries))
+		if n == 0 || b.entries[n-1].Index != next-1 || b.entries[0].Index != next-n {
+			return errors.New("a block is empty, or the numbers have a gap")
+		}
+		next, bytes = next-n, bytes+b.bytes
+	}
+	if bytes != t.bytes {
+		return errors.New("the bytes are miscounted")
+	}
+	return nil
 }
