@@ -51,36 +51,46 @@ import (
 //  8. Nothing is left of the last batch.
 type applier struct {
 	*shared
-	st              replicatedState
+	st      replicatedState
+	history engine.UUID // id of the history as users see it; it also changes when the group is recovered from a lost quorum
+
+	// The positions. DESIGN.md has them on one line.
 	at              engine.Position
-	machine         fsm.Machine
-	machineDir      string // where the machine keeps its data
-	opened          fsm.Opened
-	history         engine.UUID     // id of the history as users see it; it also changes when the group is recovered from a lost quorum
+	replayTo        engine.Position // the machine replays entries up to this position
+	scannedTo       engine.Position // the log was scanned for decisions up to this position
 	machineStoredTo engine.Position // a durable machine had stored everything up to this position when it was opened
 	machineGotTo    engine.Position // the same, but kept up while the machine runs
-	storedCalls     storedCalls
-	batch           batch
-	early           earlyOutputs
-	schedule        cadence.Schedule
-	loan            *snapshotLoan   // nil unless a follower was asked for the snapshot that is due
-	heldUntil       engine.Position // the machine has made up for its last capture at this position
-	toldOf          map[string]bool // the capabilities that the log has named as missing
-	skipTick        bool            // the group has decided to skip the tick of the control entry in hand
-	noSnapshots     bool            // the machine does not support snapshots
-	lostInHandover  engine.Position // of the upgrade in which the machine was last lost while it captured its state
-	quarantinedAt   engine.Position // position of the entry that quarantined this replica (see quarantine.go); 0 if it was not quarantined when last closed
-	audit           audit
-	snapshotAtOpen  engine.Position // position of the engine's snapshot when this replica opened
-	replayTo        engine.Position // the machine replays entries up to this position
-	poison          poison.Guard
-	skips           skipper
-	scannedTo       engine.Position // the log was scanned for decisions up to this position
-	pace            batchPace
-	executedAt      time.Time     // when the machine got its last batch
-	reloadAt        time.Time     // when the next machine may start
-	backoff         time.Duration // the last pause after a loss
-	runningSince    time.Time     // zero while the machine does not run
+	snapshotAtOpen  engine.Position // of the engine's snapshot when this replica opened
+	quarantinedAt   engine.Position // of the quarantine that was in force when this replica last closed, or 0
+
+	// The machine, and when the next one starts (restart.go).
+	machine      fsm.Machine
+	machineDir   string // where the machine keeps its data
+	opened       fsm.Opened
+	storedCalls  storedCalls
+	toldOf       map[string]bool // the capabilities that the log has named as missing
+	runningSince time.Time       // zero while the machine does not run
+	reloadAt     time.Time       // when the next machine may start
+	backoff      time.Duration   // the last pause after a loss
+
+	// The batch in hand.
+	batch      batch
+	early      earlyOutputs
+	skipTick   bool // the group has decided to skip the tick of the control entry in hand
+	pace       batchPace
+	executedAt time.Time // when the machine got its last batch
+
+	// Captures.
+	schedule       cadence.Schedule
+	loan           *snapshotLoan   // nil unless a follower was asked for the snapshot that is due
+	heldUntil      engine.Position // the machine has made up for its last capture at this position
+	noSnapshots    bool            // the machine does not support snapshots
+	lostInHandover engine.Position // of the upgrade in which the machine was last lost while it captured its state
+
+	// Machines that crash, or compute something else.
+	poison poison.Guard
+	skips  skipper
+	audit  audit
 }
 
 // shared is the part of the applier that is safe for concurrent use. It has nothing that a Playback lacks: see member.

@@ -74,7 +74,8 @@ func (b *borrower) obtain(ctx context.Context, pass pass, q LoanRequest, t terms
 			return nil, errCaptureHere
 		case t.givesUp && errors.Is(err, engine.ErrMachineDown):
 			// Nodes and clients would retry ErrMachineDown, until no machine is left.
-			return nil, engine.ErrConflict.Because("a machine has died in the capture, so no other was asked: %s; see 'diarchy group status %s', and retry", err, b.cfg.Identity.Name)
+			return nil, engine.ErrConflict.Because("a machine has died in the capture, so no other was asked: %s; "+
+				"see 'diarchy group status %s', and retry", err, b.cfg.Identity.Name)
 		case unaidedSince.IsZero():
 			unaidedSince = time.Now()
 		case time.Since(unaidedSince) >= t.patience:

@@ -100,8 +100,12 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("applied_number", "Number of the newest command executed here.", func(s *service.ReplicaStatus) float64 { return float64(s.Number) })
 	gauge("apply_backlog_entries", "Committed positions not executed yet.", func(s *service.ReplicaStatus) float64 { return float64(s.Machine.Backlog) })
 	gauge("is_leader", "1 on the leader.", func(s *service.ReplicaStatus) float64 { return oneIf(s.Role == engine.RoleLeader.String()) })
-	gauge("machine_running", "1 while the machine executes commands.", func(s *service.ReplicaStatus) float64 { return oneIf(s.Machine.State == life.Running.String()) })
-	gauge("machine_halted", "1 while the machine is halted before a command that crashes it.", func(s *service.ReplicaStatus) float64 { return oneIf(s.Machine.State == life.Halted.String()) })
+	gauge("machine_running", "1 while the machine executes commands.", func(s *service.ReplicaStatus) float64 {
+		return oneIf(s.Machine.State == life.Running.String())
+	})
+	gauge("machine_halted", "1 while the machine is halted before a command that crashes it.", func(s *service.ReplicaStatus) float64 {
+		return oneIf(s.Machine.State == life.Halted.String())
+	})
 	gauge("quarantined", "1 while this replica is quarantined: its results differ from the majority's.", func(s *service.ReplicaStatus) float64 {
 		return oneIf(s.Digests != nil && s.Digests.Quarantined(s.Node))
 	})

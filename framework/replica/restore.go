@@ -92,7 +92,7 @@ func (g *Group) checkStagedLevel(hash [32]byte) error {
 	return nil
 }
 
-// restore executes a committed restore (see doc.go). If this replica has not staged the
+// restore executes a committed restore (see DESIGN.md). If this replica has not staged the
 // payload, it fetches the payload now. After an error, the applier starts a new machine,
 // which reaches the same entry again, and may halt there (restore_halt.go).
 func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at engine.Position) error {

@@ -138,7 +138,8 @@ func (r *trialRun) replay(ctx context.Context, f captureFunc) error {
 	s := r.g.a.shared
 	old, _ := s.state.openedAs()
 	replay := &mendedReplay{
-		replica: s, to: r.to, name: old.Name, through: max(s.progress.position(), r.to.After), compares: r.CompareFields, onlyShows: r.DryRun,
+		replica: s, to: r.to, name: old.Name, through: max(s.progress.position(), r.to.After),
+		compares: r.CompareFields, onlyShows: r.DryRun,
 	}
 	return replay.capture(ctx, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
 		r.rep = replay.report
